@@ -32,8 +32,8 @@ pub struct RoutedVip {
     pub state: RouteState,
     /// When it was last advertised or withdrawn.
     pub since: Instant,
-    /// Since when another director can serve more.
-    inferior_since: Option<Instant>,
+    /// When the current decision takes effect, if it has to last for [`DAMPEN`].
+    dampened_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
@@ -133,7 +133,7 @@ impl RoutedVips {
             let (state, since) =
                 former.remove(&vip.name).map_or((state, now), |former| (former.state, former.since));
             let (addresses, withdraw_delay) = (vip.addresses.clone(), vip.withdraw_delay);
-            (vip.name.clone(), RoutedVip { addresses, withdraw_delay, state, since, inferior_since: None })
+            (vip.name.clone(), RoutedVip { addresses, withdraw_delay, state, since, dampened_until: None })
         }));
     }
 
@@ -178,8 +178,7 @@ impl RoutedVips {
     pub fn next_timeout(&self) -> Option<Instant> {
         let timeout = |vip: &RoutedVip| match vip.state {
             RouteState::Withdrawing(until) => Some(until),
-            RouteState::Advertised => Some(vip.inferior_since? + DAMPEN),
-            _ => None,
+            _ => vip.dampened_until,
         };
         self.0.values().filter_map(timeout).min()
     }
@@ -193,15 +192,18 @@ impl RoutedVips {
 impl RoutedVip {
     /// Returns whether the VIP is advertised now if that has changed.
     fn update(&mut self, now: Instant, decision: Decision) -> Option<bool> {
-        let inferior_since = self.inferior_since.unwrap_or(now);
-        self.inferior_since = (decision == Decision::Inferior).then_some(inferior_since);
+        let due = match (self.state, decision) {
+            (RouteState::Advertised, Decision::Inferior) => self.dampened_until.unwrap_or(now + DAMPEN),
+            (RouteState::Starting, Decision::AdvertiseAnyway) => self.since + DAMPEN,
+            _ => now,
+        };
+        self.dampened_until = (now < due).then_some(due);
         let state = match (self.state, decision) {
-            (RouteState::Advertised, Decision::Inferior) if now < inferior_since + DAMPEN => return None,
+            _ if now < due => return None,
             (RouteState::Advertised, Decision::Inferior | Decision::Withdraw) => {
                 RouteState::Withdrawing(now + self.withdraw_delay)
             }
             (RouteState::Advertised, _) => return None,
-            (RouteState::Starting, Decision::AdvertiseAnyway) if now < self.since + DAMPEN => return None,
             (_, Decision::Advertise | Decision::AdvertiseAnyway) => RouteState::Advertised,
             (RouteState::Withdrawing(until), _) if until <= now => RouteState::Withdrawn,
             (RouteState::Starting, Decision::Withdraw) => RouteState::Withdrawn,

@@ -72,7 +72,9 @@ fn a_new_director_waits_for_the_others_if_it_cannot_serve_everything() {
     let (mut vips, start) = (RoutedVips::default(), Instant::now());
     vips.configure(&config(&["web"]), &BTreeSet::new(), false, start);
     assert_eq!(vips.update(start, |_| here(0)), []);
+    assert_eq!(vips.next_timeout(), Some(start + DAMPEN));
     assert_eq!(vips.update(start + DAMPEN, |_| here(0)).len(), 1);
+    assert_eq!(vips.next_timeout(), None);
 }
 
 #[test]
