@@ -170,6 +170,8 @@ impl Director {
             self.liveness.report(Component::Director);
             self.update_routes();
             self.report_readiness();
+            // The time of the work and that of the wait must not add up.
+            self.liveness.report(Component::Director);
             let wakeup = self.wait(&mut requests).await;
             self.liveness.report(Component::Director);
             match wakeup {
