@@ -25,9 +25,9 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ipvs::ServiceId;
 use tokio::sync::watch;
@@ -48,6 +48,8 @@ pub use wakeups::Wakeups;
 
 /// How often the thread looks for changes that others made, at most.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Changes often come in series, so it waits at least this long after the first one.
+const SERIES: Duration = Duration::from_millis(50);
 /// How often it looks if nothing wakes it: the kernel does not notify of changed sysctls.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -133,7 +135,7 @@ pub fn random<const N: usize>() -> io::Result<[u8; N]> {
 
 /// A [`Kernel`] that the director shares with a thread that looks for changes by others.
 ///
-/// Its methods block until the kernel has answered, so the director has a thread of its own.
+/// The kernel's methods block until it has answered, so the director has a thread of its own.
 pub struct Handle {
     kernel: Arc<Mutex<dyn Kernel>>,
     /// Notifies of changes that others made, and of failures to look for them.
@@ -147,9 +149,9 @@ fn poll(kernel: &Mutex<dyn Kernel>, notify: &watch::Sender<()>, liveness: &Liven
     let mut wakeups: Option<Wakeups> = None;
     while !notify.is_closed() {
         liveness.report(Component::Kernel);
+        let last_look = Instant::now();
         if wakeups.is_none_or(|wakeups| wakeups.wait(IDLE_INTERVAL)) {
-            // Changes often come in series.
-            thread::sleep(POLL_INTERVAL);
+            thread::sleep(POLL_INTERVAL.saturating_sub(last_look.elapsed()).max(SERIES));
         }
         let Ok(mut kernel) = kernel.lock() else { return };
         if kernel.has_changed() != Ok(false) {
@@ -177,48 +179,8 @@ impl Handle {
             .map_err(|error| KernelError(format!("start the thread that looks for changes: {error}")))
     }
 
-    /// See [`Kernel::observe`].
-    pub fn observe(&self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError> {
-        self.lock()?.observe(sysctls)
-    }
-
-    /// See [`Kernel::refresh`].
-    pub fn refresh(&self, services: &[ServiceId]) -> Result<Arc<KernelState>, KernelError> {
-        self.lock()?.refresh(services)
-    }
-
-    /// See [`Kernel::apply`].
-    #[must_use]
-    pub fn apply(&self, changes: &[KernelChange]) -> Applied {
-        let failed = |error| Applied { actual: Err(error), failures: Vec::new() };
-        self.lock().map_or_else(failed, |mut kernel| kernel.apply(changes))
-    }
-
-    /// See [`Kernel::routes`].
-    pub fn routes(&self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError> {
-        self.lock()?.routes(to)
-    }
-
-    /// See [`Kernel::detect_conflicts`].
-    pub fn detect_conflicts(&self, vips: BTreeSet<InterfaceAddress>) {
-        // After a panic, all other calls fail, too.
-        if let Ok(mut kernel) = self.lock() {
-            kernel.detect_conflicts(vips);
-        }
-    }
-
-    /// See [`Kernel::announce`].
-    pub fn announce(&self, address: &InterfaceAddress) -> Result<(), KernelError> {
-        self.lock()?.announce(address)
-    }
-
-    /// See [`Kernel::counters`].
-    #[must_use]
-    pub fn counters(&self) -> Arc<Counters> {
-        self.lock().map(|kernel| kernel.counters()).unwrap_or_default()
-    }
-
-    fn lock(&self) -> Result<MutexGuard<'_, dyn Kernel>, KernelError> {
-        self.kernel.lock().map_err(|_| KernelError("a thread panicked while it used the kernel".into()))
+    /// A panic of the thread does not make this fail: the director learns of it from [`changes`](Self::changes), and ends.
+    pub fn lock(&self) -> MutexGuard<'_, dyn Kernel> {
+        self.kernel.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

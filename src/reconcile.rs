@@ -89,9 +89,9 @@ pub struct Observed {
 impl Observed {
     /// From then on, the kernel thread also watches the sysctls of this configuration.
     pub fn new(kernel: &kernel::Handle, config: &Config, state: &State) -> Result<Self, KernelError> {
-        let paths = Paths::look_up(config, |to| kernel.routes(to))?;
+        let paths = Paths::look_up(config, |to| kernel.lock().routes(to))?;
         let sysctls = sysctls(config, &paths.egress).into_keys().chain(state.sysctls.keys().cloned());
-        let kernel = kernel.observe(&sysctls.collect())?;
+        let kernel = kernel.lock().observe(&sysctls.collect())?;
         Ok(Self { paths, kernel })
     }
 }
@@ -162,7 +162,7 @@ impl Reconciler {
     /// The counters of the IPVS table.
     #[must_use]
     pub fn counters(&self) -> Arc<Counters> {
-        self.kernel.counters()
+        self.kernel.lock().counters()
     }
 
     /// Why the kernel cannot be read or changed, and since when.
@@ -178,7 +178,7 @@ impl Reconciler {
 
     /// Counts the connections of a realserver.
     pub fn connections(&self, services: &[ServiceId], realserver: Endpoint) -> Result<u32, KernelError> {
-        let observed = self.kernel.refresh(services)?;
+        let observed = self.kernel.lock().refresh(services)?;
         let connections = services.iter().filter_map(|id| observed.connections.get(&(*id, realserver)));
         Ok(connections.fold(0, |sum, count| sum.saturating_add(*count)))
     }
@@ -284,7 +284,7 @@ impl Reconciler {
         config: &Config,
         decisions: &Decisions,
     ) -> Result<Arc<KernelState>, KernelError> {
-        let observed = self.kernel.observe(&self.sysctls(&self.desired))?;
+        let observed = self.kernel.lock().observe(&self.sysctls(&self.desired))?;
         let has_moved = observed.addresses != self.observed.addresses
             || observed.links != self.observed.links
             || observed.routes != self.observed.routes;
@@ -292,10 +292,10 @@ impl Reconciler {
         if !has_moved {
             return Ok(observed);
         }
-        self.paths = Paths::look_up(config, |to| self.kernel.routes(to))?;
+        self.paths = Paths::look_up(config, |to| self.kernel.lock().routes(to))?;
         let routes = std::mem::take(&mut self.desired.routes);
         self.desired = desired(config, &self.paths.egress, decisions, routes);
-        self.kernel.observe(&self.sysctls(&self.desired))
+        self.kernel.lock().observe(&self.sysctls(&self.desired))
     }
 
     #[must_use]
@@ -312,14 +312,15 @@ impl Reconciler {
             if !self.observed.has_address(&address) {
                 continue;
             }
-            if let Err(error) = self.kernel.announce(&address) {
+            if let Err(error) = self.kernel.lock().announce(&address) {
                 let (object, what) = (address.to_string(), error.to_string());
                 self.events.record(Kind::KernelError, object, what, "announcement");
             }
         }
         if self.next_drain_check.take_if(|due| *due <= now).is_some() {
             let services: Vec<_> = self.draining_services().collect();
-            match self.kernel.refresh(&services) {
+            let observed = self.kernel.lock().refresh(&services);
+            match observed {
                 Ok(observed) => self.converge(observed, Cause::Drain),
                 Err(error) => self.on_read_error(&error, Cause::Drain),
             }
@@ -401,7 +402,7 @@ impl Reconciler {
     ) -> Result<Vec<Failure>, KernelError> {
         let mut failures = Vec::new();
         for change in changes {
-            let applied = self.kernel.apply(slice::from_ref(change));
+            let applied = self.kernel.lock().apply(slice::from_ref(change));
             failures.extend(applied.failures);
             *observed = applied.actual?;
         }
@@ -433,7 +434,9 @@ impl Reconciler {
     /// Looks for other hosts with the addresses of VIPs. The cluster thread does it for those of IPv4.
     fn detect_conflicts(&self) {
         let of_cluster = self.desired.cluster_addresses.iter().filter(|vip| vip.net.addr().is_ipv6());
-        self.kernel.detect_conflicts(self.desired.addresses.iter().chain(of_cluster).cloned().collect());
+        self.kernel
+            .lock()
+            .detect_conflicts(self.desired.addresses.iter().chain(of_cluster).cloned().collect());
     }
 
     fn retry_later(&mut self) {

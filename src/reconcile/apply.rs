@@ -48,7 +48,7 @@ impl Reconciler {
         let mut applied = self.make_changes(first, &rules).await;
         let is_ready = applied.actual.is_ok() && applied.failures.is_empty();
         if is_ready && !addresses.is_empty() {
-            applied = self.kernel.apply(addresses);
+            applied = self.kernel.lock().apply(addresses);
         }
         // After a start, the other VIPs are served nevertheless.
         let tolerates_failures = is_ready && cause == Cause::Start;
@@ -88,9 +88,9 @@ impl Reconciler {
         self.request_rules();
         let after = match after {
             Ok(after) => after,
-            Err(_) => self.kernel.observe(&self.sysctls(desired))?,
+            Err(_) => self.kernel.lock().observe(&self.sysctls(desired))?,
         };
-        let failures = self.kernel.apply(&plan::undo(desired, state, before, &after)).failures;
+        let failures = self.kernel.lock().apply(&plan::undo(desired, state, before, &after)).failures;
         if plan::hash_weights(desired, before) != self.state.hash_weights {
             // The kernel may have seen other weights. The next update sets them again.
             self.state.hash_weights.clear();
@@ -101,7 +101,7 @@ impl Reconciler {
 
     /// Makes the changes of a plan that come before new addresses, and installs its NAT rules after old addresses are gone.
     async fn make_changes(&self, changes: &[KernelChange], rules: &RuleSet) -> Applied {
-        let mut applied = self.kernel.apply(changes);
+        let mut applied = self.kernel.lock().apply(changes);
         if applied.actual.is_ok()
             && applied.failures.is_empty()
             && let Err(what) = self.install_rules(rules).await

@@ -27,7 +27,7 @@ impl Reconciler {
     /// The cluster thread must have ended, since this also removes what it left.
     pub async fn release(&mut self) -> Result<String, ReleaseError> {
         let nothing = Desired::default();
-        let mut observed = self.kernel.observe(&self.sysctls(&nothing))?;
+        let mut observed = self.kernel.lock().observe(&self.sysctls(&nothing))?;
         let left: Vec<_> = self.state.of_cluster(&observed.addresses).cloned().collect();
         self.state.addresses.extend(left);
         let now = BootTime::now();
@@ -59,7 +59,7 @@ impl Reconciler {
             return Ok(());
         }
         let desired = Desired { cluster_addresses: BTreeSet::new(), ..self.desired.clone() };
-        let observed = self.kernel.observe(&self.sysctls(&desired))?;
+        let observed = self.kernel.lock().observe(&self.sysctls(&desired))?;
         let mut state = self.state.clone();
         plan::disown(&mut state, &desired, &observed);
         Ok(self.write(&state)?)
