@@ -11,20 +11,27 @@ use nix::unistd::{SysconfVar, sysconf};
 const BLOCK: usize = 16;
 /// So many more resident pages are worth a search for gaps.
 const GROWTH: usize = 128;
+/// Freeing memory also leaves gaps, but nothing shows it. So there is a search in at least one of so many calls.
+const MAX_CALLS: u8 = 10;
 
 /// The allocator returns only the end of its heap, but a reload or a large answer leaves gaps of megabytes.
 #[derive(Debug, Default)]
 pub struct Trimmer {
     /// The resident pages after the last search.
     resident: usize,
+    /// The calls since then.
+    calls: u8,
 }
 
 impl Trimmer {
-    /// Returns the gaps if the process has grown. Memory that a cluster has locked stays.
+    /// Returns the gaps if the process has grown, and from time to time. Memory that a cluster has locked stays.
     pub fn trim(&mut self) {
-        if Pages::read().is_some_and(|pages| pages.resident > self.resident + GROWTH) {
+        self.calls += 1;
+        if self.calls == MAX_CALLS
+            || Pages::read().is_some_and(|pages| pages.resident > self.resident + GROWTH)
+        {
             discard_gaps();
-            self.resident = Pages::read().map_or(0, |pages| pages.resident);
+            *self = Self { resident: Pages::read().map_or(0, |pages| pages.resident), calls: 0 };
         }
     }
 }

@@ -11,10 +11,19 @@ fn gaps_are_returned_and_the_memory_between_them_keeps_its_content() {
     let (mapped, resident) = (|| pages(0), || pages(1));
     lvsd::heap::use_small_pages();
     let mut blocks: Vec<_> = (0..20_000).map(|number| (number, vec![7_u8; 5000])).collect();
+    blocks.retain(|(number, _)| number % 1000 >= 750);
+    let (mut trimmer, before) = (lvsd::heap::Trimmer::default(), resident());
+    trimmer.trim();
+    assert!(resident() < before / 2, "{} of {before} pages", resident());
+
     blocks.retain(|(number, _)| number % 1000 == 999);
     let before = resident();
-    lvsd::heap::Trimmer::default().trim();
-    assert!(resident() < before / 2, "{} of {before} pages", resident());
+    (0..10).for_each(|_| trimmer.trim());
+    assert!(
+        resident() < before * 9 / 10,
+        "{} of {before} pages, although the process has not grown",
+        resident()
+    );
     assert!(blocks.iter().all(|(_, block)| *block == [7; 5000]));
 
     let before = mapped();
