@@ -16,6 +16,8 @@ use crate::status::history::{History, INTERVAL, Sample};
 
 /// A crash loses at most the history of this time.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
+/// The same for a history that only repeats the last values.
+const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The cause and the object of events about the file.
 const CAUSE: &str = "history";
 
@@ -33,7 +35,7 @@ impl StatusApi {
         let (api, file) = (self.clone(), path.clone());
         drop(spawn_blocking(move || api.load_history(&file)).await);
         let (mut last_step, mut last_event) = (None, 0);
-        let mut last_save = Instant::now();
+        let (mut last_save, mut saved_status) = (Instant::now(), None);
         let mut has_error = false;
         let mut is_ending = false;
         while !is_ending {
@@ -44,10 +46,13 @@ impl StatusApi {
                 () = &mut end => is_ending = true,
                 () = tokio::time::sleep(until_next_step(Timestamp::now())) => {}
             }
-            if !is_ending && last_save.elapsed() < SAVE_INTERVAL {
+            let status = last_step.as_ref().map(|(number, _)| *number);
+            let interval =
+                if status == saved_status && !has_error { IDLE_SAVE_INTERVAL } else { SAVE_INTERVAL };
+            if !is_ending && last_save.elapsed() < interval {
                 continue;
             }
-            last_save = Instant::now();
+            (last_save, saved_status) = (Instant::now(), status);
             let (history, file) = (self.history.clone(), path.clone());
             let saved = spawn_blocking(move || {
                 let bytes = history.read().encode();

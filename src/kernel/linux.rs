@@ -133,7 +133,11 @@ impl Linux {
         }
         tracing::debug!(services = listing.services.len(), elapsed = ?start.elapsed(), "read the whole table");
         Arc::make_mut(&mut self.state).set_listing(&listing);
-        self.counters = Arc::new(listing.services.iter().map(|it| (it.id, it.into())).collect());
+        let counters = listing.services.iter().map(|it| (it.id, it.into())).collect();
+        // The director recognises equal ones by their address.
+        if *self.counters != counters {
+            self.counters = Arc::new(counters);
+        }
         self.table_version = version;
         self.audit_interval = pause(start, AUDIT_DIVISOR);
         self.audit_deadline = start + MAX_IDLE_PAUSE.min(self.audit_interval * IDLE_AUDIT_FACTOR);
@@ -346,7 +350,12 @@ impl Kernel for Linux {
         }
         self.ipvs_changes.get_or_insert_with(|| ChangeDetector::open(&self.wakeups));
         self.read_table()?;
-        Ok(before != self.state)
+        let has_changed = before != self.state;
+        if !has_changed {
+            // Reading the table has made a copy, which would stay beside the director's.
+            self.state = before;
+        }
+        Ok(has_changed)
     }
 
     fn wakeups(&self) -> Option<Wakeups> {

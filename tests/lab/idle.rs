@@ -20,7 +20,7 @@ fn the_history_continues_without_a_new_status_until_a_client_connects() {
     let first = status();
     sleep(9 * INTERVAL);
     let built = status().snapshot - first.snapshot;
-    assert!(built < 8, "{built} in nine steps of the history");
+    assert!(built < 4, "{built} in nine steps of the history");
 
     // After a request, the next step has a new status.
     sleep(2 * INTERVAL);
