@@ -22,6 +22,7 @@ mod listener;
 mod message;
 mod receiver;
 mod report;
+mod schedule;
 mod sender;
 mod stream;
 mod summaries;
@@ -57,8 +58,6 @@ use report::Reporter;
 const RETRY: Duration = Duration::from_secs(2);
 /// How long the kernel may take to stop its daemons.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two checks whether the daemons still run.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A peer answers each second. Nobody serves a VIP while its connections are transferred, so this does not wait for one that is silent
 /// for longer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -518,7 +517,7 @@ async fn watch_daemons(context: Arc<Context>, daemons: Daemons) -> anyhow::Resul
     context.reporter.recover();
     let mut daemons = Some(daemons);
     while let Some(mut current) = daemons.take() {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::time::sleep_until(schedule::next_read()).await;
         daemons = Some(tokio::task::spawn_blocking(move || current.check().map(|()| current)).await??);
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use failover::stream::MAX_BODY;
 use ipvs::sync::{append, message_records, records};
@@ -14,7 +14,7 @@ use ipvs::{Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, Se
 use tokio::sync::{mpsc, watch};
 
 use super::daemons::FLUSH_ADDRESSES;
-use super::{Context, RETRY};
+use super::{Context, RETRY, schedule};
 
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// How many bytes of records a message has at most. One more record fits into it.
@@ -22,8 +22,7 @@ const MAX_RECORDS: usize = MAX_BODY / 2;
 /// How many messages of a copy wait until they are sent.
 const MAX_WAITING: usize = 4;
 
-/// The listing is read this often, but for at most 1/100 of the time.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// The listing is read each second, but for at most 1/100 of the time.
 const INTERVAL_DIVISOR: u32 = 100;
 
 /// The kernel's services with the numbers of their connections.
@@ -61,7 +60,8 @@ pub(super) async fn keep_reading(context: Arc<Context>) -> anyhow::Result<()> {
     loop {
         let start = Instant::now();
         context.listings.read().await?;
-        tokio::time::sleep((start.elapsed() * INTERVAL_DIVISOR).max(INTERVAL)).await;
+        let earliest = start + start.elapsed() * INTERVAL_DIVISOR;
+        tokio::time::sleep_until(schedule::next_read().max(earliest.into())).await;
     }
 }
 

@@ -152,11 +152,13 @@ impl Reporter {
         self.modify(|report| report.error = None);
     }
 
+    /// Wakes nobody, since only the status shows this direction.
     pub(super) fn sending(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
-        self.modify(|report| {
-            if let Some(peer) = report.peers.get_mut(&peer) {
+        self.report.send_if_modified(|report| {
+            if let Some(peer) = Arc::make_mut(report).peers.get_mut(&peer) {
                 change(&mut peer.sending);
             }
+            false
         });
     }
 

@@ -2,22 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use failover::{NodeId, VipId};
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, mpsc};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::sleep;
 
 use super::message::{MAX_FLOWS, Message};
 use super::report::{Moved, State};
 use super::stream::{Reader, Writer};
-use super::{Context, Handover, PeerError, Stream, Update};
+use super::{Context, Handover, PeerError, Stream, Update, schedule};
 
 /// The receiver answers each second, but only when it has processed everything before.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time between two reports of the number of connections.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two copies of the table. Reading it takes a long time on kernels before 6.14.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
 /// The receiver may lack this many connections, or 1 %, because some begin and end all the time.
@@ -111,15 +110,17 @@ impl Sender<'_> {
         mut reader: Reader,
         mut requests: mpsc::Receiver<Handover>,
     ) -> Result<Infallible, PeerError> {
-        let mut report = interval(REPORT_INTERVAL);
-        report.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut report = pin!(sleep(Duration::ZERO));
         self.begin_copy();
         loop {
             tokio::select! {
                 biased;
                 Some(handover) = requests.recv() => self.hand_over(handover, &mut requests).await?,
                 message = reader.receive() => self.on_message(message?).await?,
-                _ = report.tick() => self.report().await?,
+                () = &mut report => {
+                    report.as_mut().reset(schedule::next_report());
+                    self.report().await?;
+                }
                 records = next_records(&mut self.remaining) => match records {
                     Some(records) => self.writer.send(&Message::Remaining(records)).await?,
                     None => self.remaining = None,
