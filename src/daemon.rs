@@ -1,5 +1,6 @@
 //! `lvsd run`: starts all threads, and ends them at a signal.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -8,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -85,11 +86,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     let director = runtime.block_on(async {
         let socket = Socket::bind(socket).with_context(|| format!("listen at {}", socket.display()))?;
         let page = config.status.clone();
-        let (mut hangup, mut terminate, mut interrupt) = (
-            signal(SignalKind::hangup())?,
-            signal(SignalKind::terminate())?,
-            signal(SignalKind::interrupt())?,
-        );
+        let mut signals = Signals::register()?;
 
         for warning in warnings {
             events.record(Kind::Warned, "keys", warning, "start");
@@ -123,22 +120,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
         tasks.spawn(socket.serve(requests.clone(), view, *xml, until_end()));
         notify_manager(&[sd_notify::NotifyState::Ready]);
 
-        loop {
-            tokio::select! {
-                // The director has ended.
-                () = requests.closed() => break,
-                _ = terminate.recv() => break,
-                _ = interrupt.recv() => break,
-                _ = hangup.recv() => {
-                    let requests = requests.clone();
-                    tasks.spawn(async move {
-                        // The result is in the log.
-                        let (reply, _) = oneshot::channel();
-                        drop(requests.send(Request::Reload { cut: false, reply }).await);
-                    });
-                }
-            }
-        }
+        signals.until_stop(&requests, &mut tasks).await;
         notify_manager(&[sd_notify::NotifyState::Stopping]);
         drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, requests.send(Request::Stop)).await);
         drop(tokio::time::timeout(handover, requests.closed()).await);
@@ -149,6 +131,42 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     // Nobody can send requests any more, which also ends the director.
     drop(runtime);
     join(director)
+}
+
+/// Signals wait here until the director runs.
+struct Signals {
+    hangup: Signal,
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl Signals {
+    fn register() -> io::Result<Self> {
+        Ok(Self {
+            hangup: signal(SignalKind::hangup())?,
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+        })
+    }
+
+    /// Requests a reload at each SIGHUP. Returns at SIGTERM or SIGINT, or when the director has ended.
+    async fn until_stop(&mut self, requests: &mpsc::Sender<Request>, tasks: &mut JoinSet<()>) {
+        loop {
+            tokio::select! {
+                () = requests.closed() => return,
+                _ = self.terminate.recv() => return,
+                _ = self.interrupt.recv() => return,
+                _ = self.hangup.recv() => {
+                    let requests = requests.clone();
+                    tasks.spawn(async move {
+                        // The result is in the log.
+                        let (reply, _) = oneshot::channel();
+                        drop(requests.send(Request::Reload { cut: false, reply }).await);
+                    });
+                }
+            }
+        }
+    }
 }
 
 async fn trim_heap() {

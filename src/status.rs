@@ -139,7 +139,7 @@ impl ActiveConfig {
     pub fn of(config: &Config, loaded_at: Timestamp) -> Self {
         Self {
             path: config.path.display().to_string(),
-            sha256: config.digest().iter().fold(String::new(), |hex, byte| hex + &format!("{byte:02x}")),
+            sha256: format::hex(&config.digest()),
             loaded_at,
             error: None,
         }

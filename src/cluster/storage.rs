@@ -29,6 +29,7 @@ use sha2::{Digest, Sha256};
 use self::hard_state::HardStateFile;
 use super::os::{self, Waker};
 use crate::state::write_atomically;
+use crate::status::format::hex;
 
 const HARD_STATE: &str = "vote.json";
 const ACCEPTED: &str = "cib-accepted.toml";
@@ -271,5 +272,5 @@ fn set_aside(path: &Path, reason: &str, rejected: &mut Vec<String>) -> io::Resul
 }
 
 fn sha256(text: &str) -> String {
-    Sha256::digest(text).iter().fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"))
+    hex(&Sha256::digest(text))
 }
