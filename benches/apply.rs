@@ -35,7 +35,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket};
 use nix::unistd::Pid;
 
-use daemon::Daemon;
+use daemon::{Daemon, Running};
 use process::{processor_time, resident};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
@@ -44,8 +44,8 @@ const SERVICES: u8 = 100;
 const REALSERVERS: u8 = 100;
 const ROUNDS: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The period in which the processor time of an idle daemon is measured.
-const IDLE: Duration = Duration::from_secs(60);
+/// The period in which the processor time of an idle daemon is measured. lvsd saves its history and reads the whole table once in it.
+const IDLE: Duration = Duration::from_secs(300);
 /// After a reload, lvsd reads the counters and builds its status once more.
 const SETTLING: Duration = Duration::from_secs(30);
 
@@ -66,8 +66,9 @@ fn main() -> Outcome<()> {
     let library = median(|| library(&ops))?;
     // One round is enough, since it takes much longer than it varies.
     let ipvsadm = ipvsadm(&directory, &table)?;
-    let ours = measure(&Daemon::lvsd(&directory), lvsd_file)?;
+    // Both go on to run. keepalived is first, since lvsd reads its table again after changes in any namespace.
     let theirs = measure(&Daemon::keepalived(&directory), keepalived_file)?;
+    let ours = measure(&Daemon::lvsd(&directory), lvsd_file)?;
 
     println!("into an empty kernel                     seconds");
     row("floor: messages encoded beforehand", floor, None);
@@ -79,12 +80,13 @@ fn main() -> Outcome<()> {
     row("lvsd", ours.reload, None);
     row("keepalived", theirs.reload, Some(("of lvsd's", theirs.reload, ours.reload)));
     println!("\nafterwards");
-    for (name, cost) in [("lvsd", &ours), ("keepalived", &theirs)] {
-        println!(
-            "  {name:<11} resident {:>6.1} MB, idle {:>5.2} % of a core",
-            cost.resident / 1e6,
-            cost.idle * 100.0
-        );
+    sleep(SETTLING);
+    let before = [ours.work()?, theirs.work()?];
+    sleep(IDLE);
+    for ((name, daemon), before) in [("lvsd", &ours), ("keepalived", &theirs)].into_iter().zip(before) {
+        let idle = daemon.work()?.saturating_sub(before).div_duration_f64(IDLE);
+        let memory = daemon.running.processes().into_iter().map(resident).sum::<Outcome<u64>>()? as f64;
+        println!("  {name:<11} resident {:>6.1} MB, idle {:>5.2} % of a core", memory / 1e6, idle * 100.0);
     }
     Ok(())
 }
@@ -226,12 +228,17 @@ fn ipvsadm(directory: &Path, table: &Table) -> Outcome<Duration> {
     Ok(elapsed)
 }
 
-/// The results of a daemon.
-struct Cost {
+/// The times of a daemon, and its processes of the last round.
+struct Measured {
     start: Duration,
     reload: Duration,
-    resident: f64,
-    idle: f64,
+    running: Running,
+}
+
+impl Measured {
+    fn work(&self) -> Outcome<Duration> {
+        self.running.processes().into_iter().map(processor_time).sum()
+    }
 }
 
 fn lvsd_file(weight: u32) -> String {
@@ -266,10 +273,11 @@ fn keepalived_file(weight: u32) -> String {
     file
 }
 
-fn measure(daemon: &Daemon, config: fn(u32) -> String) -> Outcome<Cost> {
-    let (mut starts, mut reloads, mut memory, mut idle) = (Vec::new(), Vec::new(), 0.0, 0.0);
+fn measure(daemon: &Daemon, config: fn(u32) -> String) -> Outcome<Measured> {
+    let (mut starts, mut reloads, mut latest) = (Vec::new(), Vec::new(), None);
     let (id, first) = last()?;
-    for round in 0..ROUNDS {
+    for _ in 0..ROUNDS {
+        drop(latest.take());
         empty_kernel()?;
         let mut connection = Connection::open()?;
         let begin = Instant::now();
@@ -294,19 +302,15 @@ fn measure(daemon: &Daemon, config: fn(u32) -> String) -> Outcome<Cost> {
             }))
         })?;
         reloads.push(begin.elapsed());
-
-        if round == ROUNDS - 1 {
-            sleep(SETTLING);
-            let work = || running.processes().into_iter().map(processor_time).sum::<Outcome<Duration>>();
-            let before = work()?;
-            sleep(IDLE);
-            idle = (work()?.saturating_sub(before)).div_duration_f64(IDLE);
-            memory = running.processes().into_iter().map(resident).sum::<Outcome<u64>>()? as f64;
-        }
+        latest = Some(running);
     }
     starts.sort();
     reloads.sort();
-    Ok(Cost { start: starts[ROUNDS / 2], reload: reloads[ROUNDS / 2], resident: memory, idle })
+    Ok(Measured {
+        start: starts[ROUNDS / 2],
+        reload: reloads[ROUNDS / 2],
+        running: latest.ok_or("no round")?,
+    })
 }
 
 fn wait(mut reached: impl FnMut() -> Outcome<bool>) -> Outcome<()> {
