@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{ThreeDirectors, VIP};
+use super::three_directors::{ThreeDirectors, VIP, VIPS, config, without_third};
 use crate::guarantee::guarantee_one_owner;
 use crate::load::Load;
 use crate::wait::{throughout, until};
@@ -43,6 +43,28 @@ fn an_unmanaged_vip_stays_while_its_daemon_is_stopped() {
     cluster.stop(0, Signal::SIGTERM);
     until("another director has the VIP", || !cluster.has_vip(0) && cluster.owners().len() == 1);
     guarantee_one_owner(watcher);
+}
+
+/// The steps of `docs/runbooks/reboot.md`.
+#[test]
+fn one_of_two_directors_keeps_an_unmanaged_vip_while_the_other_reboots() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_first(2, &config(&without_third(), VIPS));
+    cluster.until_settled();
+    let load = Load::start(&cluster.client, &format!("{VIP}:80"), 1);
+    cluster.run(0, ["node", "standby", "litsha22"]);
+    cluster.run(0, ["vip", "unmanage", "web"]);
+    cluster.stop(1, Signal::SIGTERM);
+    until("the owner has no majority", || cluster.status(0).cluster.is_some_and(|cluster| !cluster.quorate));
+    throughout(Duration::from_secs(2), "the VIP stays", || cluster.owners() == [0]);
+    cluster.start_again(1);
+    cluster.until_dc(&[0, 1]);
+    cluster.run(0, ["vip", "manage", "web"]);
+    cluster.run(0, ["node", "online", "litsha22"]);
+    cluster.until_settled();
+    load.wait_for_rounds(5);
+    let outcome = load.stop();
+    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
 }
 
 #[test]

@@ -300,6 +300,11 @@ pub(crate) fn with_witness() -> String {
     CLUSTER.replace(third, &third.replace(" }", r#", role = "witness" }"#))
 }
 
+/// Returns a cluster of the first two directors.
+pub(crate) fn without_third() -> String {
+    CLUSTER.split_inclusive('\n').filter(|line| !line.contains(NAMES[2])).collect()
+}
+
 /// One VIP that prefers the first director.
 pub(crate) const VIPS: &str = r#"
 [[vip]]

@@ -1,13 +1,12 @@
 //! Two directors: the one that reaches the ping host has quorum.
 
-use super::three_directors::{BOTH_WAYS, CLUSTER, ThreeDirectors, VIPS, config};
+use super::three_directors::{BOTH_WAYS, ThreeDirectors, VIPS, config, without_third};
 use crate::guarantee::guarantee_one_owner;
 use crate::wait::until;
 
 /// The first two directors, with the router as their ping host.
 fn two() -> String {
-    let third: Vec<&str> = CLUSTER.lines().filter(|line| !line.contains("litsha23")).collect();
-    third.join("\n") + "\ntie_break = \"ping\"\nping = { hosts = [\"192.168.71.1\"] }\n"
+    without_third() + "tie_break = \"ping\"\nping = { hosts = [\"192.168.71.1\"] }\n"
 }
 
 #[test]
