@@ -1,5 +1,6 @@
 //! Runs the checks in a thread of their own, and decides when their results are saved.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -13,6 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::config::Config;
 use crate::health::{HealthTracker, Key, targets};
+use crate::kernel::KernelState;
 use crate::liveness::{Component, IDLE_REPORT_INTERVAL, Liveness};
 use crate::state::{Store, StoreError};
 
@@ -87,9 +89,14 @@ impl Checks {
     }
 
     /// Checks what this configuration requires, and nothing else. Certificates of authorities are read again.
-    pub async fn watch(&self, config: &Config, health: &HealthTracker) {
+    pub async fn watch(&self, config: &Config, health: &HealthTracker, kernel: &KernelState) {
         *self.prober.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Prober::new(MAX_PROGRAMS));
-        self.checker.watch(targets(config, health)).await;
+        let local: BTreeSet<_> = kernel.addresses.iter().map(|address| address.net.addr()).collect();
+        let mut targets = targets(config, health);
+        for (_, target) in &mut targets {
+            target.is_local = local.contains(&target.address.ip());
+        }
+        self.checker.watch(targets).await;
     }
 
     /// Saves health soon instead of at the next interval.
@@ -161,7 +168,7 @@ pub(crate) mod tests {
                     monitor = { type = 'exec', command = ['/bin/sh', '-c', 'touch \"${MON_STATEDIR:?}/seen\"'], rise = 1, fall = 1 }";
         let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
         let mut checks = Checks::start(state.path(), Liveness::default()).unwrap();
-        checks.watch(&config, &HealthTracker::default()).await;
+        checks.watch(&config, &HealthTracker::default(), &KernelState::default()).await;
         let changes = checks.changes.recv().await.unwrap();
         assert_eq!(changes[0].to, Health::Up, "{:?}", changes[0].cause);
         assert!(state.path().join("mon/seen").exists());

@@ -1,19 +1,17 @@
 //! Tracks the health of realservers, and decides from it which of them serve.
 
+mod targets;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::num::NonZeroU32;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::net::IpAddr;
+use std::time::Instant;
 
 use failover::{Connectivity, NotReady};
 use healthcheck::{
-    Check, Decision, Health, HealthChange, LastCheck, Member, MemberState, Monitor, Origin, Pace, ServingSet,
-    Status, Substitute, TableEntry, Target,
+    Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, ServingSet, Status, Substitute,
+    TableEntry,
 };
 use ipvs::{Endpoint, ServiceId, Table};
 
@@ -21,44 +19,9 @@ use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualServic
 use crate::overrides::Overrides;
 use crate::status::ServiceState;
 
-/// What is checked.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Key {
-    /// A realserver of a service.
-    Realserver(Name, Name),
-    /// A host that services or the cluster depend on.
-    Ping(IpAddr),
-    /// A monitor of `[cluster]` by its position, with a description.
-    Monitor(usize, String),
-}
+use targets::is_checked;
 
-impl fmt::Display for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Realserver(service, realserver) => write!(f, "{service}/{realserver}"),
-            Self::Ping(address) => write!(f, "ping {address}"),
-            Self::Monitor(_, description) => f.write_str(description),
-        }
-    }
-}
-
-/// The monitors of `[cluster]`, which check this director.
-fn director_monitors(cluster: &Cluster) -> impl Iterator<Item = (Key, &Arc<Monitor>)> {
-    cluster.monitors.iter().enumerate().map(|(index, monitor)| {
-        let description = match (&monitor.check, monitor.address, monitor.port) {
-            // Its arguments may contain secrets.
-            (Check::Exec(exec), ..) => exec.program.display().to_string(),
-            (check, Some(address), Some(port)) => {
-                format!("{} {}", check.name(), SocketAddr::new(address, port))
-            }
-            (check, address, _) => format!("{} {}", check.name(), address.unwrap_or(THIS_DIRECTOR.ip())),
-        };
-        (Key::Monitor(index, description), monitor)
-    })
-}
-
-/// The address for monitors that have none.
-const THIS_DIRECTOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+pub use targets::{Key, monitors, targets};
 
 /// Which realservers were up, by service and realserver, for the next daemon.
 pub type SavedHealth = BTreeMap<String, BTreeMap<String, bool>>;
@@ -73,8 +36,16 @@ pub struct HealthRecord {
     pub since: Instant,
     /// The check that changed it.
     pub cause: Option<LastCheck>,
+    /// Whether it is dead, and since when this is known.
+    death: Option<(Death, Instant)>,
     /// The address of a realserver. `None` if it was not needed yet.
     endpoint: Option<Endpoint>,
+}
+
+impl HealthRecord {
+    const fn new(health: Health, since: Instant, endpoint: Option<Endpoint>) -> Self {
+        Self { health, since, cause: None, death: None, endpoint }
+    }
 }
 
 /// The health of everything that is checked, and which realservers serve because of it.
@@ -158,7 +129,7 @@ impl HealthTracker {
                     continue;
                 };
                 let health = if up { Health::Up } else { Health::Down };
-                let record = HealthRecord { health, since: now, cause: None, endpoint: Some(*endpoint) };
+                let record = HealthRecord::new(health, now, Some(*endpoint));
                 self.records.insert(Key::Realserver(service.name.clone(), name.clone()), record);
             }
         }
@@ -208,9 +179,15 @@ impl HealthTracker {
 
     /// Records a change of health. [`Self::update`] then decides what follows from it.
     pub fn record(&mut self, change: &HealthChange<Key>, now: Instant) {
-        let endpoint = self.records.get(&change.key).and_then(|record| record.endpoint);
-        let record = HealthRecord { health: change.to, since: now, cause: change.cause.clone(), endpoint };
-        self.records.insert(change.key.clone(), record);
+        let record =
+            self.records.entry(change.key.clone()).or_insert_with(|| HealthRecord::new(change.to, now, None));
+        if change.from != change.to {
+            (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
+        }
+        let death = change.findings.death.filter(|_| record.health == Health::Down);
+        if death != record.death.map(|(known, _)| known) {
+            record.death = death.map(|death| (death, now));
+        }
     }
 
     /// The health of a realserver or host, if any check of it has finished or been awaited.
@@ -242,10 +219,12 @@ impl HealthTracker {
                 continue;
             }
             let members = service.realservers.iter().map(|realserver| {
-                let (health, since) = self.health(service, realserver, now);
+                let record = self.record_of(service, realserver, now);
                 let overridden = overrides.get(name.as_str(), realserver.name.as_str());
                 let weight = realserver.destination.weight.get();
-                (realserver.name.clone(), Member { weight, overridden, health, since })
+                let (health, since) = record.map_or((Health::Up, None), |it| (it.health, Some(it.since)));
+                let death = record.and_then(|record| record.death);
+                (realserver.name.clone(), Member { weight, overridden, health, since, death })
             });
             let members: Vec<_> = members.collect();
             let serving_set = self.serving_sets.entry(name.clone()).or_default();
@@ -267,25 +246,24 @@ impl HealthTracker {
         is_changed.then(|| ServiceChange { service: service.clone(), before, after })
     }
 
-    /// The health of a realserver, and since when. A new one, or one with a new address, is unknown from now on. One without checks is
-    /// always up.
-    fn health(
+    /// The health of a realserver. A new one, or one with a new address, is unknown from now on. `None` if it has no checks.
+    fn record_of(
         &mut self,
         service: &VirtualService,
         realserver: &Realserver,
         now: Instant,
-    ) -> (Health, Option<Instant>) {
+    ) -> Option<&HealthRecord> {
         if monitors(service, realserver).is_empty() {
-            return (Health::Up, None);
+            return None;
         }
         let key = Key::Realserver(service.name.clone(), realserver.name.clone());
         let endpoint = Some(realserver.endpoint);
-        let unknown = || HealthRecord { health: Health::Unknown, since: now, cause: None, endpoint };
+        let unknown = || HealthRecord::new(Health::Unknown, now, endpoint);
         let record = self.records.entry(key).or_insert_with(unknown);
         if *record.endpoint.get_or_insert(realserver.endpoint) != realserver.endpoint {
             *record = unknown();
         }
-        (record.health, Some(record.since))
+        Some(record)
     }
 
     /// Forgets what is not in the configuration.
@@ -411,79 +389,5 @@ impl HealthTracker {
                 self.suppressed_by(config, other)
             }
         })
-    }
-}
-
-/// The monitors of a realserver: its own, or the service's.
-#[must_use]
-pub fn monitors<'a>(service: &'a VirtualService, realserver: &'a Realserver) -> &'a [Arc<Monitor>] {
-    realserver.monitors.as_ref().unwrap_or(&service.monitors)
-}
-
-fn is_checked(service: &VirtualService) -> bool {
-    !service.monitors.is_empty() || service.realservers.iter().any(|realserver| realserver.monitors.is_some())
-}
-
-fn realserver_targets(config: &Config) -> impl Iterator<Item = (Key, Target)> {
-    config.services.iter().filter(|service| is_checked(service)).flat_map(|service| {
-        service.realservers.iter().filter_map(|realserver| {
-            let monitors = monitors(service, realserver);
-            let target = Target {
-                address: SocketAddr::new(realserver.endpoint.address(), realserver.endpoint.port()),
-                monitors: monitors.to_vec(),
-                initial: Health::Unknown,
-                group: Some(Arc::from(&service.name)),
-            };
-            let key = || Key::Realserver(service.name.clone(), realserver.name.clone());
-            (!monitors.is_empty()).then(|| (key(), target))
-        })
-    })
-}
-
-/// Everything that a configuration requires to be checked, with the health known so far.
-#[must_use]
-pub fn targets(config: &Config, health: &HealthTracker) -> Vec<(Key, Target)> {
-    let mut targets: Vec<_> = realserver_targets(config).collect();
-    let dependencies = config.services.iter().flat_map(|service| &service.depends);
-    let dependencies = dependencies.filter_map(|dependency| match dependency {
-        Dependency::Ping(address) => Some(*address),
-        Dependency::Service(_) => None,
-    });
-    let ping_hosts =
-        config.cluster.iter().flat_map(|cluster| &cluster.ping).flat_map(|ping| ping.hosts.clone());
-    let hosts: BTreeSet<IpAddr> = dependencies.chain(ping_hosts).collect();
-    let ping = Arc::new(ping());
-    targets.extend(hosts.into_iter().map(|address| {
-        let monitors = vec![Arc::clone(&ping)];
-        let target =
-            Target { address: SocketAddr::new(address, 0), monitors, initial: Health::Unknown, group: None };
-        (Key::Ping(address), target)
-    }));
-    targets.extend(config.cluster.iter().flat_map(director_monitors).map(|(key, monitor)| {
-        let monitors = vec![Arc::clone(monitor)];
-        (key, Target { address: THIS_DIRECTOR, monitors, initial: Health::Unknown, group: None })
-    }));
-    for (key, target) in &mut targets {
-        target.initial = health.records.get(key).map_or(Health::Unknown, |record| record.health);
-    }
-    targets
-}
-
-/// The monitor of hosts that services or the cluster depend on.
-fn ping() -> Monitor {
-    let second = Duration::from_secs(1);
-    Monitor {
-        check: Check::Ping,
-        address: None,
-        port: None,
-        origin: Origin::default(),
-        timeout: second,
-        pace: Pace {
-            interval: 2 * second,
-            fast_interval: second,
-            down_interval: 2 * second,
-            rise: NonZeroU32::MIN,
-            fall: NonZeroU32::MIN.saturating_add(2),
-        },
     }
 }

@@ -4,6 +4,7 @@ pub mod address;
 pub mod announcement_schedule;
 mod conflicts;
 mod counters;
+mod expiry;
 #[cfg(test)]
 pub mod fake;
 mod ipvs_changes;
@@ -29,7 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ipvs::ServiceId;
+use ipvs::{Endpoint, ServiceId};
 use tokio::sync::watch;
 
 use crate::config::Interface;
@@ -63,6 +64,10 @@ pub trait Kernel: Send + 'static {
 
     /// Makes changes in this order until one fails, and reads what they may have affected.
     fn apply(&mut self, changes: &[KernelChange]) -> Applied;
+
+    /// Ends the connections of all destinations that are not in the table, and waits for that. The clients of `realservers` get a reset
+    /// even if they send nothing.
+    fn expire_connections(&mut self, realservers: &BTreeSet<Endpoint>) -> Result<(), KernelError>;
 
     /// Whether anything was changed by others since it was last read.
     fn has_changed(&mut self) -> Result<bool, KernelError>;

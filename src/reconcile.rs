@@ -9,6 +9,7 @@ mod conflicts;
 mod describe;
 pub mod desired;
 mod events;
+mod expiry;
 pub mod paths;
 mod plan;
 mod release;
@@ -36,6 +37,7 @@ use crate::overrides::Overrides;
 use crate::state::{Found, State, Store, StoreError};
 
 use desired::{Desired, desired, sysctls};
+use expiry::Expiry;
 use paths::{Obstacle, Paths};
 
 pub use apply::ApplyError;
@@ -72,6 +74,7 @@ pub struct Reconciler {
     missing: BTreeSet<Interface>,
     conflicts: Conflicts,
     announcements: AnnouncementSchedule,
+    expiry: Expiry,
     next_drain_check: Option<Instant>,
     /// When the lifetimes of advertised addresses are extended. `None` if there are none.
     next_renewal: Option<Instant>,
@@ -129,6 +132,7 @@ impl Reconciler {
             missing: BTreeSet::new(),
             conflicts: Conflicts::default(),
             announcements: AnnouncementSchedule::default(),
+            expiry: Expiry::default(),
             next_drain_check: None,
             next_renewal: None,
             next_retry: None,
@@ -301,11 +305,12 @@ impl Reconciler {
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         let announcement = self.announcements.poll_timeout();
-        let timeouts = [self.next_drain_check, self.next_renewal, self.next_retry, announcement];
+        let timeouts =
+            [self.next_drain_check, self.next_renewal, self.next_retry, announcement, self.expiry.timeout()];
         timeouts.into_iter().flatten().min()
     }
 
-    /// Does what is due: announcements, drains, renewals, and attempts after failures.
+    /// Does what is due: announcements, drains, expiries, renewals, and attempts after failures.
     pub fn on_timeout(&mut self, now: Instant, config: &Config, decisions: &Decisions) {
         while let Some(address) = self.announcements.poll(now) {
             // Another program may have removed it, or the kernel may have refused it.
@@ -324,6 +329,9 @@ impl Reconciler {
                 Ok(observed) => self.converge(observed, Cause::Drain),
                 Err(error) => self.on_read_error(&error, Cause::Drain),
             }
+        }
+        if self.expiry.timeout().is_some_and(|due| due <= now) {
+            self.expire();
         }
         if self.next_renewal.take_if(|due| *due <= now).is_some() && self.renew_routes() {
             self.repair(config, decisions, Cause::Drift);
@@ -378,6 +386,7 @@ impl Reconciler {
             if round > 0 || matches!(cause, Cause::Drift | Cause::Drain) {
                 self.report_drift(&changes, &observed);
             }
+            self.expiry.note_deletions(&changes, &observed);
             match self.apply_each(&changes, &mut observed) {
                 Ok(new) => failures = new,
                 Err(error) => return self.on_read_error(&error, cause),
@@ -418,6 +427,7 @@ impl Reconciler {
         self.report_foreign(&observed, cause);
         self.report_interfaces(&observed, cause);
         self.report_conflicts(&observed, cause);
+        self.expiry.update(&self.desired, &observed);
         self.observed = observed;
         let is_advertising = !self.desired.routes.advertised.is_empty();
         // After a restart, the lifetimes may be about to end.

@@ -2,6 +2,8 @@
 //!
 //! It is written before the kernel is changed, so that lvsd still owns everything after a crash in between.
 
+mod sysctls;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -44,7 +46,7 @@ pub struct State {
     #[serde_as(as = "BTreeSet<DisplayFromStr>")]
     pub cluster_addresses: BTreeSet<InterfaceAddress>,
     /// The former values of the sysctls that lvsd has changed.
-    #[serde_as(as = "MapSkipError<DisplayFromStr, _>")]
+    #[serde(flatten, with = "sysctls")]
     pub sysctls: BTreeMap<Sysctl, sysctl::Value>,
     #[serde_as(as = "MapSkipError<DisplayFromStr, BTreeMap<DisplayFromStr, _>>")]
     #[serde(default)]

@@ -45,6 +45,8 @@ pub enum Kind {
     Released,
     RealserverUp,
     RealserverDown,
+    /// lvsd ended the connections of a dead realserver.
+    ConnectionsExpired,
     /// The state of a service changed.
     ServiceChanged,
     /// A ping host answers or not, or a monitor of the cluster passes or fails.

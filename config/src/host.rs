@@ -1,14 +1,25 @@
 //! `[host]`: system settings of this machine.
 
+use ipvs::Timeouts;
+use toml::de::DeValue;
+
 use crate::nat::{Traffic, masquerade};
 use crate::report::Reported;
 use crate::section::{Schema, Section};
-use crate::value;
+use crate::value::{self, Fault};
 
 const HOST: Schema = Schema {
     title: "[host]",
     help: "write [host], with its keys on the lines below",
-    keys: &["ip_forward", "send_redirects", "masquerade"],
+    keys: &[
+        "ip_forward",
+        "send_redirects",
+        "masquerade",
+        "conn_reuse_mode",
+        "tcp_timeout",
+        "tcp_fin_timeout",
+        "udp_timeout",
+    ],
 };
 
 /// The system settings of this machine. lvsd chooses those that are `None`.
@@ -20,6 +31,10 @@ pub struct Host {
     pub send_redirects: Option<bool>,
     /// The traffic whose source becomes the address of the outgoing interface.
     pub masquerade: Vec<Traffic>,
+    /// `net.ipv4.vs.conn_reuse_mode`.
+    pub conn_reuse_mode: Option<u32>,
+    /// Those that are 0 stay as they are.
+    pub timeouts: Timeouts,
 }
 
 pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
@@ -29,5 +44,20 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
     let ip_forward = section.optional("ip_forward", value::boolean);
     let send_redirects = section.optional("send_redirects", value::boolean);
     let masquerade = masquerade(&section);
-    Ok(Host { ip_forward: ip_forward?, send_redirects: send_redirects?, masquerade: masquerade? })
+    let conn_reuse_mode = section.optional("conn_reuse_mode", value::integer(0..=3));
+    let [tcp, tcp_fin, udp] = ["tcp_timeout", "tcp_fin_timeout", "udp_timeout"]
+        .map(|key| section.optional(key, timeout).map(Option::unwrap_or_default));
+    Ok(Host {
+        ip_forward: ip_forward?,
+        send_redirects: send_redirects?,
+        masquerade: masquerade?,
+        conn_reuse_mode: conn_reuse_mode?,
+        timeouts: Timeouts { tcp: tcp?, tcp_fin: tcp_fin?, udp: udp? },
+    })
+}
+
+/// The kernel accepts 2^31 - 1 ticks, and can have 1000 in a second.
+fn timeout(value: &DeValue<'_>) -> Result<u32, Fault> {
+    value::duration_between("1s", "24d")(value)?;
+    value::seconds(value)
 }

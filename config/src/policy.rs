@@ -1,10 +1,10 @@
-//! How a service reacts to failures: `on_failure`, `min_serving`, `slow_start` and `depends`.
+//! How a service reacts to failures: `on_failure`, `expire_after`, `min_serving`, `slow_start` and `depends`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use healthcheck::{MinServing, Monitor, OnFailure, Policy};
+use healthcheck::{Expiry, MinServing, Monitor, OnFailure, Policy};
 use ipvs::{Protocol, Scheduler};
 use toml::de::DeValue;
 
@@ -21,6 +21,11 @@ pub(crate) const HASH_SCHEDULERS: [&str; 2] = ["mh", "sh"];
 /// How long enough realservers must be up before those that `min_serving` kept are removed.
 const RELEASE_DELAY: Duration = Duration::from_secs(10);
 
+/// A realserver that still accepts connections may return in this time, and then continues them.
+const DEFAULT_EXPIRE_AFTER: Duration = Duration::from_secs(30);
+/// A server that shuts down gracefully refuses new connections, and finishes the others.
+const DEFAULT_EXPIRE_QUIESCED_AFTER: Duration = Duration::from_secs(300);
+
 const MIN_FIRST_CHECK_GRACE: Duration = Duration::from_secs(1);
 const MAX_FIRST_CHECK_GRACE: Duration = Duration::from_secs(60);
 
@@ -32,10 +37,12 @@ pub(crate) fn policy(
     is_routed: bool,
 ) -> Result<Policy, Reported> {
     let on_failure = on_failure(section, protocol, is_routed);
+    let expiry = expiry(section, protocol);
     let min_serving = section.optional("min_serving", min_serving);
     let slow_start = slow_start(section, scheduler);
     Ok(Policy {
         on_failure: on_failure?,
+        expiry: expiry?,
         min_serving: min_serving?.unwrap_or_default(),
         slow_start: slow_start?,
         first_check_grace: MIN_FIRST_CHECK_GRACE,
@@ -67,6 +74,24 @@ fn on_failure(
         return Err(section.problems.add(at.span, what, "use \"remove\", or take it out"));
     }
     Ok(at.value)
+}
+
+fn expiry(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Result<Expiry, Reported> {
+    let time = |key| {
+        section.optional(key, |value| match value.as_str() {
+            Some("never") => Ok(None),
+            _ => value::duration(value)
+                .map(Some)
+                .map_err(|fault| Fault::new(fault.what, format!("{}, or write \"never\"", fault.help))),
+        })
+    };
+    let (removed, quiesced) = (time("expire_after"), time("expire_quiesced_after"));
+    // Another realserver can continue a flow of UDP.
+    let default = if protocol? == Protocol::Udp { Duration::ZERO } else { DEFAULT_EXPIRE_AFTER };
+    Ok(Expiry {
+        removed: removed?.unwrap_or(Some(default)),
+        quiesced: quiesced?.unwrap_or(Some(DEFAULT_EXPIRE_QUIESCED_AFTER)),
+    })
 }
 
 fn min_serving(value: &DeValue<'_>) -> Result<MinServing, Fault> {

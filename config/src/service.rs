@@ -47,6 +47,8 @@ const SERVICE: Schema = Schema {
         "drain_timeout",
         "monitor",
         "on_failure",
+        "expire_after",
+        "expire_quiesced_after",
         "min_serving",
         "slow_start",
         "fallback",

@@ -1,5 +1,6 @@
 //! Which checks are due, and how their results change the health of the targets.
 
+mod cross_checks;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -10,12 +11,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use self::cross_checks::{CrossChecks, Failures};
 use self::schedule::{Schedule, Slot};
-use crate::{Health, Monitor, Outcome, RiseFall, Streak};
+use crate::{Check, Code, Health, Monitor, Outcome, RiseFall, Streak};
 
 /// Identifies a check: a monitor at an address. It is repeated, but never runs twice at the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CheckId(u64);
+
+impl CheckId {
+    /// Returns this one, and becomes the next.
+    const fn take(&mut self) -> Self {
+        mem::replace(self, Self(self.0 + 1))
+    }
+}
 
 /// A realserver, or another host, to check.
 #[derive(Clone, Debug)]
@@ -26,8 +35,35 @@ pub struct Target {
     pub monitors: Vec<Arc<Monitor>>,
     /// Its health before a restart, or before its monitors changed.
     pub initial: Health,
-    /// Targets of the same group share [`Counters::durations`](crate::Counters::durations), such as those of a service.
+    /// The service of a realserver. The targets of a group share [`Counters::durations`](crate::Counters::durations), and confirm each
+    /// other's [`Death`].
     pub group: Option<Arc<str>>,
+    /// Whether it is this machine, which answers even without a network.
+    pub is_local: bool,
+}
+
+impl Target {
+    /// A host of unknown health, without a group.
+    #[must_use]
+    pub const fn new(address: SocketAddr, monitors: Vec<Arc<Monitor>>) -> Self {
+        Self { address, monitors, initial: Health::Unknown, group: None, is_local: false }
+    }
+}
+
+/// A realserver is down while others answer, so the cause is not the network of this director.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Death {
+    /// It accepts connections, or a program has checked it.
+    Faulty,
+    /// It refuses connections, or does not answer at all.
+    Unreachable,
+}
+
+/// What the checks of a target have found besides its health.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// Present while it is known to be dead.
+    pub death: Option<Death>,
 }
 
 /// A check that has to start now.
@@ -56,7 +92,7 @@ pub struct LastCheck {
     pub at: Instant,
 }
 
-/// The health of a target changed.
+/// The health of a target changed, or its findings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HealthChange<K> {
     /// The target.
@@ -65,6 +101,8 @@ pub struct HealthChange<K> {
     pub from: Health,
     /// Its health now.
     pub to: Health,
+    /// Its findings now.
+    pub findings: Findings,
     /// The result that changed it. `None` if it has new monitors, which have no result yet.
     pub cause: Option<LastCheck>,
 }
@@ -98,6 +136,9 @@ pub struct Checker<K> {
     checks: BTreeMap<CheckId, Box<CheckState<K>>>,
     next_id: CheckId,
     schedule: Schedule,
+    cross_checks: CrossChecks,
+    /// The cross-checks that [`poll`](Self::poll) returns next.
+    starting: VecDeque<DueCheck>,
     changes: VecDeque<HealthChange<K>>,
     /// The checks that [`renew`](Self::renew) waits for.
     unconfirmed: BTreeSet<CheckId>,
@@ -108,21 +149,32 @@ struct TargetState {
     address: SocketAddr,
     checks: Box<[CheckId]>,
     group: Option<Arc<str>>,
+    is_local: bool,
     health: Health,
+    findings: Findings,
     since: Instant,
 }
 
 impl TargetState {
-    /// Derives the health from the checks again. Returns the former health if it changed.
+    /// Derives health and findings from the checks again. Returns the former health if either changed.
     fn update<K>(&mut self, now: Instant, checks: &BTreeMap<CheckId, Box<CheckState<K>>>) -> Option<Health> {
-        let results =
-            self.checks.iter().filter_map(|id| checks.get(id)).map(|check| check.rise_fall.health());
-        let health = results.min().unwrap_or(Health::Up);
-        if health == self.health {
+        let verdicts = self.checks.iter().filter_map(|id| checks.get(id)).map(|check| check.verdict());
+        let worst = |(health, findings): (Health, Findings), (other_health, other): (Health, Findings)| {
+            (health.min(other_health), Findings { death: findings.death.max(other.death) })
+        };
+        let (health, findings) = verdicts.fold((Health::Up, Findings::default()), worst);
+        if (health, findings) == (self.health, self.findings) {
             return None;
         }
-        self.since = now;
+        if health != self.health {
+            self.since = now;
+        }
+        self.findings = findings;
         Some(mem::replace(&mut self.health, health))
+    }
+
+    fn change<K: Clone>(&self, key: &K, from: Health, cause: Option<LastCheck>) -> HealthChange<K> {
+        HealthChange { key: key.clone(), from, to: self.health, findings: self.findings, cause }
     }
 }
 
@@ -134,6 +186,10 @@ struct CheckState<K> {
     slot: Slot,
     running: bool,
     latest: Option<(Instant, Arc<Outcome>)>,
+    /// `None` if the latest result is no failure.
+    failures: Option<Failures>,
+    /// Whether another realserver has answered since the latest failure, or before it was down.
+    is_confirmed: bool,
     /// The targets that have this check.
     targets: Vec<K>,
 }
@@ -142,6 +198,37 @@ impl<K> CheckState<K> {
     fn last_check(&self) -> Option<LastCheck> {
         let ((at, outcome), streak) = self.latest.clone().zip(self.rise_fall.streak())?;
         Some(LastCheck { monitor: Arc::clone(&self.monitor), outcome, streak, at })
+    }
+
+    fn is_passing(&self) -> bool {
+        self.rise_fall.health() == Health::Up && self.failures.is_none()
+    }
+
+    fn death(&self) -> Option<Death> {
+        let (_, outcome) = self.latest.as_ref()?;
+        let is_unreachable = matches!(outcome.code, Code::L4Connection | Code::L4Timeout);
+        (self.is_confirmed && self.rise_fall.health() == Health::Down).then_some(if is_unreachable {
+            Death::Unreachable
+        } else {
+            Death::Faulty
+        })
+    }
+
+    /// What this check contributes to its targets.
+    fn verdict(&self) -> (Health, Findings) {
+        (self.rise_fall.health(), Findings { death: self.death() })
+    }
+
+    /// Returns whether it passed.
+    fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
+        let passed = outcome.code.passed();
+        self.rise_fall.record(&self.monitor.pace, passed);
+        let latest = now.checked_sub(outcome.took).unwrap_or(now);
+        let first = self.failures.map_or(latest, |failures| failures.first);
+        self.failures = (!passed).then_some(Failures { first, latest });
+        self.is_confirmed &= !passed && self.rise_fall.health() == Health::Down;
+        self.latest = Some((now, Arc::new(outcome)));
+        passed
     }
 
     /// Orders checks by how well they explain the health of a target: down, failing, passing.
@@ -160,6 +247,8 @@ impl<K: Ord + Clone> Checker<K> {
             checks: BTreeMap::new(),
             next_id: CheckId::default(),
             schedule: Schedule::new(seed),
+            cross_checks: CrossChecks::default(),
+            starting: VecDeque::new(),
             changes: VecDeque::new(),
             unconfirmed: BTreeSet::new(),
         }
@@ -208,9 +297,12 @@ impl<K: Ord + Clone> Checker<K> {
                     (state.health, state.since) = (Health::Unknown, now);
                 }
                 (state.address, state.checks, state.group) = (target.address, checks, target.group);
+                state.is_local = target.is_local;
             } else {
-                let Target { address, group, initial: health, .. } = target;
-                self.targets.insert(key, TargetState { address, checks, group, health, since: now });
+                let Target { address, group, is_local, initial: health, .. } = target;
+                let findings = Findings::default();
+                let state = TargetState { address, checks, group, is_local, health, findings, since: now };
+                self.targets.insert(key, state);
             }
         }
         self.checks.retain(|&id, check| {
@@ -224,20 +316,32 @@ impl<K: Ord + Clone> Checker<K> {
         self.changes.retain(|change| self.targets.contains_key(&change.key));
         for (key, target) in &mut self.targets {
             if let Some(from) = target.update(now, &self.checks) {
-                let cause = last_check(&self.checks, &target.checks);
-                self.changes.push_back(HealthChange { key: key.clone(), from, to: target.health, cause });
+                self.changes.push_back(target.change(key, from, last_check(&self.checks, &target.checks)));
             }
         }
+        self.cross_checks.watch(self.targets.values().filter_map(|target| {
+            let mut checks =
+                target.checks.iter().filter_map(|id| Some((self.checks.get(id)?.address.ip(), *id)));
+            let member = checks.find(|(address, _)| !target.is_local && !address.is_loopback());
+            Some((target.group.clone()?, member))
+        }));
     }
 
     fn add_check(&mut self, now: Instant, address: SocketAddr, monitor: Arc<Monitor>) -> CheckId {
-        let id = self.next_id;
-        self.next_id.0 += 1;
+        let id = self.next_id.take();
         let slot = self.schedule.add_first(now, id, &monitor.pace);
-        let rise_fall = RiseFall::default();
-        // Most checks have one target.
-        let targets = Vec::with_capacity(1);
-        let check = CheckState { address, monitor, rise_fall, slot, running: false, latest: None, targets };
+        let check = CheckState {
+            address,
+            monitor,
+            rise_fall: RiseFall::default(),
+            slot,
+            running: false,
+            latest: None,
+            failures: None,
+            is_confirmed: false,
+            // Most checks have one target.
+            targets: Vec::with_capacity(1),
+        };
         self.checks.insert(id, Box::new(check));
         id
     }
@@ -257,7 +361,7 @@ impl<K: Ord + Clone> Checker<K> {
     /// Whether the check still has a target. If not, its running execution can be aborted.
     #[must_use]
     pub fn has(&self, id: CheckId) -> bool {
-        self.checks.contains_key(&id)
+        self.checks.contains_key(&id) || self.cross_checks.is_running(id)
     }
 
     /// The group of each target that has the check.
@@ -269,28 +373,63 @@ impl<K: Ord + Clone> Checker<K> {
     /// Returns the next check to start.
     #[must_use]
     pub fn poll(&mut self, now: Instant) -> Option<DueCheck> {
+        self.start_cross_checks(now);
+        if let Some(check) = self.starting.pop_front() {
+            return Some(check);
+        }
         let (due, id) = self.schedule.pop(now)?;
         let check = self.checks.get_mut(&id)?;
         check.running = true;
         Some(DueCheck { id, address: check.address, monitor: Arc::clone(&check.monitor), due })
     }
 
-    /// Takes a result of a check that continues: a [`Check::Idle`](crate::Check::Idle) whose connection is still open.
+    fn start_cross_checks(&mut self, now: Instant) {
+        let Self { checks, targets, .. } = self;
+        let is_passing = |id: &CheckId| checks.get(id).is_some_and(|check| check.is_passing());
+        let passes = |id| {
+            let target = checks.get(&id).and_then(|check| targets.get(check.targets.first()?));
+            is_passing(&id) && target.is_some_and(|target| target.checks.iter().all(is_passing))
+        };
+        let address_of = |id| Some(checks.get(&id)?.address.ip());
+        for (id, other) in self.cross_checks.start(now, &mut self.next_id, passes, address_of) {
+            let Some(other) = checks.get(&other) else { continue };
+            let monitor = match other.monitor.check {
+                // It would not end.
+                Check::Idle => Arc::new(Monitor { check: Check::Tcp, ..Monitor::clone(&other.monitor) }),
+                _ => Arc::clone(&other.monitor),
+            };
+            self.starting.push_back(DueCheck { id, address: other.address, monitor, due: now });
+        }
+    }
+
+    /// Takes a result of a check that continues: a [`Check::Idle`] whose connection is still open.
     pub fn report(&mut self, now: Instant, id: CheckId, outcome: Outcome) {
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
-        let (before, passed) = (check.rise_fall.health(), outcome.code.passed());
-        check.rise_fall.record(&check.monitor.pace, passed);
+        let before = check.verdict();
+        let passed = check.record(now, outcome);
         if passed == (check.rise_fall.health() == Health::Up) {
             self.unconfirmed.remove(&id);
         }
-        check.latest = Some((now, Arc::new(outcome)));
-        if check.rise_fall.health() != before {
+        if !passed
+            && !check.is_confirmed
+            && let Some(group) = check.targets.iter().find_map(|key| self.targets.get(key)?.group.as_ref())
+        {
+            self.cross_checks.suspect(now, group, id);
+        }
+        if check.verdict() != before {
             self.update_targets(now, id);
         }
     }
 
     /// Takes the final result of a check and schedules the next execution.
     pub fn finish(&mut self, now: Instant, id: CheckId, outcome: Outcome) {
+        if let Some(answer) = self.cross_checks.finish(now, id, outcome.code.passed()) {
+            for &suspect in &answer.suspects {
+                let Some(check) = self.checks.get_mut(&suspect) else { continue };
+                check.is_confirmed |= check.failures.is_some_and(|failures| answer.confirms(failures));
+                self.update_targets(now, suspect);
+            }
+        }
         self.report(now, id, outcome);
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
         check.running = false;
@@ -298,14 +437,13 @@ impl<K: Ord + Clone> Checker<K> {
             self.schedule.add_next(now, id, check.slot, check.rise_fall.interval(&check.monitor.pace));
     }
 
-    /// Updates the targets of a check whose health changed.
+    /// Updates the targets of a check whose health or findings may have changed.
     fn update_targets(&mut self, now: Instant, id: CheckId) {
         let Some(check) = self.checks.get(&id) else { return };
         for key in &check.targets {
             let Some(target) = self.targets.get_mut(key) else { continue };
             if let Some(from) = target.update(now, &self.checks) {
-                let (to, cause) = (target.health, check.last_check());
-                self.changes.push_back(HealthChange { key: key.clone(), from, to, cause });
+                self.changes.push_back(target.change(key, from, check.last_check()));
             }
         }
     }
@@ -319,7 +457,8 @@ impl<K: Ord + Clone> Checker<K> {
     /// When [`poll`](Self::poll) will return the next check.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.schedule.timeout()
+        let starting = self.starting.front().map(|check| check.due);
+        [starting, self.cross_checks.timeout(), self.schedule.timeout()].into_iter().flatten().min()
     }
 
     /// The health of a target.

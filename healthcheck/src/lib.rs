@@ -13,6 +13,7 @@ mod checker;
 pub mod child;
 #[cfg(feature = "io")]
 mod dialer;
+mod expiry;
 mod monitor;
 #[cfg(feature = "io")]
 mod neighbour;
@@ -27,7 +28,10 @@ mod slow_start;
 #[cfg(feature = "io")]
 pub mod tls;
 
-pub use checker::{CheckId, Checker, DueCheck, HealthChange, LastCheck, Target, TargetHealth};
+pub use checker::{
+    CheckId, Checker, Death, DueCheck, Findings, HealthChange, LastCheck, Target, TargetHealth,
+};
+pub use expiry::Expiry;
 pub use monitor::*;
 pub use outcome::{Code, Outcome};
 #[cfg(feature = "io")]

@@ -135,8 +135,7 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
     /// Returns a handle, a receiver of health changes, and the task. The task needs a tokio runtime with timers and
     /// I/O. It is most efficient in a single-threaded runtime of its own, because no check wakes another thread there.
     ///
-    /// Changes come in batches. While the receiver is busy, several changes of a target are merged, and dropped if its
-    /// health is the same again.
+    /// Changes come in batches. While the receiver is busy, several changes of a target are merged.
     pub fn new<P, F>(
         seed: u64,
         limit: NonZeroUsize,
@@ -352,9 +351,6 @@ where
             match self.changes.entry(change.key.clone()) {
                 Entry::Vacant(entry) => {
                     entry.insert(change);
-                }
-                Entry::Occupied(entry) if entry.get().from == change.to => {
-                    entry.remove();
                 }
                 Entry::Occupied(mut entry) => {
                     let from = entry.get().from;

@@ -12,14 +12,16 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Health;
 use crate::slow_start::SlowStart;
+use crate::{Death, Expiry, Health};
 
 /// How a service treats its realservers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// What happens to a realserver whose checks fail.
     pub on_failure: OnFailure,
+    /// When the connections of a dead realserver end.
+    pub expiry: Expiry,
     /// How many realservers serve at least, even if their checks fail.
     pub min_serving: MinServing,
     /// How long the weight of a realserver that comes up takes to rise to its full value.
@@ -96,6 +98,8 @@ pub struct Member {
     pub health: Health,
     /// Since when `health` is the same. `None` if it has no checks, so that its health cannot change.
     pub since: Option<Instant>,
+    /// Whether it is dead, and since when this is known.
+    pub death: Option<(Death, Instant)>,
 }
 
 impl Member {
@@ -134,6 +138,8 @@ pub struct MemberState {
     pub status: Status,
     /// Why.
     pub reason: Reason,
+    /// Whether it is dead for so long that its connections end.
+    pub is_expired: bool,
 }
 
 impl MemberState {
@@ -149,6 +155,7 @@ impl MemberState {
             entry: TableEntry::Serving { weight: reduced_weight.unwrap_or(member.weight) },
             status,
             reason,
+            is_expired: false,
         }
     }
 
@@ -167,7 +174,7 @@ impl MemberState {
             (None, Health::Unknown, _) => (waiting, Status::Probing, Reason::AwaitingFirstChecks),
             (None, Health::Up, _) => (TableEntry::Quiesced, Status::Up, Reason::NoWeight),
         };
-        Self { entry, status, reason }
+        Self { entry, status, reason, is_expired: false }
     }
 }
 
@@ -317,13 +324,17 @@ impl<K: Ord + Clone> ServingSet<K> {
         };
 
         let state = |(key, member): (K, Member)| {
-            let state = match serving.get(&key) {
+            let mut state = match serving.get(&key) {
                 Some(ServingMember { slow_start, .. }) => {
                     let weight = slow_start.map(|it| it.weight(now, policy.slow_start, member.weight));
                     MemberState::serving(&member, weight)
                 }
                 None => MemberState::not_serving(&member, policy.on_failure, self.quiesced.contains(&key)),
             };
+            let dead = member.since.zip(member.death);
+            let deadline = dead.and_then(|(down, death)| policy.expiry.deadline(state.entry, down, death));
+            state.is_expired = deadline.is_some_and(|deadline| deadline <= now);
+            timeout = timeout.into_iter().chain(deadline.filter(|_| !state.is_expired)).min();
             (key, state)
         };
         let members: BTreeMap<K, MemberState> = members.into_iter().map(state).collect();

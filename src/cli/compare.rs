@@ -18,6 +18,7 @@ use super::client;
 use crate::checks::Checks;
 use crate::config::{Config, Realserver, VirtualService};
 use crate::health::{HealthTracker, Key};
+use crate::kernel::KernelState;
 use crate::liveness::Liveness;
 use crate::state::Store;
 
@@ -46,7 +47,7 @@ pub(super) fn compare(path: &Path) -> anyhow::Result<ExitCode> {
 async fn check_realservers(config: &Config) -> anyhow::Result<HealthByKey> {
     let checks =
         Checks::start(&Store::default_directory(), Liveness::default()).context("start the checks")?;
-    checks.watch(config, &HealthTracker::default()).await;
+    checks.watch(config, &HealthTracker::default(), &KernelState::default()).await;
     let grace = config.services.iter().map(|service| service.policy.first_check_grace).max();
     let deadline = Instant::now() + grace.unwrap_or_default() + Duration::from_secs(1);
     loop {

@@ -103,7 +103,7 @@ impl Director {
         before: &BTreeMap<&Key, (Option<MemberState>, Option<Instant>)>,
     ) {
         let mut counts = BTreeMap::new();
-        for change in changes {
+        for change in changes.iter().filter(|change| change.from != change.to) {
             let (kind, effect) = match (&change.key, change.to) {
                 (_, Health::Unknown) => continue,
                 (Key::Realserver(service, realserver), to) => {

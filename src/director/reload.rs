@@ -122,7 +122,7 @@ impl Director {
         (self.config, self.health, self.routed_vips) = (config, health, routed_vips);
         self.health.retain(&self.config);
         self.file = ActiveConfig::of(&self.config, Timestamp::now());
-        self.checks.watch(&self.config, &self.health).await;
+        self.checks.watch(&self.config, &self.health, self.reconciler.observed()).await;
         self.alerts.reload(&self.config);
         Ok(message.join("\n"))
     }

@@ -16,7 +16,13 @@ fn service(name: &str, octet: u8, more: &str) -> String {
 }
 
 fn down(key: Key) -> HealthChange<Key> {
-    HealthChange { key, from: Health::Up, to: Health::Down, cause: None }
+    HealthChange {
+        findings: healthcheck::Findings::default(),
+        key,
+        from: Health::Up,
+        to: Health::Down,
+        cause: None,
+    }
 }
 
 #[test]
@@ -83,6 +89,7 @@ fn a_new_realserver_waits_for_its_first_checks_for_a_limited_time() {
     let name = &two.services[0].name;
     let [old, new] = [0, 1].map(|index| &two.services[0].realservers[index].name);
     let up = HealthChange {
+        findings: healthcheck::Findings::default(),
         key: Key::Realserver(name.clone(), old.clone()),
         from: Health::Unknown,
         to: Health::Up,
@@ -129,7 +136,7 @@ fn a_realserver_without_monitor_counts_towards_min_serving() {
     let service = &config.services[0];
     let change = |index: usize, from, to| {
         let key = Key::Realserver(service.name.clone(), service.realservers[index].name.clone());
-        HealthChange { key, from, to, cause: None }
+        HealthChange { findings: healthcheck::Findings::default(), key, from, to, cause: None }
     };
     let statuses = |health: &mut HealthTracker, at| {
         health.update(at, &config, &Overrides::default(), None);

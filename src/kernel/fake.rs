@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ipvs::{Op, ServiceId, Statistics};
+use ipvs::{Endpoint, Op, ServiceId, Statistics, Table};
 
 use super::{
     Applied, Counters, DestinationCounters, Failure, InterfaceAddress, Kernel, KernelChange, KernelError,
@@ -26,6 +26,8 @@ pub struct World {
     pub failing_reads: usize,
     /// The number of attempted changes.
     pub writes: usize,
+    /// The table at each time that the connections of deleted destinations were ended.
+    pub expiries: Vec<Table>,
     pub announced: Vec<InterfaceAddress>,
     /// The changes of another program, made once after the next change of lvsd.
     pub foreign_change: Option<fn(&mut KernelState)>,
@@ -142,6 +144,12 @@ impl Kernel for Fake {
             change(&mut self.world().actual);
         }
         Applied { actual: self.read(), failures: failures.unwrap_or_default() }
+    }
+
+    fn expire_connections(&mut self, _: &BTreeSet<Endpoint>) -> Result<(), KernelError> {
+        let world = &mut *self.world();
+        world.expiries.push(world.actual.table.clone());
+        Ok(())
     }
 
     fn has_changed(&mut self) -> Result<bool, KernelError> {

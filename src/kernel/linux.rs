@@ -3,18 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use failover::packet::{PacketError, PacketSocket};
-use ipvs::{Connection, Op, ServiceId};
+use ipvs::{Connection, Endpoint, Op, ServiceId, Timeouts};
 
 use super::address::Addresses;
 use super::conflicts::ConflictDetector;
+use super::expiry::{self, Clients};
 use super::ipvs_changes::{ChangeDetector, Version};
 use super::local_routes::LocalRoutes;
 use super::rtnetlink::{self, Notices, Route};
 use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
-use super::sysctl::{Sysctl, Sysctls};
+use super::sysctl::{Sysctl, Sysctls, Value};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
 use super::{Applied, Counters, Failure, Kernel, KernelError, announcement_schedule};
@@ -210,10 +212,14 @@ impl Linux {
     fn read_sysctls(&mut self) -> Result<(), KernelError> {
         self.sysctl_files = None;
         let mut values = BTreeMap::new();
+        let has_timeouts = self.observed_sysctls.iter().any(Sysctl::is_timeout);
+        let timeouts = has_timeouts.then(|| self.ipvs.timeouts()).transpose().map_err(KernelError::new)?;
         for sysctl in &self.observed_sysctls {
-            if let Some(value) = self.sysctls.read(sysctl).map_err(KernelError::new)? {
-                values.insert(sysctl.clone(), value);
-            }
+            let value = match sysctl.field_of(&mut timeouts.unwrap_or_default()) {
+                Some(seconds) => Some((*seconds).into()),
+                None => self.sysctls.read(sysctl).map_err(KernelError::new)?,
+            };
+            values.extend(value.map(|value| (sysctl.clone(), value)));
         }
         if values != self.state.sysctls {
             Arc::make_mut(&mut self.state).sysctls = values;
@@ -221,12 +227,19 @@ impl Linux {
         Ok(())
     }
 
+    fn write_sysctl(&mut self, sysctl: &Sysctl, value: &Value) -> Result<(), KernelError> {
+        let mut timeouts = Timeouts::default();
+        let Some(seconds) = sysctl.field_of(&mut timeouts) else {
+            return self.sysctls.write(sysctl, value).map(drop).map_err(KernelError::new);
+        };
+        *seconds = value.to_string().parse().map_err(KernelError::new)?;
+        self.ipvs.set_timeouts(timeouts).map_err(KernelError::new)
+    }
+
     fn make_change(&mut self, change: &KernelChange, failures: &mut Vec<Failure>) -> Result<(), KernelError> {
         let result = match change {
             KernelChange::Table(ops) => return self.change_table(ops, failures),
-            KernelChange::Sysctl(sysctl, value) => {
-                self.sysctls.write(sysctl, value).map(drop).map_err(KernelError::new)
-            }
+            KernelChange::Sysctl(sysctl, value) => self.write_sysctl(sysctl, value),
             KernelChange::AddAddress(address) => {
                 self.addresses.add(&address.interface, address.net).map_err(KernelError::new)
             }
@@ -332,6 +345,20 @@ impl Kernel for Linux {
         Applied { actual: read.map(|()| Arc::clone(&self.state)), failures }
     }
 
+    fn expire_connections(&mut self, realservers: &BTreeSet<Endpoint>) -> Result<(), KernelError> {
+        let trigger =
+            expiry::trigger(&self.state).ok_or_else(|| KernelError("no firewall mark is free".into()))?;
+        let buckets = self.ipvs.info().map_err(KernelError::new)?.connection_table_size;
+        let clients = Clients::of(realservers);
+        let before = self.sysctls.write(&Sysctl::ExpireNodestConn, &true.into()).map_err(KernelError::new)?;
+        let mut failures = Vec::new();
+        let changed = self.change_table(&trigger, &mut failures);
+        thread::sleep(expiry::duration(&self.state, buckets));
+        self.write_sysctl(&Sysctl::ExpireNodestConn, &before)?;
+        clients.tickle();
+        failures.first().map_or(changed, |failure| Err(KernelError::new(failure)))
+    }
+
     fn has_changed(&mut self) -> Result<bool, KernelError> {
         let before = Arc::clone(&self.state);
         self.process_notices()?;
@@ -340,6 +367,7 @@ impl Kernel for Linux {
             Arc::make_mut(&mut self.state).routes += 1;
         }
         if !self.sysctl_files.as_ref().is_some_and(|files| files.iter().all(WatchedFile::is_unchanged)) {
+            // A timeout has no file, so it is read each time.
             let files = self.observed_sysctls.iter().map(|sysctl| self.sysctls.watch(sysctl)).collect();
             self.read_sysctls()?;
             self.sysctl_files = files;

@@ -1,4 +1,4 @@
-//! Reads and writes the sysctls that a director needs.
+//! Reads and writes the sysctls that a director needs. The timeouts of IPVS count as sysctls, although only netlink has them.
 
 #[cfg(test)]
 mod tests;
@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use ipvs::Timeouts;
 use serde::{Deserialize, Serialize};
 use strum::{EnumIter, IntoEnumIterator};
 
@@ -50,14 +51,24 @@ pub enum Sysctl {
     SyncPorts,
     /// Whether it omits the connections of persistent clients.
     SyncPersistMode,
-    /// Whether IPVS ignores all packets while a backup daemon runs.
-    BackupOnly,
     /// Whether IPVS accepts TCP connections whose beginning it has not seen.
     SloppyTcp,
     /// The same for SCTP.
     SloppySctp,
     /// Whether IPVS selects a realserver for ICMP errors that belong to no connection it knows.
     ScheduleIcmp,
+    /// Whether IPVS ignores all packets while a backup daemon runs.
+    BackupOnly,
+    /// Whether the kernel ends the connections of all deleted destinations whenever one is deleted.
+    ExpireNodestConn,
+    /// In which states a connection gets another realserver if its client uses the port again.
+    ConnReuseMode,
+    /// For how many seconds IPVS keeps an established TCP connection without packets.
+    TcpTimeout,
+    /// The same after a FIN.
+    TcpFinTimeout,
+    /// The same for UDP.
+    UdpTimeout,
 }
 
 /// The value of a sysctl.
@@ -79,6 +90,12 @@ impl From<bool> for Value {
 impl From<&str> for Value {
     fn from(numbers: &str) -> Self {
         Self::Numbers(numbers.to_owned())
+    }
+}
+
+impl From<u32> for Value {
+    fn from(number: u32) -> Self {
+        Self::Numbers(number.to_string())
     }
 }
 
@@ -119,7 +136,27 @@ impl Sysctl {
             Self::SloppyTcp => ("net/ipv4/vs/sloppy_tcp", Switch),
             Self::SloppySctp => ("net/ipv4/vs/sloppy_sctp", Switch),
             Self::ScheduleIcmp => ("net/ipv4/vs/schedule_icmp", Switch),
+            Self::ExpireNodestConn => ("net/ipv4/vs/expire_nodest_conn", Switch),
+            Self::ConnReuseMode => ("net/ipv4/vs/conn_reuse_mode", Numbers),
+            Self::TcpTimeout => ("tcp_timeout", Numbers),
+            Self::TcpFinTimeout => ("tcp_fin_timeout", Numbers),
+            Self::UdpTimeout => ("udp_timeout", Numbers),
         }
+    }
+
+    /// Its field in `timeouts`, if it is one of them.
+    pub const fn field_of<'a>(&self, timeouts: &'a mut Timeouts) -> Option<&'a mut u32> {
+        match self {
+            Self::TcpTimeout => Some(&mut timeouts.tcp),
+            Self::TcpFinTimeout => Some(&mut timeouts.tcp_fin),
+            Self::UdpTimeout => Some(&mut timeouts.udp),
+            _ => None,
+        }
+    }
+
+    #[must_use]
+    pub fn is_timeout(&self) -> bool {
+        self.field_of(&mut Timeouts::default()).is_some()
     }
 
     const fn interface(&self) -> Option<&Interface> {

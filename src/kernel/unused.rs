@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ipvs::ServiceId;
+use ipvs::{Endpoint, ServiceId};
 
 use super::{
     Applied, Counters, InterfaceAddress, Kernel, KernelChange, KernelError, KernelState, Route, Sysctl,
@@ -26,6 +26,10 @@ impl Kernel for Unused {
 
     fn apply(&mut self, _: &[KernelChange]) -> Applied {
         Applied { actual: Ok(Arc::default()), failures: Vec::new() }
+    }
+
+    fn expire_connections(&mut self, _: &BTreeSet<Endpoint>) -> Result<(), KernelError> {
+        Ok(())
     }
 
     fn has_changed(&mut self) -> Result<bool, KernelError> {

@@ -62,6 +62,7 @@ impl Reconciler {
                 return Err(ApplyError::Failed(failures));
             }
         };
+        self.expiry.note_deletions(&changes, &before);
         self.observed = before;
         if !cut {
             self.report_started_drains(&state, cause);

@@ -175,6 +175,7 @@ pub fn summary(changes: &[KernelChange]) -> String {
     for change in changes {
         let mut count = |verb, noun| *counts.entry((verb, noun)).or_default() += 1;
         match change {
+            KernelChange::Sysctl(sysctl, _) if sysctl.is_timeout() => count(Verb::Changed, "timeout"),
             KernelChange::Sysctl(..) => count(Verb::Changed, "sysctl"),
             KernelChange::AddAddress(_) => count(Verb::Added, "address"),
             KernelChange::RemoveAddress(_) => count(Verb::Removed, "address"),

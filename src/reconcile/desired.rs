@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use healthcheck::{Decision, OnFailure, Reason, Status, Substitute, TableEntry};
-use ipvs::{Destination, Endpoint, Family, Forward, ServiceEntry, ServiceId, Table, Weight};
+use ipvs::{Destination, Endpoint, Family, Forward, ServiceEntry, ServiceId, Table, Timeouts, Weight};
 use sha2::{Digest, Sha256};
 
 use crate::config::{Config, Interface, Name, Realserver, VirtualService};
@@ -20,6 +20,10 @@ use crate::state::HashWeights;
 
 /// In seconds. The copy of a connection expires earlier than the connection itself by at most this time.
 const SYNC_REFRESH_PERIOD: &str = "10";
+
+/// The `conn_reuse_mode` for connections whose replies bypass the director. IPVS sees only the client's FIN, and would send the next
+/// connection from this port to the same realserver for two minutes, even to one that is gone.
+const REUSE_AFTER_FIN: u32 = 3;
 
 /// All groups. This is also systemd's default.
 const PING_GROUP_RANGE: &str = "0 2147483647";
@@ -33,12 +37,22 @@ pub struct Desired {
     pub cluster_addresses: BTreeSet<InterfaceAddress>,
     pub sysctls: BTreeMap<Sysctl, Value>,
     pub hash_weights: HashWeights,
+    /// The realservers that are down and do not serve, by service.
+    pub(super) failed: BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
     /// The services without enough realservers. Those that left the configuration continue to serve.
     pub(super) understaffed: BTreeSet<ServiceId>,
     /// For each service with the scheduler `mh`, a digest of what determines the realserver of a client.
     pub(super) assignments: BTreeMap<ServiceId, [u8; 32]>,
     /// The routes of routed VIPs.
     pub routes: Routes,
+}
+
+/// What happens to the connections of a realserver that is down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Failed {
+    /// It is not in the table. They continue if it returns with this destination.
+    Suspended(Destination),
+    Expired,
 }
 
 /// What lvsd knows about a service in addition to the IPVS table.
@@ -141,9 +155,24 @@ impl Desired {
                 self.hash_weights.remove(&id);
                 self.hash_weights.extend((!weights.is_empty()).then_some((id, weights)));
             }
+            let failed: BTreeMap<_, _> = service
+                .realservers_of(id)
+                .filter_map(|it| Some((it.endpoint, failed(it, decision?)?)))
+                .collect();
+            self.failed.remove(&id);
+            self.failed.extend((!failed.is_empty()).then_some((id, failed)));
             self.table.insert(id, entry);
         }
     }
+}
+
+fn failed(realserver: &Realserver, decision: &Decision<Name>) -> Option<Failed> {
+    let member = decision.members.get(&realserver.name)?;
+    if member.is_expired {
+        return Some(Failed::Expired);
+    }
+    let is_suspended = member.entry == TableEntry::Absent && member.status == Status::Down;
+    is_suspended.then_some(Failed::Suspended(realserver.destination))
 }
 
 /// Whether new connections get a server.
@@ -243,6 +272,21 @@ pub fn sysctls(config: &Config, egress: &BTreeSet<Interface>) -> BTreeMap<Sysctl
         sysctls.extend(used.map(|interface| (Sysctl::SendRedirects(interface.clone()), false.into())));
         sysctls.insert(Sysctl::SendRedirectsAll, false.into());
     }
+    let forwarding = || config.services.iter().filter(|service| !service.ids.is_empty());
+    if forwarding().next().is_some() {
+        // With 1, each deletion would end the connections of realservers that may return, and of those that `mh` needs in another order.
+        sysctls.insert(Sysctl::ExpireNodestConn, false.into());
+    }
+    let mut realservers = forwarding().flat_map(|service| &service.realservers);
+    let is_direct =
+        realservers.any(|it| matches!(it.destination.forward, Forward::Route | Forward::Tunnel(_)));
+    let reuse_mode = config.host.conn_reuse_mode.or_else(|| is_direct.then_some(REUSE_AFTER_FIN));
+    sysctls.extend(reuse_mode.map(|mode| (Sysctl::ConnReuseMode, mode.into())));
+    let Timeouts { tcp, tcp_fin, udp } = config.host.timeouts;
+    let timeouts = [(Sysctl::TcpTimeout, tcp), (Sysctl::TcpFinTimeout, tcp_fin), (Sysctl::UdpTimeout, udp)];
+    sysctls.extend(
+        timeouts.into_iter().filter(|(_, seconds)| *seconds > 0).map(|(it, seconds)| (it, seconds.into())),
+    );
     if config.services.iter().any(VirtualService::runs_programs) {
         sysctls.insert(Sysctl::PingGroupRange, PING_GROUP_RANGE.into());
     }

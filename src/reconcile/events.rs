@@ -137,7 +137,7 @@ impl Reconciler {
         self.set_error(Some(error.to_string()), cause);
     }
 
-    fn set_error(&mut self, error: Option<String>, cause: Cause) {
+    pub(super) fn set_error(&mut self, error: Option<String>, cause: Cause) {
         if error.as_ref() == self.error.as_ref().map(|(_, known)| known) {
             return;
         }
@@ -149,7 +149,7 @@ impl Reconciler {
         self.error = error.map(|error| (Timestamp::now(), error));
     }
 
-    fn service_name(&self, id: ServiceId) -> String {
+    pub(super) fn service_name(&self, id: ServiceId) -> String {
         match self.state.services.get(&id) {
             Some(owned) => format!("{} ({id})", owned.name),
             None => id.to_string(),

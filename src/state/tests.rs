@@ -172,3 +172,12 @@ fn a_failed_write_leaves_the_old_state() {
     assert!(error.to_string().contains("state.json"), "{error}");
     assert_eq!(store.load().unwrap(), Found::State(State::default()));
 }
+
+#[test]
+fn sysctls_that_the_first_releases_refuse_have_a_field_of_their_own() {
+    let sysctls = [(Sysctl::Ipv4Forward, false.into()), (Sysctl::TcpTimeout, 900.into())].into();
+    let state = State { sysctls, ..State::default() };
+    let json = serde_json::to_value(&state).unwrap();
+    assert_eq!(json["sysctls"], serde_json::json!({ "net.ipv4.ip_forward": false }));
+    assert_eq!(serde_json::from_value::<State>(json).unwrap(), state);
+}

@@ -93,6 +93,12 @@ impl Connection {
         Ok(String::from_utf8_lossy(&body).trim_end().to_owned())
     }
 
+    /// Sends nothing, and waits for so long for the end of the connection.
+    pub(crate) fn wait_for_end(&mut self, timeout: Duration) -> io::Result<usize> {
+        self.stream.get_ref().set_read_timeout(Some(timeout))?;
+        self.stream.read(&mut [0])
+    }
+
     /// Closes the connection with a RST segment, so that IPVS forgets it at once.
     pub(crate) fn reset(self) {
         let socket = Socket::from(self.stream.into_inner());
@@ -104,6 +110,10 @@ impl Connection {
 pub(crate) struct Datagrams(UdpSocket);
 
 impl Datagrams {
+    pub(crate) fn set_timeout(&self, timeout: Duration) {
+        self.0.set_read_timeout(Some(timeout)).expect("an option of every socket");
+    }
+
     /// Sends one datagram and returns the name in the answer.
     pub(crate) fn request(&self) -> io::Result<String> {
         let mut answer = [0; 64];

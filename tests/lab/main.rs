@@ -19,6 +19,7 @@ mod wait;
 
 mod cluster;
 mod daemon;
+mod dead_realservers;
 mod discovery;
 mod drain;
 mod drift;
@@ -45,6 +46,7 @@ mod snat;
 mod startup_errors;
 mod sync;
 mod systemd;
+mod timeouts;
 mod udp;
 mod unprivileged;
 

@@ -77,7 +77,7 @@ impl Table {
                 Ok(())
             }
             Command::SetTimeouts(_) => {
-                Err("lvsd does not change these timeouts: keep this command".to_owned())
+                Err("write `tcp_timeout`, `tcp_fin_timeout` and `udp_timeout` in [host]".to_owned())
             }
             Command::StartDaemon(_) | Command::StopDaemon(_) => {
                 Err("not needed: the directors of a cluster synchronise connections by themselves".to_owned())

@@ -17,7 +17,7 @@ use syntax::Directive;
 
 /// Global settings that lvsd does not have, with an alternative.
 const UNSUPPORTED: [(&str, &str); 13] = [
-    ("lvs_timeouts", "lvsd does not change these timeouts: run `ipvsadm --set` at the start of the system"),
+    ("lvs_timeouts", "write `tcp_timeout`, `tcp_fin_timeout` and `udp_timeout` in [host]"),
     ("startup_script", "use a unit of systemd that runs before lvsd"),
     ("shutdown_script", "use a unit of systemd"),
     ("net_namespace", "use `NetworkNamespacePath` in the unit of lvsd"),

@@ -1,3 +1,5 @@
+mod deaths;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -37,7 +39,7 @@ fn server(number: u16) -> SocketAddr {
 }
 
 fn target(number: u16, monitors: &[Arc<Monitor>]) -> Target {
-    Target { address: server(number), monitors: monitors.to_vec(), initial: Health::Unknown, group: None }
+    Target::new(server(number), monitors.to_vec())
 }
 
 fn target_with(number: u16, monitors: &[Arc<Monitor>], initial: Health) -> Target {

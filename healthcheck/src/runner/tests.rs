@@ -26,7 +26,7 @@ fn target(number: u8, check: Check) -> (u8, Target) {
     let monitor = Arc::new(Monitor { check, address: None, port: None, origin, timeout, pace });
     let realserver = SocketAddr::from(([10, 0, 0, number], 80));
     let group = Some(Arc::from(if number.is_multiple_of(2) { "even" } else { "odd" }));
-    (number, Target { address: realserver, monitors: vec![monitor], initial: Health::Unknown, group })
+    (number, Target { group, ..Target::new(realserver, vec![monitor]) })
 }
 
 fn tcp(numbers: impl IntoIterator<Item = u8>) -> Vec<(u8, Target)> {
@@ -167,7 +167,7 @@ async fn a_busy_receiver_delays_no_check_and_gets_merged_changes() {
     assert!(handle.overview().await.unwrap().counters.lateness.count > 50);
 
     assert_eq!(changes(&mut receiver).await, [(0, Health::Unknown, Health::Up)]);
-    assert_eq!(changes(&mut receiver).await, [(1, Health::Unknown, Health::Up)]);
+    assert_eq!(changes(&mut receiver).await, [(0, Health::Up, Health::Up), (1, Health::Unknown, Health::Up)]);
     assert!(receiver.is_empty());
 }
 

@@ -7,12 +7,13 @@ use super::{
     Decision, Member, MinServing, OnFailure, Override, Policy, Reason, ServingSet, Status, Substitute,
     TableEntry,
 };
-use crate::Health;
+use crate::{Death, Expiry, Health};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 const POLICY: Policy = Policy {
     on_failure: OnFailure::Remove,
+    expiry: Expiry { removed: Some(Duration::from_secs(30)), quiesced: Some(Duration::from_secs(300)) },
     min_serving: MinServing::Count(0),
     slow_start: None,
     first_check_grace: Duration::from_secs(3),
@@ -41,14 +42,19 @@ impl World {
     }
 
     /// Lets time pass and then changes members: `a+` up, `a-` down, `a?` unknown, `a=` with weight 10 and `a0`
-    /// without, `a.` draining, `ax` disabled, `ae` enabled.
+    /// without, `a.` draining, `ax` disabled, `ae` enabled, `au` unreachable, `af` faulty.
     fn step(&mut self, seconds: u32, changes: &str) -> Decision<char> {
         self.now += SECOND * seconds;
         for change in changes.split_whitespace() {
             let mut chars = change.chars();
             let key = chars.next().unwrap();
-            let fresh =
-                Member { weight: 1, overridden: None, health: Health::Unknown, since: Some(self.now) };
+            let fresh = Member {
+                weight: 1,
+                overridden: None,
+                health: Health::Unknown,
+                since: Some(self.now),
+                death: None,
+            };
             let member = self.members.entry(key).or_insert(fresh);
             for what in chars {
                 let mut turn = |health| (member.health, member.since) = (health, Some(self.now));
@@ -61,6 +67,8 @@ impl World {
                     '.' => member.overridden = Some(Override::Drain),
                     'x' => member.overridden = Some(Override::Disable),
                     'e' => member.overridden = None,
+                    'u' => member.death = Some((Death::Unreachable, self.now)),
+                    'f' => member.death = Some((Death::Faulty, self.now)),
                     _ => panic!("{change}"),
                 }
             }
@@ -342,6 +350,7 @@ fn policies() -> impl Strategy<Value = Policy> {
     let on_failure = prop_oneof![Just(OnFailure::Remove), Just(OnFailure::Quiesce)];
     (on_failure, min_serving, prop::option::of(seconds(20)), seconds(5), seconds(10)).prop_map(
         |(on_failure, min_serving, slow_start, first_check_grace, release_delay)| Policy {
+            expiry: POLICY.expiry,
             on_failure,
             min_serving,
             slow_start,
@@ -419,5 +428,31 @@ proptest! {
         }
         world.now += 1000 * SECOND;
         prop_assert_eq!(world.decide(), decision);
+    }
+}
+
+#[test]
+fn connections_expire_by_the_kind_of_death_and_the_entry() {
+    let quiesce = Policy { on_failure: OnFailure::Quiesce, ..POLICY };
+    let never = Policy { expiry: Expiry::default(), ..POLICY };
+    // (name, policy, what happens to a member, seconds until its connections end)
+    let table = [
+        ("unreachable", POLICY, "a-u", Some(0)),
+        ("faulty", POLICY, "a-f", Some(30)),
+        ("not known to be dead", POLICY, "a-", None),
+        ("quiesced", quiesce, "a-u", Some(300)),
+        ("quiesced, and still answers", quiesce, "a-f", None),
+        ("drained", POLICY, "a.-u", Some(300)),
+        ("held", Policy { min_serving: MinServing::Count(2), ..POLICY }, "a-u", None),
+        ("switched off", never, "a-u", None),
+    ];
+    for (name, policy, change, seconds) in table {
+        let mut world = World::new(policy, "a+ b+");
+        let is_expired = world.step(10, change).members[&'a'].is_expired;
+        assert_eq!(is_expired, seconds == Some(0), "{name}");
+        let timeout = seconds.filter(|_| !is_expired).map(|seconds| world.now + seconds * SECOND);
+        assert_eq!(world.serving_set.poll_timeout(), timeout, "{name}");
+        let later = world.step(seconds.unwrap_or(86_400), "");
+        assert_eq!(later.members[&'a'].is_expired, seconds.is_some(), "{name}");
     }
 }

@@ -25,6 +25,7 @@ const HARMLESS: &str = "\
     min_serving monitor multiplier name netmask no_quorum_policy nodes on on_acquire on_failure on_release one_packet out period \
     persistent ping pool port preempt_delay prefer protocol realservers record rise role routed scheduler \
     send_redirects service services slow_start snat sni source source_nat status stickiness sync tie_break \
+    conn_reuse_mode expire_after expire_quiesced_after tcp_fin_timeout tcp_timeout udp_timeout \
     timeout to tunnel type up_after upper_threshold verify version vip warntime weight withdraw_delay within";
 
 /// The keys of tables whose own keys are names.

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Code, LastCheck, Outcome, Streak};
+use healthcheck::{Code, Death, LastCheck, Outcome, Streak};
 use ipvs::{Endpoint, ServiceId, Table, Weight};
 
 use super::*;
@@ -84,6 +84,7 @@ fn change(director: &Director, number: u8, to: Health) -> HealthChange<Key> {
     let streak = Streak { passed: to == Health::Up, length: 3, of: 3.try_into().unwrap() };
     let realserver = &service.realservers[usize::from(number) - 1];
     HealthChange {
+        findings: healthcheck::Findings::default(),
         key: Key::Realserver(service.name.clone(), realserver.name.clone()),
         from: Health::Unknown,
         to,
@@ -337,4 +338,62 @@ async fn a_refused_file_changes_neither_weights_nor_health() {
     assert_eq!(director.health.connectivity(None).1, None);
     set_health(&mut director, 1, Health::Down);
     assert_eq!(machine.table(), [(2, 1), (3, 5)]);
+}
+
+fn set_dead(director: &mut Director, number: u8, death: Death) {
+    let mut change = change(director, number, Health::Down);
+    change.findings.death = Some(death);
+    director.on_health_changes(&[change]);
+}
+
+/// Lets the director end connections. Returns the realservers that kept theirs, each time that it did.
+async fn expire(machine: &Machine, director: &mut Director, seconds: u64) -> Vec<Vec<String>> {
+    for _ in 0..2 {
+        director.on_timeout(Instant::now() + Duration::from_secs(seconds)).await;
+    }
+    let tables = std::mem::take(&mut machine.kernel.world().expiries);
+    let kept = |table: &Table| {
+        table.values().flat_map(|it| it.destinations.keys()).map(|it| it.address().to_string()).collect()
+    };
+    tables.iter().map(kept).collect()
+}
+
+#[tokio::test]
+async fn only_the_connections_of_dead_realservers_end() {
+    let machine = Machine::new("");
+    let mut director = machine.start().await;
+    set_health_of_all(&mut director, Health::Up);
+    set_dead(&mut director, 1, Death::Faulty);
+    assert!(expire(&machine, &mut director, 1).await.is_empty());
+    set_dead(&mut director, 2, Death::Unreachable);
+    assert_eq!(expire(&machine, &mut director, 1).await, [["10.0.0.1", "10.0.0.3"]]);
+    assert_eq!(machine.table(), [(3, 5)]);
+    assert_eq!(expire(&machine, &mut director, 31).await, [["10.0.0.3"]]);
+    assert!(expire(&machine, &mut director, 600).await.is_empty());
+    assert_eq!(machine.events(Kind::ConnectionsExpired).len(), 2);
+    assert_eq!(machine.events(Kind::DriftRepaired), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_quiesced_realserver_stays_in_the_table_after_its_connections_have_ended() {
+    let machine =
+        Machine { scheduler: "mh", ..Machine::new("on_failure = 'quiesce'\nexpire_quiesced_after = '1m'") };
+    let mut director = machine.start().await;
+    set_health_of_all(&mut director, Health::Up);
+    set_dead(&mut director, 1, Death::Unreachable);
+    assert!(expire(&machine, &mut director, 50).await.is_empty());
+    assert_eq!(expire(&machine, &mut director, 61).await, [["10.0.0.2", "10.0.0.3"]]);
+    assert_eq!(machine.table(), [(1, 0), (2, 1), (3, 5)]);
+    assert!(expire(&machine, &mut director, 600).await.is_empty());
+}
+
+#[tokio::test]
+async fn the_connections_of_the_fallback_end_when_a_realserver_returns() {
+    let machine = Machine::new("fallback = '10.0.0.9'");
+    let mut director = machine.start().await;
+    set_health_of_all(&mut director, Health::Down);
+    assert!(expire(&machine, &mut director, 600).await.is_empty());
+    set_health(&mut director, 1, Health::Up);
+    assert_eq!(expire(&machine, &mut director, 1).await, [["10.0.0.1", "10.0.0.2", "10.0.0.3"]]);
+    assert_eq!(machine.table(), [(1, 1)]);
 }

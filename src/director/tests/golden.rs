@@ -57,7 +57,13 @@ async fn a_standalone_director() {
     let service = director.config.services[0].clone();
     for (it, to) in service.realservers.iter().zip([Health::Up, Health::Up, Health::Down, Health::Up]) {
         let key = Key::Realserver(service.name.clone(), it.name.clone());
-        director.on_health_changes(&[HealthChange { key, from: Health::Unknown, to, cause: None }]);
+        director.on_health_changes(&[HealthChange {
+            findings: healthcheck::Findings::default(),
+            key,
+            from: Health::Unknown,
+            to,
+            cause: None,
+        }]);
     }
     let connections = [(5, 1, 7), (5, 4, 2), (9, 4, 1)];
     let connections = connections.map(|(service, it, count)| ((id(service), realserver(it)), count));

@@ -119,6 +119,32 @@ fn no_connection_and_no_request_fails_when_a_director_returns() {
     }
 }
 
+/// All realservers are down for this director, and come up one after the other.
+#[test]
+fn a_director_whose_cable_is_out_keeps_its_connections() {
+    raise_file_limit();
+    let mut cluster = ThreeDirectors::new();
+    let servers = cluster.realservers[..2].iter();
+    let _servers: Vec<_> = servers.map(|node| Server::start(node, &["0.0.0.0:1080".to_owned()])).collect();
+    cluster.start_with(&config(CLUSTER, VIPS));
+    keep_together(&cluster);
+    cluster.until_settled();
+    let mut connections = Connections::open(&cluster.client, &format!("{VIP}:1080"), 100);
+    let entries = |index: usize| {
+        cluster.nodes[index].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count()
+    };
+    until("the next owner has the connections", || entries(1) == 100);
+
+    cluster.cut_off(0);
+    sleep(Duration::from_secs(20));
+    assert!(cluster.has_event(0, "realserver_down", "removed"));
+    assert_eq!(entries(0), 100);
+    cluster.reconnect(0);
+    cluster.until_settled();
+    connections.assert_all_alive("the return of the VIP");
+    assert!(!cluster.has_event(0, "connections_expired", ""));
+}
+
 /// A cable with a loose contact.
 #[test]
 fn a_director_that_fails_repeatedly_moves_the_vip_three_times() {

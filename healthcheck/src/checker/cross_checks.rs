@@ -1,0 +1,194 @@
+//! Tells a dead realserver from a director that is cut off: after a failed check, other realservers are checked at once.
+//!
+//! These cross-checks are additional, and change no health. All failures in a group share one round of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::CheckId;
+
+/// How many realservers a round checks. One answer is enough, and several can die at the same time.
+const ROUND: usize = 3;
+/// The time from the start of a round to the next one of its group, at least.
+const PAUSE: Duration = Duration::from_millis(200);
+/// When a network returns, its hosts are not reachable at the same moment: ARP and neighbour discovery try for 3 s.
+const SETTLING: Duration = Duration::from_secs(5);
+/// How many realservers of other groups are considered for a round.
+const MAX_NEIGHBOURS: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct CrossChecks {
+    groups: BTreeMap<Arc<str>, Group>,
+    /// The members of all groups, in the order of their addresses.
+    by_address: Vec<(IpAddr, CheckId)>,
+    /// The rounds that wait for their start.
+    starts: BTreeSet<(Instant, Arc<str>)>,
+    /// The group of each running cross-check.
+    running: BTreeMap<CheckId, Arc<str>>,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    /// One check of each realserver that can answer in a round.
+    members: Vec<CheckId>,
+    /// The failed checks that wait for the next round.
+    suspects: BTreeSet<CheckId>,
+    round: Option<Round>,
+    last_start: Option<Instant>,
+    interruption: Option<Interruption>,
+}
+
+#[derive(Debug)]
+struct Round {
+    suspects: BTreeSet<CheckId>,
+    running: BTreeSet<CheckId>,
+}
+
+/// The latest time in which no realserver answered.
+#[derive(Clone, Copy, Debug)]
+struct Interruption {
+    last_silence: Instant,
+    first_answer: Option<Instant>,
+}
+
+/// When the first and the latest of the failures in a row began.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Failures {
+    pub(super) first: Instant,
+    pub(super) latest: Instant,
+}
+
+/// Another realserver has answered.
+pub(super) struct Answer {
+    /// The checks that had failed before.
+    pub(super) suspects: BTreeSet<CheckId>,
+    interruption: Option<Interruption>,
+}
+
+impl Answer {
+    /// Whether the realserver is the cause of these failures.
+    pub(super) fn confirms(&self, failures: Failures) -> bool {
+        self.interruption.is_none_or(|Interruption { last_silence, first_answer }| {
+            failures.first > last_silence || first_answer.is_some_and(|at| failures.latest >= at + SETTLING)
+        })
+    }
+}
+
+impl CrossChecks {
+    /// Replaces the realservers. Those without a check cannot answer in a round.
+    pub(super) fn watch(&mut self, members: impl Iterator<Item = (Arc<str>, Option<(IpAddr, CheckId)>)>) {
+        let mut former = mem::take(&mut self.groups);
+        self.by_address.clear();
+        for (name, member) in members {
+            let group = self.groups.entry(name).or_insert_with_key(|name| Group {
+                members: Vec::new(),
+                ..former.remove(name).unwrap_or_default()
+            });
+            group.members.extend(member.map(|(_, id)| id));
+            self.by_address.extend(member);
+        }
+        self.by_address.sort_unstable();
+        self.by_address.dedup();
+        self.starts.retain(|(_, name)| self.groups.contains_key(name));
+        self.running.retain(|_, name| self.groups.contains_key(name));
+    }
+
+    pub(super) fn is_running(&self, id: CheckId) -> bool {
+        self.running.contains_key(&id)
+    }
+
+    /// Asks for a round because a check has failed.
+    pub(super) fn suspect(&mut self, now: Instant, name: &Arc<str>, id: CheckId) {
+        let Some(group) = self.groups.get_mut(name) else { return };
+        if group.suspects.is_empty() && group.round.is_none() {
+            self.starts.insert((group.next_start(now), Arc::clone(name)));
+        }
+        group.suspects.insert(id);
+    }
+
+    pub(super) fn timeout(&self) -> Option<Instant> {
+        self.starts.first().map(|(start, _)| *start)
+    }
+
+    /// Starts the rounds that are due, and returns each cross-check with the check that it repeats.
+    ///
+    /// `passes` tells whether a realserver has passed its latest checks. If none of a group has, those of other groups in the network
+    /// of the failed one are checked, whose address `address_of` returns.
+    pub(super) fn start(
+        &mut self,
+        now: Instant,
+        next_id: &mut CheckId,
+        passes: impl Fn(CheckId) -> bool,
+        address_of: impl Fn(CheckId) -> Option<IpAddr>,
+    ) -> Vec<(CheckId, CheckId)> {
+        let mut started = Vec::new();
+        while self.timeout().is_some_and(|start| start <= now) {
+            let Some((_, name)) = self.starts.pop_first() else { break };
+            let Some(group) = self.groups.get_mut(&name) else { continue };
+            let suspects = mem::take(&mut group.suspects);
+            let mut others: Vec<_> = group.members.iter().copied().filter(|id| passes(*id)).collect();
+            if others.is_empty()
+                && let Some(address) = suspects.iter().find_map(|id| address_of(*id))
+            {
+                others.extend(neighbours(&self.by_address, address).filter(|id| passes(*id)));
+            }
+            // Realservers that are close in the list are more likely to die together.
+            let spread = others.iter().step_by((others.len() / ROUND).max(1)).take(ROUND);
+            let checks: Vec<_> = spread.map(|other| (next_id.take(), *other)).collect();
+            group.last_start = Some(now);
+            if checks.is_empty() {
+                group.interrupt(now);
+                continue;
+            }
+            let running: BTreeSet<_> = checks.iter().map(|(id, _)| *id).collect();
+            self.running.extend(running.iter().map(|id| (*id, Arc::clone(&name))));
+            group.round = Some(Round { suspects, running });
+            started.extend(checks);
+        }
+        started
+    }
+
+    /// Takes the result of a cross-check. Returns the first answer of each round.
+    pub(super) fn finish(&mut self, now: Instant, id: CheckId, passed: bool) -> Option<Answer> {
+        let name = self.running.remove(&id)?;
+        let group = self.groups.get_mut(&name)?;
+        let round =
+            group.round.take_if(|round| round.running.remove(&id) && (passed || round.running.is_empty()))?;
+        if !group.suspects.is_empty() {
+            self.starts.insert((group.next_start(now), name));
+        }
+        if !passed {
+            group.interrupt(now);
+            return None;
+        }
+        if let Some(interruption) = &mut group.interruption {
+            interruption.first_answer.get_or_insert(now);
+        }
+        Some(Answer { suspects: round.suspects, interruption: group.interruption })
+    }
+}
+
+impl Group {
+    fn next_start(&self, now: Instant) -> Instant {
+        self.last_start.map_or(now, |start| now.max(start + PAUSE))
+    }
+
+    fn interrupt(&mut self, now: Instant) {
+        self.interruption = Some(Interruption { last_silence: now, first_answer: None });
+    }
+}
+
+/// The checks in the same /24 or /64 as an address. This director probably reaches them by the same cable.
+fn neighbours(by_address: &[(IpAddr, CheckId)], address: IpAddr) -> impl Iterator<Item = CheckId> {
+    let network = |address: IpAddr| match address {
+        IpAddr::V4(v4) => (false, u128::from(v4.to_bits() >> 8)),
+        IpAddr::V6(v6) => (true, v6.to_bits() >> 64),
+    };
+    let first = by_address.partition_point(|(other, _)| network(*other) < network(address));
+    let same =
+        by_address.iter().skip(first).take_while(move |(other, _)| network(*other) == network(address));
+    same.take(MAX_NEIGHBOURS).map(|(_, id)| *id)
+}

@@ -1,0 +1,76 @@
+//! A realserver is dead only if others answer.
+
+use super::*;
+use crate::Death;
+
+const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+/// Realservers that are up, each in the group with this name. Their interval is a minute.
+fn world(seed: u64, fall: u32, groups: &[&str], change: impl Fn(&mut Target)) -> World {
+    let mut monitor = Arc::unwrap_or_clone(monitor(Check::Tcp));
+    (monitor.pace.interval, monitor.pace.fall) = (60 * SECOND, NonZeroU32::new(fall).unwrap());
+    let monitors = [Arc::new(monitor)];
+    let targets = (1..).zip(groups).map(|(number, group)| {
+        let mut target = Target { group: Some((*group).into()), ..target(number, &monitors) };
+        change(&mut target);
+        target
+    });
+    let mut world = World::new(seed, &NAMES.into_iter().zip(targets).collect::<Vec<_>>());
+    world.run(SECOND, Duration::ZERO, |_| true);
+    world.changes();
+    world
+}
+
+fn deaths(world: &mut World) -> BTreeSet<&'static str> {
+    let changes = std::iter::from_fn(|| world.checker.poll_change());
+    changes.filter(|change| change.findings.death == Some(Death::Unreachable)).map(|it| it.key).collect()
+}
+
+#[test]
+fn a_death_is_known_as_soon_as_the_realserver_is_down() {
+    for (fall, seed) in [1, 2, 3].into_iter().flat_map(|fall| (0..20).map(move |seed| (fall, seed))) {
+        let mut world = world(seed, fall, &["web"; 5], |_| {});
+        let passes = |check: &DueCheck| check.address != server(1);
+        while world.health("a") != Health::Down {
+            world.run(10 * MILLI, Duration::ZERO, passes);
+        }
+        assert_eq!(deaths(&mut world), ["a"].into(), "fall {fall}, seed {seed}");
+        world.run(10 * SECOND, Duration::ZERO, passes);
+        let later = world.run(30 * SECOND, Duration::ZERO, passes);
+        assert!(later.iter().all(|(_, check)| !passes(check)), "no more cross-checks are needed");
+    }
+}
+
+#[test]
+fn only_an_answer_through_the_same_network_confirms_a_death() {
+    let elsewhere = |target: &mut Target| {
+        if target.address == server(2) {
+            target.address = server(258);
+        }
+    };
+    let table: [(_, _, fn(&mut Target), _); 5] = [
+        ("same service", ["web", "web"], |_| {}, true),
+        ("same service, other network", ["web", "web"], elsewhere, true),
+        ("other service", ["web", "dns"], |_| {}, true),
+        ("other service and network", ["web", "dns"], elsewhere, false),
+        ("this machine", ["web", "web"], |target| target.is_local = target.address == server(2), false),
+    ];
+    for (name, groups, change, is_dead) in table {
+        let mut world = world(0, 3, &groups, change);
+        world.run(120 * SECOND, Duration::ZERO, |check| check.address != server(1));
+        assert_eq!((world.health("a"), deaths(&mut world).contains("a")), (Health::Down, is_dead), "{name}");
+    }
+}
+
+#[test]
+fn nobody_is_dead_after_an_interruption_unless_it_stays_silent() {
+    for seed in 0..50 {
+        let mut world = world(seed, 3, &["web"; 5], |_| {});
+        world.run(80 * SECOND + 100 * MILLI * u32::try_from(seed).unwrap(), Duration::ZERO, |_| false);
+        // The network returns, at first only for one of them.
+        world.run(4 * SECOND, Duration::ZERO, |check| check.address == server(1));
+        assert_eq!(deaths(&mut world), [].into(), "seed {seed}");
+        world.run(30 * SECOND, Duration::ZERO, |check| check.address != server(5));
+        assert_eq!(deaths(&mut world), ["e"].into(), "seed {seed}");
+    }
+}

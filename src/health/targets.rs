@@ -1,0 +1,119 @@
+//! What a configuration requires to be checked.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+
+use healthcheck::{Check, Health, Monitor, Origin, Pace, Target};
+
+use super::HealthTracker;
+use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
+
+/// What is checked.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Key {
+    /// A realserver of a service.
+    Realserver(Name, Name),
+    /// A host that services or the cluster depend on.
+    Ping(IpAddr),
+    /// A monitor of `[cluster]` by its position, with a description.
+    Monitor(usize, String),
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Realserver(service, realserver) => write!(f, "{service}/{realserver}"),
+            Self::Ping(address) => write!(f, "ping {address}"),
+            Self::Monitor(_, description) => f.write_str(description),
+        }
+    }
+}
+
+/// The monitors of `[cluster]`, which check this director.
+fn director_monitors(cluster: &Cluster) -> impl Iterator<Item = (Key, &Arc<Monitor>)> {
+    cluster.monitors.iter().enumerate().map(|(index, monitor)| {
+        let description = match (&monitor.check, monitor.address, monitor.port) {
+            // Its arguments may contain secrets.
+            (Check::Exec(exec), ..) => exec.program.display().to_string(),
+            (check, Some(address), Some(port)) => {
+                format!("{} {}", check.name(), SocketAddr::new(address, port))
+            }
+            (check, address, _) => format!("{} {}", check.name(), address.unwrap_or(THIS_DIRECTOR.ip())),
+        };
+        (Key::Monitor(index, description), monitor)
+    })
+}
+
+/// The address for monitors that have none.
+const THIS_DIRECTOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// The monitors of a realserver: its own, or the service's.
+#[must_use]
+pub fn monitors<'a>(service: &'a VirtualService, realserver: &'a Realserver) -> &'a [Arc<Monitor>] {
+    realserver.monitors.as_ref().unwrap_or(&service.monitors)
+}
+
+pub(super) fn is_checked(service: &VirtualService) -> bool {
+    !service.monitors.is_empty() || service.realservers.iter().any(|realserver| realserver.monitors.is_some())
+}
+
+fn realserver_targets(config: &Config) -> impl Iterator<Item = (Key, Target)> {
+    config.services.iter().filter(|service| is_checked(service)).flat_map(|service| {
+        service.realservers.iter().filter_map(|realserver| {
+            let monitors = monitors(service, realserver);
+            let address = SocketAddr::new(realserver.endpoint.address(), realserver.endpoint.port());
+            let target =
+                Target { group: Some(Arc::from(&service.name)), ..Target::new(address, monitors.to_vec()) };
+            let key = || Key::Realserver(service.name.clone(), realserver.name.clone());
+            (!monitors.is_empty()).then(|| (key(), target))
+        })
+    })
+}
+
+/// Everything that a configuration requires to be checked, with the health known so far.
+#[must_use]
+pub fn targets(config: &Config, health: &HealthTracker) -> Vec<(Key, Target)> {
+    let mut targets: Vec<_> = realserver_targets(config).collect();
+    let dependencies = config.services.iter().flat_map(|service| &service.depends);
+    let dependencies = dependencies.filter_map(|dependency| match dependency {
+        Dependency::Ping(address) => Some(*address),
+        Dependency::Service(_) => None,
+    });
+    let ping_hosts =
+        config.cluster.iter().flat_map(|cluster| &cluster.ping).flat_map(|ping| ping.hosts.clone());
+    let hosts: BTreeSet<IpAddr> = dependencies.chain(ping_hosts).collect();
+    let ping = Arc::new(ping());
+    let host =
+        |address| (Key::Ping(address), Target::new(SocketAddr::new(address, 0), vec![Arc::clone(&ping)]));
+    targets.extend(hosts.into_iter().map(host));
+    let monitors = config.cluster.iter().flat_map(director_monitors);
+    targets
+        .extend(monitors.map(|(key, monitor)| (key, Target::new(THIS_DIRECTOR, vec![Arc::clone(monitor)]))));
+    for (key, target) in &mut targets {
+        target.initial = health.records.get(key).map_or(Health::Unknown, |record| record.health);
+    }
+    targets
+}
+
+/// The monitor of hosts that services or the cluster depend on.
+fn ping() -> Monitor {
+    let second = Duration::from_secs(1);
+    Monitor {
+        check: Check::Ping,
+        address: None,
+        port: None,
+        origin: Origin::default(),
+        timeout: second,
+        pace: Pace {
+            interval: 2 * second,
+            fast_interval: second,
+            down_interval: 2 * second,
+            rise: NonZeroU32::MIN,
+            fall: NonZeroU32::MIN.saturating_add(2),
+        },
+    }
+}

@@ -1,0 +1,119 @@
+//! Ends the connections of deleted destinations, and tells their clients.
+//!
+//! IPVS has no command for this. But if a destination is deleted while `expire_nodest_conn` is 1, the kernel ends the connections and
+//! persistence templates of all deleted destinations, one tick later (`ip_vs_expire_nodest_conn_flush`, since Linux 5.9).
+
+use std::collections::BTreeSet;
+use std::collections::hash_map::{Entry, HashMap};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::num::NonZeroU32;
+use std::time::{Duration, Instant};
+
+use ipvs::{ConnectionEntry, Destination, Endpoint, Family, Forward, Op, Scheduler, Service, ServiceId};
+use socket2::{Domain, Protocol, Socket, Type};
+
+use super::KernelState;
+
+const CONNECTIONS: &str = "/proc/thread-self/net/ip_vs_conn";
+/// For how long [`CONNECTIONS`] is read at most. Before Linux 6.15, the time grows with the square of its length.
+const MAX_LISTING: Duration = Duration::from_millis(300);
+
+/// The kernel does not tell when it has finished. These are generous estimates.
+const START: Duration = Duration::from_millis(50);
+const PER_BUCKET: Duration = Duration::from_nanos(20);
+const PER_CONNECTION: Duration = Duration::from_micros(4);
+const MAX_DURATION: Duration = Duration::from_secs(2);
+
+/// Operations that delete a destination and leave the table as it was. They use a firewall mark without a service. The kernel gets them
+/// in one system call, so that a crash leaves nothing behind.
+pub(super) fn trigger(state: &KernelState) -> Option<[Op; 3]> {
+    let marks = (0..=u32::MAX).rev().filter_map(NonZeroU32::new);
+    let mut ids = marks.map(|mark| ServiceId::Mark { mark, family: Family::V4 });
+    let service = ids.find(|id| !state.table.contains_key(id))?;
+    let endpoint = Endpoint::new(Ipv4Addr::LOCALHOST.into(), 0).ok()?;
+    Some([
+        Op::AddService(service, Service::new(Scheduler::none())),
+        Op::AddDestination { service, endpoint, destination: Destination::new(Forward::Route) },
+        Op::DeleteService(service),
+    ])
+}
+
+/// How long the kernel needs after the [`trigger`].
+pub(super) fn duration(state: &KernelState, buckets: u32) -> Duration {
+    let connections = state.connections.values().fold(0, |sum: u32, count| sum.saturating_add(*count));
+    (START + PER_BUCKET * buckets + PER_CONNECTION * connections).min(MAX_DURATION)
+}
+
+/// The clients and VIPs of established TCP connections, as far as they are found in time.
+pub(super) struct Clients(Vec<(Endpoint, Endpoint)>);
+
+impl Clients {
+    pub(super) fn of(realservers: &BTreeSet<Endpoint>) -> Self {
+        let deadline = Instant::now() + MAX_LISTING;
+        let lines = File::open(CONNECTIONS).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
+        let client = |line: Vec<u8>| {
+            let entry = ConnectionEntry::parse_bytes(&line)?;
+            let any_port = Endpoint::new(entry.destination.address(), 0).ok()?;
+            let is_affected = realservers.contains(&entry.destination) || realservers.contains(&any_port);
+            (is_affected && entry.kind == "TCP" && entry.state == "ESTABLISHED")
+                .then_some((entry.source, entry.virtual_))
+        };
+        Self(
+            lines
+                .map_while(Result::ok)
+                .take_while(|_| Instant::now() < deadline)
+                .filter_map(client)
+                .collect(),
+        )
+    }
+
+    /// Sends each client a "tickle ACK", as CTDB does. A client that waits for an answer sends nothing, and only the client knows the
+    /// sequence number that a reset needs. It replies to this segment with an ACK (RFC 9293, 3.10.7.4), and the kernel answers that with
+    /// a reset. A connection that still exists is not affected.
+    pub(super) fn tickle(self) {
+        let mut sockets = HashMap::new();
+        for (client, vip) in self.0 {
+            // Only the director that has the VIP gets a socket.
+            let socket = match sockets.entry(vip.address()) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => entry.insert(socket(vip.address()).ok()),
+            };
+            if let Some(socket) = socket {
+                // Without it, the client gets the reset after its next packet.
+                drop(
+                    socket
+                        .send_to(&acknowledgement(vip, client), &SocketAddr::new(client.address(), 0).into()),
+                );
+            }
+        }
+    }
+}
+
+fn socket(vip: IpAddr) -> io::Result<Socket> {
+    let address = SocketAddr::new(vip, 0);
+    let socket = Socket::new(Domain::for_address(address), Type::RAW, Some(Protocol::TCP))?;
+    socket.bind(&address.into())?;
+    socket.set_nonblocking(true)?;
+    Ok(socket)
+}
+
+/// A TCP header with the flag ACK, in which both sequence numbers are 0 (RFC 9293, 3.1).
+fn acknowledgement(from: Endpoint, to: Endpoint) -> Vec<u8> {
+    const PROTOCOL: u16 = 6;
+    const LENGTH: u16 = 20;
+    const OFFSET_AND_FLAGS: u16 = 0x5010;
+    const WINDOW: u16 = 1024;
+    let header = |checksum| [from.port(), to.port(), 0, 0, 0, 0, OFFSET_AND_FLAGS, WINDOW, checksum, 0];
+    let words = |endpoint: Endpoint| match endpoint.address() {
+        IpAddr::V4(address) => address.to_ipv6_compatible().segments(),
+        IpAddr::V6(address) => address.segments(),
+    };
+    let covered = words(from).into_iter().chain(words(to)).chain([PROTOCOL, LENGTH]).chain(header(0));
+    let sum = covered.fold(0, |sum: u16, word| {
+        let (sum, carry) = sum.overflowing_add(word);
+        sum + u16::from(carry)
+    });
+    header(!sum).into_iter().flat_map(u16::to_be_bytes).collect()
+}

@@ -1,0 +1,150 @@
+//! Ends the connections of realservers that are dead or gone. Otherwise the kernel drops their packets silently.
+//!
+//! The kernel can only end those of all deleted destinations at once. So for this moment, the table has exactly the destinations whose
+//! connections continue.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ipvs::{Destination, Endpoint, Op, ServiceId, Weight};
+
+use super::desired::{Desired, Failed};
+use super::{RETRY, Reconciler};
+use crate::events::{Cause, Kind};
+use crate::kernel::{KernelChange, KernelError, KernelState};
+
+/// The time between two expiries, at least. The director waits during each.
+const PAUSE: Duration = Duration::from_millis(250);
+
+type Destinations = BTreeSet<(ServiceId, Endpoint)>;
+
+/// Whose connections have to end.
+#[derive(Default)]
+pub(super) struct Expiry {
+    pending: Destinations,
+    /// As in the last [`Desired`].
+    failed: BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
+    earliest: Option<Instant>,
+}
+
+impl Expiry {
+    pub(super) fn timeout(&self) -> Option<Instant> {
+        self.earliest.filter(|_| !self.pending.is_empty())
+    }
+
+    /// Notes the destinations that `changes` delete from `before`, except those that were drained completely.
+    pub(super) fn note_deletions(&mut self, changes: &[KernelChange], before: &KernelState) {
+        let ops = changes.iter().flat_map(|change| match change {
+            KernelChange::Table(ops) => ops.as_slice(),
+            _ => &[],
+        });
+        for op in ops {
+            let id = op.service();
+            let Some(present) = before.table.get(&id).map(|service| &service.destinations) else { continue };
+            let deleted = match op {
+                Op::DeleteService(_) => present.range::<Endpoint, _>(..),
+                Op::DeleteDestination { endpoint, .. } => present.range(endpoint..=endpoint),
+                _ => continue,
+            };
+            let used = deleted.filter(|(endpoint, destination)| {
+                destination.weight != Weight::QUIESCED || before.connections.contains_key(&(id, **endpoint))
+            });
+            self.pending.extend(used.map(|(endpoint, _)| (id, *endpoint)));
+        }
+    }
+
+    /// Follows the decisions about failed realservers, after the table was changed to `observed`.
+    pub(super) fn update(&mut self, desired: &Desired, observed: &KernelState) {
+        if self.failed != desired.failed {
+            let is_expired = |(_, failed): &(_, Failed)| *failed == Failed::Expired;
+            let expired = all(&desired.failed).filter(is_expired).map(|(it, _)| it);
+            self.pending.extend(expired.filter(|it| get(&self.failed, *it) != Some(Failed::Expired)));
+            // Unless they have returned, they were disabled or have left the configuration.
+            self.pending.extend(all(&self.failed).filter(|it| !is_expired(it)).map(|(it, _)| it));
+            self.failed.clone_from(&desired.failed);
+        }
+        self.pending.retain(|it| match get(&desired.failed, *it) {
+            Some(failed) => failed == Failed::Expired,
+            None => !has(observed, *it),
+        });
+        self.earliest.get_or_insert_with(Instant::now);
+    }
+
+    /// Removes expired realservers that are quiesced, and adds those whose connections are suspended.
+    fn preparation(&self, observed: &KernelState) -> Vec<Op> {
+        let op = |(it @ (service, endpoint), failed)| match failed {
+            Failed::Suspended(destination) if observed.table.contains_key(&service) && !has(observed, it) => {
+                let destination = Destination { weight: Weight::QUIESCED, ..destination };
+                Some(Op::AddDestination { service, endpoint, destination })
+            }
+            Failed::Expired if has(observed, it) && self.pending.contains(&it) => {
+                Some(Op::DeleteDestination { service, endpoint })
+            }
+            _ => None,
+        };
+        all(&self.failed).filter_map(op).collect()
+    }
+}
+
+fn all(
+    failed: &BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
+) -> impl Iterator<Item = ((ServiceId, Endpoint), Failed)> {
+    failed.iter().flat_map(|(id, failed)| failed.iter().map(|(endpoint, failed)| ((*id, *endpoint), *failed)))
+}
+
+fn get(
+    failed: &BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
+    (id, endpoint): (ServiceId, Endpoint),
+) -> Option<Failed> {
+    failed.get(&id)?.get(&endpoint).copied()
+}
+
+fn has(observed: &KernelState, (id, endpoint): (ServiceId, Endpoint)) -> bool {
+    observed.table.get(&id).is_some_and(|service| service.destinations.contains_key(&endpoint))
+}
+
+impl Reconciler {
+    /// Ends the connections that have to, and restores the table.
+    pub(super) fn expire(&mut self) {
+        let mut observed = Arc::clone(&self.observed);
+        let result = self.end_connections(&mut observed);
+        let pause = match &result {
+            Ok(()) => {
+                self.report_expiry();
+                self.expiry.pending.clear();
+                PAUSE
+            }
+            Err(_) => RETRY,
+        };
+        self.expiry.earliest = Some(Instant::now() + pause);
+        if observed != self.observed {
+            self.converge(observed, Cause::Check);
+        }
+        if let Err(error) = result {
+            self.set_error(
+                Some(format!("cannot end the connections of dead realservers: {error}")),
+                Cause::Check,
+            );
+        }
+    }
+
+    fn end_connections(&self, observed: &mut Arc<KernelState>) -> Result<(), KernelError> {
+        let ops = self.expiry.preparation(observed);
+        if !ops.is_empty()
+            && let Some(failure) = self.apply_each(&[KernelChange::Table(ops)], observed)?.first()
+        {
+            return Err(KernelError(failure.to_string()));
+        }
+        self.kernel.lock().expire_connections(&self.expiry.pending.iter().map(|(_, it)| *it).collect())
+    }
+
+    /// Other events tell of realservers that were deleted for other reasons.
+    fn report_expiry(&self) {
+        let dead = self.expiry.pending.iter().filter(|it| get(&self.expiry.failed, **it).is_some());
+        let describe = |(id, endpoint): &(ServiceId, Endpoint)| {
+            (self.service_name(*id), format!("{endpoint} is dead; its connections were ended"))
+        };
+        self.events.record_all(Kind::ConnectionsExpired, dead, describe, "not listed", Cause::Check);
+    }
+}
