@@ -5,6 +5,7 @@ mod cib;
 mod log;
 mod openapi;
 mod pages;
+mod realserver;
 mod recorder;
 mod server;
 mod status;
@@ -23,7 +24,7 @@ use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router, middleware};
-use healthcheck::{Credentials, Override};
+use healthcheck::Credentials;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,7 @@ use server::{Limits, serve};
 
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use log::LogLevelQuery;
+pub use realserver::{OverrideQuery, RealserverState, parse_duration};
 pub use status::{EventQuery, StatusApi};
 
 /// The default path of the control socket.
@@ -89,17 +91,6 @@ pub struct Planned {
     pub message: String,
     #[serde(default)]
     pub changes: Vec<String>,
-}
-
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct OverrideQuery {
-    pub service: String,
-    pub realserver: String,
-    /// If it is missing, the checks decide.
-    #[serde(rename = "override", alias = "said")]
-    #[schemars(with = "Option<String>", extend("enum" = ["drain", "disable"]))]
-    pub value: Option<Override>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -206,16 +197,7 @@ fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiR
             "Removes everything that lvsd created, and ends the daemon",
             |Empty {}, reply| Request::Release { reply },
         )
-        .command(
-            "/v1/realserver",
-            "Drains, disables or enables a realserver",
-            |OverrideQuery { service, realserver, value }, reply| Request::SetOverride {
-                service,
-                realserver,
-                value,
-                reply,
-            },
-        )
+        .merge(realserver::router())
         .command(
             "/v1/node",
             "Puts a node into standby, or brings it back online",

@@ -11,6 +11,7 @@ mod ipvs;
 mod migrate;
 mod operator;
 mod plan;
+mod realserver;
 mod report;
 mod route;
 mod run;
@@ -90,12 +91,12 @@ enum Command {
     ///
     /// Exit status: 0 healthy, 2 problems, 1 no answer.
     Status(status::Options),
-    /// Drain, disable or enable a realserver.
+    /// Drain, disable or enable a realserver, or set its weight.
     ///
-    /// This overrides its checks, also after a restart.
+    /// This overrides the file and the checks on all directors of the cluster, also after restarts.
     Realserver {
         #[command(subcommand)]
-        command: operator::RealserverCommand,
+        command: realserver::Command,
     },
     /// Put a cluster node into standby, or bring it back online.
     Node {
@@ -188,7 +189,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Release { vips: true } => operator::release_vips(),
         Command::Release { vips: false } => operator::release(&socket),
         Command::Status(options) => status::status(&socket, &options),
-        Command::Realserver { command } => operator::realserver(&socket, command),
+        Command::Realserver { command } => realserver::run(&socket, command),
         Command::Node { command } => operator::node(&socket, command),
         Command::Vip { command } => operator::vip(&socket, command),
         Command::Route { command } => route::route(command, node.as_deref()),

@@ -46,6 +46,7 @@ pub use proposer::{EditError, Proposer};
 pub use report::{Announced, ClusterEvent, Command, Report};
 pub(crate) use stale::release_removed_vips;
 pub use stale::{StaleVips, release_expired_vips};
+pub use storage::stored_cib;
 
 use driver::Driver;
 use os::Waker;

@@ -6,6 +6,7 @@ mod alerts;
 mod cluster;
 mod discovery;
 mod health;
+mod overrides;
 mod plan;
 mod reload;
 mod request;
@@ -35,6 +36,7 @@ use crate::health::{HealthTracker, Key};
 use crate::kernel::{self, Counters, KernelState};
 use crate::liveness::{Component, IDLE_REPORT_INTERVAL, Liveness, REPORT_INTERVAL};
 use crate::nat::{NatEvent, RulesThread};
+use crate::overrides::Overrides;
 use crate::overview::ProblemStarts;
 use crate::reconcile::Reconciler;
 use crate::routed_vips::RoutedVips;
@@ -43,6 +45,7 @@ use crate::status::{ActiveConfig, Status};
 
 pub use cluster::cib::CibSession;
 pub use cluster::handover_timeout;
+pub use overrides::OverrideCommand;
 pub use plan::{Current, Preview, ReloadPlan, plan};
 pub use request::{MoveTarget, Refusal, Request};
 
@@ -77,7 +80,7 @@ enum Wakeup {
     Drift,
     Timeout,
     ThreadEnd(&'static str),
-    /// Readiness, routed VIPs or programs need new decisions, with which each round begins.
+    /// Overrides, readiness, routed VIPs or programs need new decisions, with which each round begins.
     Update,
 }
 
@@ -89,6 +92,8 @@ pub struct Director {
     rejected: Option<(Timestamp, String)>,
     discovery: Discovery,
     rejected_lookups: RejectedLookups,
+    /// Those of this director and of its cluster that have not ended.
+    overrides: Overrides,
     health: HealthTracker,
     checks: Checks,
     reconciler: Reconciler,
@@ -117,6 +122,9 @@ impl Director {
         let is_known =
             |ids: &[ServiceId], endpoint| director.reconciler.state().has_realserver(ids, endpoint);
         director.health.restore(&director.store.health(), &config, is_known, Instant::now());
+        if let Some(member) = &mut director.cluster {
+            member.read_overrides();
+        }
         director.replace_config(config, false, Cause::Start).await?;
         director.reconciler.watch(director.liveness.clone())?;
         if let Some(member) = &mut director.cluster {
@@ -139,6 +147,7 @@ impl Director {
             rejected: None,
             discovery: Discovery::default(),
             rejected_lookups: RejectedLookups::new(),
+            overrides: Overrides::default(),
             health: HealthTracker::default(),
             checks,
             reconciler: Reconciler::new(kernel, nat.rules.clone(), Arc::clone(&store), events.clone())?,
@@ -168,6 +177,7 @@ impl Director {
     pub async fn run(mut self, mut requests: mpsc::Receiver<Request>) -> anyhow::Result<()> {
         loop {
             self.liveness.report(Component::Director);
+            self.update_overrides();
             self.update_routes();
             self.report_readiness();
             // The time of the work and that of the wait must not add up.
@@ -184,6 +194,7 @@ impl Director {
                 Wakeup::Lookup(lookup) => self.on_lookup(lookup).await,
                 Wakeup::Cluster(Some(NextEvent::Cluster(event))) => self.on_cluster_event(event),
                 Wakeup::Cluster(Some(NextEvent::ChecksRenewed)) => self.on_checks_renewed(),
+                Wakeup::Cluster(Some(NextEvent::Override(command))) => self.finish_override(*command),
                 Wakeup::Cluster(None) => return Err(self.on_cluster_end()),
                 Wakeup::Nat(event) => event.record(&self.events),
                 Wakeup::Drift => self.reconciler.on_change(&self.config, self.health.decisions()),
@@ -222,6 +233,7 @@ impl Director {
             self.reconciler.next_timeout(),
             self.health.next_timeout(),
             self.routed_vips.next_timeout(),
+            self.next_override_end(),
             save,
             self.alerts.next_timeout(),
         ];

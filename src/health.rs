@@ -16,7 +16,7 @@ use healthcheck::{
 use ipvs::{Endpoint, ServiceId, Table};
 
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
-use crate::overrides::Overrides;
+use crate::overrides::{InForce, Overrides};
 use crate::status::ServiceState;
 
 use targets::is_checked;
@@ -213,15 +213,16 @@ impl HealthTracker {
             // Without realservers, the fallback serves.
             if !is_checked(service)
                 && !service.realservers.is_empty()
-                && !overrides.concern(name.as_str())
                 && !self.serving_sets.contains_key(name)
+                && service.realservers.iter().all(|it| overrides.get(service, it) == InForce::default())
             {
                 continue;
             }
             let members = service.realservers.iter().map(|realserver| {
                 let record = self.record_of(service, realserver, now);
-                let overridden = overrides.get(name.as_str(), realserver.name.as_str());
-                let weight = realserver.destination.weight.get();
+                let in_force = overrides.get(service, realserver);
+                let overridden = in_force.state();
+                let weight = in_force.weight().unwrap_or_else(|| realserver.destination.weight.get());
                 let (health, since) = record.map_or((Health::Up, None), |it| (it.health, Some(it.since)));
                 let death = record.and_then(|record| record.death);
                 (realserver.name.clone(), Member { weight, overridden, health, since, death })

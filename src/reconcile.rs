@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::BootTime;
-use healthcheck::Override;
 use ipvs::{Endpoint, ServiceId};
 use jiff::Timestamp;
 
@@ -187,26 +186,21 @@ impl Reconciler {
         Ok(connections.fold(0, |sum, count| sum.saturating_add(*count)))
     }
 
-    #[must_use]
-    pub fn overrides(&self) -> &Overrides {
-        &self.state.overrides
-    }
-
     /// Saves whether this director, which has no cluster, is in standby.
     pub fn set_standby(&mut self, standby: bool) -> Result<(), StoreError> {
         self.save(State { standby, ..self.state.clone() })
     }
 
-    /// Saves an override. [`Self::update`] then applies it.
-    pub fn set_override(
-        &mut self,
-        service: &str,
-        realserver: &str,
-        value: Option<Override>,
-    ) -> Result<(), StoreError> {
-        let mut state = self.state.clone();
-        state.overrides.set(service, realserver, value);
-        self.save(state)
+    /// Saves the overrides of this director.
+    pub fn set_overrides(&mut self, overrides: Overrides) -> Result<(), StoreError> {
+        self.save(State { overrides, ..self.state.clone() })
+    }
+
+    /// See [`State::cluster_format_level`].
+    pub fn set_cluster_format_level(&mut self, level: u8) {
+        if level != self.state.cluster_format_level {
+            self.save_or_report(State { cluster_format_level: level, ..self.state.clone() }, Cause::Start);
+        }
     }
 
     /// Changes the kernel after new decisions for some services.

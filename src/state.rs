@@ -23,7 +23,7 @@ use serde_with::{DisplayFromStr, MapSkipError, serde_as};
 use crate::config::Discovered;
 use crate::health::SavedHealth;
 use crate::kernel::{InterfaceAddress, Sysctl, sysctl};
-use crate::overrides::Overrides;
+use crate::overrides::{self, Overrides};
 
 /// The weights by which the scheduler `mh` counts quiesced realservers in its lookup table, 0 for those without a share. The kernel does
 /// not report them.
@@ -51,13 +51,16 @@ pub struct State {
     #[serde_as(as = "MapSkipError<DisplayFromStr, BTreeMap<DisplayFromStr, _>>")]
     #[serde(default)]
     pub hash_weights: HashWeights,
-    /// Also survives a restart of the machine.
-    #[serde(default, rename = "words")]
+    /// Those of this director alone. Also survives a restart of the machine.
+    #[serde(flatten, with = "overrides::state_file")]
     pub overrides: Overrides,
     /// Whether an operator has put this director into standby. Directors of a cluster have this in their document instead. Also survives
     /// a restart of the machine.
     #[serde(default)]
     pub standby: bool,
+    /// The [format level](failover::wire) of the cluster when all its nodes were last heard. Also survives a restart of the machine.
+    #[serde(default)]
+    pub cluster_format_level: u8,
     /// What later releases have added.
     #[serde(flatten)]
     pub extensions: serde_json::Map<String, serde_json::Value>,
@@ -140,7 +143,7 @@ impl StoreError {
 /// The result of reading the state file.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Found {
-    /// After a restart of the machine, only the overrides.
+    /// After a restart of the machine, only what survives that.
     State(State),
     /// There is no file, or it is useless after a restart of the machine.
     Nothing,
@@ -285,9 +288,9 @@ pub fn peek(directory: &Path) -> Result<Found, StoreError> {
     };
     match serde_json::from_slice::<Document>(&text) {
         Ok(document) if document.boot == boot_id()? => Ok(Found::State(document.state)),
-        Ok(Document { state, .. }) if state.overrides.is_empty() && !state.standby => Ok(Found::Nothing),
-        Ok(Document { state: State { overrides, standby, .. }, .. }) => {
-            Ok(Found::State(State { overrides, standby, ..State::default() }))
+        Ok(Document { state: State { overrides, standby, cluster_format_level, .. }, .. }) => {
+            let state = State { overrides, standby, cluster_format_level, ..State::default() };
+            Ok(if state == State::default() { Found::Nothing } else { Found::State(state) })
         }
         Err(_) => Ok(Found::Damaged(directory.join("state.json.damaged"))),
     }

@@ -359,6 +359,27 @@ pub struct Realserver {
     pub connections_total: u64,
     /// The last check. With several monitors, that of the monitor which determines the state. Null before the first one.
     pub check: Option<Box<Check>>,
+    /// What operators have set: at most one state and one weight.
+    #[serde(default)]
+    pub overrides: Vec<Override>,
+}
+
+/// The effect of `lvsd realserver`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Override {
+    /// drain, disable or weight; enable if this director alone has ended an override of the cluster.
+    pub action: String,
+    /// Null for other actions.
+    pub weight: Option<u32>,
+    /// The user who ran the command. Null if that is unknown, like `node` and `at`.
+    pub by: Option<String>,
+    /// Where it ran.
+    pub node: Option<String>,
+    pub at: Option<Timestamp>,
+    /// When it ends by itself.
+    pub until: Option<Timestamp>,
+    /// Whether it applies only to this director.
+    pub local: bool,
 }
 
 #[derive(

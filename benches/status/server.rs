@@ -43,6 +43,7 @@ fn new_status(snapshot: u64) -> Status {
 fn service(number: usize, snapshot: u64) -> Service {
     let since = Timestamp::UNIX_EPOCH;
     let realserver = |index| Realserver {
+        overrides: Vec::new(),
         name: format!("realserver-{number}-{index}").into(),
         address: "192.0.2.1:80".into(),
         forward: "dr".into(),

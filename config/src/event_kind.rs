@@ -53,6 +53,8 @@ pub enum Kind {
     ConnectivityChanged,
     /// An operator ran a command that changes a realserver, a node, a VIP or the cluster document.
     OperatorCommand,
+    /// An override of a realserver began or ended at this director, wherever the command ran.
+    OverrideChanged,
     AlertFailed,
     /// The configuration is valid but risky.
     Warned,

@@ -67,6 +67,7 @@ pub use routed_vip::RoutedVip;
 pub use service::{VirtualService, has_address};
 pub use source::MAX_BYTES;
 pub use status_page::StatusPage;
+pub use value::parse_duration;
 pub use vip::{Vip, VipProgram};
 pub use warnings::TimingWarning;
 
@@ -175,6 +176,11 @@ impl Config {
             discovered: sources.into_used(),
             ..Self::default()
         })
+    }
+
+    /// The realservers of all services.
+    pub fn realservers(&self) -> impl Iterator<Item = (&VirtualService, &Realserver)> {
+        self.services.iter().flat_map(|service| service.realservers.iter().map(move |it| (service, it)))
     }
 
     /// Returns what may be unintended although it is valid, as one line each.

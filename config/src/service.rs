@@ -74,6 +74,8 @@ pub struct VirtualService {
     pub definition: Service,
     /// The realservers of all ids; see [`VirtualService::realservers_of`].
     pub realservers: Vec<Realserver>,
+    /// Whether some are found in DNS or in files, so that they can come and go.
+    pub is_discovered: bool,
     /// How long the connections to a removed realserver may continue; zero closes them at once.
     pub drain_timeout: Duration,
     /// The monitors of realservers without their own. All must pass. Without any, realservers count as up.
@@ -221,6 +223,7 @@ struct ServiceReader<'a, 'v> {
 /// The servers of a service and what depends on them.
 struct Servers {
     realservers: Vec<Realserver>,
+    is_discovered: bool,
     monitors: Vec<Arc<Monitor>>,
     fallback: Option<Fallback>,
     source_nat: bool,
@@ -238,7 +241,7 @@ impl ServiceReader<'_, '_> {
         let depends = self.dependencies.read(section);
         let servers = self.servers(section, &ids);
         let drain_timeout = section.optional("drain_timeout", value::duration);
-        let Servers { realservers, monitors, fallback, source_nat } = servers?;
+        let Servers { realservers, is_discovered, monitors, fallback, source_nat } = servers?;
         let own = realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
         let first_check_grace = policy::first_check_grace(monitors.iter().chain(own).map(AsRef::as_ref));
         let name = name?;
@@ -251,6 +254,7 @@ impl ServiceReader<'_, '_> {
             name,
             definition,
             realservers,
+            is_discovered,
             ids,
             drain_timeout: drain_timeout?.unwrap_or(DEFAULT_DRAIN_TIMEOUT),
             monitors,
@@ -371,7 +375,7 @@ impl ServiceReader<'_, '_> {
         if context.ids.iter().any(|id| self.is_routed(*id)) {
             context.check_answers_bypass_directors(&realservers, fallback)?;
         }
-        Ok(Servers { realservers, monitors, fallback, source_nat })
+        Ok(Servers { realservers, is_discovered: list.is_discovered, monitors, fallback, source_nat })
     }
 
     fn realserver_list(&self, section: &Section<'_>) -> Result<Cow<'_, RealserverList>, Reported> {

@@ -166,7 +166,9 @@ pub(crate) fn duration_between(
     }
 }
 
-fn parse_duration(text: &str) -> Option<Duration> {
+/// Parses a whole number and a unit, such as `300s`.
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at_checked(text.find(|c: char| !c.is_ascii_digit())?)?;
     let milliseconds: u64 = match unit {
         "ms" => 1,

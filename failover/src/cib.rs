@@ -3,8 +3,8 @@
 //! It contains what `lvsd.toml` declares (nodes and VIPs), what operators changed since (standby, moves, constraints), and
 //! how often VIPs failed. Directors store, send and show it as TOML.
 //!
-//! All releases refuse unknown sections and keys, since these are usually typing errors. A later release adds what it needs to the
-//! table `extensions`. This release ignores its content, and keeps it in each document that it writes. The first releases refuse a
+//! All releases refuse unknown sections and keys, since these are usually typing errors. What the placement does not need is in the
+//! table `extensions`. This crate ignores its content, and keeps it in each document that it writes. The first releases refuse a
 //! document with this table, so only a node that knows that all others can read it may add the table: see the format level in
 //! [`wire`](crate::wire).
 
@@ -41,7 +41,7 @@ pub struct Cib {
     pub failures: BTreeMap<(String, String), u32>,
     /// By VIP.
     pub reservations: BTreeMap<String, Reservation>,
-    /// What later releases have added, as a TOML table in one line. Empty if there is nothing.
+    /// The overrides of realservers and what later releases add, as a TOML table in one line. Empty if there is nothing.
     pub extensions: String,
 }
 

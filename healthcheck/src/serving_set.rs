@@ -10,8 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
-
 use crate::slow_start::SlowStart;
 use crate::{Death, Expiry, Health};
 
@@ -78,8 +76,7 @@ impl MinServing {
 }
 
 /// An operator's command for a realserver. It takes precedence over the health checks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Override {
     /// No new connections.
     Drain,
@@ -90,7 +87,7 @@ pub enum Override {
 /// A realserver of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// The configured weight. With weight 0 it gets no new connections and does not count as serving.
+    /// Its full weight. With weight 0 it gets no new connections and does not count as serving.
     pub weight: u32,
     /// The operator's override, if there is one.
     pub overridden: Option<Override>,
@@ -138,6 +135,8 @@ pub struct MemberState {
     pub status: Status,
     /// Why.
     pub reason: Reason,
+    /// [`Member::weight`], which it has in the table when it serves without a slow start.
+    pub full_weight: u32,
     /// Whether it is dead for so long that its connections end.
     pub is_expired: bool,
 }
@@ -155,6 +154,7 @@ impl MemberState {
             entry: TableEntry::Serving { weight: reduced_weight.unwrap_or(member.weight) },
             status,
             reason,
+            full_weight: member.weight,
             is_expired: false,
         }
     }
@@ -174,7 +174,7 @@ impl MemberState {
             (None, Health::Unknown, _) => (waiting, Status::Probing, Reason::AwaitingFirstChecks),
             (None, Health::Up, _) => (TableEntry::Quiesced, Status::Up, Reason::NoWeight),
         };
-        Self { entry, status, reason, is_expired: false }
+        Self { entry, status, reason, full_weight: member.weight, is_expired: false }
     }
 }
 
@@ -226,7 +226,7 @@ pub enum Reason {
     TooFewOthers,
     /// An operator's override.
     Operator,
-    /// Its configured weight is 0.
+    /// Its full weight is 0.
     NoWeight,
 }
 

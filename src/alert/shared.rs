@@ -12,9 +12,11 @@ use crate::config::Occasion;
 use crate::events::Kind;
 
 /// Kinds of events that all directors of a cluster record.
-const COMMON: [Kind; 13] = [
+const COMMON: [Kind; 15] = [
     Kind::RealserverUp,
     Kind::RealserverDown,
+    Kind::ConnectionsExpired,
+    Kind::OverrideChanged,
     Kind::ServiceChanged,
     Kind::NodeUp,
     Kind::NodeDead,

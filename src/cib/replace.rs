@@ -150,7 +150,7 @@ impl ClusterState {
         if !whole {
             return Err(ReplaceError::Part);
         }
-        // Only later releases change them.
+        // Only other commands change them.
         cib.extensions.clone_from(&committed.extensions);
         if source == Source::Xml {
             told.extend(match_declaration(&mut cib, committed)?);

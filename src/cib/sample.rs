@@ -56,7 +56,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         document: Document::read(Term(7), text.as_bytes()).unwrap(),
         returned: None,
         missing: Missing::default(),
-        format_level: 1,
+        format_level: 2,
         nodes: vec![node("a", Role::Director), node("b", Role::Director), node("c", Role::Witness)],
         vips: vec![vip("web", 0), vip("mail", 1)],
     };

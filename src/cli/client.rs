@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use healthcheck::tls;
-use reqwest::header::ACCEPT;
+use reqwest::header::{ACCEPT, FROM};
 use reqwest::{Client, Method, RequestBuilder};
 use rustls::RootCertStore;
 use serde::Serialize;
@@ -71,6 +71,17 @@ impl Daemon {
         body: Vec<u8>,
     ) -> anyhow::Result<T> {
         let response = self.request(Method::POST, path, query).body(body).send().await?;
+        response.json().await.context(INVALID_ANSWER)
+    }
+
+    /// The same without a body, for a command that records its user.
+    pub(super) async fn post_as(
+        &self,
+        user: &str,
+        path: &str,
+        query: &impl Serialize,
+    ) -> anyhow::Result<Reply> {
+        let response = self.request(Method::POST, path, query).header(FROM, user).send().await?;
         response.json().await.context(INVALID_ANSWER)
     }
 

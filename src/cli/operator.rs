@@ -1,18 +1,16 @@
-//! The commands that change something: `lvsd realserver`, `node`, `vip`, `reload`, `release` and `log-level`.
+//! The commands that change something: `lvsd node`, `vip`, `reload`, `release` and `log-level`.
 
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use healthcheck::Override;
 use serde::Serialize;
 
 use super::client::{self, converse};
 use super::explain;
 use crate::api::{
-    CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, OverrideQuery, ReloadQuery, Reply,
-    VipQuery,
+    CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, ReloadQuery, Reply, VipQuery,
 };
 use crate::cluster;
 use crate::events::Events;
@@ -22,24 +20,6 @@ use crate::nat::nft::Nft;
 use crate::reconcile::Reconciler;
 use crate::state::Store;
 use crate::sync;
-
-#[derive(Subcommand)]
-pub(super) enum RealserverCommand {
-    /// Send no new connections to a realserver; existing ones continue.
-    Drain(RealserverName),
-    /// Take a realserver out of service at once; its connections end.
-    Disable(RealserverName),
-    /// Let the checks decide again.
-    Enable(RealserverName),
-}
-
-#[derive(Args)]
-pub(super) struct RealserverName {
-    /// The name of the service.
-    service: String,
-    /// The name of the realserver, as in `lvsd status`.
-    realserver: String,
-}
 
 #[derive(Subcommand)]
 pub(super) enum NodeCommand {
@@ -99,15 +79,6 @@ pub(super) enum VipCommand {
     },
 }
 
-pub(super) fn realserver(socket: &Path, command: RealserverCommand) -> anyhow::Result<ExitCode> {
-    let (RealserverName { service, realserver }, value) = match command {
-        RealserverCommand::Drain(name) => (name, Some(Override::Drain)),
-        RealserverCommand::Disable(name) => (name, Some(Override::Disable)),
-        RealserverCommand::Enable(name) => (name, None),
-    };
-    post(socket, "/v1/realserver", &OverrideQuery { service, realserver, value })
-}
-
 pub(super) fn node(socket: &Path, command: NodeCommand) -> anyhow::Result<ExitCode> {
     let (NodeName { node }, standby) = match command {
         NodeCommand::Standby(name) => (name, true),
@@ -146,7 +117,7 @@ fn post(socket: &Path, path: &str, query: &impl Serialize) -> anyhow::Result<Exi
     Ok(print(&reply))
 }
 
-fn print(reply: &Reply) -> ExitCode {
+pub(super) fn print(reply: &Reply) -> ExitCode {
     if reply.done {
         println!("{}", reply.message);
         ExitCode::SUCCESS

@@ -17,6 +17,7 @@ use crate::director::{self, Current, Preview};
 use crate::health::HealthTracker;
 use crate::kernel::{self, Linux};
 use crate::nat::{self, Change, RuleSet, nft};
+use crate::overrides::document;
 use crate::reconcile::{self, Observed};
 use crate::routed_vips::RoutedVips;
 use crate::state::{self, Found, State, Store};
@@ -67,7 +68,15 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
     let leaving: Vec<_> = state.of_cluster(&observed.kernel.addresses).cloned().collect();
     state.addresses.extend(leaving);
     let routed_vips = RoutedVips::default();
-    let current = Current { health: &health, state: &state, routed_vips: &routed_vips, adopt: false };
+    let overrides =
+        config.cluster.as_ref().map(|_| document::read(&cluster::stored_cib(&directory))).unwrap_or_default();
+    let current = Current {
+        health: &health,
+        state: &state,
+        overrides: &overrides,
+        routed_vips: &routed_vips,
+        adopt: false,
+    };
     let plan = director::plan(&config, current, observed, false)?;
     Ok(plan.preview(&nat_changes(&plan.kernel.rules)?))
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use failover::Term;
-use failover::cib::{Document, DocumentId, MAX_BYTES};
+use failover::cib::{Cib, Document, DocumentId, MAX_BYTES};
 use failover::core::{HardState, StoredDocuments};
 use sha2::{Digest, Sha256};
 
@@ -39,6 +39,12 @@ const COMMITTED: &str = "cib-committed.toml";
 const MAX_HEADER_BYTES: u64 = 4096;
 /// The time between two attempts to write to a disk that returns errors.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// The committed document in a state directory, without locking it. Empty if it cannot be read.
+#[must_use]
+pub fn stored_cib(directory: &Path) -> Cib {
+    fs::read(directory.join(COMMITTED)).ok().and_then(|text| Cib::read(&text).ok()).unwrap_or_default()
+}
 
 /// The node to which the files belong. Files of another node or cluster are not used.
 #[derive(Clone, Debug)]

@@ -3,6 +3,7 @@
 pub(super) mod cib;
 mod commands;
 mod maintenance;
+pub(super) mod overrides;
 mod recovery;
 
 use std::collections::BTreeMap;
@@ -24,12 +25,15 @@ use crate::events::{Events, Kind};
 use crate::kernel::mac_text;
 use crate::liveness::{Component, Liveness};
 
+use overrides::{SharedCommand, SharedOverrides};
 use recovery::RecoveryTracker;
 
 /// How long a director that shuts down waits for other nodes to take over, in addition to the deadtime.
 const HANDOVER: Duration = Duration::from_secs(2);
 /// How often it checks whether they have.
 const HANDOVER_CHECK: Duration = Duration::from_millis(5);
+/// How long a director that starts waits for the latest document, in addition to the deadtime.
+const DOCUMENT_TRANSFER: Duration = Duration::from_secs(1);
 
 pub(super) struct ClusterMember {
     pub(super) handle: Handle,
@@ -45,6 +49,9 @@ pub(super) struct ClusterMember {
     /// The status that the cluster thread has.
     reported_status: Option<LocalStatus>,
     recovery: RecoveryTracker,
+    pub(super) overrides: SharedOverrides,
+    /// Until when this director waits for the latest document after its start.
+    awaits_document: Option<Instant>,
     /// What the last decisions about VIPs were based on.
     pub(super) routes: ClusterRoutes,
     events: Events,
@@ -55,14 +62,19 @@ pub(super) enum NextEvent {
     Cluster(ClusterEvent),
     /// All checks have been repeated since this director returned to the cluster.
     ChecksRenewed,
+    /// The cluster has stored an override, or has not.
+    Override(Box<SharedCommand>),
 }
 
 /// Waits for the next event, forever if there is no cluster. Returns `None` if the cluster thread has ended.
 pub(super) async fn next_event(member: &mut Option<ClusterMember>) -> Option<NextEvent> {
-    let Some(ClusterMember { handle, recovery, .. }) = member else { return std::future::pending().await };
+    let Some(ClusterMember { handle, recovery, overrides, .. }) = member else {
+        return std::future::pending().await;
+    };
     tokio::select! {
         event = handle.events.recv() => event.map(NextEvent::Cluster),
         () = recovery.renewed() => Some(NextEvent::ChecksRenewed),
+        Some(Ok(command)) = overrides.commands.join_next() => Some(NextEvent::Override(Box::new(command))),
     }
 }
 
@@ -114,6 +126,8 @@ impl ClusterMember {
             restarts: BTreeMap::new(),
             reported_status: None,
             recovery: RecoveryTracker::default(),
+            overrides: SharedOverrides::default(),
+            awaits_document: None,
             routes: ClusterRoutes::default(),
             events,
         }
@@ -122,6 +136,7 @@ impl ClusterMember {
     /// Starts to take part. The IPVS table must be in the kernel.
     pub(super) fn start(&mut self, config: &Config) {
         self.read_config(config);
+        self.awaits_document = Some(Instant::now() + self.deadtime + DOCUMENT_TRANSFER);
         if let Err(error) = self.handle.start() {
             self.events.record(Kind::ClusterError, "cluster", error.to_string(), Cause::Start);
         }
@@ -159,9 +174,16 @@ impl ClusterMember {
     pub(super) fn update_routes(&mut self) {
         let report = self.handle.report.borrow();
         self.routes = ClusterRoutes::new(&report, self.me);
+        let is_applied = self.routes.is_latest && self.overrides.digest == Some(self.routes.document);
+        self.awaits_document.take_if(|end| is_applied || *end <= Instant::now());
         if let Some(me) = self.me {
             self.history.compare_selections(&report.view, me, Timestamp::now());
         }
+    }
+
+    /// Whether realservers may have been drained while this director was stopped.
+    pub(super) const fn awaits_document(&self) -> bool {
+        self.awaits_document.is_some()
     }
 
     /// The VIPs that stay on this director when it stops.

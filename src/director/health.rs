@@ -1,4 +1,4 @@
-//! Applies changes of health and operators' overrides to the IPVS table, and reports them.
+//! Applies changes of health to the IPVS table, and reports them.
 
 #[cfg(test)]
 mod tests;
@@ -6,9 +6,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use healthcheck::{Health, HealthChange, MemberState, Override, Status, TableEntry};
+use healthcheck::{Health, HealthChange, MemberState, Status, TableEntry};
 
-use super::{Director, Refusal};
+use super::Director;
 use crate::config::Name;
 use crate::events::{Cause, Kind, MAX_EVENTS};
 use crate::health::{Key, ServiceChange, ServiceHealth};
@@ -43,50 +43,15 @@ impl Director {
     }
 
     /// Decides again which realservers of some services serve, and updates the IPVS table.
-    fn update_services(
+    pub(super) fn update_services(
         &mut self,
         now: Instant,
         services: &BTreeSet<Name>,
         cause: Cause,
     ) -> Vec<ServiceChange> {
-        let changes = self.health.update(now, &self.config, self.reconciler.overrides(), Some(services));
+        let changes = self.health.update(now, &self.config, &self.overrides, Some(services));
         self.reconciler.update(&self.config, self.health.decisions(), services, cause);
         changes
-    }
-
-    /// Returns a sentence about the effect.
-    pub(super) fn set_override(
-        &mut self,
-        service: &str,
-        realserver: &str,
-        value: Option<Override>,
-    ) -> Result<String, Refusal> {
-        let services = &self.config.services;
-        let Some(configured) = services.iter().find(|known| known.name.as_str() == service) else {
-            let present = services.iter().map(|known| known.name.to_string()).collect();
-            return Err(Refusal::Unknown { what: "service", name: service.to_owned(), present });
-        };
-        let realservers = &configured.realservers;
-        let Some(member) = realservers.iter().find(|known| known.name.as_str() == realserver) else {
-            let present = realservers.iter().map(|known| known.name.to_string()).collect();
-            return Err(Refusal::Unknown { what: "realserver", name: realserver.to_owned(), present });
-        };
-        let connections = self.reconciler.connections(&configured.ids, member.endpoint)?;
-        let services = BTreeSet::from([configured.name.clone()]);
-        self.reconciler.set_override(service, realserver, value)?;
-
-        let object = format!("{service}/{realserver}");
-        let what = match value {
-            Some(Override::Drain) => {
-                format!("gets no new connections; {connections} connections are left")
-            }
-            Some(Override::Disable) => format!("removed; {connections} connections were open"),
-            None => "override removed; its checks decide".to_owned(),
-        };
-        let changes = self.update_services(Instant::now(), &services, Cause::Operator);
-        self.events.record(Kind::OperatorCommand, object.clone(), what.clone(), Cause::Operator);
-        self.report_service_changes(&changes, Cause::Operator);
-        Ok(format!("{object}: {what}"))
     }
 
     /// Saves health for the next daemon.

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use healthcheck::Reason;
+use jiff::Timestamp;
 
 use super::Refusal;
 use crate::config::{Config, Realserver, Vip};
 use crate::health::{HealthTracker, ServiceChange};
 use crate::kernel::{InterfaceAddress, KernelState, missing_interface};
 use crate::nat::{self, RuleSet, nft};
+use crate::overrides::Overrides;
 use crate::reconcile::desired::{Desired, desired};
 use crate::reconcile::{self, Observed};
 use crate::routed_vips::RoutedVips;
@@ -20,6 +22,8 @@ use crate::state::State;
 pub struct Current<'a> {
     pub health: &'a HealthTracker,
     pub state: &'a State,
+    /// Those of the cluster.
+    pub overrides: &'a Overrides,
     pub routed_vips: &'a RoutedVips,
     /// Whether to take over services and addresses of the configuration that others have added.
     pub adopt: bool,
@@ -27,6 +31,7 @@ pub struct Current<'a> {
 
 /// The changes of a new configuration, and the state after them.
 pub struct ReloadPlan {
+    pub(super) overrides: Overrides,
     pub(super) health: HealthTracker,
     pub(super) service_changes: Vec<ServiceChange>,
     pub(super) routed_vips: RoutedVips,
@@ -69,7 +74,8 @@ pub fn plan(
     cut: bool,
 ) -> Result<ReloadPlan, Refusal> {
     let (mut health, mut state) = (current.health.clone(), current.state.clone());
-    state.overrides.retain(config);
+    state.overrides.tidy(current.overrides, config, Timestamp::now());
+    let overrides = state.overrides.with(current.overrides, Timestamp::now());
     let now = Instant::now();
     let outgoing = if cut {
         BTreeSet::new()
@@ -77,7 +83,7 @@ pub fn plan(
         reconcile::services_with_outgoing(config, &state, &observed.kernel)
     };
     health.observe(config, &observed.kernel.table, &outgoing);
-    let service_changes = health.update(now, config, &state.overrides, None);
+    let service_changes = health.update(now, config, &overrides, None);
     let mut routed_vips = current.routed_vips.clone();
     routed_vips.configure(config, &observed.kernel.routes().advertised, state.standby, now);
     let desired = desired(config, &observed.paths.egress, health.decisions(), routed_vips.routes());
@@ -94,7 +100,7 @@ pub fn plan(
     let waiting = waiting_realservers(config, &health, &state);
     let mut kernel = reconcile::Plan::new(desired, observed, state, rules, cut);
     kernel.later.splice(0..0, waiting);
-    Ok(ReloadPlan { health, service_changes, routed_vips, kernel })
+    Ok(ReloadPlan { overrides, health, service_changes, routed_vips, kernel })
 }
 
 /// The new realservers that are added after their first successful check.

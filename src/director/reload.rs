@@ -87,12 +87,14 @@ impl Director {
         cause: Cause,
     ) -> Result<String, Refusal> {
         let mut attempt = 1;
-        let (summary, mut message, health, service_changes, routed_vips) = loop {
-            let ReloadPlan { health, service_changes, routed_vips, kernel } =
+        let (summary, mut message, overrides, health, service_changes, routed_vips) = loop {
+            let ReloadPlan { overrides, health, service_changes, routed_vips, kernel } =
                 self.plan(&config, cut, cause)?;
             let moved_clients = kernel.moved_clients();
             match self.reconciler.apply(kernel, cause).await {
-                Ok(summary) => break (summary, moved_clients, health, service_changes, routed_vips),
+                Ok(summary) => {
+                    break (summary, moved_clients, overrides, health, service_changes, routed_vips);
+                }
                 Err(error) if error.is_raced() && attempt < ATTEMPTS => attempt += 1,
                 Err(error) => return Err(error.into()),
             }
@@ -119,7 +121,8 @@ impl Director {
         // A reload accepts what was rejected before.
         self.rejected_lookups
             .retain(|source, lookup| config.discovered.get(source).is_some_and(|it| !lookup.is_applied(it)));
-        (self.config, self.health, self.routed_vips) = (config, health, routed_vips);
+        (self.config, self.overrides, self.health, self.routed_vips) =
+            (config, overrides, health, routed_vips);
         self.health.retain(&self.config);
         self.file = ActiveConfig::of(&self.config, Timestamp::now());
         self.checks.watch(&self.config, &self.health, self.reconciler.observed()).await;
@@ -136,6 +139,7 @@ impl Director {
         let current = Current {
             health: &self.health,
             state: self.reconciler.state(),
+            overrides: &self.shared_overrides(),
             routed_vips: &self.routed_vips,
             adopt: self.adopt,
         };

@@ -3,11 +3,10 @@
 use std::ops::ControlFlow;
 
 use anyhow::anyhow;
-use healthcheck::Override;
 use tokio::sync::oneshot;
 
 use super::cluster::ClusterMember;
-use super::{CibSession, Director, Preview};
+use super::{CibSession, Director, OverrideCommand, Preview};
 use crate::cluster::{EditError, PlanError};
 use crate::config::{Config, Report, Source};
 use crate::kernel::KernelError;
@@ -15,7 +14,7 @@ use crate::reconcile::{ApplyError, ReleaseError};
 use crate::state::StoreError;
 
 /// Receives a sentence about the result.
-type Reply = oneshot::Sender<Result<String, Refusal>>;
+pub(super) type Reply = oneshot::Sender<Result<String, Refusal>>;
 
 pub enum Request {
     /// Reads the configuration file again. `cut` ends connections instead of draining them.
@@ -28,11 +27,8 @@ pub enum Request {
         config: Box<Config>,
         reply: oneshot::Sender<Result<Preview, Refusal>>,
     },
-    /// Drains or disables a realserver. `None` leaves it to its checks.
     SetOverride {
-        service: String,
-        realserver: String,
-        value: Option<Override>,
+        command: OverrideCommand,
         reply: Reply,
     },
     /// Puts a node into standby or ends that. `None` is this node.
@@ -148,6 +144,11 @@ pub enum Refusal {
         "the file uses snat, masquerade or source_nat, but there is no program nft on this machine: install the package nftables"
     )]
     NoNft,
+    #[error(
+        "the cluster's document is full: overrides may take 32 KiB of it. End some with `lvsd realserver enable`, or leave out the \
+         service: then one override is for all services of a realserver"
+    )]
+    TooManyOverrides,
 }
 
 impl Refusal {
@@ -167,9 +168,7 @@ impl Director {
         match request {
             Request::Reload { cut, reply } => drop(reply.send(self.reload(cut).await)),
             Request::Plan { config, reply } => drop(reply.send(self.preview(*config))),
-            Request::SetOverride { service, realserver, value, reply } => {
-                drop(reply.send(self.set_override(&service, &realserver, value)));
-            }
+            Request::SetOverride { command, reply } => self.set_override(command, reply),
             Request::SetStandby { node, standby, reply } if self.is_alone(node.as_deref()) => {
                 drop(reply.send(self.set_standby(standby)));
             }

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use failover::cib::Digest;
 use failover::{NodeId, NodeState, NotReady, VipId};
 use healthcheck::Health;
 
+use super::cluster::ClusterMember;
 use super::{Director, Refusal};
 use crate::cluster::Report;
 use crate::config::{Name, RoutedVip, VirtualService};
@@ -25,12 +27,26 @@ pub(super) struct ClusterRoutes {
     pub(super) isolated: bool,
     /// How many services of a VIP the best other director can serve that advertises it.
     pub(super) elsewhere: BTreeMap<VipId, u8>,
+    /// The committed document, which has the overrides of realservers.
+    pub(super) document: Digest,
+    /// Whether a majority is heard, and none of them has a later one.
+    pub(super) is_latest: bool,
 }
 
 impl ClusterRoutes {
     pub(super) fn new(report: &Report, me: Option<NodeId>) -> Self {
         let owned = report.announced.iter().map(|(vip, _)| *vip).collect();
-        let mut routes = Self { owned, isolated: !report.view.quorate, ..Self::default() };
+        let document = &report.view.document;
+        let heard = || report.view.nodes.iter().filter(|node| node.state.is_heard());
+        let is_latest = heard().count() >= report.view.needed
+            && heard().filter_map(|node| node.document).all(|it| it.id.version <= document.version());
+        let mut routes = Self {
+            owned,
+            isolated: !report.view.quorate,
+            document: document.digest(),
+            is_latest,
+            ..Self::default()
+        };
         for (node, view) in report.view.nodes() {
             match view.state {
                 state if Some(node) == me => routes.standby = state == NodeState::Standby,
@@ -116,7 +132,8 @@ impl Director {
     /// What the decision about a VIP depends on.
     pub(super) fn situation(&self, vip: &RoutedVip) -> Situation {
         let services = || self.services_of(vip);
-        let is_known = services().all(|service| self.health.is_known(&service.name));
+        let is_known = services().all(|service| self.health.is_known(&service.name))
+            && !self.cluster.as_ref().is_some_and(ClusterMember::awaits_document);
         let routes = self.cluster.as_ref().map(|member| &member.routes);
         Situation {
             serving: is_known.then(|| self.serving(vip)),

@@ -63,6 +63,7 @@ impl Director {
                 .iter()
                 .map(|(source, it)| (source, it.since, &*it.why))
                 .collect(),
+            overrides: &self.overrides,
             health: &self.health,
             targets,
             checks,

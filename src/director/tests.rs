@@ -1,6 +1,7 @@
 //! The director with a fake kernel.
 
 mod golden;
+mod overrides;
 mod routed_vips;
 
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ use crate::kernel::fake::Fake;
 use crate::kernel::{InterfaceAddress, Routes, Sysctl};
 use crate::liveness::Liveness;
 use crate::nat::InstalledRule;
+use crate::overrides::Action;
 use crate::reconcile::desired::desired;
 use crate::reconcile::{DRAIN_CHECK, RETRY};
 use crate::state::{Found, State, read_discovered};

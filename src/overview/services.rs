@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use compact_str::{CompactString, ToCompactString as _, format_compact};
+use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, format_compact};
 use healthcheck::{Counters, MemberState, TargetHealth};
 use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics};
 use rustc_hash::FxHashMap;
@@ -12,6 +12,7 @@ use super::snapshot::Snapshot;
 use crate::config::{Name, Realserver, VirtualService, has_address};
 use crate::health::{Key, monitors};
 use crate::kernel::DestinationCounters;
+use crate::overrides::{Action, Override};
 use crate::status::format::span;
 use crate::status::summary::Traffic;
 use crate::status::{self, Check, CheckCounters, Histogram, RealserverState, ServiceState};
@@ -187,6 +188,7 @@ impl Snapshot<'_> {
             inactive_everywhere: 0,
             connections_total: seen().map(|it| it.total).sum(),
             check: None,
+            overrides: Vec::new(),
         })
     }
 
@@ -212,6 +214,14 @@ impl Snapshot<'_> {
         let table = &self.kernel.table;
         let held = service.ids.iter().find_map(|id| table.get(id)?.destinations.get(&realserver.endpoint));
         let (state, reason) = realserver_state(member, target, monitors(service, realserver).is_empty());
+        let in_force = self.overrides.get(service, realserver);
+        let set_by = in_force.notable().map(|it| {
+            let scope = if it.is_local && self.cluster.is_some() { ", only on this director" } else { "" };
+            format_compact!("{it}{scope}")
+        });
+        // The override says more than that there is one.
+        let reason =
+            in_force.state().is_none().then_some(reason).into_iter().chain(set_by).join_compact("; ");
         status::Realserver {
             name: realserver.name.as_str().into(),
             address: realserver.endpoint.to_compact_string(),
@@ -236,7 +246,20 @@ impl Snapshot<'_> {
                     at: self.timestamp(last_check.at),
                 })
             }),
+            overrides: in_force.notable().map(override_status).collect(),
         }
+    }
+}
+
+fn override_status(it: &Override) -> status::Override {
+    status::Override {
+        action: <&str>::from(it.action).to_owned(),
+        weight: if let Action::Weight(weight) = it.action { Some(weight) } else { None },
+        by: it.by.clone(),
+        node: it.node.clone(),
+        at: it.at,
+        until: it.until,
+        local: it.is_local,
     }
 }
 

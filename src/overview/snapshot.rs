@@ -11,6 +11,7 @@ use super::cluster::ClusterSnapshot;
 use crate::config::{Config, Name, Source};
 use crate::health::{HealthTracker, Key};
 use crate::kernel::{self, KernelState};
+use crate::overrides::Overrides;
 use crate::reconcile::Conflicts;
 use crate::reconcile::paths::Obstacle;
 use crate::routed_vips::{RoutedVips, Situation};
@@ -31,6 +32,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) rejected: Option<&'a (Timestamp, String)>,
     pub(crate) rejected_lookups: Vec<(&'a Source, Timestamp, &'a str)>,
 
+    pub(crate) overrides: &'a Overrides,
     pub(crate) health: &'a HealthTracker,
     pub(crate) targets: BTreeMap<Key, TargetHealth>,
     pub(crate) checks: Counters,

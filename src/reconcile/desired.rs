@@ -138,7 +138,11 @@ impl Desired {
                     && member.is_some_and(|member| member.reason == Reason::AwaitingFirstChecks)
             };
             let weights = service.definition.uses_maglev().then(|| {
-                hash_weights(service.realservers_of(id).filter(|realserver| !is_waiting(realserver)), &entry)
+                hash_weights(
+                    service.realservers_of(id).filter(|realserver| !is_waiting(realserver)),
+                    decision,
+                    &entry,
+                )
             });
             if decision.is_some_and(|decision| decision.substitute == Some(Substitute::Fallback))
                 && let Some(fallback) = service.fallback.filter(|fallback| fallback.serves(id))
@@ -189,9 +193,8 @@ fn is_understaffed(
     entry: &ServiceEntry,
 ) -> bool {
     let will_serve = |realserver: &Realserver| {
-        let status = decision.members.get(&realserver.name).map(|member| member.status);
-        realserver.destination.weight != Weight::QUIESCED
-            && matches!(status, Some(Status::Probing | Status::Down))
+        let member = decision.members.get(&realserver.name);
+        member.is_some_and(|it| it.full_weight > 0 && matches!(it.status, Status::Probing | Status::Down))
     };
     decision.substitute == Some(Substitute::Outgoing)
         || !has_server(entry) && service.realservers_of(id).any(will_serve)
@@ -211,18 +214,18 @@ fn assignment_digest(
     Sha256::digest(text).into()
 }
 
-/// The configured weights of the realservers that are quiesced in `entry`.
+/// The full weights of the realservers that are quiesced in `entry`.
 fn hash_weights<'a>(
     realservers: impl Iterator<Item = &'a Realserver>,
+    decision: Option<&Decision<Name>>,
     entry: &ServiceEntry,
 ) -> BTreeMap<Endpoint, u32> {
-    let is_quiesced = |realserver: &&Realserver| {
-        let destination = entry.destinations.get(&realserver.endpoint);
-        realserver.destination.weight != Weight::QUIESCED
-            && destination.is_some_and(|destination| destination.weight == Weight::QUIESCED)
+    let weight = |realserver: &Realserver| {
+        let weight = decision?.members.get(&realserver.name)?.full_weight;
+        let is_quiesced = entry.destinations.get(&realserver.endpoint)?.weight == Weight::QUIESCED;
+        (is_quiesced && weight > 0).then_some((realserver.endpoint, weight))
     };
-    let weight = |realserver: &Realserver| (realserver.endpoint, realserver.destination.weight.get());
-    realservers.filter(is_quiesced).map(weight).collect()
+    realservers.filter_map(weight).collect()
 }
 
 /// `None` if the realserver is not in the kernel.

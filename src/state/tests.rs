@@ -1,9 +1,14 @@
 use std::fs;
 
-use healthcheck::Override;
-
 use super::*;
 use crate::config::Source;
+use crate::overrides::{Action, Override};
+
+/// As an earlier release has set it.
+fn word(realserver: &str, action: Action) -> Override {
+    let (service, realserver) = (Some("web".to_owned()), realserver.to_owned());
+    Override { at: None, realserver, service, action, until: None, by: None, node: None, is_local: true }
+}
 
 fn sample() -> State {
     let realservers = ["10.0.0.1:80", "[2001:db8::1]:80"].map(|text| text.parse().unwrap());
@@ -57,7 +62,7 @@ fn the_state_of_a_later_release_is_read_and_kept() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(directory.path()).unwrap();
     let mut state = sample();
-    state.overrides.set("web", "rs1", Some(Override::Drain));
+    state.overrides.set(word("rs1", Action::Drain));
     store.save(&state).unwrap();
     let path = directory.path().join("state.json");
     let mut text = fs::read_to_string(&path).unwrap();
@@ -117,8 +122,8 @@ fn the_state_of_version_0_1_is_read_with_its_drains() {
     let store = Store::open(directory.path()).unwrap();
     let path = directory.path().join("state.json");
     let mut overrides = Overrides::default();
-    overrides.set("web", "rs1", Some(Override::Drain));
-    overrides.set("web", "rs2", Some(Override::Disable));
+    overrides.set(word("rs1", Action::Drain));
+    overrides.set(word("rs2", Action::Disable));
 
     fs::write(&path, VERSION_0_1.replace("BOOT", &boot_id().unwrap())).unwrap();
     let Found::State(state) = store.load().unwrap() else { panic!("no state") };

@@ -18,6 +18,7 @@ mod membership;
 mod no_quorum_policy;
 mod notifications;
 mod operator_commands;
+mod overrides;
 mod planned_failover;
 mod preference;
 pub(crate) mod probe_client;

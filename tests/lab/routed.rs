@@ -79,6 +79,29 @@ fn planned_changes_affect_no_client() {
 }
 
 #[test]
+fn no_director_sends_clients_to_a_drained_realserver() {
+    let mut cluster = RoutedCluster::start(1, Kind::Bird, &[Kind::Bird]);
+    let assert_drained = |cluster: &RoutedCluster| {
+        let answers = cluster.network.client.requests(&endpoint(VIP, 80), 40);
+        assert!(!answers.contains(&"rs1".to_owned()), "{answers:?}");
+    };
+    // This one misses the command.
+    cluster.stop(2, Signal::SIGTERM);
+    cluster.network.until_next_hops(2, "a director has stopped");
+    until("the others have a majority", || cluster.directors[0].lvsd(["node", "online"]).status.success());
+    cluster.run(0, ["realserver", "drain", "10.0.1.101"]);
+    assert_drained(&cluster);
+    cluster.stop(0, Signal::SIGKILL);
+    cluster.stop(1, Signal::SIGKILL);
+    cluster.start_all(0..3);
+    cluster.until_advertised("all directors run again");
+    assert_drained(&cluster);
+    let events = cluster.directors[2].events();
+    let last = |kind| events.iter().rposition(|event| event.kind == kind).unwrap();
+    assert!(last("override_changed") < last("vip_advertised"), "{events:?}");
+}
+
+#[test]
 fn open_connections_survive_failures_of_directors() {
     let mut cluster = RoutedCluster::start(1, Kind::Frr, &[Kind::Frr, Kind::Bird]);
     let mut load = cluster.load();

@@ -298,10 +298,11 @@ impl Membership {
         self.peer(node).filter(|peer| peer.is_heard(env.now, env.settings.deadtime))?.heartbeat.as_ref()
     }
 
-    /// The lowest [format level](crate::wire) of all nodes. It is 0 until all were heard.
+    /// The lowest [format level](crate::wire) of all nodes that were ever heard.
     pub(super) fn format_level(&self, env: &Env) -> u8 {
-        let level = |node| self.peer(node).map_or(0, |peer| format_level(peer.sequence));
-        env.settings.others().map(level).fold(FORMAT_LEVEL, u8::min)
+        let heard =
+            env.settings.others().filter_map(|node| self.peer(node)).filter(|peer| peer.heard.is_some());
+        heard.map(|peer| format_level(peer.sequence)).fold(FORMAT_LEVEL, u8::min)
     }
 
     /// What is known about all nodes, if this is the status of this one.

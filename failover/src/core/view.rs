@@ -27,7 +27,7 @@ pub struct View {
     pub returned: Option<BootTime>,
     /// What this node lacks since then.
     pub missing: Missing,
-    /// The [format level](crate::wire) that all nodes can read. It is 0 until all were heard.
+    /// The [format level](crate::wire) that all nodes can read, except those that were never heard.
     pub format_level: u8,
     /// In the order of their ids.
     pub nodes: Vec<NodeView>,

@@ -15,6 +15,7 @@ use crate::events::Events;
 use crate::kernel;
 use crate::kernel::fake::Fake;
 use crate::liveness::Liveness;
+use crate::overrides::Action;
 use crate::state::Store;
 
 /// A service with three monitored realservers and additional keys.
@@ -167,8 +168,8 @@ async fn overrides_outrank_checks_and_survive_a_restart() {
     let machine = Machine::new("");
     let mut director = machine.start().await;
     set_health_of_all(&mut director, Health::Up);
-    director.set_override("web", "10.0.0.1", Some(Override::Drain)).unwrap();
-    director.set_override("web", "10.0.0.2", Some(Override::Disable)).unwrap();
+    director.set("web", "10.0.0.1", Action::Drain).unwrap();
+    director.set("web", "10.0.0.2", Action::Disable).unwrap();
     assert_eq!(machine.table(), [(1, 0), (3, 5)]);
     drop(director);
 
@@ -176,8 +177,8 @@ async fn overrides_outrank_checks_and_survive_a_restart() {
     assert_eq!(machine.table(), [(1, 0), (3, 5)]);
     set_health_of_all(&mut director, Health::Up);
     assert_eq!(machine.table(), [(1, 0), (3, 5)]);
-    director.set_override("web", "10.0.0.1", None).unwrap();
-    director.set_override("web", "10.0.0.2", None).unwrap();
+    director.set("web", "10.0.0.1", Action::Enable).unwrap();
+    director.set("web", "10.0.0.2", Action::Enable).unwrap();
     assert_eq!(machine.table(), [(1, 1), (2, 1), (3, 5)]);
 
     let unknown = [
@@ -185,7 +186,7 @@ async fn overrides_outrank_checks_and_survive_a_restart() {
         ("web", "rs", "there is no realserver"),
     ];
     for (service, realserver, expected) in unknown {
-        let refusal = director.set_override(service, realserver, Some(Override::Drain)).unwrap_err();
+        let refusal = director.set(service, realserver, Action::Drain).unwrap_err();
         assert!(refusal.to_string().contains(expected), "{refusal}");
     }
 }

@@ -155,6 +155,10 @@ fn an_upgrade_and_a_downgrade_lose_nothing() {
             guarantee(results.failures.is_empty(), || format!("{what}: {:?}", results.failures));
             let alive = connections.count_alive();
             guarantee(alive == COUNT, || format!("{alive} of {COUNT} connections are alive after {what}"));
+            if program == LVSD && index == 1 {
+                let output = cluster.directors[index].lvsd(["realserver", "drain", "held", "192.168.71.221"]);
+                assert!(String::from_utf8_lossy(&output.stdout).contains("earlier release"), "{output:?}");
+            }
             let now = vote(&cluster, index);
             assert!(now.0 > term || now == (term, cast.or(now.1)), "{now:?} instead of {:?}", (term, cast));
             for (index, stored) in stored.iter().enumerate() {

@@ -37,7 +37,10 @@ fn overrides_survive_restarts() {
     let mut connection = connections.find(|connection| connection.realserver == "rs2").unwrap();
 
     let message = set_override(&director, "drain", "rs2");
-    assert_eq!(message, "web/rs2: gets no new connections; 1 connections are left\n");
+    assert_eq!(
+        message,
+        "web/rs2: gets no new connections; 1 connections are left; only on this director, which has no cluster\n"
+    );
     for round in ["drained", "drained and killed"] {
         assert_eq!(weights(&topology.director)["80"][RS2], 0, "{round}");
         until_realserver(&director, "web", "rs2", RealserverState::Draining);
@@ -54,7 +57,9 @@ fn overrides_survive_restarts() {
         killed(&mut director);
     }
 
-    assert_eq!(set_override(&director, "enable", "rs2"), "web/rs2: override removed; its checks decide\n");
+    assert!(
+        set_override(&director, "enable", "rs2").starts_with("web/rs2: override removed; its checks decide")
+    );
     until_realserver(&director, "web", "rs2", RealserverState::Up);
     assert_eq!(weights(&topology.director)["80"][RS2], 1);
     let mut answers = topology.client.requests(&server, 2);

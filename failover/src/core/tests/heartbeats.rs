@@ -58,5 +58,5 @@ fn nodes_can_be_upgraded_and_downgraded() {
     assert_eq!(restart(0, &[0])[1..], [0, 0]);
     assert_eq!(restart(1, &[0, 1])[2], 0);
     assert_eq!(restart(0, &[1])[2], 0);
-    assert_eq!(restart(1, &[]), [1, 1, 1]);
+    assert_eq!(restart(1, &[]), [2, 2, 2]);
 }

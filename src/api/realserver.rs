@@ -1,0 +1,94 @@
+//! The route of `lvsd realserver`.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Query, State};
+use axum::http::HeaderMap;
+use axum::http::header::FROM;
+use axum::routing::post;
+use ipvs::Weight;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::openapi::ApiRouter;
+use super::{Control, Failure, Reply, refused};
+use crate::config;
+use crate::director::{OverrideCommand, Request};
+use crate::overrides::Action;
+
+const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
+/// The length of a login name in utmp(5).
+const MAX_USER: usize = 32;
+
+/// Parameters that were added later are left out if possible, since the daemon of an earlier release refuses them.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct OverrideQuery {
+    /// If it is missing, all services.
+    pub service: Option<String>,
+    /// Its name. Without `service`, also its address.
+    pub realserver: String,
+    /// If this and `weight` are missing, all overrides end.
+    #[serde(rename = "override", alias = "said")]
+    #[schemars(with = "Option<String>", extend("enum" = ["drain", "disable"]))]
+    pub state: Option<RealserverState>,
+    /// Replaces the weight of the file.
+    pub weight: Option<u32>,
+    /// After this time, such as `2h`, the override ends.
+    #[serde(rename = "for")]
+    pub duration: Option<String>,
+    /// Only on this director.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RealserverState {
+    Drain,
+    Disable,
+}
+
+pub(super) fn router() -> ApiRouter<Control> {
+    let summary =
+        "Drains, disables or enables a realserver, or sets its weight. The header `From` names the user";
+    ApiRouter::new().post::<OverrideQuery, Reply>("/v1/realserver", summary, post(set_override))
+}
+
+/// Parses the duration of an override.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let duration =
+        config::parse_duration(text).filter(|it| (Duration::from_secs(1)..=MAX_DURATION).contains(it));
+    duration.ok_or_else(|| {
+        format!("{text:?} is not a time from 1s to 366d; write a whole number and a unit, such as 90m or 2h")
+    })
+}
+
+async fn set_override(
+    State(control): State<Control>,
+    Query(query): Query<OverrideQuery>,
+    headers: HeaderMap,
+) -> Result<Json<Reply>, Failure> {
+    let user = headers.get(FROM).and_then(|user| user.to_str().ok());
+    let user = user.map(|user| user.chars().filter(char::is_ascii_graphic).take(MAX_USER).collect());
+    let command = command(query, user).map_err(refused)?;
+    let message = control.request(|reply| Request::SetOverride { command, reply }).await?;
+    Ok(Json(Reply { done: true, message }))
+}
+
+fn command(query: OverrideQuery, user: Option<String>) -> Result<OverrideCommand, String> {
+    let OverrideQuery { service, realserver, state, weight, duration, local } = query;
+    let action = match (state, weight) {
+        (Some(_), Some(_)) => {
+            return Err("`override` and `weight` exclude each other; send two requests".to_owned());
+        }
+        (Some(RealserverState::Drain), None) => Action::Drain,
+        (Some(RealserverState::Disable), None) => Action::Disable,
+        (None, Some(weight)) => Action::Weight(Weight::new(weight).map_err(|error| error.to_string())?.get()),
+        (None, None) if duration.is_some() => return Err("`for` needs `override` or `weight`".to_owned()),
+        (None, None) => Action::Enable,
+    };
+    let duration = duration.as_deref().map(parse_duration).transpose()?;
+    Ok(OverrideCommand { service, realserver, action, duration, user, is_local: local })
+}

@@ -1,0 +1,196 @@
+//! Keeps the overrides of realservers in the cluster's document.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use failover::cib::{Cib, Digest, Version};
+use failover::core::{NodeView, View};
+use failover::{NodeId, Role};
+use jiff::{SignedDuration, Timestamp};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::ClusterMember;
+use crate::cluster::{EditError, Proposer, Report};
+use crate::config::Config;
+use crate::director::overrides::Accepted;
+use crate::overrides::{Action, Override, Overrides, document};
+
+/// The [format level](failover::wire) of nodes that apply overrides.
+const FORMAT_LEVEL: u8 = 2;
+/// For how long a command waits until the other directors have the document.
+const CONFIRMATION: Duration = Duration::from_secs(2);
+/// How often overrides that are not needed are removed.
+const TIDY_INTERVAL: Duration = Duration::from_secs(10);
+/// For how long an `enable` waits for a director that is not heard, to end the local overrides there.
+const MAX_ENABLE_AGE: SignedDuration = SignedDuration::from_hours(30 * 24);
+/// Only `enable` may use these last bytes, so that it works in a full document.
+const RESERVE: usize = 1024;
+
+/// Why a command does not apply to the whole cluster.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::director) enum Unshared {
+    #[error("only on this director")]
+    Unwanted,
+    #[error("only on this director, which has no cluster")]
+    Alone,
+    #[error("ONLY on this director, which hears no majority; repeat the command when it does")]
+    NoQuorum,
+    #[error("ONLY on this director, because a node has an earlier release; repeat the command on the others")]
+    EarlierRelease,
+    #[error("ONLY on this director, because it has never heard {0}; repeat the command on the others")]
+    Unheard(String),
+    #[error("ONLY on this director, because the cluster has not stored it ({0}); repeat the command")]
+    Unchanged(#[from] EditError),
+    #[error("the document is full")]
+    Full,
+}
+
+/// A command, and the directors that have not confirmed it.
+pub(in crate::director) struct SharedCommand {
+    pub(in crate::director) accepted: Accepted,
+    pub(in crate::director) result: Result<Vec<String>, Unshared>,
+}
+
+pub(in crate::director) struct SharedOverrides {
+    pub(in crate::director) committed: Overrides,
+    /// Of the document that has them.
+    pub(super) digest: Option<Digest>,
+    /// When this director looks for those that are not needed, and the document at the last time.
+    next_tidy: (Instant, Option<Digest>),
+    pub(super) commands: JoinSet<SharedCommand>,
+}
+
+impl Default for SharedOverrides {
+    fn default() -> Self {
+        Self {
+            committed: Overrides::default(),
+            digest: None,
+            next_tidy: (Instant::now(), None),
+            commands: JoinSet::new(),
+        }
+    }
+}
+
+impl ClusterMember {
+    /// Reads the committed document. Returns whether its overrides have changed.
+    pub(in crate::director) fn read_overrides(&mut self) -> bool {
+        let committed = self.handle.report.borrow().view.document.clone();
+        if self.overrides.digest.replace(committed.digest()) == Some(committed.digest()) {
+            return false;
+        }
+        let before = std::mem::replace(&mut self.overrides.committed, document::read(committed.cib()));
+        before != self.overrides.committed
+    }
+
+    /// What all nodes can read, if all were heard since this daemon started.
+    pub(in crate::director) fn format_level(&self) -> Option<u8> {
+        let view = &self.handle.report.borrow().view;
+        unheard(view, self.me).is_none().then_some(view.format_level)
+    }
+
+    /// `known_level` is the last result of [`Self::format_level`], also of an earlier daemon.
+    pub(in crate::director) fn sharing_obstacle(&self, known_level: u8) -> Option<Unshared> {
+        let view = &self.handle.report.borrow().view;
+        if !view.quorate {
+            Some(Unshared::NoQuorum)
+        } else if view.format_level < FORMAT_LEVEL {
+            Some(Unshared::EarlierRelease)
+        } else {
+            // It could have a release that refuses the document.
+            let is_unknown = known_level < FORMAT_LEVEL && self.overrides.committed.is_empty();
+            unheard(view, self.me).filter(|_| is_unknown).map(|node| Unshared::Unheard(node.name.clone()))
+        }
+    }
+
+    /// Stores an override in the background. [`next_event`](super::next_event) returns the result.
+    pub(in crate::director) fn share(&mut self, accepted: Accepted) {
+        let (mut proposer, mut report, me) = (self.handle.proposer(), self.handle.report.clone(), self.me);
+        self.overrides.commands.spawn(async move {
+            let version = match store(&mut proposer, &accepted.new).await {
+                Ok(version) => version,
+                Err(why) => return SharedCommand { accepted, result: Err(why) },
+            };
+            let is_done = |report: &Arc<Report>| {
+                report.view.document.version() >= version
+                    && lagging(&report.view, me, version).all(|it| !it.state.is_heard())
+            };
+            drop(timeout(CONFIRMATION, report.wait_for(is_done)).await);
+            let late = lagging(&report.borrow().view, me, version).map(|node| node.name.clone()).collect();
+            SharedCommand { accepted, result: Ok(late) }
+        });
+    }
+
+    /// Removes overrides that are not needed from the document, if this is the first director that is heard.
+    pub(in crate::director) fn tidy_overrides(&mut self, config: &Config) {
+        let SharedOverrides { committed, digest, next_tidy, .. } = &mut self.overrides;
+        if committed.is_empty() || Instant::now() < next_tidy.0 {
+            return;
+        }
+        let (_, last_digest) = std::mem::replace(next_tidy, (Instant::now() + TIDY_INTERVAL, *digest));
+        let report = Arc::clone(&self.handle.report.borrow());
+        let view = &report.view;
+        let first = directors(view).find(|(_, node)| node.state.is_heard());
+        let Some((_, own)) = first.filter(|(id, _)| Some(*id) == self.me && view.quorate) else { return };
+        // All directors have had time to apply this document, and have the same realservers.
+        let is_settled = last_digest == *digest
+            && lagging(view, self.me, view.document.version()).next().is_none()
+            && directors(view)
+                .all(|(_, node)| node.state.is_heard() && node.config_digest() == own.config_digest());
+        let now = Timestamp::now();
+        let active = committed.with(&Overrides::default(), now);
+        let needed = active.needed(config);
+        let is_old = |it: &Override| {
+            it.action == Action::Enable && it.at.is_none_or(|at| now.duration_since(at) > MAX_ENABLE_AGE)
+        };
+        let surplus = committed
+            .iter()
+            .filter(|it| it.has_ended(now) || !needed.contains(it) && (is_settled || is_old(it)));
+        let surplus: BTreeSet<_> = surplus.cloned().collect();
+        if !surplus.is_empty() {
+            let mut proposer = self.handle.proposer();
+            // If it fails, it is repeated the next time.
+            tokio::spawn(async move {
+                proposer.edit(|cib| edit(cib, |all| all.retain(|it| !surplus.contains(it)))).await
+            });
+        }
+    }
+}
+
+async fn store(proposer: &mut Proposer, new: &Override) -> Result<Version, Unshared> {
+    let limit = document::MAX_BYTES - if new.action == Action::Enable { 0 } else { RESERVE };
+    let is_full = AtomicBool::new(false);
+    let add = |all: &mut Overrides| {
+        let mut changed = all.clone();
+        changed.set(Override { at: new.at.map(|at| all.next_time(at)), ..new.clone() });
+        let fits = document::size(&changed) <= limit;
+        is_full.store(!fits, Ordering::Relaxed);
+        if fits {
+            *all = changed;
+        }
+    };
+    let version = proposer.edit(|cib| edit(cib, add)).await?;
+    if is_full.into_inner() { Err(Unshared::Full) } else { Ok(version) }
+}
+
+fn edit(cib: &mut Cib, change: impl FnOnce(&mut Overrides)) {
+    let mut overrides = document::read(cib);
+    change(&mut overrides);
+    document::write(cib, &overrides);
+}
+
+fn directors(view: &View) -> impl Iterator<Item = (NodeId, &NodeView)> {
+    view.nodes().filter(|(_, node)| node.role != Role::Witness)
+}
+
+/// The other directors that are not known to use this version of the document.
+fn lagging(view: &View, me: Option<NodeId>, version: Version) -> impl Iterator<Item = &NodeView> {
+    let others = directors(view).filter(move |(id, _)| Some(*id) != me).map(|(_, node)| node);
+    others.filter(move |node| node.document.is_none_or(|it| !it.committed || it.id.version < version))
+}
+
+fn unheard(view: &View, me: Option<NodeId>) -> Option<&NodeView> {
+    view.nodes().find(|(id, node)| Some(*id) != me && node.silence.is_none()).map(|(_, node)| node)
+}

@@ -1,0 +1,99 @@
+//! The commands of operators for realservers.
+
+use super::*;
+
+impl Director {
+    /// Runs a command that does not wait for a cluster.
+    fn run_override(&mut self, command: OverrideCommand) -> Result<String, Refusal> {
+        let (reply, mut result) = oneshot::channel();
+        self.set_override(command, reply);
+        result.try_recv().unwrap()
+    }
+
+    pub(in crate::director) fn set(
+        &mut self,
+        service: &str,
+        realserver: &str,
+        action: Action,
+    ) -> Result<String, Refusal> {
+        let (service, realserver, user) = (Some(service.into()), realserver.into(), Some("alice".into()));
+        self.run_override(OverrideCommand {
+            service,
+            realserver,
+            action,
+            duration: None,
+            user,
+            is_local: false,
+        })
+    }
+}
+
+fn weights(machine: &Machine) -> Vec<u32> {
+    machine.table().values().flat_map(|it| it.destinations.values()).map(|it| it.weight.get()).collect()
+}
+
+#[tokio::test]
+async fn an_override_for_all_services_ends_by_itself() {
+    let machine = Machine::new();
+    let mut director = machine.start(&[(1, &[1, 2]), (2, &[2])]).await.unwrap();
+    director.set("s1", "10.0.0.2", Action::Weight(7)).unwrap();
+    let duration = Some(Duration::from_millis(500));
+    let (realserver, action) = ("10.0.0.2".into(), Action::Drain);
+    director
+        .run_override(OverrideCommand {
+            service: None,
+            realserver,
+            action,
+            duration,
+            user: None,
+            is_local: false,
+        })
+        .unwrap();
+    assert_eq!(weights(&machine), [1, 0, 0]);
+    while let Some(end) = director.next_override_end() {
+        assert!(director.next_timeout().is_some_and(|timeout| timeout <= end + Duration::from_secs(1)));
+        tokio::time::sleep_until(end.into()).await;
+        director.update_overrides();
+    }
+    assert_eq!(weights(&machine), [1, 7, 1]);
+    assert_eq!(director.reconciler.state().overrides.iter().count(), 1);
+}
+
+#[tokio::test]
+async fn a_lookup_that_omits_a_realserver_ends_no_override() {
+    let machine = Machine::new();
+    let source = Source::File(machine.directory.path().join("list"));
+    let text = file(&[(1, &[1])]).replace("\"10.0.0.1\"", "{ file = \"list\" }") + "drain_timeout = '0s'";
+    let mut director = machine.start_with(&text).await.unwrap();
+    let found = |numbers: &[u8]| {
+        (source.clone(), Ok(numbers.iter().map(|it| (realserver(*it).address(), None)).collect()))
+    };
+    director.on_lookup(found(&[1, 2])).await;
+    director.set("s1", "10.0.0.2", Action::Drain).unwrap();
+    director.on_lookup(found(&[1])).await;
+    director.on_lookup(found(&[1, 2])).await;
+    assert_eq!(weights(&machine), [1, 0]);
+
+    director.on_lookup(found(&[1])).await;
+    director.set("s1", "10.0.0.2", Action::Enable).unwrap();
+    director.on_lookup(found(&[1, 2])).await;
+    assert_eq!(weights(&machine), [1, 1]);
+}
+
+#[tokio::test]
+async fn a_command_says_why_it_applies_only_to_this_director() {
+    let table: [(fn(&mut failover::core::View), _); 3] = [
+        (|view| view.quorate = false, "hears no majority"),
+        (|view| view.format_level = 1, "has an earlier release"),
+        (|view| view.nodes[2].silence = None, "has never heard c"),
+    ];
+    for (change, why) in table {
+        let machine = Machine::new();
+        let (mut director, _) = machine.join_as_a(Report::clone(&cluster_state(TEXT, change).report)).await;
+        let (service, realserver) =
+            director.config.realservers().map(|(it, rs)| (it.name.clone(), rs.name.clone())).next().unwrap();
+        let message = director.set(service.as_str(), realserver.as_str(), Action::Drain).unwrap();
+        assert!(message.contains("ONLY on this director") && message.contains(why), "{message}");
+        assert!(weights(&machine).contains(&0));
+    }
+}

@@ -1,0 +1,94 @@
+//! The overrides of a cluster, in the table `extensions.realservers` of its document. It has one entry for each realserver:
+//!
+//! ```toml
+//! apache1 = [{ action = "drain", by = "alice", node = "lb1", services = { http = 1769860800000, https = 1769860801000 } }]
+//! "192.0.2.10" = [{ action = { weight = 5 }, node = "lb2", until = "2026-01-31T14:00:00Z", services = { "*" = 1769860800000 } }]
+//! ```
+//!
+//! The numbers are the times of the commands, in milliseconds since 1970. `*` is all services. Readers ignore what they do not know.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use failover::cib::Cib;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use toml::{Table, Value};
+
+use super::{Action, Override, Overrides};
+
+/// Half of the document. The rest is for nodes, VIPs and constraints.
+pub const MAX_BYTES: usize = 32 * 1024;
+
+const KEY: &str = "realservers";
+const ALL_SERVICES: &str = "*";
+
+/// The overrides of a realserver that differ only in their service and time.
+#[derive(Serialize, Deserialize)]
+struct Group {
+    action: Action,
+    by: Option<String>,
+    node: Option<String>,
+    until: Option<Timestamp>,
+    services: BTreeMap<String, i64>,
+}
+
+fn extensions(cib: &Cib) -> Table {
+    cib.extensions.parse::<Value>().ok().and_then(|value| value.try_into().ok()).unwrap_or_default()
+}
+
+#[must_use]
+pub fn read(cib: &Cib) -> Overrides {
+    let Some(Value::Table(entries)) = extensions(cib).remove(KEY) else { return Overrides::default() };
+    let mut overrides = Vec::new();
+    for (realserver, groups) in entries {
+        let groups =
+            groups.as_array().into_iter().flatten().filter_map(|group| group.clone().try_into().ok());
+        for Group { action, by, node, until, services } in groups {
+            overrides.extend(services.into_iter().map(|(service, at)| Override {
+                at: Timestamp::from_millisecond(at).ok(),
+                realserver: realserver.clone(),
+                service: (service != ALL_SERVICES).then_some(service),
+                action,
+                until,
+                by: by.clone(),
+                node: node.clone(),
+                is_local: false,
+            }));
+        }
+    }
+    overrides.into_iter().collect()
+}
+
+/// Replaces the overrides. Without any, the table is left out, so that the first releases can read the document.
+pub fn write(cib: &mut Cib, overrides: &Overrides) {
+    let mut extensions = extensions(cib);
+    extensions.remove(KEY);
+    extensions.extend((!overrides.is_empty()).then(|| (KEY.to_owned(), table(overrides))));
+    cib.extensions = if extensions.is_empty() { String::new() } else { Value::Table(extensions).to_string() };
+}
+
+/// How many bytes of the document they take.
+#[must_use]
+pub fn size(overrides: &Overrides) -> usize {
+    table(overrides).to_string().len()
+}
+
+fn table(overrides: &Overrides) -> Value {
+    let entry = |(realserver, overrides): (&String, &BTreeSet<Override>)| {
+        let mut groups: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for Override { at, service, action, until, by, node, .. } in overrides {
+            let service = service.as_deref().unwrap_or(ALL_SERVICES).to_owned();
+            let group = groups.entry((*action, by.clone(), node.clone(), *until)).or_default();
+            group.insert(service, at.unwrap_or_default().as_millisecond());
+        }
+        let groups = groups.into_iter().map(|((action, by, node, until), services)| Group {
+            action,
+            by,
+            node,
+            until,
+            services,
+        });
+        (realserver.clone(), Value::Array(groups.filter_map(|group| Value::try_from(group).ok()).collect()))
+    };
+    Value::Table(overrides.0.iter().map(entry).collect())
+}

@@ -1,0 +1,101 @@
+//! `lvsd realserver` applies to all directors.
+
+use nix::sys::signal::Signal;
+
+use super::three_directors::{NAMES, ThreeDirectors, VIP};
+use crate::wait::until;
+
+/// `rs1`.
+const REALSERVER: &str = "192.168.71.220";
+
+/// Runs a command that must succeed, and returns its output.
+#[track_caller]
+fn realserver(cluster: &ThreeDirectors, index: usize, arguments: &str) -> String {
+    let arguments = format!("realserver {}", arguments.replace("rs1", REALSERVER));
+    let output = cluster.directors[index].lvsd(arguments.split(' '));
+    assert!(output.status.success(), "{arguments}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[track_caller]
+fn until_weights(cluster: &ThreeDirectors, expected: [Option<u32>; 3]) {
+    let weight = |index: usize| {
+        let rules = cluster.nodes[index].run(["ipvsadm", "-S", "-n"]);
+        rules.lines().find(|rule| rule.contains(REALSERVER))?.rsplit(' ').next()?.parse().ok()
+    };
+    until(&format!("the weights are {expected:?}"), || [0, 1, 2].map(weight) == expected);
+}
+
+#[track_caller]
+fn assert_drained(cluster: &ThreeDirectors) {
+    let server = format!("{VIP}:80");
+    until("the VIP is served", || {
+        cluster.client.request(&server).is_ok_and(|name| name != "rs1" || panic!("rs1"))
+    });
+    assert!(!cluster.client.requests(&server, 12).contains(&"rs1".to_owned()));
+}
+
+#[test]
+fn a_drain_survives_a_failover_restarts_and_the_loss_of_a_node() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    let message = realserver(&cluster, 2, "drain http rs1");
+    assert!(message.ends_with("connections are left; on all directors\n"), "{message}");
+    assert_drained(&cluster);
+    let seen = &cluster.status(1).services[0].realservers[0];
+    assert!(seen.reason.starts_with("drained by root on litsha23 at 20"), "{}", seen.reason);
+    assert_eq!((seen.overrides[0].node.as_deref(), seen.overrides[0].local), (Some(NAMES[2]), false));
+
+    cluster.stop(0, Signal::SIGKILL);
+    until("another director has the VIP", || cluster.has_vip(1) || cluster.has_vip(2));
+    assert_drained(&cluster);
+    for index in [1, 2] {
+        cluster.stop(index, Signal::SIGKILL);
+    }
+    for node in &cluster.nodes {
+        node.run(["ipvsadm", "--clear"]);
+    }
+    cluster.start_again(1);
+    cluster.start_again(2);
+    assert_drained(&cluster);
+
+    // The first director gets these when it returns.
+    cluster.until_dc(&[1, 2]);
+    realserver(&cluster, 1, "enable rs1");
+    let message = realserver(&cluster, 1, "weight http rs1 7");
+    assert!(message.ends_with("on all directors; not yet confirmed by litsha21\n"), "{message}");
+    cluster.start_again(0);
+    until_weights(&cluster, [Some(7); 3]);
+}
+
+#[test]
+fn the_latest_command_counts_and_ends_by_itself() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    realserver(&cluster, 0, "disable rs1 --for 10s");
+    until_weights(&cluster, [None; 3]);
+    until_weights(&cluster, [Some(1); 3]);
+    assert!(cluster.has_event(2, "override_changed", "no override any more"));
+
+    realserver(&cluster, 0, "weight rs1 5");
+    assert!(realserver(&cluster, 1, "drain http rs1 --local").ends_with("only on this director\n"));
+    cluster.cut_off(2);
+    until("it has no majority", || cluster.status(2).cluster.is_some_and(|it| !it.quorate));
+    assert!(
+        realserver(&cluster, 2, "weight http rs1 9")
+            .contains("ONLY on this director, which hears no majority")
+    );
+    cluster.reconnect(2);
+    until_weights(&cluster, [Some(5), Some(0), Some(9)]);
+
+    cluster.until_settled();
+    realserver(&cluster, 0, "enable http rs1");
+    until_weights(&cluster, [Some(1); 3]);
+    // Earlier releases can read the document again.
+    until("the document has no overrides", || {
+        !String::from_utf8(cluster.directors[0].lvsd(["cib", "query"]).stdout).unwrap().contains("extensions")
+    });
+    until_weights(&cluster, [Some(1); 3]);
+}
