@@ -114,7 +114,7 @@ impl Checks {
     pub fn save(&mut self, health: &HealthTracker, store: &Store) -> Result<(), StoreError> {
         (self.saved_at, self.changed) = (Instant::now(), false);
         let saved = health.to_saved();
-        if saved.is_empty() { Ok(()) } else { store.save_health(&saved) }
+        if saved.up.is_empty() { Ok(()) } else { store.save_health(&saved) }
     }
 }
 

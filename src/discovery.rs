@@ -1,4 +1,6 @@
-//! Finds realservers by host name or in files, and follows changes.
+//! Finds realservers in DNS or in files, and follows changes.
+
+mod srv;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -25,25 +27,25 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// The realservers of a source, or why they are unknown.
 pub type Lookup = (Source, Result<Vec<Server>, String>);
 
-const fn interval(source: &Source) -> Duration {
-    match source {
-        Source::Host(_) => HOST_INTERVAL,
-        Source::File(_) => FILE_INTERVAL,
-    }
-}
-
-/// Blocks for as long as the system's resolver, which can be many seconds.
-fn look_up(source: &Source) -> Result<Vec<Server>, String> {
-    let mut servers = match source {
+/// Also returns the time until the next lookup. Blocks for as long as the system's resolver, which can be many seconds.
+fn look_up(source: &Source) -> (Result<Vec<Server>, String>, Duration) {
+    let (found, interval) = match source {
         Source::Host(name) => {
-            let addresses = names::addresses(name).map_err(|error| error.to_string())?;
-            addresses.into_iter().map(|address| (address, None)).collect()
+            let servers = |addresses: Vec<_>| addresses.into_iter().map(|it| Server::new(it, None)).collect();
+            (names::addresses(name).map(servers).map_err(|error| error.to_string()), HOST_INTERVAL)
         }
-        Source::File(path) => parse(&read(path)?)?,
+        Source::File(path) => (read(path).and_then(|text| parse(&text)), FILE_INTERVAL),
+        Source::Srv(name) => match srv::look_up(name) {
+            Ok((servers, valid)) => (Ok(servers), valid.clamp(FILE_INTERVAL, HOST_INTERVAL)),
+            Err(error) => (Err(format!("{error:#}")), HOST_INTERVAL),
+        },
     };
-    servers.sort_unstable();
-    servers.dedup();
-    if servers.is_empty() { Err("it has no realservers".to_owned()) } else { Ok(servers) }
+    let distinct = found.and_then(|mut servers| {
+        servers.sort_unstable();
+        servers.dedup_by_key(|server| (server.address, server.port));
+        if servers.is_empty() { Err("it has no realservers".to_owned()) } else { Ok(servers) }
+    });
+    (distinct, interval)
 }
 
 fn read(path: &Path) -> Result<String, String> {
@@ -64,8 +66,9 @@ fn parse(text: &str) -> Result<Vec<Server>, String> {
         if line.is_empty() {
             continue;
         }
-        let with_port = || line.parse().map(|address: SocketAddr| (address.ip(), Some(address.port())));
-        let server = line.parse().map(|address| (address, None)).or_else(|_| with_port());
+        let with_port =
+            || line.parse().map(|address: SocketAddr| Server::new(address.ip(), Some(address.port())));
+        let server = line.parse().map(|address| Server::new(address, None)).or_else(|_| with_port());
         servers.push(server.map_err(|_| format!("line {number} is not an address: {line:?}"))?);
     }
     Ok(servers)
@@ -80,7 +83,7 @@ pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: D
         pending.insert(source);
         let (source, results) = (source.clone(), results.clone());
         thread::spawn(move || {
-            let result = look_up(&source);
+            let (result, _) = look_up(&source);
             // Nobody waits after the deadline.
             drop(results.send((source, result)));
         });
@@ -148,7 +151,7 @@ impl Discovery {
 fn follow(source: &Source, ended: &mpsc::Receiver<Infallible>, results: &UnboundedSender<Lookup>) {
     let mut last = None;
     loop {
-        let result = look_up(source);
+        let (result, interval) = look_up(source);
         let is_reported =
             |(at, reported): &(Instant, _)| *reported == result && at.elapsed() < REPORT_INTERVAL;
         if !last.as_ref().is_some_and(is_reported) {
@@ -157,7 +160,7 @@ fn follow(source: &Source, ended: &mpsc::Receiver<Infallible>, results: &Unbound
                 return;
             }
         }
-        if ended.recv_timeout(interval(source)) != Err(RecvTimeoutError::Timeout) {
+        if ended.recv_timeout(interval) != Err(RecvTimeoutError::Timeout) {
             return;
         }
     }

@@ -10,10 +10,12 @@ use std::time::Instant;
 
 use failover::{Connectivity, NotReady};
 use healthcheck::{
-    Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, ServingSet, Status, Substitute,
-    TableEntry,
+    Advice, Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, Reply, ServingSet, Status,
+    Substitute, TableEntry,
 };
 use ipvs::{Endpoint, ServiceId, Table};
+
+use serde::{Deserialize, Serialize};
 
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
 use crate::overrides::{InForce, Overrides};
@@ -23,8 +25,15 @@ use targets::is_checked;
 
 pub use targets::{Key, monitors, targets};
 
-/// Which realservers were up, by service and realserver, for the next daemon.
-pub type SavedHealth = BTreeMap<String, BTreeMap<String, bool>>;
+/// What the next daemon starts with, by service and realserver.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedHealth {
+    #[serde(rename = "kept")]
+    pub up: BTreeMap<String, BTreeMap<String, bool>>,
+    /// As the answer of an agent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    advice: BTreeMap<String, BTreeMap<String, String>>,
+}
 
 /// Which realservers serve, by service. All realservers of a service that is missing here serve.
 pub type Decisions = BTreeMap<Name, Decision<Name>>;
@@ -36,6 +45,8 @@ pub struct HealthRecord {
     pub since: Instant,
     /// The check that changed it.
     pub cause: Option<LastCheck>,
+    /// What a realserver says about itself.
+    pub advice: Advice,
     /// Whether it is dead, and since when this is known.
     death: Option<(Death, Instant)>,
     /// The address of a realserver. `None` if it was not needed yet.
@@ -43,8 +54,8 @@ pub struct HealthRecord {
 }
 
 impl HealthRecord {
-    const fn new(health: Health, since: Instant, endpoint: Option<Endpoint>) -> Self {
-        Self { health, since, cause: None, death: None, endpoint }
+    fn new(health: Health, since: Instant, endpoint: Option<Endpoint>) -> Self {
+        Self { health, since, cause: None, advice: Advice::default(), death: None, endpoint }
     }
 }
 
@@ -123,13 +134,17 @@ impl HealthTracker {
         now: Instant,
     ) {
         for service in config.services.iter().filter(|service| is_checked(service)) {
-            let Some(saved) = saved.get(service.name.as_str()) else { continue };
+            let advice = saved.advice.get(service.name.as_str());
+            let Some(saved) = saved.up.get(service.name.as_str()) else { continue };
             for Realserver { name, endpoint, .. } in &service.realservers {
                 let Some(&up) = saved.get(name.as_str()).filter(|_| is_known(&service.ids, *endpoint)) else {
                     continue;
                 };
                 let health = if up { Health::Up } else { Health::Down };
-                let record = HealthRecord::new(health, now, Some(*endpoint));
+                let reply =
+                    advice.and_then(|advice| advice.get(name.as_str())).map(|text| Reply::parse(text));
+                let advice = Advice::default().after(reply.unwrap_or_default());
+                let record = HealthRecord { advice, ..HealthRecord::new(health, now, Some(*endpoint)) };
                 self.records.insert(Key::Realserver(service.name.clone(), name.clone()), record);
             }
         }
@@ -165,13 +180,17 @@ impl HealthTracker {
 
     #[must_use]
     pub fn to_saved(&self) -> SavedHealth {
-        let mut saved = SavedHealth::new();
+        let mut saved = SavedHealth::default();
         for (key, record) in &self.records {
             let Key::Realserver(service, realserver) = key else { continue };
             // A service without any result replaces what was saved before.
-            let realservers = saved.entry(service.to_string()).or_default();
+            let realservers = saved.up.entry(service.to_string()).or_default();
             if record.health != Health::Unknown {
                 realservers.insert(realserver.to_string(), record.health == Health::Up);
+            }
+            if record.advice != Advice::default() {
+                let advice = saved.advice.entry(service.to_string()).or_default();
+                advice.insert(realserver.to_string(), record.advice.to_string());
             }
         }
         saved
@@ -184,6 +203,7 @@ impl HealthTracker {
         if change.from != change.to {
             (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
         }
+        record.advice = change.findings.advice;
         let death = change.findings.death.filter(|_| record.health == Health::Down);
         if death != record.death.map(|(known, _)| known) {
             record.death = death.map(|death| (death, now));
@@ -214,18 +234,26 @@ impl HealthTracker {
             if !is_checked(service)
                 && !service.realservers.is_empty()
                 && !self.serving_sets.contains_key(name)
-                && service.realservers.iter().all(|it| overrides.get(service, it) == InForce::default())
+                && service
+                    .realservers
+                    .iter()
+                    .all(|it| it.priority == 0 && overrides.get(service, it) == InForce::default())
             {
                 continue;
             }
             let members = service.realservers.iter().map(|realserver| {
                 let record = self.record_of(service, realserver, now);
                 let in_force = overrides.get(service, realserver);
-                let overridden = in_force.state();
-                let weight = in_force.weight().unwrap_or_else(|| realserver.destination.weight.get());
+                let advice = record.map(|record| record.advice).unwrap_or_default();
+                let overridden = in_force.state().or_else(|| advice.as_override());
+                let weight =
+                    in_force.weight().unwrap_or_else(|| advice.weight(realserver.destination.weight.get()));
                 let (health, since) = record.map_or((Health::Up, None), |it| (it.health, Some(it.since)));
                 let death = record.and_then(|record| record.death);
-                (realserver.name.clone(), Member { weight, overridden, health, since, death })
+                (
+                    realserver.name.clone(),
+                    Member { weight, priority: realserver.priority, overridden, health, since, death },
+                )
             });
             let members: Vec<_> = members.collect();
             let serving_set = self.serving_sets.entry(name.clone()).or_default();

@@ -245,7 +245,7 @@ pub const MAX_HEALTH_AGE: Duration = Duration::from_secs(60);
 struct HealthDocument<'a> {
     boot: String,
     at: BootTime,
-    #[serde(rename = "kept")]
+    #[serde(flatten)]
     health: Cow<'a, SavedHealth>,
 }
 

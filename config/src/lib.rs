@@ -50,7 +50,7 @@ use section::{Schema, Section};
 pub use alert::{Action, After, Alert, Compare, Mail, Occasion};
 pub use certificate::CertificateFiles;
 pub use cluster::{Cluster, Ping, TieBreak};
-pub use discovered::{Discovered, Server, Source};
+pub use discovered::{Discovered, Preference, Server, Source};
 pub use event_kind::Kind;
 pub use failover::{NoQuorumPolicy, Role};
 pub use files::read_keys;

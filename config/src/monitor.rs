@@ -10,7 +10,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use Kind::{Dns, Exec, Http, Https, Idle, Ping, Smtp, Tcp, Tls, Udp};
+use Kind::{Agent, Dns, Exec, Http, Https, Idle, Ping, Smtp, Tcp, Tls, Udp};
 use healthcheck::{Check, Monitor, Origin, Pace};
 use rustc_hash::FxHashSet;
 use toml::de::{DeTable, DeValue};
@@ -36,9 +36,10 @@ enum Kind {
     Smtp,
     Exec,
     Idle,
+    Agent,
 }
 
-const KINDS: [(&str, Kind); 11] = [
+const KINDS: [(&str, Kind); 12] = [
     ("none", Kind::None),
     ("tcp", Tcp),
     ("tls", Tls),
@@ -50,20 +51,21 @@ const KINDS: [(&str, Kind); 11] = [
     ("smtp", Smtp),
     ("exec", Exec),
     ("idle", Idle),
+    ("agent", Agent),
 ];
 
-const ALL: &[Kind] = &[Kind::None, Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle];
-const CHECKS: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle];
+const ALL: &[Kind] = &[Kind::None, Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
+const CHECKS: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
 /// The types that do not run another program.
-const BUILT_IN: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Idle];
-const WITH_PORT: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Dns, Smtp, Idle];
+const BUILT_IN: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Idle, Agent];
+const WITH_PORT: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Dns, Smtp, Idle, Agent];
 const WITH_TLS: &[Kind] = &[Tls, Https];
 const WITH_HTTP: &[Kind] = &[Http, Https];
-const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp];
+const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// The keys and the types that have them.
-const KEYS: [(&str, &[Kind]); 35] = [
+const KEYS: [(&str, &[Kind]); 36] = [
     ("type", ALL),
     ("address", CHECKS),
     ("port", WITH_PORT),
@@ -73,7 +75,7 @@ const KEYS: [(&str, &[Kind]); 35] = [
     ("interval", CHECKS),
     ("fast_interval", CHECKS),
     ("down_interval", CHECKS),
-    ("rise", CHECKS),
+    ("rise", &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle]),
     ("fall", CHECKS),
     ("path", WITH_HTTP),
     ("method", WITH_HTTP),
@@ -99,6 +101,7 @@ const KEYS: [(&str, &[Kind]); 35] = [
     ("command", &[Exec]),
     ("append_host", &[Exec]),
     ("environment", &[Exec]),
+    ("weight", &[Exec]),
 ];
 
 #[expect(clippy::indexing_slicing, reason = "the compiler would report it")]
@@ -323,5 +326,6 @@ fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext<'_>) -> Res
         Smtp => Check::Smtp(probes::smtp(section)?),
         Exec => Check::Exec(probes::exec(section, *directory)?),
         Idle => Check::Idle,
+        Agent => Check::Agent(probes::agent(section)?),
     })
 }

@@ -54,6 +54,7 @@ pub(crate) struct RealserverSpec {
     pub(crate) address: IpAddr,
     pub(crate) port: Option<At<u16>>,
     pub(crate) weight: Weight,
+    pub(crate) priority: u16,
     pub(crate) thresholds: Thresholds,
     pub(crate) forwarding: Forwarding,
     pub(crate) monitors: Option<Vec<MonitorSpec>>,
@@ -193,22 +194,30 @@ impl<'c> Sources<'c> {
         self.used.into_inner()
     }
 
-    /// The realservers of a source, which have the port `port` unless the source has another one.
+    /// The realservers of a source, with the port `port`. One in a file takes precedence, but not one in an SRV record.
     fn specs(&self, source: Source, port: Option<u16>, span: Span) -> Vec<RealserverSpec> {
         let servers = self.known.get(&source).cloned().unwrap_or_default();
-        let spec = |&(address, own_port): &Server| {
-            let port = own_port.or(port);
+        let best =
+            servers.iter().filter_map(|server| server.preference).map(|it| it.priority).min().unwrap_or(0);
+        let spec = |&Server { address, port: own_port, preference }: &Server| {
+            let port = if preference.is_some() { port.or(own_port) } else { own_port.or(port) };
+            // In a record, 0 is the smallest share, and usual if all are equal.
+            let weight =
+                preference.and_then(|it| Weight::new(it.weight.max(1).into()).ok()).unwrap_or(Weight::ONE);
+            // The best ones serve together with the other realservers of the list.
+            let priority = preference.map_or(0, |it| it.priority - best);
             let name = Name::of_realserver(&address.to_string(), address, port);
             let port = port.map(|value| At { value, span });
-            RealserverSpec { is_discovered: true, ..RealserverSpec::new(span, name, address, port) }
+            RealserverSpec {
+                is_discovered: true,
+                weight,
+                priority,
+                ..RealserverSpec::new(span, name, address, port)
+            }
         };
         let specs = servers.iter().map(spec).collect();
         self.used.borrow_mut().insert(source, servers);
         specs
-    }
-
-    fn host(name: &str) -> Source {
-        Source::Host(name.to_ascii_lowercase())
     }
 }
 
@@ -233,7 +242,7 @@ fn specs<'a>(
     let span = value.span().into();
     match value.get_ref() {
         DeValue::String(text) => match value::host(text) {
-            Some((name, port)) => Ok(sources.specs(Sources::host(name), port, span)),
+            Some((name, port)) => Ok(sources.specs(Source::of_name(name), port, span)),
             None => Ok(vec![RealserverSpec::from_text(value, problems)?]),
         },
         DeValue::Table(table) => {
@@ -251,6 +260,7 @@ impl RealserverSpec {
             address,
             port,
             weight: Weight::ONE,
+            priority: 0,
             thresholds: Thresholds::NONE,
             forwarding: Forwarding::default(),
             monitors: None,
@@ -292,11 +302,12 @@ fn described(
     let forwarding = Forwarding::read(section);
     let monitors = monitor::monitors(section, monitors);
     let (name, address, port) = (name?, address?, port?);
-    let weight = weight?.map_or(Ok(Weight::ONE), |at| {
+    let weight = weight?.map(|at| {
         Weight::new(at.value)
             .map_err(|invalid| section.problems.add(at.span, invalid.to_string(), "use a smaller one"))
     });
-    let (weight, thresholds, forwarding, monitors) = (weight?, thresholds?, forwarding?, monitors?);
+    let (weight, thresholds, forwarding, monitors) =
+        (weight.transpose()?, thresholds?, forwarding?, monitors?);
     let specs = match (address, name) {
         (Address::Ip(address), name) => {
             let default = || Name::of_realserver(&address.to_string(), address, port.map(|at| at.value));
@@ -309,8 +320,13 @@ fn described(
         }
         (Address::Source(source), None) => sources.specs(source, port.map(|at| at.value), section.span),
     };
-    let complete =
-        |spec| RealserverSpec { weight, thresholds, forwarding, monitors: monitors.clone(), ..spec };
+    let complete = |spec: RealserverSpec| RealserverSpec {
+        weight: weight.unwrap_or(spec.weight),
+        thresholds,
+        forwarding,
+        monitors: monitors.clone(),
+        ..spec
+    };
     Ok(specs.into_iter().map(complete).collect())
 }
 
@@ -327,7 +343,7 @@ fn address(section: &Section<'_>, directory: Directory<'_>) -> Result<Address, R
         return Ok(Address::Source(Source::File(directory.path(file))));
     }
     let address = |value: &DeValue<'_>| match value.as_str().and_then(value::host) {
-        Some((name, None)) => Ok(Address::Source(Sources::host(name))),
+        Some((name, None)) => Ok(Address::Source(Source::of_name(name))),
         Some((name, Some(port))) => Err(Fault::new(
             "this is a host name with a port",
             format!("write address = \"{name}\", port = {port}"),

@@ -23,6 +23,8 @@ pub struct Realserver {
     /// Unique in its service. The port is 0 if packets keep their port.
     pub endpoint: Endpoint,
     pub destination: Destination,
+    /// Above 0, it is a backup for those with a lower number.
+    pub priority: u16,
     /// The monitors that replace those of the service.
     pub monitors: Option<Vec<Arc<Monitor>>>,
 }
@@ -167,6 +169,7 @@ impl ServiceContext<'_> {
                 weight: spec.weight,
                 thresholds: spec.thresholds,
             },
+            priority: spec.priority,
             monitors: monitors.transpose()?,
         })
     }

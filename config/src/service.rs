@@ -123,7 +123,9 @@ impl VirtualService {
         if self.all_monitors().any(accepts_any_certificate) {
             warnings.push("verify = false: whoever answers for a realserver is believed".to_owned());
         }
-        if self.policy.on_failure == OnFailure::Quiesce
+        // A backup is quiesced after it has served. `mh` then leaves it out of its table.
+        let has_backups = self.realservers.iter().any(|it| it.priority > 0) && !self.definition.uses_maglev();
+        if (self.policy.on_failure == OnFailure::Quiesce || has_backups)
             && policy::HASH_SCHEDULERS.contains(&self.definition.scheduler.as_str())
             && !self.definition.flags.contains(Flags::FALLBACK)
         {

@@ -19,7 +19,8 @@ use crate::discovered::Source;
 use crate::event_kind::Kind;
 use crate::program::default_user;
 use crate::{
-    Action, After, Alert, Compare, Config, Interface, Name, Occasion, Program, Realserver, VirtualService,
+    Action, After, Alert, Compare, Config, Interface, Name, Occasion, Preference, Program, Realserver,
+    Server, VirtualService,
 };
 
 const VIP: &str = "[[vip]]
@@ -384,7 +385,7 @@ fn a_host_name_or_a_file_stands_for_all_its_realservers() {
     assert_eq!(config.discovered, [(host.clone(), vec![]), (list.clone(), vec![])].into());
     assert_eq!(config.warnings().len(), 2);
 
-    let server = |address: &str, port| (address.parse().unwrap(), port);
+    let server = |address: &str, port| Server::new(address.parse().unwrap(), port);
     let hosts = vec![server("192.0.2.11", None), server("2001:db8::1", None)];
     let lines = vec![server("192.0.2.12", None), server("192.0.2.13", Some(83))];
     let discovered = [(host.clone(), hosts), (list, lines)].into();
@@ -401,4 +402,31 @@ fn a_host_name_or_a_file_stands_for_all_its_realservers() {
     let vip = [(host, vec![server("224.0.0.1", None)])].into();
     let report = config.with_discovered(&vip).unwrap_err().to_string();
     assert!(report.contains("224.0.0.1 is a multicast address"), "{report}");
+}
+
+#[test]
+fn srv_records_have_ports_weights_and_priorities_unless_the_file_has() {
+    let record = |number, priority, weight| Server {
+        address: [192, 0, 2, number].into(),
+        port: Some(8080),
+        preference: Some(Preference { priority, weight }),
+    };
+    let discovered =
+        [(Source::Srv("_http._tcp.example.com".into()), vec![record(10, 10, 0), record(11, 30, 7)])].into();
+    for (keys, expected) in
+        [("", [(8080, 1, 0), (8080, 7, 20)]), (", port = 81, weight = 3", [(81, 3, 0), (81, 3, 20)])]
+    {
+        let text = format!(
+            "[[service]]\nname = 's'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\nmonitor = 'tcp'\n\
+             realservers = [{{ address = '_HTTP._tcp.example.com'{keys} }}]"
+        );
+        let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes())
+            .unwrap()
+            .with_discovered(&discovered)
+            .unwrap();
+        let found = config
+            .realservers()
+            .map(|(_, it)| (it.endpoint.port(), it.destination.weight.get(), it.priority));
+        assert_eq!(found.collect::<Vec<_>>(), expected, "{keys}");
+    }
 }

@@ -1,5 +1,6 @@
 //! Which checks are due, and how their results change the health of the targets.
 
+mod check_state;
 mod cross_checks;
 mod schedule;
 #[cfg(test)]
@@ -11,9 +12,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use self::cross_checks::{CrossChecks, Failures};
-use self::schedule::{Schedule, Slot};
-use crate::{Check, Code, Health, Monitor, Outcome, RiseFall, Streak};
+use self::check_state::{CheckState, last_check};
+use self::cross_checks::CrossChecks;
+use self::schedule::Schedule;
+use crate::{Advice, Check, Health, Monitor, Outcome, Streak};
 
 /// Identifies a check: a monitor at an address. It is repeated, but never runs twice at the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,6 +37,8 @@ pub struct Target {
     pub monitors: Vec<Arc<Monitor>>,
     /// Its health before a restart, or before its monitors changed.
     pub initial: Health,
+    /// Its advice at that time.
+    pub advice: Advice,
     /// The service of a realserver. The targets of a group share [`Counters::durations`](crate::Counters::durations), and confirm each
     /// other's [`Death`].
     pub group: Option<Arc<str>>,
@@ -45,8 +49,15 @@ pub struct Target {
 impl Target {
     /// A host of unknown health, without a group.
     #[must_use]
-    pub const fn new(address: SocketAddr, monitors: Vec<Arc<Monitor>>) -> Self {
-        Self { address, monitors, initial: Health::Unknown, group: None, is_local: false }
+    pub fn new(address: SocketAddr, monitors: Vec<Arc<Monitor>>) -> Self {
+        Self {
+            address,
+            monitors,
+            initial: Health::Unknown,
+            advice: Advice::default(),
+            group: None,
+            is_local: false,
+        }
     }
 }
 
@@ -64,6 +75,8 @@ pub enum Death {
 pub struct Findings {
     /// Present while it is known to be dead.
     pub death: Option<Death>,
+    /// What it says about itself.
+    pub advice: Advice,
 }
 
 /// A check that has to start now.
@@ -160,7 +173,13 @@ impl TargetState {
     fn update<K>(&mut self, now: Instant, checks: &BTreeMap<CheckId, Box<CheckState<K>>>) -> Option<Health> {
         let verdicts = self.checks.iter().filter_map(|id| checks.get(id)).map(|check| check.verdict());
         let worst = |(health, findings): (Health, Findings), (other_health, other): (Health, Findings)| {
-            (health.min(other_health), Findings { death: findings.death.max(other.death) })
+            (
+                health.min(other_health),
+                Findings {
+                    death: findings.death.max(other.death),
+                    advice: findings.advice.and(other.advice),
+                },
+            )
         };
         let (health, findings) = verdicts.fold((Health::Up, Findings::default()), worst);
         if (health, findings) == (self.health, self.findings) {
@@ -173,68 +192,12 @@ impl TargetState {
         Some(mem::replace(&mut self.health, health))
     }
 
+    fn last_check<K>(&self, checks: &BTreeMap<CheckId, Box<CheckState<K>>>) -> Option<LastCheck> {
+        last_check(self.checks.iter().filter_map(|id| checks.get(id)).map(AsRef::as_ref))
+    }
+
     fn change<K: Clone>(&self, key: &K, from: Health, cause: Option<LastCheck>) -> HealthChange<K> {
         HealthChange { key: key.clone(), from, to: self.health, findings: self.findings, cause }
-    }
-}
-
-#[derive(Debug)]
-struct CheckState<K> {
-    address: SocketAddr,
-    monitor: Arc<Monitor>,
-    rise_fall: RiseFall,
-    slot: Slot,
-    running: bool,
-    latest: Option<(Instant, Arc<Outcome>)>,
-    /// `None` if the latest result is no failure.
-    failures: Option<Failures>,
-    /// Whether another realserver has answered since the latest failure, or before it was down.
-    is_confirmed: bool,
-    /// The targets that have this check.
-    targets: Vec<K>,
-}
-
-impl<K> CheckState<K> {
-    fn last_check(&self) -> Option<LastCheck> {
-        let ((at, outcome), streak) = self.latest.clone().zip(self.rise_fall.streak())?;
-        Some(LastCheck { monitor: Arc::clone(&self.monitor), outcome, streak, at })
-    }
-
-    fn is_passing(&self) -> bool {
-        self.rise_fall.health() == Health::Up && self.failures.is_none()
-    }
-
-    fn death(&self) -> Option<Death> {
-        let (_, outcome) = self.latest.as_ref()?;
-        let is_unreachable = matches!(outcome.code, Code::L4Connection | Code::L4Timeout);
-        (self.is_confirmed && self.rise_fall.health() == Health::Down).then_some(if is_unreachable {
-            Death::Unreachable
-        } else {
-            Death::Faulty
-        })
-    }
-
-    /// What this check contributes to its targets.
-    fn verdict(&self) -> (Health, Findings) {
-        (self.rise_fall.health(), Findings { death: self.death() })
-    }
-
-    /// Returns whether it passed.
-    fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
-        let passed = outcome.code.passed();
-        self.rise_fall.record(&self.monitor.pace, passed);
-        let latest = now.checked_sub(outcome.took).unwrap_or(now);
-        let first = self.failures.map_or(latest, |failures| failures.first);
-        self.failures = (!passed).then_some(Failures { first, latest });
-        self.is_confirmed &= !passed && self.rise_fall.health() == Health::Down;
-        self.latest = Some((now, Arc::new(outcome)));
-        passed
-    }
-
-    /// Orders checks by how well they explain the health of a target: down, failing, passing.
-    fn severity(&self) -> (bool, bool) {
-        let is_failing = self.rise_fall.streak().is_some_and(|streak| !streak.passed);
-        (self.rise_fall.health() == Health::Down, is_failing)
     }
 }
 
@@ -269,29 +232,25 @@ impl<K: Ord + Clone> Checker<K> {
         self.targets.retain(|key, _| targets.contains_key(key));
         for (key, target) in targets {
             let mut checks = Vec::with_capacity(target.monitors.len());
-            for monitor in target.monitors {
+            for monitor in &target.monitors {
                 let address = monitor.address_for(target.address);
                 let id = *known
-                    .entry((address, Arc::clone(&monitor)))
-                    .or_insert_with(|| self.add_check(now, address, monitor));
+                    .entry((address, Arc::clone(monitor)))
+                    .or_insert_with(|| self.add_check(now, address, Arc::clone(monitor)));
                 if checks.contains(&id) {
                     continue;
                 }
                 checks.push(id);
                 let Some(check) = self.checks.get_mut(&id) else { continue };
                 check.targets.push(key.clone());
-                // If a target was up, all its checks were. If it was down, it is not known which of them were.
-                if id >= first_new
-                    && (target.initial == Health::Up || check.rise_fall.health() == Health::Unknown)
-                {
-                    check.rise_fall = RiseFall::new(target.initial);
+                if id >= first_new {
+                    check.inherit(&target);
                 }
             }
             let checks = checks.into_boxed_slice();
             if let Some(state) = self.targets.get_mut(&key) {
                 // Another target may already have the checks of its new address. Then their results are news.
-                let is_known =
-                    |id| self.checks.get(id).is_some_and(|it| it.rise_fall.health() != Health::Unknown);
+                let is_known = |id| self.checks.get(id).is_some_and(|it| it.health() != Health::Unknown);
                 let has_moved = state.address != target.address || state.checks != checks;
                 if target.initial == Health::Unknown && has_moved && checks.iter().any(is_known) {
                     (state.health, state.since) = (Health::Unknown, now);
@@ -299,8 +258,8 @@ impl<K: Ord + Clone> Checker<K> {
                 (state.address, state.checks, state.group) = (target.address, checks, target.group);
                 state.is_local = target.is_local;
             } else {
-                let Target { address, group, is_local, initial: health, .. } = target;
-                let findings = Findings::default();
+                let Target { address, group, is_local, initial: health, advice, .. } = target;
+                let findings = Findings { death: None, advice };
                 let state = TargetState { address, checks, group, is_local, health, findings, since: now };
                 self.targets.insert(key, state);
             }
@@ -316,13 +275,14 @@ impl<K: Ord + Clone> Checker<K> {
         self.changes.retain(|change| self.targets.contains_key(&change.key));
         for (key, target) in &mut self.targets {
             if let Some(from) = target.update(now, &self.checks) {
-                self.changes.push_back(target.change(key, from, last_check(&self.checks, &target.checks)));
+                self.changes.push_back(target.change(key, from, target.last_check(&self.checks)));
             }
         }
         self.cross_checks.watch(self.targets.values().filter_map(|target| {
-            let mut checks =
-                target.checks.iter().filter_map(|id| Some((self.checks.get(id)?.address.ip(), *id)));
-            let member = checks.find(|(address, _)| !target.is_local && !address.is_loopback());
+            let checks = target.checks.iter().filter_map(|id| Some((self.checks.get(id)?, *id)));
+            let remote = checks.filter(|(check, _)| !target.is_local && !check.address.ip().is_loopback());
+            let member =
+                remote.min_by_key(|(check, _)| check.is_agent()).map(|(check, id)| (check.address.ip(), id));
             Some((target.group.clone()?, member))
         }));
     }
@@ -330,19 +290,7 @@ impl<K: Ord + Clone> Checker<K> {
     fn add_check(&mut self, now: Instant, address: SocketAddr, monitor: Arc<Monitor>) -> CheckId {
         let id = self.next_id.take();
         let slot = self.schedule.add_first(now, id, &monitor.pace);
-        let check = CheckState {
-            address,
-            monitor,
-            rise_fall: RiseFall::default(),
-            slot,
-            running: false,
-            latest: None,
-            failures: None,
-            is_confirmed: false,
-            // Most checks have one target.
-            targets: Vec::with_capacity(1),
-        };
-        self.checks.insert(id, Box::new(check));
+        self.checks.insert(id, Box::new(CheckState::new(address, monitor, slot)));
         id
     }
 
@@ -407,11 +355,10 @@ impl<K: Ord + Clone> Checker<K> {
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
         let before = check.verdict();
         let passed = check.record(now, outcome);
-        if passed == (check.rise_fall.health() == Health::Up) {
+        if passed == (check.health() == Health::Up) {
             self.unconfirmed.remove(&id);
         }
-        if !passed
-            && !check.is_confirmed
+        if check.is_suspect()
             && let Some(group) = check.targets.iter().find_map(|key| self.targets.get(key)?.group.as_ref())
         {
             self.cross_checks.suspect(now, group, id);
@@ -426,15 +373,14 @@ impl<K: Ord + Clone> Checker<K> {
         if let Some(answer) = self.cross_checks.finish(now, id, outcome.code.passed()) {
             for &suspect in &answer.suspects {
                 let Some(check) = self.checks.get_mut(&suspect) else { continue };
-                check.is_confirmed |= check.failures.is_some_and(|failures| answer.confirms(failures));
+                check.cross_check(&answer);
                 self.update_targets(now, suspect);
             }
         }
         self.report(now, id, outcome);
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
         check.running = false;
-        check.slot =
-            self.schedule.add_next(now, id, check.slot, check.rise_fall.interval(&check.monitor.pace));
+        check.slot = self.schedule.add_next(now, id, check.slot, check.interval());
     }
 
     /// Updates the targets of a check whose health or findings may have changed.
@@ -473,20 +419,7 @@ impl<K: Ord + Clone> Checker<K> {
     }
 
     fn health_of(&self, target: &TargetState) -> TargetHealth {
-        let last_check = last_check(&self.checks, &target.checks);
+        let last_check = target.last_check(&self.checks);
         TargetHealth { health: target.health, since: target.since, last_check }
     }
-}
-
-/// The result that explains the health of a target: of the first check with the highest severity, or the latest if all
-/// pass.
-fn last_check<K>(checks: &BTreeMap<CheckId, Box<CheckState<K>>>, ids: &[CheckId]) -> Option<LastCheck> {
-    let checks = ids.iter().filter_map(|id| checks.get(id));
-    let results = checks.filter_map(|check| Some((check.severity(), check.last_check()?)));
-    results
-        .reduce(|best, next| {
-            let is_later_pass = next.0 == (false, false) && next.1.at > best.1.at;
-            if next.0 > best.0 || (next.0 == best.0 && is_later_pass) { next } else { best }
-        })
-        .map(|(_, last_check)| last_check)
 }

@@ -8,6 +8,7 @@
 //!
 //! To add a type of check, add a variant to [`Check`] and a module in `probe`.
 
+mod advice;
 mod checker;
 #[cfg(feature = "io")]
 pub mod child;
@@ -28,6 +29,7 @@ mod slow_start;
 #[cfg(feature = "io")]
 pub mod tls;
 
+pub use advice::{Advice, Reply, Share, State};
 pub use checker::{
     CheckId, Checker, Death, DueCheck, Findings, HealthChange, LastCheck, Target, TargetHealth,
 };

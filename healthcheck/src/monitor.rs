@@ -90,6 +90,8 @@ pub enum Check {
     Exec(Exec),
     /// Holds a TCP connection and notices at once when it is lost.
     Idle,
+    /// Asks the realserver for [`Advice`](crate::Advice). It fails only if the answer says so.
+    Agent(Agent),
 }
 
 impl Check {
@@ -108,7 +110,14 @@ impl Check {
             Self::Smtp(_) => "smtp",
             Self::Exec(_) => "exec",
             Self::Idle => "idle",
+            Self::Agent(_) => "agent",
         }
+    }
+
+    /// Whether the realserver can choose its weight by it.
+    #[must_use]
+    pub const fn gives_advice(&self) -> bool {
+        matches!(self, Self::Agent(_) | Self::Exec(Exec { weight: Some(_), .. }))
     }
 
     /// How the certificate of the realserver is verified, if the check uses TLS.
@@ -290,6 +299,13 @@ pub struct Udp {
     pub reply: Option<Expected>,
 }
 
+/// A question for an agent.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Agent {
+    /// What is sent. Most agents need nothing.
+    pub payload: Vec<u8>,
+}
+
 /// A DNS query (RFC 1035).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Dns {
@@ -322,6 +338,17 @@ pub struct Exec {
     pub environment: Vec<(String, String)>,
     /// The user that runs the program; `None` is that of this process.
     pub user: Option<User>,
+    /// How it tells the weight of the realserver, if it does.
+    pub weight: Option<WeightSource>,
+}
+
+/// How a program tells a weight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum WeightSource {
+    /// By the first line of its output: a number, or the answer of an agent.
+    Output,
+    /// As with keepalived's `misc_dynamic`: an exit status from 2 on passes, and is 2 more than the weight.
+    ExitStatus,
 }
 
 /// The addresses that a program gets.

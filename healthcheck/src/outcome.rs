@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::Reply;
+
 /// The result of a check, and the layer that it comes from.
 ///
 /// Source: HAProxy's management guide, "check status".
@@ -77,6 +79,8 @@ pub struct Outcome {
     pub detail: String,
     /// How long the check took.
     pub took: Duration,
+    /// What the realserver has said about itself.
+    pub reply: Option<Reply>,
 }
 
 impl Outcome {
@@ -86,7 +90,7 @@ impl Outcome {
     /// Creates an outcome. The detail may come from an untrusted source.
     #[must_use]
     pub fn new(code: Code, detail: impl AsRef<str>, took: Duration) -> Self {
-        Self { code, detail: sanitize(detail.as_ref()), took }
+        Self { code, detail: sanitize(detail.as_ref()), took, reply: None }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Each type of check has a module with a function `check`. [`Prober::check`] calls the one for a monitor's [`Check`].
 
+mod agent;
 mod dns;
 mod exchange;
 mod exec;
@@ -23,7 +24,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use self::tls::TlsConfigs;
-use crate::{Check, Code, HeldConnection, Monitor, Origin, Outcome, dialer};
+use crate::{Check, Code, HeldConnection, Monitor, Origin, Outcome, Reply, dialer};
 
 /// Runs checks. It holds what they share: TLS configurations, which are read when first needed, and the slots for
 /// programs.
@@ -59,6 +60,7 @@ impl Prober {
             Check::Smtp(smtp) => Box::pin(smtp::check(&attempt, smtp)).await,
             Check::Exec(exec) => Box::pin(self.programs.check(&attempt, exec, monitor.pace.interval)).await,
             Check::Idle => Box::pin(idle::check(&attempt, monitor.pace.interval, &held)).await,
+            Check::Agent(agent) => Box::pin(agent::check(&attempt, agent)).await,
         };
         let (Ok(result) | Err(result)) = result;
         attempt.outcome(&result)
@@ -70,11 +72,12 @@ impl Prober {
 struct ProbeResult {
     code: Code,
     detail: Cow<'static, str>,
+    reply: Option<Reply>,
 }
 
 impl ProbeResult {
     fn new(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
-        Self { code, detail: detail.into() }
+        Self { code, detail: detail.into(), reply: None }
     }
 
     fn io_error(code: Code, error: &io::Error) -> Self {
@@ -134,7 +137,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn outcome(&self, result: &ProbeResult) -> Outcome {
-        Outcome::new(result.code, &result.detail, self.start.elapsed())
+        Outcome { reply: result.reply, ..Outcome::new(result.code, &result.detail, self.start.elapsed()) }
     }
 }
 

@@ -89,7 +89,9 @@ pub enum Override {
 pub struct Member {
     /// Its full weight. With weight 0 it gets no new connections and does not count as serving.
     pub weight: u32,
-    /// The operator's override, if there is one.
+    /// It serves only while too few members with a lower number do (RFC 2782).
+    pub priority: u16,
+    /// The operator's override, or what the realserver has asked for.
     pub overridden: Option<Override>,
     /// What its checks found.
     pub health: Health,
@@ -159,20 +161,21 @@ impl MemberState {
         }
     }
 
-    /// The state of a member that does not serve. One that waits for its first checks keeps the connections that it has.
-    fn not_serving(member: &Member, on_failure: OnFailure, was_quiesced: bool) -> Self {
+    /// The state of a member that does not serve. One that waits for its first checks, or is a backup, keeps the connections that it has.
+    fn not_serving(member: &Member, on_failure: OnFailure, has_entry: bool) -> Self {
         let failed = match on_failure {
             OnFailure::Remove => TableEntry::Absent,
             OnFailure::Quiesce => TableEntry::Quiesced,
         };
-        let waiting = if was_quiesced { TableEntry::Quiesced } else { TableEntry::Absent };
+        let waiting = if has_entry { TableEntry::Quiesced } else { TableEntry::Absent };
         let (entry, status, reason) = match (member.overridden, member.health, member.weight) {
-            (Some(Override::Drain), _, _) => (TableEntry::Quiesced, Status::Draining, Reason::Operator),
-            (Some(Override::Disable), _, _) => (TableEntry::Absent, Status::Disabled, Reason::Operator),
+            (Some(Override::Drain), _, _) => (TableEntry::Quiesced, Status::Draining, Reason::Overridden),
+            (Some(Override::Disable), _, _) => (TableEntry::Absent, Status::Disabled, Reason::Overridden),
             (None, Health::Down, _) => (failed, Status::Down, Reason::Failing),
             (None, Health::Unknown, 0) => (TableEntry::Quiesced, Status::Probing, Reason::NoWeight),
             (None, Health::Unknown, _) => (waiting, Status::Probing, Reason::AwaitingFirstChecks),
-            (None, Health::Up, _) => (TableEntry::Quiesced, Status::Up, Reason::NoWeight),
+            (None, Health::Up, 0) => (TableEntry::Quiesced, Status::Up, Reason::NoWeight),
+            (None, Health::Up, _) => (waiting, Status::Up, Reason::Backup),
         };
         Self { entry, status, reason, full_weight: member.weight, is_expired: false }
     }
@@ -224,10 +227,12 @@ pub enum Reason {
     Failing,
     /// Its checks fail, and too few others serve or have been up for long enough.
     TooFewOthers,
-    /// An operator's override.
-    Operator,
+    /// [`Member::overridden`].
+    Overridden,
     /// Its full weight is 0.
     NoWeight,
+    /// Enough members with a lower [`Member::priority`] serve.
+    Backup,
 }
 
 impl fmt::Display for Reason {
@@ -239,8 +244,9 @@ impl fmt::Display for Reason {
             Self::Unchecked => "it serves until its first checks fail",
             Self::Failing => "its checks fail",
             Self::TooFewOthers => "its checks fail; it serves because too few others do",
-            Self::Operator => "set by an operator",
+            Self::Overridden => "it was taken out of service",
             Self::NoWeight => "its weight is 0",
+            Self::Backup => "it is a backup; enough realservers with a better priority serve",
         })
     }
 }
@@ -324,12 +330,12 @@ impl<K: Ord + Clone> ServingSet<K> {
         };
 
         let state = |(key, member): (K, Member)| {
-            let mut state = match serving.get(&key) {
-                Some(ServingMember { slow_start, .. }) => {
-                    let weight = slow_start.map(|it| it.weight(now, policy.slow_start, member.weight));
-                    MemberState::serving(&member, weight)
-                }
-                None => MemberState::not_serving(&member, policy.on_failure, self.quiesced.contains(&key)),
+            let mut state = if let Some(ServingMember { slow_start, .. }) = serving.get(&key) {
+                let weight = slow_start.map(|it| it.weight(now, policy.slow_start, member.weight));
+                MemberState::serving(&member, weight)
+            } else {
+                let has_entry = self.quiesced.contains(&key) || previous.contains_key(&key);
+                MemberState::not_serving(&member, policy.on_failure, has_entry)
             };
             let dead = member.since.zip(member.death);
             let deadline = dead.and_then(|(down, death)| policy.expiry.deadline(state.entry, down, death));
@@ -372,8 +378,21 @@ impl<'a, K: Ord> Selection<'a, K> {
         previous: &BTreeMap<K, ServingMember>,
         substitute: Option<Substitute>,
     ) -> Self {
-        let eligible: Vec<_> = members.iter().filter(|(_, member)| member.is_eligible()).collect();
-        let min_serving = policy.min_serving.count(eligible.len());
+        let mut eligible: Vec<_> = members.iter().filter(|(_, member)| member.is_eligible()).collect();
+        let best = eligible.iter().map(|(_, member)| member.priority).min();
+        let min_serving =
+            policy.min_serving.count(eligible.iter().filter(|(_, it)| Some(it.priority) == best).count());
+        // At the first start, no member has a result.
+        let is_usable = |(key, member): &&(&K, &Member)| {
+            member.health == Health::Up
+                || member.health == Health::Unknown && (previous.is_empty() || previous.contains_key(*key))
+        };
+        let mut usable: Vec<_> =
+            eligible.iter().filter(is_usable).map(|(_, member)| member.priority).collect();
+        usable.sort_unstable();
+        if let Some(&last) = usable.get(min_serving.saturating_sub(1)) {
+            eligible.retain(|(_, member)| member.priority <= last);
+        }
         let is_substituted = match substitute {
             Some(Substitute::Outgoing) => true,
             Some(Substitute::Fallback) => policy.has_fallback,

@@ -9,7 +9,7 @@ use failover::keys::{self, KeyRing};
 use failover::{NodeId, PlacementReason, Role, VipId};
 use sha2::{Digest, Sha256};
 
-use crate::config::{Config, Name, read_keys};
+use crate::config::{Config, Name, Server, read_keys};
 use crate::kernel::InterfaceAddress;
 use crate::sync;
 
@@ -286,8 +286,12 @@ fn config_digest(config: &Config) -> u64 {
     if config.discovered.is_empty() {
         return file;
     }
-    // The paths of the files can differ between directors.
-    let realservers = format!("{:?}", config.discovered.values());
+    // The paths of the files can differ between directors. Without SRV records, the text is the same in all releases.
+    let endpoints =
+        |servers: &Vec<Server>| servers.iter().map(|it| (it.address, it.port)).collect::<Vec<_>>();
+    let mut realservers = format!("{:?}", config.discovered.values().map(endpoints).collect::<Vec<_>>());
+    let preferences = config.discovered.values().flatten().filter_map(|server| server.preference);
+    realservers.extend(preferences.map(|it| format!(" {} {}", it.priority, it.weight)));
     file ^ start(&Sha256::digest(realservers)) << 32
 }
 

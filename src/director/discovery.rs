@@ -1,4 +1,4 @@
-//! Applies the realservers that were found by host name or in files.
+//! Applies the realservers that were found in DNS or in files.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub(super) type RejectedLookups = BTreeMap<Source, RejectedLookup>;
 /// Refuses a result that lacks most of the realservers of a family.
 fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
     let count =
-        |servers: &[Server], is_ipv4| servers.iter().filter(|(it, _)| it.is_ipv4() == is_ipv4).count();
+        |servers: &[Server], is_ipv4| servers.iter().filter(|it| it.address.is_ipv4() == is_ipv4).count();
     for (is_ipv4, family) in [(true, "IPv4"), (false, "IPv6")] {
         let (left, all) = (count(found, is_ipv4), count(current, is_ipv4));
         if 2 * left < all {

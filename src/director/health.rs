@@ -19,6 +19,7 @@ impl Director {
         let now = Instant::now();
         let mut services = BTreeSet::new();
         let mut before = BTreeMap::new();
+        let mut wishes = Vec::new();
         for change in changes {
             let mut state = None;
             if let Key::Realserver(service, realserver) = &change.key {
@@ -26,11 +27,17 @@ impl Director {
                 state = self.health.realserver(service, realserver).copied();
             }
             before.insert(&change.key, (state, self.health.get(&change.key).map(|record| record.since)));
+            let wish = self.health.get(&change.key).and_then(|record| record.advice.as_override());
+            wishes.extend((wish != change.findings.advice.as_override()).then_some(change));
             self.health.record(change, now);
         }
         let service_changes = self.update_services(now, &services, Cause::Check);
         self.checks.save_soon();
         self.report_health_changes(changes, &before);
+        // Weights can change with each check, so they cause no events.
+        let describe =
+            |it: &HealthChange<Key>| (it.key.to_string(), format!("it says {}", it.findings.advice));
+        self.events.record_all(Kind::OverrideChanged, wishes, describe, "not listed", Cause::Check);
         self.report_service_changes(&service_changes, Cause::Check);
     }
 

@@ -317,7 +317,7 @@ async fn realservers_of_a_file_are_followed() {
     assert!(machine.table()[&id(1)].destinations.is_empty());
 
     let servers = |numbers: &[u8]| -> Vec<Server> {
-        numbers.iter().map(|number| (format!("10.0.0.{number}").parse().unwrap(), None)).collect()
+        numbers.iter().map(|number| Server::new(format!("10.0.0.{number}").parse().unwrap(), None)).collect()
     };
     director.on_lookup((source.clone(), Ok(servers(&[1, 2, 3])))).await;
     assert_eq!(machine.table(), desired_table(&[(1, &[1, 2, 3])]));

@@ -7,7 +7,10 @@ fn a_file_has_a_realserver_in_each_line() {
     let text = "# web\n192.0.2.10\n\n 192.0.2.11:8080 # new\n2001:db8::1\r\n[2001:db8::1]:80\n";
     let servers =
         [("192.0.2.10", None), ("192.0.2.11", Some(8080)), ("2001:db8::1", None), ("2001:db8::1", Some(80))];
-    assert_eq!(parse(text), Ok(servers.map(|(address, port)| (address.parse().unwrap(), port)).to_vec()));
+    assert_eq!(
+        parse(text),
+        Ok(servers.map(|(address, port)| Server::new(address.parse().unwrap(), port)).to_vec())
+    );
     let invalid = [
         ("192.0.2.10 192.0.2.11", "line 1 is not an address: \"192.0.2.10 192.0.2.11\""),
         ("192.0.2.10\n192.0.2.300", "line 2 is not an address: \"192.0.2.300\""),
@@ -26,7 +29,8 @@ fn a_lookup_returns_sorted_realservers_or_an_error_for_each_source() {
         fs::write(&path, text).unwrap();
         Source::File(path)
     };
-    let servers = |list: &[&str]| Ok(list.iter().map(|address| (address.parse().unwrap(), None)).collect());
+    let servers =
+        |list: &[&str]| Ok(list.iter().map(|address| Server::new(address.parse().unwrap(), None)).collect());
     // (source, result)
     let table = [
         (file("list", b"192.0.2.11\n192.0.2.10\n192.0.2.11\n"), servers(&["192.0.2.10", "192.0.2.11"])),
@@ -56,7 +60,10 @@ async fn a_followed_file_reports_each_change_once() {
         let new = directory.path().join("new");
         fs::write(&new, address).unwrap();
         fs::rename(&new, &path).unwrap();
-        assert_eq!(discovery.next().await, (source.clone(), Ok(vec![(address.parse().unwrap(), None)])));
+        assert_eq!(
+            discovery.next().await,
+            (source.clone(), Ok(vec![Server::new(address.parse().unwrap(), None)]))
+        );
     }
     discovery.follow(&Discovered::new());
     assert!(discovery.threads.is_empty());

@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Check, Health, Monitor, Origin, Pace, Target};
+use healthcheck::{Check, Monitor, Origin, Pace, Target};
 
 use super::HealthTracker;
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
@@ -94,7 +94,9 @@ pub fn targets(config: &Config, health: &HealthTracker) -> Vec<(Key, Target)> {
     targets
         .extend(monitors.map(|(key, monitor)| (key, Target::new(THIS_DIRECTOR, vec![Arc::clone(monitor)]))));
     for (key, target) in &mut targets {
-        target.initial = health.records.get(key).map_or(Health::Unknown, |record| record.health);
+        if let Some(record) = health.records.get(key) {
+            (target.initial, target.advice) = (record.health, record.advice);
+        }
     }
     targets
 }

@@ -67,14 +67,14 @@ fn health_is_restored_by_name_for_configured_realservers() {
         health.record(&down(key), now);
     }
     let saved = health.to_saved();
-    assert_eq!(saved.len(), 2);
+    assert_eq!(saved.up.len(), 2);
 
     let mut later = HealthTracker::default();
     later.restore(&saved, &one, |_, _| true, now);
-    assert_eq!(later.to_saved().keys().collect::<Vec<_>>(), ["a"]);
+    assert_eq!(later.to_saved().up.keys().collect::<Vec<_>>(), ["a"]);
     let mut moved = HealthTracker::default();
     moved.restore(&saved, &one, |_, _| false, now);
-    assert!(moved.to_saved().is_empty(), "the realserver has another address now");
+    assert!(moved.to_saved().up.is_empty(), "the realserver has another address now");
     let initial: Vec<_> = targets(&both, &later).into_iter().map(|(_, target)| target.initial).collect();
     assert_eq!(initial, [Health::Down, Health::Unknown]);
 

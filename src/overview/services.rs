@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, format_compact};
-use healthcheck::{Counters, MemberState, TargetHealth};
+use healthcheck::{Advice, Counters, MemberState, Reason, TargetHealth};
 use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics};
 use rustc_hash::FxHashMap;
 
@@ -219,9 +219,11 @@ impl Snapshot<'_> {
             let scope = if it.is_local && self.cluster.is_some() { ", only on this director" } else { "" };
             format_compact!("{it}{scope}")
         });
-        // The override says more than that there is one.
-        let reason =
-            in_force.state().is_none().then_some(reason).into_iter().chain(set_by).join_compact("; ");
+        let advice = self.health.get(&key).map(|record| record.advice).filter(|it| *it != Advice::default());
+        let advice = advice.map(|advice| format_compact!("it says {advice}"));
+        // These say more than that there is an override.
+        let reason = member.is_none_or(|member| member.reason != Reason::Overridden).then_some(reason);
+        let reason = reason.into_iter().chain(set_by).chain(advice).join_compact("; ");
         status::Realserver {
             name: realserver.name.as_str().into(),
             address: realserver.endpoint.to_compact_string(),

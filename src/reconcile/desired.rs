@@ -134,8 +134,10 @@ impl Desired {
             // The kernel refuses the clients that it assigns to a quiesced realserver.
             let is_waiting = |realserver: &&Realserver| {
                 let member = decision.and_then(|decision| decision.members.get(&realserver.name));
-                service.policy.on_failure == OnFailure::Remove
-                    && member.is_some_and(|member| member.reason == Reason::AwaitingFirstChecks)
+                member.is_some_and(|member| match member.reason {
+                    Reason::AwaitingFirstChecks => service.policy.on_failure == OnFailure::Remove,
+                    reason => reason == Reason::Backup,
+                })
             };
             let weights = service.definition.uses_maglev().then(|| {
                 hash_weights(

@@ -1,7 +1,7 @@
 use std::fs;
 
 use super::*;
-use crate::config::Source;
+use crate::config::{Server, Source};
 use crate::overrides::{Action, Override};
 
 /// As an earlier release has set it.
@@ -89,7 +89,7 @@ fn unknown_sources_of_realservers_are_left_out() {
     let directory = tempfile::tempdir().unwrap();
     let text = r#"[[{"Host":"web.example"},[["192.0.2.1",null]]],[{"Registry":"web"},[]]]"#;
     fs::write(directory.path().join("discovered.json"), text).unwrap();
-    let known = (Source::Host("web.example".into()), vec![("192.0.2.1".parse().unwrap(), None)]);
+    let known = (Source::Host("web.example".into()), vec![Server::new("192.0.2.1".parse().unwrap(), None)]);
     assert_eq!(read_discovered(directory.path()), Discovered::from([known]));
 }
 

@@ -1,6 +1,7 @@
 //! Clusters of three directors that share a VIP.
 
 mod addresses;
+mod agent;
 pub(crate) mod arp_watcher;
 mod attacks;
 mod cib_conflicts;

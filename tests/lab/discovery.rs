@@ -1,16 +1,22 @@
-//! Realservers that are found by host name or in a file.
+//! Realservers that are found by host name, in a file or by SRV records.
+
+mod name_server;
 
 use std::fs;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
 use crate::{
     director::Director,
+    load::Load,
     realserver::{Forward, Realserver},
     schedulers::assert_cycle,
     topology::{Topology, config, service},
-    wait::until,
+    wait::{throughout, until},
 };
+
+use name_server::NameServer;
 
 const SERVER: &str = "192.168.71.205:80";
 
@@ -45,4 +51,54 @@ fn realservers_of_a_host_name_and_a_file_are_followed_and_saved() {
     until("the missing file is reported", || {
         director.events().iter().any(|event| event.kind == "lookup_failed" && event.cause == "discovery")
     });
+}
+
+#[test]
+fn srv_records_are_followed_without_a_failed_request() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 5] = topology.realservers(Forward::Nat);
+    // Each has the port 443, and its number as weight.
+    let records = |priorities: &[u16]| {
+        let records = (1..).zip(&realservers).zip(priorities);
+        records
+            .map(|((weight, it), priority)| (*priority, weight, 443, it.address.parse().unwrap()))
+            .collect()
+    };
+    let name_server = NameServer::start(&topology.router, "192.168.71.1:53", records(&[10; 3]));
+    let resolv_conf = topology.director.directory().join("resolv.conf");
+    fs::write(&resolv_conf, "lookup file bind\nnameserver 192.168.71.1\noptions timeout:1\n").unwrap();
+    let keys = "vip = 'web'\nport = 80\nscheduler = 'wrr'\nforward = 'nat'";
+    let file = service(keys, ["'_http._tcp.example.com'".to_owned()]).replace("\"none\"", "'tcp'");
+    let mut director = Director::new(&topology.director, &config(&file));
+    // The guest may have no such file.
+    let etc = topology.director.directory().display();
+    let mount = format!("mount -t overlay -o lowerdir={etc}:/etc none /etc && exec \"$@\"");
+    director.start_through(&["unshare", "--mount", "sh", "-c", &mount, "sh"]);
+    director.start_again();
+    let weights = || {
+        let rules = topology.director.run(["ipvsadm", "-S", "-n"]);
+        let weights = rules.lines().filter_map(|rule| rule.split_once(":443 -m -w ")?.1.parse().ok());
+        weights.filter(|weight| *weight > 0).collect::<Vec<u32>>()
+    };
+    assert_eq!(weights(), [1, 2, 3]);
+
+    let load = Load::start(&topology.client, SERVER, 6);
+    for (priorities, expected) in
+        [(&[10; 5][..], &[1, 2, 3, 4, 5][..]), (&[10; 3], &[1, 2, 3]), (&[10, 10, 20], &[1, 2])]
+    {
+        name_server.set(records(priorities));
+        until(&format!("the weights are {expected:?}"), || weights() == expected);
+        load.wait_for_rounds(15);
+    }
+    drop(name_server);
+    until("the lookup fails", || director.events().iter().any(|event| event.kind == "lookup_failed"));
+    let outcome = load.stop();
+    assert!(outcome.failures.is_empty(), "{outcome:?}");
+    director.stop(Signal::SIGKILL);
+    director.start_again();
+    throughout(Duration::from_secs(3), "nothing changes", || weights() == [1, 2]);
+
+    realservers[..2].iter().for_each(|realserver| realserver.node.eth(0).cut());
+    until("the backup serves", || weights() == [3]);
+    assert_eq!(topology.client.request(SERVER).unwrap(), "rs3");
 }

@@ -1,9 +1,9 @@
-//! Monitors of the types `udp`, `dns`, `smtp` and `exec`, and those that send bytes over TCP or TLS.
+//! Monitors of the types `udp`, `dns`, `smtp`, `exec` and `agent`, and those that send bytes over TCP or TLS.
 
 use std::collections::BTreeSet;
 use std::slice;
 
-use healthcheck::{Dns, Exchange, Exec, Hosts, Smtp, Tls, Udp, User, child};
+use healthcheck::{Agent, Dns, Exchange, Exec, Hosts, Smtp, Tls, Udp, User, WeightSource, child};
 use toml::de::DeValue;
 
 use super::answer::{RegexCache, expected};
@@ -46,6 +46,15 @@ pub(super) fn exchange(
             Err(section.problems.add(section.key_or_table_span(key), "no answer is expected", help))
         }
     }
+}
+
+pub(super) fn agent(section: &Section<'_>) -> Result<Agent, Reported> {
+    let payload = payload(section);
+    if section.get("port").is_none() {
+        return Err(section
+            .missing("port", "write monitor = { type = \"agent\", port = 9999 }, with the agent's port"));
+    }
+    Ok(Agent { payload: payload? })
 }
 
 fn payload(section: &Section<'_>) -> Result<Vec<u8>, Reported> {
@@ -124,6 +133,9 @@ fn hello(value: &DeValue<'_>) -> Result<String, Fault> {
     }
 }
 
+const WEIGHT_SOURCES: [(&str, WeightSource); 2] =
+    [("output", WeightSource::Output), ("exit_status", WeightSource::ExitStatus)];
+
 const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command = [\"mon.d/http.monitor\", \"-p\", \
                             \"80\"]; a relative path begins where this file is";
 
@@ -141,10 +153,16 @@ pub(super) fn exec(section: &Section<'_>, directory: Directory<'_>) -> Result<Ex
                 _ => Ok(()),
             }
         });
+    let weight = section.optional_at("weight", value::word(&WEIGHT_SOURCES));
     named?;
+    let (hosts, weight) = (append_host?.unwrap_or(Hosts::Own), weight?);
+    if let (Hosts::All(_), Some(weight)) = (&hosts, weight) {
+        let what = "a program that checks all realservers at once cannot tell the weight of each";
+        return Err(section.problems.add(weight.span, what, "take `weight` or `append_host` out"));
+    }
     let environment = environment?;
     let Program { path, arguments, user } = command?;
-    Ok(Exec { program: path, arguments, hosts: append_host?.unwrap_or(Hosts::Own), environment, user })
+    Ok(Exec { program: path, arguments, hosts, environment, user, weight: weight.map(|at| at.value) })
 }
 
 fn hosts(value: &DeValue<'_>) -> Result<Hosts, Fault> {

@@ -202,6 +202,7 @@ fn check_programs_get_variables_of_mon_and_of_the_file() {
     };
     let program = || "/bin/true".into();
     let bare = Exec {
+        weight: None,
         program: program(),
         arguments: vec![],
         hosts: Hosts::Own,
@@ -212,7 +213,10 @@ fn check_programs_get_variables_of_mon_and_of_the_file() {
     let arguments = vec!["-p".to_owned(), "25".to_owned()];
     let environment = variables(&[("LANG", "C")]);
     let user = Some(User { name: "root".to_owned(), uid: 0, gid: 0 });
-    assert_eq!(exec(3), Exec { program: program(), arguments, hosts: Hosts::None, environment, user });
+    assert_eq!(
+        exec(3),
+        Exec { program: program(), arguments, hosts: Hosts::None, environment, user, weight: None }
+    );
 
     // The pool is the group.
     let text = "[[pool]]\nname = 'p'\nrealservers = ['192.0.2.10']\n[[service]]\nname = 's'\npool = 'p'\n\

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use proptest::prelude::*;
 
 use super::{CheckId, Checker, DueCheck, Target};
-use crate::{Check, Code, Health, Monitor, Origin, Outcome, Pace};
+use crate::{Agent, Check, Code, Health, Monitor, Origin, Outcome, Pace, Reply};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
@@ -427,5 +427,33 @@ proptest! {
         let watched = all.iter().filter(|(key, _)| world.checker.target_health(key).is_some());
         let probes: BTreeSet<_> = watched.map(|(_, it)| it.address).collect();
         prop_assert_eq!(probes.len(), running.len() + idle, "forgotten");
+    }
+}
+
+#[test]
+fn the_advice_of_an_agent_applies_at_once_and_ends_with_its_silence() {
+    let agent = monitor(Check::Agent(Agent { payload: Vec::new() }));
+    let mut world = World::new(0, &[("a", target(1, &[agent]))]);
+    // (answer, the health and the advice that are reported)
+    let table = [
+        (Some("50%"), Some((Health::Up, "50%"))),
+        (Some("up"), None),
+        (Some("down"), Some((Health::Down, "50% down"))),
+        (Some("up drain"), Some((Health::Up, "50% drain"))),
+        (None, None),
+        (None, None),
+        (None, Some((Health::Up, "nothing: its agent does not answer"))),
+        (Some("up"), Some((Health::Up, "ready"))),
+    ];
+    for (answer, expected) in table {
+        world.now = world.checker.poll_timeout().unwrap();
+        let id = world.checker.poll(world.now).unwrap().id;
+        world.checker.finish(
+            world.now,
+            id,
+            Outcome { reply: answer.map(Reply::parse), ..outcome(answer.is_some()) },
+        );
+        let change = world.checker.poll_change().map(|it| (it.to, it.findings.advice.to_string()));
+        assert_eq!(change, expected.map(|(health, advice)| (health, advice.to_owned())), "{answer:?}");
     }
 }

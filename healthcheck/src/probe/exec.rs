@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Attempt, ProbeResult, Result};
 use crate::child::{End, Program, Run, run};
-use crate::{Code, Exec, Hosts};
+use crate::{Code, Exec, Hosts, Reply, Share, WeightSource};
 
 /// What the checks by programs share.
 #[derive(Debug)]
@@ -43,7 +43,14 @@ impl Programs {
             Hosts::Own => [host].into(),
             Hosts::All(hosts) => return Ok(self.check_group(attempt, exec, hosts, interval).await),
         };
-        Ok(result(&self.run(attempt, exec, &hosts).await, &hosts, host))
+        let run = self.run(attempt, exec, &hosts).await;
+        let mut result = result(&run, &hosts, host);
+        if let Some(reply) = exec.weight.and_then(|source| reply(&run, source)) {
+            result.code = if reply.is_up == Some(false) { Code::ExecFail } else { Code::ExecOk };
+            // `rise` and `fall` decide whether it is down.
+            result.reply = Some(Reply { is_up: None, ..reply });
+        }
+        Ok(result)
     }
 
     async fn check_group(
@@ -83,6 +90,19 @@ impl Programs {
     }
 }
 
+/// What a program has said about the realserver. `None` if it has failed.
+fn reply(run: &Run, source: WeightSource) -> Option<Reply> {
+    match (source, &run.end) {
+        (WeightSource::Output, End::Status(0)) => {
+            Some(Reply::parse_output(String::from_utf8_lossy(&run.output).trim()))
+        }
+        (WeightSource::ExitStatus, End::Status(status @ 2..)) => {
+            Some(Reply { share: Some(Share::Weight(status.unsigned_abs() - 2)), ..Reply::default() })
+        }
+        _ => None,
+    }
+}
+
 /// The result for `host` of a program that has checked `hosts`. If the first line of its output names none of them, all have failed.
 fn result(run: &Run, hosts: &BTreeSet<IpAddr>, host: IpAddr) -> ProbeResult {
     let output = String::from_utf8_lossy(&run.output);
@@ -101,11 +121,11 @@ fn result(run: &Run, hosts: &BTreeSet<IpAddr>, host: IpAddr) -> ProbeResult {
 #[cfg(test)]
 mod tests {
     use std::num::NonZeroU32;
-    use std::time::Duration;
 
     use tokio::sync::mpsc;
 
-    use crate::{Check, CheckId, Code, Exec, HeldConnection, Hosts, Monitor, Origin, Outcome, Pace, Prober};
+    use super::*;
+    use crate::{Advice, Check, CheckId, HeldConnection, Monitor, Origin, Outcome, Pace, Prober};
 
     /// Checks 192.0.2.10 with a shell script.
     async fn run_script(script: &str, append_host: bool, slots: usize) -> Outcome {
@@ -126,6 +146,7 @@ mod tests {
             hosts,
             environment: vec![("MON_SERVICE".to_owned(), "http".to_owned())],
             user: None,
+            weight: None,
         };
         // Long where the answer does not depend on it.
         let timeout = Duration::from_secs(if slots == 0 || script.contains("sleep") { 1 } else { 60 });
@@ -173,6 +194,31 @@ mod tests {
                 assert_eq!(runs(), "-p 192.0.2.10 192.0.2.11 192.0.2.12\n".repeat(round));
             }
             std::fs::remove_file(&log).unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_program_can_tell_the_weight() {
+        use WeightSource::{ExitStatus, Output};
+        // (script, source, whether it passes, the weight instead of 10)
+        let table = [
+            ("echo 7", Some(Output), true, 7),
+            ("echo 50% busy", Some(Output), true, 5),
+            ("echo 7; exit 2", Some(Output), false, 10),
+            ("echo down", Some(Output), false, 10),
+            ("echo 7", None, true, 10),
+            ("exit 0", Some(ExitStatus), true, 10),
+            ("exit 1", Some(ExitStatus), false, 10),
+            ("exit 5", Some(ExitStatus), true, 3),
+        ];
+        for (script, source, passes, weight) in table {
+            let mut monitor = script_monitor(script, Hosts::None, 1);
+            if let Check::Exec(exec) = &mut monitor.check {
+                exec.weight = source;
+            }
+            let outcome = check(&Prober::new(1), &monitor, 10).await;
+            let advice = Advice::default().after(outcome.reply.unwrap_or_default());
+            assert_eq!((outcome.code.passed(), advice.weight(10)), (passes, weight), "{script}");
         }
     }
 

@@ -42,7 +42,8 @@ impl World {
     }
 
     /// Lets time pass and then changes members: `a+` up, `a-` down, `a?` unknown, `a=` with weight 10 and `a0`
-    /// without, `a.` draining, `ax` disabled, `ae` enabled, `au` unreachable, `af` faulty.
+    /// without, `a.` draining, `ax` disabled, `ae` enabled, `au` unreachable, `af` faulty,
+    /// `ab` a backup.
     fn step(&mut self, seconds: u32, changes: &str) -> Decision<char> {
         self.now += SECOND * seconds;
         for change in changes.split_whitespace() {
@@ -50,6 +51,7 @@ impl World {
             let key = chars.next().unwrap();
             let fresh = Member {
                 weight: 1,
+                priority: 0,
                 overridden: None,
                 health: Health::Unknown,
                 since: Some(self.now),
@@ -69,6 +71,7 @@ impl World {
                     'e' => member.overridden = None,
                     'u' => member.death = Some((Death::Unreachable, self.now)),
                     'f' => member.death = Some((Death::Faulty, self.now)),
+                    'b' => member.priority += 1,
                     _ => panic!("{change}"),
                 }
             }
@@ -329,8 +332,8 @@ fn every_member_has_a_status_and_a_reason() {
             ('b', Status::Up, Reason::Passing),
             ('c', Status::Probing, Reason::AwaitingFirstChecks),
             ('d', Status::Down, Reason::Failing),
-            ('e', Status::Draining, Reason::Operator),
-            ('f', Status::Disabled, Reason::Operator),
+            ('e', Status::Draining, Reason::Overridden),
+            ('f', Status::Disabled, Reason::Overridden),
             ('g', Status::Up, Reason::NoWeight),
             ('h', Status::Probing, Reason::AwaitingFirstChecks),
             ('i', Status::Up, Reason::SlowStart),
@@ -455,4 +458,25 @@ fn connections_expire_by_the_kind_of_death_and_the_entry() {
         let later = world.step(seconds.unwrap_or(86_400), "");
         assert_eq!(later.members[&'a'].is_expired, seconds.is_some(), "{name}");
     }
+}
+
+#[test]
+fn backups_serve_while_too_few_others_do() {
+    use TableEntry::{Absent, Quiesced};
+    const SERVING: TableEntry = TableEntry::Serving { weight: 1 };
+    let mut world = World::new(POLICY, "a? b? c?b d?bb");
+    let steps = [
+        ("", [SERVING, SERVING, Absent, Absent]),
+        ("a+ b- c+ d+", [SERVING, Absent, Absent, Absent]),
+        ("a-", [Absent, Absent, SERVING, Absent]),
+        ("c.", [Absent, Absent, Quiesced, SERVING]),
+        ("ce b+", [Absent, SERVING, Quiesced, Quiesced]),
+    ];
+    for (changes, expected) in steps {
+        let entries: Vec<_> = world.step(1, changes).members.values().map(|it| it.entry).collect();
+        assert_eq!(entries, expected, "{changes}");
+    }
+    let mut world = World::new(Policy { min_serving: MinServing::Count(2), ..POLICY }, "a+ b+ c+b");
+    let members = world.step(1, "a-").members;
+    assert_eq!((members[&'b'].entry, members[&'c'].entry), (SERVING, SERVING));
 }

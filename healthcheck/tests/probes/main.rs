@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "all of it is tests, which may panic")]
 
+mod agent;
 mod closing;
 mod dns;
 mod exchange;

@@ -197,15 +197,13 @@ fn reply_pattern(digits: &str) -> String {
 }
 
 fn misc(checker: &Directive, endpoint: Endpoint, draft: &mut Draft) -> Monitor {
-    if let Some(dynamic) = checker.find(&["misc_dynamic"]) {
-        draft.note(
-            &dynamic.at,
-            "misc_dynamic",
-            "not supported: the program cannot set the weight of the realserver",
-        );
-    }
     let command = checker.value("misc_path").unwrap_or_default();
     let words: Vec<&str> = command.split_whitespace().collect();
     let monitor = draft.exec_monitor(&checker.at, &words, endpoint.port());
-    if monitor.kind() == "exec" { monitor.with("append_host", false) } else { monitor }
+    if monitor.kind() != "exec" {
+        return monitor;
+    }
+    monitor
+        .with("append_host", false)
+        .with_some("weight", checker.find(&["misc_dynamic"]).map(|_| "exit_status"))
 }

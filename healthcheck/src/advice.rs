@@ -1,0 +1,195 @@
+//! What a realserver says about itself, in the words of HAProxy's agent check.
+//!
+//! Source: HAProxy's configuration manual, `agent-check`.
+
+use std::fmt;
+
+use crate::Override;
+
+/// Advice raises no weight above this. The kernel's schedulers multiply weights by numbers of connections.
+const MAX_WEIGHT: u32 = 65_535;
+
+/// The weight that a realserver wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Share {
+    /// Of its configured weight.
+    Percent(u32),
+    /// Instead of its configured weight.
+    Weight(u32),
+}
+
+/// One answer. What it does not mention stays as it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reply {
+    /// `75%` or `weight:10`.
+    pub share: Option<Share>,
+    /// `ready`, `drain` or `maint`.
+    pub state: Option<State>,
+    /// `up`, or `down`, `fail` and `stopped`.
+    pub is_up: Option<bool>,
+}
+
+/// Whether a realserver wants connections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    /// It does.
+    #[default]
+    Ready,
+    /// No new ones.
+    Drain,
+    /// None.
+    Maintenance,
+}
+
+impl Reply {
+    /// Parses the first line. Unknown words, and a description after `#`, are ignored.
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
+        let line = text.split(['\r', '\n', '#']).next().unwrap_or_default().to_ascii_lowercase();
+        let mut reply = Self::default();
+        for word in line.split([' ', '\t', ',']) {
+            match word {
+                "ready" => reply.state = Some(State::Ready),
+                "drain" => reply.state = Some(State::Drain),
+                "maint" => reply.state = Some(State::Maintenance),
+                "up" => reply.is_up = Some(true),
+                "down" | "fail" | "failed" | "stopped" => reply.is_up = Some(false),
+                _ => {
+                    let percent = word.strip_suffix('%').and_then(number).map(Share::Percent);
+                    let weight = || word.strip_prefix("weight:").and_then(number).map(Share::Weight);
+                    reply.share = percent.or_else(weight).or(reply.share);
+                }
+            }
+        }
+        reply
+    }
+
+    /// The same for the output of a program, which can also begin with a weight.
+    #[must_use]
+    pub fn parse_output(text: &str) -> Self {
+        let reply = Self::parse(text);
+        let weight = text.split_whitespace().next().and_then(number).map(Share::Weight);
+        Self { share: weight.or(reply.share), ..reply }
+    }
+}
+
+/// A fraction is rounded up, so that only 0 means no connections.
+fn number(text: &str) -> Option<u32> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let is_number =
+        !whole.is_empty() && whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    let has_fraction = fraction.bytes().any(|digit| digit != b'0');
+    is_number.then(|| whole.parse().unwrap_or(u32::MAX).saturating_add(has_fraction.into()))
+}
+
+/// What follows from all answers so far. Displays as an answer that has the same effect.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Advice {
+    share: Option<Share>,
+    state: State,
+    is_down: bool,
+    /// The agent does not answer.
+    is_silent: bool,
+}
+
+impl Advice {
+    /// Without answers, the file and the other checks decide.
+    pub const SILENCE: Self = Self { share: None, state: State::Ready, is_down: false, is_silent: true };
+
+    /// The advice after another answer.
+    #[must_use]
+    pub fn after(self, reply: Reply) -> Self {
+        Self {
+            share: reply.share.or(self.share),
+            state: reply.state.unwrap_or(self.state),
+            is_down: reply.is_up.map_or(self.is_down, |is_up| !is_up),
+            is_silent: false,
+        }
+    }
+
+    /// The more cautious parts of two. A percentage counts before a weight.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            share: self.share.into_iter().chain(other.share).min(),
+            state: self.state.max(other.state),
+            is_down: self.is_down || other.is_down,
+            is_silent: self.is_silent || other.is_silent,
+        }
+    }
+
+    /// Whether the realserver has reported a failure.
+    #[must_use]
+    pub const fn is_down(self) -> bool {
+        self.is_down
+    }
+
+    /// The weight instead of the configured one. A realserver that the file has quiesced stays so.
+    #[must_use]
+    pub fn weight(self, configured: u32) -> u32 {
+        let wanted = match self.share.filter(|_| configured > 0) {
+            None => return configured,
+            Some(Share::Percent(percent)) => (u64::from(configured) * u64::from(percent)).div_ceil(100),
+            Some(Share::Weight(weight)) => weight.into(),
+        };
+        u32::try_from(wanted).unwrap_or(u32::MAX).min(MAX_WEIGHT.max(configured))
+    }
+
+    /// The command of an operator that has the same effect.
+    #[must_use]
+    pub const fn as_override(self) -> Option<Override> {
+        match self.state {
+            State::Ready => None,
+            State::Drain => Some(Override::Drain),
+            State::Maintenance => Some(Override::Disable),
+        }
+    }
+}
+
+impl fmt::Display for Advice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let share = self.share.map(|share| match share {
+            Share::Percent(percent) => format!("{percent}%"),
+            Share::Weight(weight) => format!("weight:{weight}"),
+        });
+        let flags = [
+            ("drain", self.state == State::Drain),
+            ("maint", self.state == State::Maintenance),
+            ("down", self.is_down),
+            ("nothing: its agent does not answer", self.is_silent),
+        ];
+        let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(word, _)| word);
+        let words: Vec<_> = share.as_deref().into_iter().chain(flags).collect();
+        if words.is_empty() { f.write_str("ready") } else { f.write_str(&words.join(" ")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_change_what_they_mention() {
+        // (answers, the advice, the weight instead of 10)
+        let table: [(&[&str], _, _); 12] = [
+            (&["75%\n"], "75%", 8),
+            (&["UP, 200%\r\n"], "200%", 20),
+            (&["50%", "drain"], "50% drain", 5),
+            (&["maint", "50%", "up"], "50% maint", 5),
+            (&["drain", "ready 0%"], "0%", 0),
+            (&["0.2%"], "1%", 1),
+            (&["weight:7 maxconn:30"], "weight:7", 7),
+            (&["down#drain 5%", ""], "down", 10),
+            (&["stopped", "up"], "ready", 10),
+            (&["ready\ndrain"], "ready", 10),
+            (&["-5% % x% 1e3% 12"], "ready", 10),
+            (&["99999999999999999999%"], "4294967295%", MAX_WEIGHT),
+        ];
+        for (answers, text, weight) in table {
+            let advice = answers.iter().map(|it| Reply::parse(it)).fold(Advice::SILENCE, Advice::after);
+            assert_eq!((advice.to_string().as_str(), advice.weight(10)), (text, weight), "{answers:?}");
+            assert_eq!(Advice::default().after(Reply::parse(text)), advice);
+            assert_eq!(advice.weight(0), 0);
+        }
+    }
+}

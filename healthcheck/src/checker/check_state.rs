@@ -1,0 +1,147 @@
+//! What the results of one check say about its targets.
+
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::cross_checks::{Answer, Failures};
+use super::schedule::Slot;
+use super::{Death, Findings, LastCheck, Target};
+use crate::{Advice, Check, Code, Health, Monitor, Outcome, Pace, RiseFall};
+
+#[derive(Debug)]
+pub(super) struct CheckState<K> {
+    pub(super) address: SocketAddr,
+    pub(super) monitor: Arc<Monitor>,
+    pub(super) slot: Slot,
+    pub(super) running: bool,
+    /// The targets that have this check.
+    pub(super) targets: Vec<K>,
+    rise_fall: RiseFall,
+    latest: Option<(Instant, Arc<Outcome>)>,
+    /// `None` if the latest result is no failure.
+    failures: Option<Failures>,
+    /// Whether another realserver has answered since the latest failure, or before it was down.
+    is_confirmed: bool,
+    advice: Advice,
+    /// How many times in a row an agent has not answered.
+    silences: u32,
+}
+
+impl<K> CheckState<K> {
+    pub(super) fn new(address: SocketAddr, monitor: Arc<Monitor>, slot: Slot) -> Self {
+        Self {
+            address,
+            monitor,
+            slot,
+            running: false,
+            // Most checks have one target.
+            targets: Vec::with_capacity(1),
+            rise_fall: RiseFall::default(),
+            latest: None,
+            failures: None,
+            is_confirmed: false,
+            advice: Advice::default(),
+            silences: 0,
+        }
+    }
+
+    /// A new check starts with what is known about one of its targets.
+    pub(super) fn inherit(&mut self, target: &Target) {
+        // If a target was up, all its checks were. If it was down, it is not known which of them were.
+        if target.initial == Health::Up || self.health() == Health::Unknown {
+            self.rise_fall = RiseFall::new(target.initial);
+        }
+        if self.monitor.check.gives_advice() {
+            self.advice = self.advice.and(target.advice);
+        }
+    }
+
+    pub(super) const fn health(&self) -> Health {
+        self.rise_fall.health()
+    }
+
+    pub(super) fn is_agent(&self) -> bool {
+        matches!(self.monitor.check, Check::Agent(_))
+    }
+
+    pub(super) fn is_passing(&self) -> bool {
+        self.health() == Health::Up && self.failures.is_none()
+    }
+
+    /// Whether it is unknown if the latest failure is one of the realserver.
+    pub(super) const fn is_suspect(&self) -> bool {
+        self.failures.is_some() && !self.is_confirmed
+    }
+
+    /// What this check contributes to its targets.
+    pub(super) fn verdict(&self) -> (Health, Findings) {
+        let latest = self.latest.as_ref().filter(|_| self.is_confirmed && self.health() == Health::Down);
+        let death = latest.map(|(_, outcome)| match outcome.code {
+            Code::L4Connection | Code::L4Timeout => Death::Unreachable,
+            _ => Death::Faulty,
+        });
+        (self.health(), Findings { death, advice: self.advice })
+    }
+
+    /// Returns whether it passed.
+    pub(super) fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
+        if let Some(reply) = outcome.reply {
+            (self.advice, self.silences) = (self.advice.after(reply), 0);
+        } else if self.is_agent() {
+            self.silences = self.silences.saturating_add(1);
+            if !self.may_answer_again() {
+                self.advice = Advice::SILENCE;
+            }
+        }
+        let (passed, pace) = if self.is_agent() {
+            // What an agent says applies at once, and its silence is no failure of the realserver.
+            (
+                !self.advice.is_down(),
+                Pace { rise: NonZeroU32::MIN, fall: NonZeroU32::MIN, ..self.monitor.pace },
+            )
+        } else {
+            (outcome.code.passed(), self.monitor.pace)
+        };
+        self.rise_fall.record(&pace, passed);
+        let latest = now.checked_sub(outcome.took).unwrap_or(now);
+        let first = self.failures.map_or(latest, |failures| failures.first);
+        self.failures = (!passed).then_some(Failures { first, latest });
+        self.is_confirmed &= !passed && self.health() == Health::Down;
+        self.latest = Some((now, Arc::new(outcome)));
+        passed
+    }
+
+    fn may_answer_again(&self) -> bool {
+        (1..self.monitor.pace.fall.get()).contains(&self.silences)
+    }
+
+    /// Another realserver has answered since a failure of this check.
+    pub(super) fn cross_check(&mut self, answer: &Answer) {
+        self.is_confirmed |= self.failures.is_some_and(|failures| answer.confirms(failures));
+    }
+
+    /// The time from the latest start to the next one.
+    pub(super) fn interval(&self) -> Duration {
+        let pace = &self.monitor.pace;
+        if self.may_answer_again() { pace.fast_interval } else { self.rise_fall.interval(pace) }
+    }
+
+    pub(super) fn last_check(&self) -> Option<LastCheck> {
+        let ((at, outcome), streak) = self.latest.clone().zip(self.rise_fall.streak())?;
+        Some(LastCheck { monitor: Arc::clone(&self.monitor), outcome, streak, at })
+    }
+}
+
+/// The result that explains the health of a target: of the first check that is down or else failing, or the latest if all pass.
+pub(super) fn last_check<'a, K: 'a>(
+    checks: impl DoubleEndedIterator<Item = &'a CheckState<K>>,
+) -> Option<LastCheck> {
+    let results = checks.rev().filter_map(|check| Some((check, check.last_check()?)));
+    let best = results.max_by_key(|(check, result)| {
+        let (is_down, is_failing) = (check.health() == Health::Down, !result.streak.passed);
+        (is_down, is_failing, (!is_down && !is_failing).then(|| (!check.is_agent(), result.at)))
+    });
+    best.map(|(_, result)| result)
+}
