@@ -180,6 +180,7 @@ impl Director {
             self.update_overrides();
             self.update_routes();
             self.report_readiness();
+            self.report_expired();
             // The time of the work and that of the wait must not add up.
             self.liveness.report(Component::Director);
             let wakeup = self.wait(&mut requests).await;
@@ -259,6 +260,15 @@ impl Director {
             let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked);
             let status = LocalStatus { not_ready, connectivity, routed_vips, ..LocalStatus::default() };
             member.report_readiness(status, &self.checks);
+        }
+    }
+
+    /// Tells the synchronisation whose connections have ended here.
+    fn report_expired(&self) {
+        if let Some(known) = self.cluster.as_ref().map(|member| &member.handle.sync.expired)
+            && known.borrow().iter().ne(self.reconciler.expired())
+        {
+            known.send_replace(Arc::new(self.reconciler.expired().copied().collect()));
         }
     }
 

@@ -13,7 +13,7 @@ use healthcheck::{
     Advice, Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, Reply, ServingSet, Status,
     Substitute, TableEntry,
 };
-use ipvs::{Endpoint, ServiceId, Table};
+use ipvs::{Endpoint, Forward, ServiceId, Table};
 
 use serde::{Deserialize, Serialize};
 
@@ -249,10 +249,20 @@ impl HealthTracker {
                 let weight =
                     in_force.weight().unwrap_or_else(|| advice.weight(realserver.destination.weight.get()));
                 let (health, since) = record.map_or((Health::Up, None), |it| (it.health, Some(it.since)));
+                let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));
+                let is_ipv6 = realserver.endpoint.address().is_ipv6() && !is_tunnel;
                 let death = record.and_then(|record| record.death);
                 (
                     realserver.name.clone(),
-                    Member { weight, priority: realserver.priority, overridden, health, since, death },
+                    Member {
+                        weight,
+                        priority: realserver.priority,
+                        is_ipv6,
+                        overridden,
+                        health,
+                        since,
+                        death,
+                    },
                 )
             });
             let members: Vec<_> = members.collect();

@@ -10,6 +10,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::{IpAddr, SocketAddr};
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,19 @@ impl Override {
             Some(name) => has_name && name == service.name.as_str(),
             None => has_name || self.realserver.parse() == Ok(realserver.endpoint.address()),
         }
+    }
+
+    /// The name of a realserver that was found is its address, with or without a port.
+    fn address(&self) -> Option<IpAddr> {
+        self.realserver.parse().ok().or_else(|| Some(self.realserver.parse::<SocketAddr>().ok()?.ip()))
+    }
+
+    /// Whether `earlier` has no effect any more, also after this one has ended.
+    fn replaces(&self, earlier: &Self) -> bool {
+        let ends_first = self.until.is_some_and(|end| !earlier.has_ended(end));
+        self.action.replaces(earlier.action)
+            && (self.service.is_none() || self.service == earlier.service)
+            && (!ends_first || self.action == earlier.action)
     }
 
     #[must_use]
@@ -186,9 +200,7 @@ impl Overrides {
     /// Adds an override, and removes those that it replaces completely.
     pub fn set(&mut self, new: Override) {
         let overrides = self.0.entry(new.realserver.clone()).or_default();
-        overrides.retain(|old| {
-            !(new.action.replaces(old.action) && (new.service.is_none() || new.service == old.service))
-        });
+        overrides.retain(|old| !new.replaces(old));
         overrides.insert(new);
     }
 
@@ -214,14 +226,23 @@ impl Overrides {
         }
         let discovered = config.services.iter().filter(|service| service.is_discovered);
         let discovered: BTreeSet<&str> = discovered.map(|service| service.name.as_str()).collect();
-        let may_return = |it: &&Override| {
-            !applied.contains(it)
-                && it.service.as_deref().map_or(!discovered.is_empty(), |name| discovered.contains(name))
+        let may_return = |it: &&Override| match &it.service {
+            Some(service) => !applied.contains(it) && discovered.contains(service.as_str()),
+            None => !discovered.is_empty() && it.address().is_some(),
         };
-        for overrides in self.0.values() {
-            // An `enable` is of no use without an earlier override.
-            let first = overrides.iter().skip_while(|it| it.action == Action::Enable);
-            needed.extend(first.filter(may_return));
+        for it in self.iter().filter(may_return) {
+            // Those for the same realserver, or for all of its address.
+            let keys = [Some(it.realserver.clone()), it.address().map(|address| address.to_string())];
+            let related = keys.iter().flatten().filter_map(|key| self.0.get(key)).flatten();
+            let mut wider = related.filter(|other| {
+                other.service.is_none()
+                    || (&other.service, &other.realserver) == (&it.service, &it.realserver)
+            });
+            let is_needed = match it.action {
+                Action::Enable => wider.any(|other| other < it && other.action != Action::Enable),
+                _ => !wider.any(|other| other > it && other.action == Action::Enable),
+            };
+            needed.extend(is_needed.then_some(it));
         }
         needed
     }

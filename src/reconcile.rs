@@ -42,6 +42,7 @@ use paths::{Obstacle, Paths};
 pub use apply::ApplyError;
 pub use conflicts::Conflicts;
 pub use describe::summary;
+pub use expiry::Destinations;
 pub use plan::{Plan, conflicts, services_with_outgoing};
 pub use release::ReleaseError;
 
@@ -326,6 +327,8 @@ impl Reconciler {
         }
         if self.expiry.timeout().is_some_and(|due| due <= now) {
             self.expire();
+            // It has read the table, so the kernel thread does not notice what others have changed meanwhile.
+            self.repair(config, decisions, Cause::Drift);
         }
         if self.next_renewal.take_if(|due| *due <= now).is_some() && self.renew_routes() {
             self.repair(config, decisions, Cause::Drift);

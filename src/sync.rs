@@ -44,6 +44,7 @@ use tokio::task::JoinSet;
 use crate::events::Events;
 use crate::kernel::error_text;
 use crate::nat::conntrack::transfer::{self, ServiceFlow};
+use crate::reconcile::Destinations;
 
 pub use daemons::remove;
 pub use report::{Direction, Moved, PeerReport, Report, State};
@@ -163,6 +164,8 @@ pub struct SyncThread {
     pub vips: Vips,
     pub report: watch::Receiver<Arc<Report>>,
     pub summaries: Summaries,
+    /// The destinations for which this director wants no flows of UDP.
+    pub expired: watch::Sender<Arc<Destinations>>,
     reporter: Reporter,
     thread: Option<JoinHandle<()>>,
 }
@@ -177,6 +180,7 @@ impl SyncThread {
         let worker_reporter = reporter.clone();
         let summaries = Summaries::default();
         let worker_summaries = summaries.clone();
+        let (expired, worker_expired) = watch::channel(Arc::default());
         let run = move || {
             let owned = watch::Sender::default();
             let worker = Worker {
@@ -185,6 +189,7 @@ impl SyncThread {
                 owned,
                 reporter: worker_reporter,
                 summaries: worker_summaries,
+                expired: worker_expired,
                 connections: watch::Sender::default(),
             };
             runtime.block_on(worker.run());
@@ -192,7 +197,15 @@ impl SyncThread {
             runtime.shutdown_background();
         };
         let thread = Some(thread::Builder::new().name("sync".into()).spawn(run)?);
-        Ok(Self { settings: Some(settings), vips: Vips(requests), report, summaries, reporter, thread })
+        Ok(Self {
+            settings: Some(settings),
+            vips: Vips(requests),
+            report,
+            summaries,
+            expired,
+            reporter,
+            thread,
+        })
     }
 
     /// Starts to exchange data with the other directors, changes how, or ends it (`None`). Without the synchronisation of connections,
@@ -249,6 +262,7 @@ struct Worker {
     owned: watch::Sender<BTreeSet<VipId>>,
     reporter: Reporter,
     summaries: Summaries,
+    expired: watch::Receiver<Arc<Destinations>>,
     /// `None` while connections are not synchronised.
     connections: watch::Sender<Option<Arc<Context>>>,
 }
@@ -257,6 +271,7 @@ struct Worker {
 struct Context {
     settings: Arc<Settings>,
     owned: watch::Receiver<BTreeSet<VipId>>,
+    expired: watch::Receiver<Arc<Destinations>>,
     updates: broadcast::Sender<Update>,
     backup: AsyncMutex<BackupSocket>,
     /// The last port that [`BackupSocket::flush`] has used and the master daemon has sent.
@@ -367,6 +382,7 @@ impl Worker {
         let daemons = tokio::task::spawn_blocking(Daemons::start).await??;
         let context = Arc::new(Context {
             owned: self.owned.subscribe(),
+            expired: self.expired.clone(),
             updates: broadcast::Sender::new(MAX_UPDATES),
             backup: AsyncMutex::new(BackupSocket::open()?),
             flushed: watch::Sender::default(),

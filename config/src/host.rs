@@ -59,5 +59,5 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
 /// The kernel accepts 2^31 - 1 ticks, and can have 1000 in a second.
 fn timeout(value: &DeValue<'_>) -> Result<u32, Fault> {
     value::duration_between("1s", "24d")(value)?;
-    value::seconds(value)
+    value::seconds(value).map_err(|fault| Fault::new(fault.what, "round it, for example to \"2s\""))
 }

@@ -123,6 +123,15 @@ impl VirtualService {
         if self.all_monitors().any(accepts_any_certificate) {
             warnings.push("verify = false: whoever answers for a realserver is believed".to_owned());
         }
+        let only_agents = |monitors: &[Arc<Monitor>]| {
+            !monitors.is_empty() && monitors.iter().all(|monitor| matches!(monitor.check, Check::Agent(_)))
+        };
+        if self.realservers.iter().any(|it| only_agents(it.monitors.as_ref().unwrap_or(&self.monitors))) {
+            warnings.push(
+                "a realserver whose agent does not answer counts as up; add another monitor, such as \"tcp\""
+                    .to_owned(),
+            );
+        }
         // A backup is quiesced after it has served. `mh` then leaves it out of its table.
         let has_backups = self.realservers.iter().any(|it| it.priority > 0) && !self.definition.uses_maglev();
         if (self.policy.on_failure == OnFailure::Quiesce || has_backups)

@@ -358,10 +358,10 @@ impl<K: Ord + Clone> Checker<K> {
         if passed == (check.health() == Health::Up) {
             self.unconfirmed.remove(&id);
         }
-        if check.is_suspect()
-            && let Some(group) = check.targets.iter().find_map(|key| self.targets.get(key)?.group.as_ref())
-        {
-            self.cross_checks.suspect(now, group, id);
+        if check.is_suspect() {
+            for group in check.targets.iter().filter_map(|key| self.targets.get(key)?.group.as_ref()) {
+                self.cross_checks.suspect(now, group, id);
+            }
         }
         if check.verdict() != before {
             self.update_targets(now, id);

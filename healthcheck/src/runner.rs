@@ -352,6 +352,9 @@ where
                 Entry::Vacant(entry) => {
                     entry.insert(change);
                 }
+                Entry::Occupied(mut entry) if change.from == change.to => {
+                    entry.get_mut().findings = change.findings
+                }
                 Entry::Occupied(mut entry) => {
                     let from = entry.get().from;
                     entry.insert(HealthChange { from, ..change });

@@ -56,7 +56,7 @@ pub enum OnFailure {
 pub enum MinServing {
     /// This many.
     Count(u32),
-    /// This percentage of the realservers that are enabled and have a weight, rounded up.
+    /// This percentage of the realservers that are enabled, have a weight and are no backups, rounded up.
     Percent(u8),
 }
 
@@ -67,10 +67,15 @@ impl Default for MinServing {
 }
 
 impl MinServing {
-    fn count(self, eligible: usize) -> usize {
+    fn count<K>(self, eligible: &[(K, &Member)]) -> usize {
+        let priorities = || eligible.iter().map(|(_, member)| member.priority);
         match self {
-            Self::Count(count) => usize::try_from(count).unwrap_or(usize::MAX).min(eligible),
-            Self::Percent(percent) => eligible.saturating_mul(percent.min(100).into()).div_ceil(100),
+            Self::Count(count) => usize::try_from(count).unwrap_or(usize::MAX).min(eligible.len()),
+            Self::Percent(percent) => {
+                let best = priorities().min();
+                let primaries = priorities().filter(|priority| Some(*priority) == best).count();
+                primaries.saturating_mul(percent.min(100).into()).div_ceil(100)
+            }
         }
     }
 }
@@ -91,6 +96,8 @@ pub struct Member {
     pub weight: u32,
     /// It serves only while too few members with a lower number do (RFC 2782).
     pub priority: u16,
+    /// Whether it serves only clients of IPv6. Each family has its own backups.
+    pub is_ipv6: bool,
     /// The operator's override, or what the realserver has asked for.
     pub overridden: Option<Override>,
     /// What its checks found.
@@ -379,20 +386,20 @@ impl<'a, K: Ord> Selection<'a, K> {
         substitute: Option<Substitute>,
     ) -> Self {
         let mut eligible: Vec<_> = members.iter().filter(|(_, member)| member.is_eligible()).collect();
-        let best = eligible.iter().map(|(_, member)| member.priority).min();
-        let min_serving =
-            policy.min_serving.count(eligible.iter().filter(|(_, it)| Some(it.priority) == best).count());
-        // At the first start, no member has a result.
-        let is_usable = |(key, member): &&(&K, &Member)| {
-            member.health == Health::Up
-                || member.health == Health::Unknown && (previous.is_empty() || previous.contains_key(*key))
-        };
-        let mut usable: Vec<_> =
-            eligible.iter().filter(is_usable).map(|(_, member)| member.priority).collect();
-        usable.sort_unstable();
-        if let Some(&last) = usable.get(min_serving.saturating_sub(1)) {
-            eligible.retain(|(_, member)| member.priority <= last);
-        }
+        let min_serving = policy.min_serving.count(&eligible);
+        let last = [false, true].map(|is_ipv6| {
+            let family = eligible.iter().filter(|(_, member)| member.is_ipv6 == is_ipv6);
+            // At the first start, no member has a result.
+            let usable = family.filter(|(key, member)| match member.health {
+                Health::Unknown => previous.is_empty() || previous.contains_key(*key),
+                health => health == Health::Up,
+            });
+            let mut priorities: Vec<_> = usable.map(|(_, member)| member.priority).collect();
+            priorities.sort_unstable();
+            priorities.get(min_serving.saturating_sub(1)).copied().unwrap_or(u16::MAX)
+        });
+        let [last_ipv4, last_ipv6] = last;
+        eligible.retain(|(_, member)| member.priority <= if member.is_ipv6 { last_ipv6 } else { last_ipv4 });
         let is_substituted = match substitute {
             Some(Substitute::Outgoing) => true,
             Some(Substitute::Fallback) => policy.has_fallback,

@@ -24,9 +24,10 @@
 //! | options                             | 2+n each          | kind, n, value                                             |
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::num::NonZeroU32;
 
 use crate::ConnectionEntry;
-use crate::{Endpoint, Family, Forward};
+use crate::{Endpoint, Family, Forward, Protocol, ServiceId};
 
 /// The longest message that a backup daemon receives on an interface with an MTU of 1500 bytes.
 pub const MAX_MESSAGE: usize = 1472;
@@ -154,7 +155,23 @@ impl<'a> Record<'a> {
     /// The address to which the client connected. For the template of a service with a firewall mark, this is the mark.
     #[must_use]
     pub fn virtual_address(self) -> IpAddr {
-        let at = FIXED + self.address_size();
+        self.address(1)
+    }
+
+    /// For a flow of UDP: its service, and its realserver.
+    #[must_use]
+    pub fn flow(self) -> Option<(ServiceId, Endpoint)> {
+        let protocol = Protocol::from_number(self.protocol().into()).filter(|it| *it == Protocol::Udp)?;
+        let endpoint = Endpoint::new(self.virtual_address(), self.virtual_port()).ok()?;
+        let service = match NonZeroU32::new(self.u32(16)) {
+            Some(mark) => ServiceId::Mark { mark, family: endpoint.family() },
+            None => ServiceId::Address { protocol, endpoint },
+        };
+        Some((service, Endpoint::new(self.address(2), self.u16(14)).ok()?))
+    }
+
+    fn address(self, index: usize) -> IpAddr {
+        let at = FIXED + index * self.address_size();
         match self.0.get(at..).and_then(<[u8]>::first_chunk) {
             Some(address) if self.is_ipv6() => Ipv6Addr::from(*address).into(),
             _ => Ipv4Addr::from_bits(self.u32(at)).into(),
@@ -359,9 +376,9 @@ impl ConnectionEntry<'_> {
 
     /// The IANA number of the protocol; `None` for the template of a service with a firewall mark.
     #[must_use]
-    pub fn protocol(&self) -> Option<crate::Protocol> {
+    pub fn protocol(&self) -> Option<Protocol> {
         let (number, ..) = STATES.iter().find(|(_, name, _)| *name == self.kind)?;
-        crate::Protocol::from_number((*number).into())
+        Protocol::from_number((*number).into())
     }
 }
 

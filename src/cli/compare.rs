@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::client;
 use crate::checks::Checks;
 use crate::config::{Config, Realserver, VirtualService};
-use crate::health::{HealthTracker, Key};
+use crate::health::{HealthTracker, Key, monitors};
 use crate::kernel::KernelState;
 use crate::liveness::Liveness;
 use crate::state::Store;
@@ -100,6 +100,13 @@ fn service_differences(
         let endpoint = realserver.endpoint;
         let key = Key::Realserver(service.name.clone(), realserver.name.clone());
         let found = present.destinations.get(&endpoint);
+        // The weight in the kernel is then not that of the file.
+        let has_advice = monitors(service, realserver).iter().any(|monitor| monitor.check.gives_advice());
+        let is_passing = health.get(&key).is_some_and(|(health, _)| *health == Health::Up);
+        let advised = found
+            .filter(|_| has_advice && is_passing)
+            .map(|it| Destination { weight: realserver.destination.weight, ..*it });
+        let found = advised.as_ref().or(found);
         let (is_up, difference) = compare_health(realserver, health.get(&key), found);
         is_any_up |= is_up;
         let settings =

@@ -48,7 +48,7 @@ impl Director {
             None => Unshared::Alone,
             Some(member) => match member.sharing_obstacle(level) {
                 Some(obstacle) => obstacle,
-                None => return member.share(accepted),
+                None => return member.share(accepted, &self.config),
             },
         };
         self.finish_override(SharedCommand { accepted, result: Err(outcome) });
@@ -73,8 +73,10 @@ impl Director {
         let members: Vec<_> =
             self.config.realservers().filter(|(service, it)| new.applies_to(service, it)).collect();
         // A lookup may omit it at the moment.
-        let ends_one =
-            action == Action::Enable && self.overrides.iter().any(|it| it.realserver == new.realserver);
+        let ends = |it: &Override| {
+            it.realserver == new.realserver && (new.service.is_none() || new.service == it.service)
+        };
+        let ends_one = action == Action::Enable && self.overrides.iter().any(ends);
         if members.is_empty() && !ends_one {
             return Err(self.unknown_realserver(new));
         }

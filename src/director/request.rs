@@ -145,8 +145,8 @@ pub enum Refusal {
     )]
     NoNft,
     #[error(
-        "the cluster's document is full: overrides may take 32 KiB of it. End some with `lvsd realserver enable`, or leave out the \
-         service: then one override is for all services of a realserver"
+        "the cluster's document is full: overrides may take 32 KiB of it. `lvsd cib query` lists them. End some with \
+         `lvsd realserver enable`, or leave out the service: then one override is for all services of a realserver"
     )]
     TooManyOverrides,
 }

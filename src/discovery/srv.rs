@@ -5,16 +5,20 @@ use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use domain::base::iana::Rcode;
 use domain::base::{Message, Name, ParsedName, Rtype};
 use domain::rdata::{A, Aaaa, Srv};
 use domain::resolv::StubResolver;
-use domain::resolv::stub::conf::ResolvConf;
+use domain::resolv::stub::Answer;
+use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
 
 use crate::config::{Preference, Server, names};
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
+
+/// Some servers leave out records that do not fit into a datagram, without saying so. It has 1232 bytes, and a record at most 300.
+const MAYBE_SHORTENED: usize = 900;
 
 /// Returns the realservers, and for how long the answer is valid.
 pub(super) fn look_up(name: &str) -> anyhow::Result<(Vec<Server>, Duration)> {
@@ -26,11 +30,33 @@ pub(super) fn look_up(name: &str) -> anyhow::Result<(Vec<Server>, Duration)> {
     }
     conf.finalize();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let answer = runtime.block_on(async { StubResolver::from_conf(conf).query((name, Rtype::SRV)).await });
-    let answer = answer.with_context(|| format!("no name server of {RESOLV_CONF} answers"))?;
-    servers(answer.as_ref().for_slice_ref(), |host| {
+    let answer = runtime.block_on(query(&name, &conf))?;
+    servers(answer.for_slice_ref(), |host| {
         names::addresses(host).with_context(|| format!("its target {host}"))
     })
+}
+
+/// Asks one name server after the other, as the system's resolver does. [`StubResolver`] would take any of them, and accept a refusal.
+async fn query(name: &Name<Vec<u8>>, conf: &ResolvConf) -> anyhow::Result<Answer> {
+    let mut result = Err(anyhow!("no name server of {RESOLV_CONF} answers"));
+    for server in &conf.servers {
+        let ask = async |transport| {
+            let conf = ResolvConf {
+                servers: vec![ServerConf { transport, ..server.clone() }],
+                options: conf.options.clone(),
+            };
+            StubResolver::from_conf(conf).query((name, Rtype::SRV)).await
+        };
+        let Ok(mut answer) = ask(Transport::UdpTcp).await else { continue };
+        if answer.as_slice().len() > MAYBE_SHORTENED {
+            answer = ask(Transport::Tcp).await.unwrap_or(answer);
+        }
+        if matches!(answer.header().rcode(), Rcode::NOERROR | Rcode::NXDOMAIN) {
+            return Ok(answer);
+        }
+        result = Ok(answer);
+    }
+    result
 }
 
 /// `addresses_of` is for targets whose addresses the answer lacks. If one fails, all fails: a part must not replace the whole.
@@ -64,7 +90,7 @@ fn servers(
         }
         let addresses = match known.get(srv.target()).filter(|addresses| !addresses.is_empty()) {
             Some(addresses) => addresses.clone(),
-            None => addresses_of(&srv.target().to_string())?,
+            None => addresses_of(&format!("{}.", srv.target()))?,
         };
         let preference = Some(Preference { priority: srv.priority(), weight: srv.weight() });
         servers.extend(addresses.into_iter().map(|address| Server {
@@ -102,7 +128,7 @@ mod tests {
 
     fn read(answer: &[u8]) -> anyhow::Result<(Vec<Server>, Duration)> {
         let hosts =
-            |host: &str| (host == "b.example").then(|| vec![[192, 0, 2, 2].into()]).context("unknown");
+            |host: &str| (host == "b.example.").then(|| vec![[192, 0, 2, 2].into()]).context("unknown");
         servers(Message::from_octets(answer)?, hosts)
     }
 

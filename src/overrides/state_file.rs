@@ -10,14 +10,16 @@ use serde_with::{MapSkipError, VecSkipError, serde_as};
 
 use super::{Action, Override, Overrides};
 
+/// By service and realserver.
+type Words = BTreeMap<String, BTreeMap<String, Action>>;
+
 /// Entries of later releases are left out.
 #[serde_as]
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Fields {
-    /// By service and realserver.
     #[serde_as(as = "BTreeMap<_, MapSkipError<_, _>>")]
-    words: BTreeMap<String, BTreeMap<String, Action>>,
+    words: Words,
     #[serde_as(as = "VecSkipError<_>")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     overrides: Vec<Override>,
@@ -28,27 +30,35 @@ fn word_service(it: &Override) -> Option<&String> {
     it.service.as_ref().filter(|_| matches!(it.action, Action::Drain | Action::Disable))
 }
 
-pub fn serialize<S: Serializer>(overrides: &Overrides, serializer: S) -> Result<S::Ok, S::Error> {
-    let mut fields = Fields { overrides: overrides.iter().cloned().collect(), ..Fields::default() };
+/// Overrides of the same realserver are in the order of their times, so the latest one counts.
+fn to_words(overrides: &[Override]) -> Words {
+    let mut words = Words::new();
     for (service, it) in overrides.iter().filter_map(|it| Some((word_service(it)?, it))) {
-        fields.words.entry(service.clone()).or_default().insert(it.realserver.clone(), it.action);
+        words.entry(service.clone()).or_default().insert(it.realserver.clone(), it.action);
     }
-    fields.serialize(serializer)
+    words
+}
+
+pub fn serialize<S: Serializer>(overrides: &Overrides, serializer: S) -> Result<S::Ok, S::Error> {
+    let overrides: Vec<_> = overrides.iter().cloned().collect();
+    Fields { words: to_words(&overrides), overrides }.serialize(serializer)
 }
 
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Overrides, D::Error> {
-    let Fields { mut words, mut overrides } = Fields::deserialize(deserializer)?;
-    overrides.retain(|it| {
-        let Some(service) = word_service(it) else { return true };
-        let Some(words) = words.get_mut(service) else { return false };
-        words.get(&it.realserver) == Some(&it.action) && words.remove(&it.realserver).is_some()
-    });
-    for (service, words) in words {
-        overrides.extend(words.into_iter().map(|(realserver, action)| Override {
+    let Fields { words, mut overrides } = Fields::deserialize(deserializer)?;
+    let written = to_words(&overrides);
+    let is_changed = |service: &str, realserver: &str| {
+        let word = |words: &Words| words.get(service)?.get(realserver).copied();
+        word(&words) != word(&written)
+    };
+    overrides.retain(|it| !word_service(it).is_some_and(|service| is_changed(service, &it.realserver)));
+    for (service, realservers) in &words {
+        let changed = realservers.iter().filter(|(realserver, _)| is_changed(service, realserver));
+        overrides.extend(changed.map(|(realserver, action)| Override {
             at: None,
-            realserver,
+            realserver: realserver.clone(),
             service: Some(service.clone()),
-            action,
+            action: *action,
             until: None,
             by: None,
             node: None,

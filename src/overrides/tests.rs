@@ -62,7 +62,7 @@ fn effects(overrides: &Overrides) -> String {
 #[test]
 fn the_latest_command_counts_and_only_what_is_needed_stays() {
     // (commands, the effects on http/a, http/10.0.0.2 and mail/10.0.0.1:2525, how many overrides stay)
-    let table: [(&[&str], _, _); 11] = [
+    let table: [(&[&str], _, _); 16] = [
         (&["drain http/a"], "Drain,,", 1),
         (&["drain 10.0.0.1"], "Drain,,Drain", 1),
         (&["drain http/a", "5 http/a", "disable http/a"], "Disable5,,", 2),
@@ -72,7 +72,12 @@ fn the_latest_command_counts_and_only_what_is_needed_stays() {
         (&["drain a", "local enable http/a"], ",,", 0),
         (&["local drain http/a", "enable a"], ",,", 0),
         (&["enable a", "local drain http/a"], "Drain,,", 1),
-        (&["drain http/gone"], ",,", 0),
+        (&["drain http/gone", "drain gone"], ",,", 0),
+        (&["local drain mail/10.0.0.9", "enable mail/10.0.0.9"], ",,", 0),
+        (&["local drain mail/10.0.0.9:25", "enable 10.0.0.9"], ",,", 0),
+        (&["drain 10.0.0.2", "enable http/10.0.0.2"], ",,", 2),
+        (&["drain 10.0.0.9", "enable mail/10.0.0.9:25"], ",,", 2),
+        (&["drain 10.0.0.1", "enable 10.0.0.1"], ",,", 0),
         (&["drain mail/10.0.0.9", "drain 10.0.0.8", "enable 10.0.0.7"], ",,", 2),
     ];
     for (commands, expected, count) in table {
@@ -119,4 +124,19 @@ fn what_an_earlier_release_changed_in_the_state_file_counts() {
     assert_eq!(serde_json::from_value::<State>(json.clone()).unwrap(), state);
     json["words"] = serde_json::json!({ "http": { "10.0.0.2": "disable" } });
     assert_eq!(effects(&serde_json::from_value::<State>(json).unwrap().overrides), "5,Disable,");
+}
+
+#[test]
+fn another_override_returns_after_a_limited_one() {
+    let end = Timestamp::from_second(60).unwrap();
+    let table = [("disable", "drain", "Disable,,"), ("5", "1", "5,,"), ("drain", "drain", ",,")];
+    for (first, limited, expected) in table {
+        let [mut overrides, _] = run(&[&format!("local {first} http/a")]);
+        let [later, _] = run(&["enable other", &format!("local {limited} http/a")]);
+        overrides.set(Override { until: Some(end), ..later.iter().next().unwrap().clone() });
+        let json = serde_json::to_value(State { overrides, ..State::default() }).unwrap();
+        let overrides = serde_json::from_value::<State>(json).unwrap().overrides;
+        assert_eq!(effects(&overrides), effects(&later));
+        assert_eq!(effects(&overrides.with(&Overrides::default(), end)), expected);
+    }
 }

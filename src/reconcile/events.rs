@@ -137,7 +137,7 @@ impl Reconciler {
         self.set_error(Some(error.to_string()), cause);
     }
 
-    pub(super) fn set_error(&mut self, error: Option<String>, cause: Cause) {
+    fn set_error(&mut self, error: Option<String>, cause: Cause) {
         if error.as_ref() == self.error.as_ref().map(|(_, known)| known) {
             return;
         }

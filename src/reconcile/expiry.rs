@@ -17,7 +17,10 @@ use crate::kernel::{KernelChange, KernelError, KernelState};
 /// The time between two expiries, at least. The director waits during each.
 const PAUSE: Duration = Duration::from_millis(250);
 
-type Destinations = BTreeSet<(ServiceId, Endpoint)>;
+/// For so long, other directors may still have a realserver that this one has deleted.
+const MEMORY: Duration = Duration::from_secs(3600);
+
+pub type Destinations = BTreeSet<(ServiceId, Endpoint)>;
 
 /// Whose connections have to end.
 #[derive(Default)]
@@ -25,7 +28,12 @@ pub(super) struct Expiry {
     pending: Destinations,
     /// As in the last [`Desired`].
     failed: BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
+    /// The suspended ones that are known to have no connections.
+    unused: Destinations,
+    /// Those whose connections end or have ended and that are not in the table, and since when.
+    gone: BTreeMap<(ServiceId, Endpoint), Instant>,
     earliest: Option<Instant>,
+    has_failed: bool,
 }
 
 impl Expiry {
@@ -68,13 +76,24 @@ impl Expiry {
             Some(failed) => failed == Failed::Expired,
             None => !has(observed, *it),
         });
-        self.earliest.get_or_insert_with(Instant::now);
+        self.unused.retain(|it| matches!(get(&desired.failed, *it), Some(Failed::Suspended(_))));
+        let now = Instant::now();
+        self.gone.extend(self.pending.iter().map(|it| (*it, now)));
+        self.gone.retain(|it, since| {
+            !has(observed, *it)
+                && get(&desired.failed, *it).map_or(now - *since < MEMORY, |it| it == Failed::Expired)
+        });
+        self.earliest.get_or_insert(now);
     }
 
     /// Removes expired realservers that are quiesced, and adds those whose connections are suspended.
     fn preparation(&self, observed: &KernelState) -> Vec<Op> {
         let op = |(it @ (service, endpoint), failed)| match failed {
-            Failed::Suspended(destination) if observed.table.contains_key(&service) && !has(observed, it) => {
+            Failed::Suspended(destination)
+                if observed.table.contains_key(&service)
+                    && !has(observed, it)
+                    && !self.unused.contains(&it) =>
+            {
                 let destination = Destination { weight: Weight::QUIESCED, ..destination };
                 Some(Op::AddDestination { service, endpoint, destination })
             }
@@ -105,37 +124,45 @@ fn has(observed: &KernelState, (id, endpoint): (ServiceId, Endpoint)) -> bool {
 }
 
 impl Reconciler {
+    /// The deleted destinations whose connections were ended.
+    pub fn expired(&self) -> impl Iterator<Item = &(ServiceId, Endpoint)> {
+        self.expiry.gone.keys()
+    }
+
     /// Ends the connections that have to, and restores the table.
     pub(super) fn expire(&mut self) {
         let mut observed = Arc::clone(&self.observed);
         let result = self.end_connections(&mut observed);
-        let pause = match &result {
+        self.expiry.earliest = Some(Instant::now() + if result.is_ok() { PAUSE } else { RETRY });
+        let had_failed = std::mem::replace(&mut self.expiry.has_failed, result.is_err());
+        match result {
             Ok(()) => {
                 self.report_expiry();
                 self.expiry.pending.clear();
-                PAUSE
             }
-            Err(_) => RETRY,
-        };
-        self.expiry.earliest = Some(Instant::now() + pause);
+            Err(_) if had_failed => {}
+            Err(error) => {
+                let what = format!("cannot end those of dead realservers: {error}");
+                self.events.record(Kind::KernelError, "connections", what, Cause::Check);
+            }
+        }
         if observed != self.observed {
             self.converge(observed, Cause::Check);
         }
-        if let Err(error) = result {
-            self.set_error(
-                Some(format!("cannot end the connections of dead realservers: {error}")),
-                Cause::Check,
-            );
-        }
     }
 
-    fn end_connections(&self, observed: &mut Arc<KernelState>) -> Result<(), KernelError> {
+    fn end_connections(&mut self, observed: &mut Arc<KernelState>) -> Result<(), KernelError> {
         let ops = self.expiry.preparation(observed);
         if !ops.is_empty()
             && let Some(failure) = self.apply_each(&[KernelChange::Table(ops)], observed)?.first()
         {
             return Err(KernelError(failure.to_string()));
         }
+        let suspended =
+            all(&self.expiry.failed).filter(|(_, failed)| *failed != Failed::Expired).map(|(it, _)| it);
+        self.expiry
+            .unused
+            .extend(suspended.filter(|it| has(observed, *it) && !observed.connections.contains_key(it)));
         self.kernel.lock().expire_connections(&self.expiry.pending.iter().map(|(_, it)| *it).collect())
     }
 

@@ -8,13 +8,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::VipId;
-use ipvs::sync::records;
+use ipvs::sync::{Record, records};
+use ipvs::{Endpoint, ServiceId};
 use tokio::time::{sleep, timeout};
 
 use super::message::Message;
 use super::report::{Moved, State};
 use super::stream::{self, Reader, Writer};
 use super::{Context, Peer, PeerError};
+use crate::reconcile::Destinations;
 
 /// The time between two attempts to connect.
 const RETRY: Duration = Duration::from_millis(500);
@@ -107,8 +109,25 @@ async fn receive(
 /// Delivers records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
 async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<(), PeerError> {
     let all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
-    let others = all.into_iter().filter(|record| !own.contains(&record.virtual_address()));
+    let expired = Arc::clone(&context.expired.borrow());
+    let others = all
+        .into_iter()
+        .filter(|record| !own.contains(&record.virtual_address()) && !is_expired(*record, &expired));
     context.backup.lock().await.deliver(others).await.map_err(PeerError::Backup)
+}
+
+/// Whether it is a flow of UDP whose realserver this director has given up before the sender. The kernel would neither end such a
+/// copy, nor replace it when the flow moves (`ip_vs_proc_conn`). After a takeover, it would lead to the dead realserver for ever.
+fn is_expired(record: Record<'_>, expired: &Destinations) -> bool {
+    let Some((service, realserver)) = record.flow() else { return false };
+    let any_port = |endpoint: Endpoint| Endpoint::new(endpoint.address(), 0).unwrap_or(endpoint);
+    let all_ports = match service {
+        ServiceId::Address { protocol, endpoint } => {
+            ServiceId::Address { protocol, endpoint: any_port(endpoint) }
+        }
+        mark @ ServiceId::Mark { .. } => mark,
+    };
+    expired.contains(&(service, realserver)) || expired.contains(&(all_ports, any_port(realserver)))
 }
 
 async fn drain(context: &Context) -> Result<(), PeerError> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::client::{Connection, Datagrams};
+use crate::cluster::three_directors::{self, CLUSTER, ThreeDirectors, VIPS, drop_packets};
 use crate::director::Director;
 use crate::guarantee::guarantee;
 use crate::network::Node;
@@ -272,4 +273,29 @@ fn a_port_that_is_used_again_does_not_return_to_a_drained_realserver() {
     let first = request().unwrap();
     assert!(director.lvsd(["realserver", "drain", "web", &first]).status.success());
     assert_ne!(request().unwrap(), first);
+}
+
+/// The next owner gives the realserver up first, and the owner still sends it copies of the flow.
+#[test]
+fn a_flow_does_not_return_to_a_dead_realserver_after_a_takeover() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_with(
+        &three_directors::config(CLUSTER, VIPS).replace("port = 80", "port = 80\nprotocol = 'udp'"),
+    );
+    cluster.until_settled();
+    let flow = flow_to(&cluster.client, SERVER, "rs1");
+    let has_expired = |index| cluster.has_event(index, "connections_expired", "192.168.71.220");
+    drop_packets(&cluster.nodes[1], "output", "ip daddr 192.168.71.220");
+    until("the second director has given it up", || has_expired(1));
+    // Longer than `net.ipv4.vs.sync_refresh_period`.
+    for _ in 0..12 {
+        assert_eq!(flow.request().unwrap(), "rs1");
+        sleep(Duration::from_secs(1));
+    }
+    cluster.realservers[0].eth(0).cut();
+    until("the owner has given it up", || has_expired(0));
+    let next = flow.request().unwrap();
+    cluster.run(0, ["vip", "move", "web", "litsha22"]);
+    cluster.until_owner(1);
+    until("the flow continues", || flow.request().is_ok_and(|realserver| realserver == next));
 }

@@ -66,7 +66,12 @@ fn srv_records_are_followed_without_a_failed_request() {
     };
     let name_server = NameServer::start(&topology.router, "192.168.71.1:53", records(&[10; 3]));
     let resolv_conf = topology.director.directory().join("resolv.conf");
-    fs::write(&resolv_conf, "lookup file bind\nnameserver 192.168.71.1\noptions timeout:1\n").unwrap();
+    // The first one refuses.
+    fs::write(
+        &resolv_conf,
+        "lookup file bind\nnameserver 192.168.73.101\nnameserver 192.168.71.1\noptions timeout:1\n",
+    )
+    .unwrap();
     let keys = "vip = 'web'\nport = 80\nscheduler = 'wrr'\nforward = 'nat'";
     let file = service(keys, ["'_http._tcp.example.com'".to_owned()]).replace("\"none\"", "'tcp'");
     let mut director = Director::new(&topology.director, &config(&file));

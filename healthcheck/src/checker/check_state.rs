@@ -25,6 +25,8 @@ pub(super) struct CheckState<K> {
     /// Whether another realserver has answered since the latest failure, or before it was down.
     is_confirmed: bool,
     advice: Advice,
+    /// Whether an answer adds to `advice`. Otherwise it replaces it.
+    is_cumulative: bool,
     /// How many times in a row an agent has not answered.
     silences: u32,
 }
@@ -43,6 +45,7 @@ impl<K> CheckState<K> {
             failures: None,
             is_confirmed: false,
             advice: Advice::default(),
+            is_cumulative: false,
             silences: 0,
         }
     }
@@ -55,6 +58,9 @@ impl<K> CheckState<K> {
         }
         if self.monitor.check.gives_advice() {
             self.advice = self.advice.and(target.advice);
+            // It can be that of another monitor.
+            self.is_cumulative =
+                self.is_agent() && target.monitors.iter().filter(|it| it.check.gives_advice()).count() == 1;
         }
     }
 
@@ -78,17 +84,17 @@ impl<K> CheckState<K> {
     /// What this check contributes to its targets.
     pub(super) fn verdict(&self) -> (Health, Findings) {
         let latest = self.latest.as_ref().filter(|_| self.is_confirmed && self.health() == Health::Down);
-        let death = latest.map(|(_, outcome)| match outcome.code {
-            Code::L4Connection | Code::L4Timeout => Death::Unreachable,
-            _ => Death::Faulty,
-        });
+        let death = latest.map(
+            |(_, outcome)| if self.is_unreachable(outcome) { Death::Unreachable } else { Death::Faulty },
+        );
         (self.health(), Findings { death, advice: self.advice })
     }
 
     /// Returns whether it passed.
     pub(super) fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
         if let Some(reply) = outcome.reply {
-            (self.advice, self.silences) = (self.advice.after(reply), 0);
+            let before = if self.is_cumulative { self.advice } else { Advice::default() };
+            (self.advice, self.is_cumulative, self.silences) = (before.after(reply), self.is_agent(), 0);
         } else if self.is_agent() {
             self.silences = self.silences.saturating_add(1);
             if !self.may_answer_again() {
@@ -106,11 +112,22 @@ impl<K> CheckState<K> {
         };
         self.rise_fall.record(&pace, passed);
         let latest = now.checked_sub(outcome.took).unwrap_or(now);
+        // This may be the network of the director, whatever was known about the former failures.
+        if self.is_unreachable(&outcome)
+            && self.latest.as_ref().is_some_and(|(_, it)| !self.is_unreachable(it))
+        {
+            (self.failures, self.is_confirmed) = (None, false);
+        }
         let first = self.failures.map_or(latest, |failures| failures.first);
         self.failures = (!passed).then_some(Failures { first, latest });
         self.is_confirmed &= !passed && self.health() == Health::Down;
         self.latest = Some((now, Arc::new(outcome)));
         passed
+    }
+
+    /// An agent can end while its realserver works.
+    fn is_unreachable(&self, outcome: &Outcome) -> bool {
+        matches!(outcome.code, Code::L4Connection | Code::L4Timeout) && !self.is_agent()
     }
 
     fn may_answer_again(&self) -> bool {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use proptest::prelude::*;
 
 use super::{CheckId, Checker, DueCheck, Target};
-use crate::{Agent, Check, Code, Health, Monitor, Origin, Outcome, Pace, Reply};
+use crate::{Advice, Agent, Check, Code, Health, Monitor, Origin, Outcome, Pace, Reply};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
@@ -455,5 +455,23 @@ fn the_advice_of_an_agent_applies_at_once_and_ends_with_its_silence() {
         );
         let change = world.checker.poll_change().map(|it| (it.to, it.findings.advice.to_string()));
         assert_eq!(change, expected.map(|(health, advice)| (health, advice.to_owned())), "{answer:?}");
+    }
+}
+
+#[test]
+fn advice_from_before_a_restart_stays_only_with_its_agent() {
+    let agents = ["a", "b"].map(|it| monitor(Check::Agent(Agent { payload: it.into() })));
+    for (monitors, expected) in [(&agents[..1], None), (&agents[..], Some(Advice::default()))] {
+        let advice = Advice::default().after(Reply::parse("drain"));
+        let mut world = World::new(0, &[("a", Target { advice, ..target_with(1, monitors, Health::Up) })]);
+        world.now += SECOND;
+        while let Some(check) = world.checker.poll(world.now) {
+            world.checker.finish(
+                world.now,
+                check.id,
+                Outcome { reply: Some(Reply::parse("up")), ..outcome(true) },
+            );
+        }
+        assert_eq!(world.checker.poll_change().map(|change| change.findings.advice), expected);
     }
 }

@@ -96,6 +96,7 @@ fn reply(run: &Run, source: WeightSource) -> Option<Reply> {
         (WeightSource::Output, End::Status(0)) => {
             Some(Reply::parse_output(String::from_utf8_lossy(&run.output).trim()))
         }
+        (WeightSource::ExitStatus, End::Status(0)) => Some(Reply::default()),
         (WeightSource::ExitStatus, End::Status(status @ 2..)) => {
             Some(Reply { share: Some(Share::Weight(status.unsigned_abs() - 2)), ..Reply::default() })
         }

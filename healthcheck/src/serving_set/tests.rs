@@ -43,7 +43,7 @@ impl World {
 
     /// Lets time pass and then changes members: `a+` up, `a-` down, `a?` unknown, `a=` with weight 10 and `a0`
     /// without, `a.` draining, `ax` disabled, `ae` enabled, `au` unreachable, `af` faulty,
-    /// `ab` a backup.
+    /// `ab` a backup, `a6` for IPv6.
     fn step(&mut self, seconds: u32, changes: &str) -> Decision<char> {
         self.now += SECOND * seconds;
         for change in changes.split_whitespace() {
@@ -52,6 +52,7 @@ impl World {
             let fresh = Member {
                 weight: 1,
                 priority: 0,
+                is_ipv6: false,
                 overridden: None,
                 health: Health::Unknown,
                 since: Some(self.now),
@@ -72,6 +73,7 @@ impl World {
                     'u' => member.death = Some((Death::Unreachable, self.now)),
                     'f' => member.death = Some((Death::Faulty, self.now)),
                     'b' => member.priority += 1,
+                    '6' => member.is_ipv6 = true,
                     _ => panic!("{change}"),
                 }
             }
@@ -476,7 +478,16 @@ fn backups_serve_while_too_few_others_do() {
         let entries: Vec<_> = world.step(1, changes).members.values().map(|it| it.entry).collect();
         assert_eq!(entries, expected, "{changes}");
     }
-    let mut world = World::new(Policy { min_serving: MinServing::Count(2), ..POLICY }, "a+ b+ c+b");
-    let members = world.step(1, "a-").members;
-    assert_eq!((members[&'b'].entry, members[&'c'].entry), (SERVING, SERVING));
+    // (min_serving, members, whether the backup `c` serves)
+    let table = [
+        (MinServing::Count(2), "a+ b+ c+b", false),
+        (MinServing::Count(2), "a+ b- c+b", true),
+        (MinServing::Count(2), "a+ b+. c+b", true),
+        (MinServing::Percent(100), "a+ b+ c+b", false),
+        (MinServing::Count(0), "a+ b-6 c+b6", true),
+    ];
+    for (min_serving, members, serves) in table {
+        let decision = World::new(Policy { min_serving, ..POLICY }, members).decide();
+        assert_eq!(decision.members[&'c'].entry == SERVING, serves, "{members}");
+    }
 }

@@ -42,7 +42,9 @@ pub(in crate::director) enum Unshared {
     EarlierRelease,
     #[error("ONLY on this director, because it has never heard {0}; repeat the command on the others")]
     Unheard(String),
-    #[error("ONLY on this director, because the cluster has not stored it ({0}); repeat the command")]
+    #[error(
+        "perhaps ONLY on this director, because the cluster has not confirmed it ({0}); repeat the command"
+    )]
     Unchanged(#[from] EditError),
     #[error("the document is full")]
     Full,
@@ -106,10 +108,17 @@ impl ClusterMember {
     }
 
     /// Stores an override in the background. [`next_event`](super::next_event) returns the result.
-    pub(in crate::director) fn share(&mut self, accepted: Accepted) {
+    pub(in crate::director) fn share(&mut self, accepted: Accepted, config: &Config) {
+        let committed = &self.overrides.committed;
+        let needed = committed.needed(config);
+        let dispensable = committed
+            .iter()
+            .filter(|it| it.action == Action::Enable && !needed.contains(it))
+            .cloned()
+            .collect();
         let (mut proposer, mut report, me) = (self.handle.proposer(), self.handle.report.clone(), self.me);
         self.overrides.commands.spawn(async move {
-            let version = match store(&mut proposer, &accepted.new).await {
+            let version = match store(&mut proposer, &accepted.new, &dispensable).await {
                 Ok(version) => version,
                 Err(why) => return SharedCommand { accepted, result: Err(why) },
             };
@@ -159,12 +168,20 @@ impl ClusterMember {
     }
 }
 
-async fn store(proposer: &mut Proposer, new: &Override) -> Result<Version, Unshared> {
+/// Removes `dispensable` if there is no room otherwise.
+async fn store(
+    proposer: &mut Proposer,
+    new: &Override,
+    dispensable: &BTreeSet<Override>,
+) -> Result<Version, Unshared> {
     let limit = document::MAX_BYTES - if new.action == Action::Enable { 0 } else { RESERVE };
     let is_full = AtomicBool::new(false);
     let add = |all: &mut Overrides| {
         let mut changed = all.clone();
         changed.set(Override { at: new.at.map(|at| all.next_time(at)), ..new.clone() });
+        if document::size(&changed) > limit {
+            changed.retain(|it| !dispensable.contains(it));
+        }
         let fits = document::size(&changed) <= limit;
         is_full.store(!fits, Ordering::Relaxed);
         if fits {
@@ -194,3 +211,6 @@ fn lagging(view: &View, me: Option<NodeId>, version: Version) -> impl Iterator<I
 fn unheard(view: &View, me: Option<NodeId>) -> Option<&NodeView> {
     view.nodes().find(|(id, node)| Some(*id) != me && node.silence.is_none()).map(|(_, node)| node)
 }
+
+#[cfg(test)]
+mod tests;

@@ -397,4 +397,10 @@ async fn the_connections_of_the_fallback_end_when_a_realserver_returns() {
     set_health(&mut director, 1, Health::Up);
     assert_eq!(expire(&machine, &mut director, 1).await, [["10.0.0.1", "10.0.0.2", "10.0.0.3"]]);
     assert_eq!(machine.table(), [(1, 1)]);
+    set_dead(&mut director, 2, Death::Unreachable);
+    assert_eq!(
+        expire(&machine, &mut director, 1).await,
+        [["10.0.0.1"]],
+        "the third has no connections to keep"
+    );
 }

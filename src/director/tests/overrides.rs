@@ -75,6 +75,7 @@ async fn a_lookup_that_omits_a_realserver_ends_no_override() {
     assert_eq!(weights(&machine), [1, 0]);
 
     director.on_lookup(found(&[1])).await;
+    director.set("s7", "10.0.0.2", Action::Enable).unwrap_err();
     director.set("s1", "10.0.0.2", Action::Enable).unwrap();
     director.on_lookup(found(&[1, 2])).await;
     assert_eq!(weights(&machine), [1, 1]);

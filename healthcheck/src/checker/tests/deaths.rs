@@ -74,3 +74,34 @@ fn nobody_is_dead_after_an_interruption_unless_it_stays_silent() {
         assert_eq!(deaths(&mut world), ["e"].into(), "seed {seed}");
     }
 }
+
+#[test]
+fn a_shared_check_is_confirmed_by_any_of_its_services() {
+    let monitors = [monitor(Check::Tcp)];
+    let member = |number, group: &str| Target { group: Some(group.into()), ..target(number, &monitors) };
+    let mut world =
+        World::new(0, &[("a", member(1, "admin")), ("b", member(1, "web")), ("c", member(258, "web"))]);
+    world.run(30 * SECOND, Duration::ZERO, |check| check.address != server(1));
+    assert_eq!(deaths(&mut world), ["a", "b"].into());
+}
+
+#[test]
+fn a_faulty_realserver_is_not_unreachable_because_all_are() {
+    let mut world = world(0, 1, &["web"; 2], |_| {});
+    let mut deaths_while = |code_of: fn(SocketAddr) -> Code| {
+        for _ in 0..20 {
+            world.now = world.checker.poll_timeout().unwrap();
+            while let Some(check) = world.checker.poll(world.now) {
+                world.checker.finish(world.now, check.id, Outcome::new(code_of(check.address), "", MILLI));
+            }
+        }
+        std::iter::from_fn(|| world.checker.poll_change())
+            .filter_map(|it| it.findings.death)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        deaths_while(|address| if address == server(1) { Code::L7Status } else { Code::L4Ok }),
+        [Death::Faulty]
+    );
+    assert_eq!(deaths_while(|_| Code::L4Timeout), []);
+}

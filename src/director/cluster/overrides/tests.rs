@@ -1,0 +1,52 @@
+use tokio::sync::watch;
+
+use super::*;
+use crate::cib::sample::{TEXT, cluster_state};
+use crate::cluster::proposer;
+
+fn command(number: u32, action: Action) -> Override {
+    Override {
+        at: Some(Timestamp::now()),
+        realserver: format!("web{number:04}"),
+        service: Some("http".into()),
+        action,
+        until: None,
+        by: Some("alice".into()),
+        node: Some("director1".into()),
+        is_local: false,
+    }
+}
+
+#[tokio::test]
+async fn a_full_document_refuses_a_drain_until_a_realserver_is_enabled() {
+    let fits = |all: &Overrides| document::size(all) <= document::MAX_BYTES - RESERVE;
+    let full = (0..400)
+        .rev()
+        .map(|count| (0..count).map(|it| command(it, Action::Drain)).collect())
+        .step_by(10)
+        .find(fits)
+        .unwrap();
+    let mut cib = Cib::read(TEXT.as_bytes()).unwrap();
+    document::write(&mut cib, &full);
+    let (reports, report) = watch::channel(cluster_state(&cib.to_string(), |_| {}).report);
+    let (mut proposer, _cluster) = proposer(report, move |_, document| {
+        reports.send_modify(|report| Arc::make_mut(report).view.document = document.clone());
+        Ok(document.version())
+    });
+    let mut number = 1000;
+    while store(&mut proposer, &command(number, Action::Drain), &[].into()).await.is_ok() {
+        number += 1;
+    }
+    let stored = |proposer: &Proposer| document::read(proposer.committed().cib());
+    assert!(
+        fits(&stored(&proposer)) && stored(&proposer).iter().count() > 270,
+        "{}",
+        stored(&proposer).iter().count()
+    );
+
+    store(&mut proposer, &command(0, Action::Enable), &[].into()).await.unwrap();
+    let drain = command(number, Action::Drain);
+    assert!(matches!(store(&mut proposer, &drain, &[].into()).await, Err(Unshared::Full)));
+    let enables = stored(&proposer).iter().filter(|it| it.action == Action::Enable).cloned().collect();
+    store(&mut proposer, &command(999, Action::Drain), &enables).await.unwrap();
+}
