@@ -54,6 +54,9 @@ const SERIES: Duration = Duration::from_millis(50);
 /// How often it looks if nothing wakes it: the kernel does not notify of changed sysctls.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Realservers, each with a service.
+pub type Destinations = BTreeSet<(ServiceId, Endpoint)>;
+
 /// The kernel as the director uses it.
 pub trait Kernel: Send + 'static {
     /// Reads everything. Later calls of [`has_changed`](Self::has_changed) and [`apply`](Self::apply) read the same `sysctls`.
@@ -65,9 +68,9 @@ pub trait Kernel: Send + 'static {
     /// Makes changes in this order until one fails, and reads what they may have affected.
     fn apply(&mut self, changes: &[KernelChange]) -> Applied;
 
-    /// Ends the connections of all destinations that are not in the table, and waits for that. The clients of `realservers` get a reset
+    /// Ends the connections of all destinations that are not in the table, and waits for that. The clients of `destinations` get a reset
     /// even if they send nothing.
-    fn expire_connections(&mut self, realservers: &BTreeSet<Endpoint>) -> Result<(), KernelError>;
+    fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError>;
 
     /// Whether anything was changed by others since it was last read.
     fn has_changed(&mut self) -> Result<bool, KernelError>;

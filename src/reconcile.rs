@@ -42,7 +42,6 @@ use paths::{Obstacle, Paths};
 pub use apply::ApplyError;
 pub use conflicts::Conflicts;
 pub use describe::summary;
-pub use expiry::Destinations;
 pub use plan::{Plan, conflicts, services_with_outgoing};
 pub use release::ReleaseError;
 

@@ -42,9 +42,8 @@ use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::events::Events;
-use crate::kernel::error_text;
+use crate::kernel::{Destinations, error_text};
 use crate::nat::conntrack::transfer::{self, ServiceFlow};
-use crate::reconcile::Destinations;
 
 pub use daemons::remove;
 pub use report::{Direction, Moved, PeerReport, Report, State};

@@ -1,6 +1,4 @@
 //! What a realserver says about itself, in the words of HAProxy's agent check.
-//!
-//! Source: HAProxy's configuration manual, `agent-check`.
 
 use std::fmt;
 

@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 use ipvs::{ConnectionEntry, Destination, Endpoint, Family, Forward, Op, Scheduler, Service, ServiceId};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::KernelState;
+use super::{Destinations, KernelState};
 
 const CONNECTIONS: &str = "/proc/thread-self/net/ip_vs_conn";
-/// For how long [`CONNECTIONS`] is read at most. Before Linux 6.15, the time grows with the square of its length.
+/// For how long [`CONNECTIONS`] is read at most. In Linux 6.1, the time grows with the square of its length.
 const MAX_LISTING: Duration = Duration::from_millis(300);
 
 /// The kernel does not tell when it has finished. These are generous estimates.
@@ -50,13 +50,31 @@ pub(super) fn duration(state: &KernelState, buckets: u32) -> Duration {
 pub(super) struct Clients(Vec<(Endpoint, Endpoint)>);
 
 impl Clients {
-    pub(super) fn of(realservers: &BTreeSet<Endpoint>) -> Self {
+    /// Leaves out the connections of other services: a client answers at most one [`tickle`](Self::tickle) in 500 ms.
+    pub(super) fn of(destinations: &Destinations) -> Self {
+        let with_vip = |&(service, realserver): &(ServiceId, Endpoint)| match service {
+            ServiceId::Address { protocol: ipvs::Protocol::Tcp, endpoint } => {
+                Some((Some(endpoint), realserver))
+            }
+            ServiceId::Address { .. } => None,
+            ServiceId::Mark { .. } => Some((None, realserver)),
+        };
+        let wanted: BTreeSet<_> = destinations.iter().filter_map(with_vip).collect();
+        if wanted.is_empty() {
+            return Self(Vec::new());
+        }
         let deadline = Instant::now() + MAX_LISTING;
         let lines = File::open(CONNECTIONS).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
         let client = |line: Vec<u8>| {
             let entry = ConnectionEntry::parse_bytes(&line)?;
-            let any_port = Endpoint::new(entry.destination.address(), 0).ok()?;
-            let is_affected = realservers.contains(&entry.destination) || realservers.contains(&any_port);
+            let (vip, realserver) = (entry.virtual_, entry.destination);
+            let forms = [
+                (Some(vip), realserver),
+                (Some(vip.any_port()), realserver.any_port()),
+                (None, realserver),
+                (None, realserver.any_port()),
+            ];
+            let is_affected = forms.iter().any(|form| wanted.contains(form));
             (is_affected && entry.kind == "TCP" && entry.state == "ESTABLISHED")
                 .then_some((entry.source, entry.virtual_))
         };

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ipvs::{Endpoint, Op, ServiceId, Statistics, Table};
+use ipvs::{Op, ServiceId, Statistics, Table};
 
 use super::{
-    Applied, Counters, DestinationCounters, Failure, InterfaceAddress, Kernel, KernelChange, KernelError,
-    KernelState, Link, Route, ServiceCounters, Sysctl, advertised,
+    Applied, Counters, DestinationCounters, Destinations, Failure, InterfaceAddress, Kernel, KernelChange,
+    KernelError, KernelState, Link, Route, ServiceCounters, Sysctl, advertised,
 };
 use crate::config::Interface;
 
@@ -146,7 +146,7 @@ impl Kernel for Fake {
         Applied { actual: self.read(), failures: failures.unwrap_or_default() }
     }
 
-    fn expire_connections(&mut self, _: &BTreeSet<Endpoint>) -> Result<(), KernelError> {
+    fn expire_connections(&mut self, _: &Destinations) -> Result<(), KernelError> {
         let world = &mut *self.world();
         world.expiries.push(world.actual.table.clone());
         Ok(())

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use failover::packet::{PacketError, PacketSocket};
-use ipvs::{Connection, Endpoint, Op, ServiceId, Timeouts};
+use ipvs::{Connection, Op, ServiceId, Timeouts};
 
 use super::address::Addresses;
 use super::conflicts::ConflictDetector;
@@ -19,7 +19,7 @@ use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
-use super::{Applied, Counters, Failure, Kernel, KernelError, announcement_schedule};
+use super::{Applied, Counters, Destinations, Failure, Kernel, KernelError, announcement_schedule};
 use crate::config::Interface;
 
 /// The whole table is read from time to time even if no change was detected. This takes at most 1/200 of the time.
@@ -345,11 +345,11 @@ impl Kernel for Linux {
         Applied { actual: read.map(|()| Arc::clone(&self.state)), failures }
     }
 
-    fn expire_connections(&mut self, realservers: &BTreeSet<Endpoint>) -> Result<(), KernelError> {
+    fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError> {
         let trigger =
             expiry::trigger(&self.state).ok_or_else(|| KernelError("no firewall mark is free".into()))?;
         let buckets = self.ipvs.info().map_err(KernelError::new)?.connection_table_size;
-        let clients = Clients::of(realservers);
+        let clients = Clients::of(destinations);
         let before = self.sysctls.write(&Sysctl::ExpireNodestConn, &true.into()).map_err(KernelError::new)?;
         let mut failures = Vec::new();
         let changed = self.change_table(&trigger, &mut failures);

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ipvs::{Endpoint, ServiceId};
+use ipvs::ServiceId;
 
 use super::{
-    Applied, Counters, InterfaceAddress, Kernel, KernelChange, KernelError, KernelState, Route, Sysctl,
+    Applied, Counters, Destinations, InterfaceAddress, Kernel, KernelChange, KernelError, KernelState, Route,
+    Sysctl,
 };
 use crate::config::Interface;
 
@@ -28,7 +29,7 @@ impl Kernel for Unused {
         Applied { actual: Ok(Arc::default()), failures: Vec::new() }
     }
 
-    fn expire_connections(&mut self, _: &BTreeSet<Endpoint>) -> Result<(), KernelError> {
+    fn expire_connections(&mut self, _: &Destinations) -> Result<(), KernelError> {
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 //! The kernel can only end those of all deleted destinations at once. So for this moment, the table has exactly the destinations whose
 //! connections continue.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,15 +12,13 @@ use ipvs::{Destination, Endpoint, Op, ServiceId, Weight};
 use super::desired::{Desired, Failed};
 use super::{RETRY, Reconciler};
 use crate::events::{Cause, Kind};
-use crate::kernel::{KernelChange, KernelError, KernelState};
+use crate::kernel::{Destinations, KernelChange, KernelError, KernelState};
 
 /// The time between two expiries, at least. The director waits during each.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// For so long, other directors may still have a realserver that this one has deleted.
 const MEMORY: Duration = Duration::from_secs(3600);
-
-pub type Destinations = BTreeSet<(ServiceId, Endpoint)>;
 
 /// Whose connections have to end.
 #[derive(Default)]
@@ -163,7 +161,7 @@ impl Reconciler {
         self.expiry
             .unused
             .extend(suspended.filter(|it| has(observed, *it) && !observed.connections.contains_key(it)));
-        self.kernel.lock().expire_connections(&self.expiry.pending.iter().map(|(_, it)| *it).collect())
+        self.kernel.lock().expire_connections(&self.expiry.pending)
     }
 
     /// Other events tell of realservers that were deleted for other reasons.

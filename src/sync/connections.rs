@@ -203,16 +203,16 @@ impl Services {
     /// Returns NAT for a destination that the table does not have any more. The other director uses its own table if it can.
     fn forward_and_mark(&self, entry: &ConnectionEntry<'_>) -> (Forward, u32) {
         let (virtual_, destination) = (entry.virtual_endpoint(), entry.destination());
-        let any_port = |endpoint: Endpoint| Endpoint::new(endpoint.address(), 0).unwrap_or(endpoint);
         let by_address = entry.protocol().and_then(|protocol| {
             let service = |endpoint| self.addresses.get(&(protocol, endpoint));
-            service(virtual_).or_else(|| service(any_port(virtual_)))
+            service(virtual_).or_else(|| service(virtual_.any_port()))
         });
         if let Some(destinations) = by_address {
-            let forward = destinations.get(&destination).or_else(|| destinations.get(&any_port(destination)));
+            let forward =
+                destinations.get(&destination).or_else(|| destinations.get(&destination.any_port()));
             return (forward.copied().unwrap_or(Forward::Masquerade), 0);
         }
-        let by_mark = self.marks.get(&destination).or_else(|| self.marks.get(&any_port(destination)));
+        let by_mark = self.marks.get(&destination).or_else(|| self.marks.get(&destination.any_port()));
         by_mark.copied().unwrap_or((Forward::Masquerade, 0))
     }
 }

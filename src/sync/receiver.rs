@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::VipId;
+use ipvs::ServiceId;
 use ipvs::sync::{Record, records};
-use ipvs::{Endpoint, ServiceId};
 use tokio::time::{sleep, timeout};
 
 use super::message::Message;
 use super::report::{Moved, State};
 use super::stream::{self, Reader, Writer};
 use super::{Context, Peer, PeerError};
-use crate::reconcile::Destinations;
+use crate::kernel::Destinations;
 
 /// The time between two attempts to connect.
 const RETRY: Duration = Duration::from_millis(500);
@@ -120,14 +120,13 @@ async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Res
 /// copy, nor replace it when the flow moves (`ip_vs_proc_conn`). After a takeover, it would lead to the dead realserver for ever.
 fn is_expired(record: Record<'_>, expired: &Destinations) -> bool {
     let Some((service, realserver)) = record.flow() else { return false };
-    let any_port = |endpoint: Endpoint| Endpoint::new(endpoint.address(), 0).unwrap_or(endpoint);
     let all_ports = match service {
         ServiceId::Address { protocol, endpoint } => {
-            ServiceId::Address { protocol, endpoint: any_port(endpoint) }
+            ServiceId::Address { protocol, endpoint: endpoint.any_port() }
         }
         mark @ ServiceId::Mark { .. } => mark,
     };
-    expired.contains(&(service, realserver)) || expired.contains(&(all_ports, any_port(realserver)))
+    expired.contains(&(service, realserver)) || expired.contains(&(all_ports, realserver.any_port()))
 }
 
 async fn drain(context: &Context) -> Result<(), PeerError> {

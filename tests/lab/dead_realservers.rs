@@ -259,6 +259,26 @@ fn connections_end_after_a_drain_and_when_a_realserver_is_disabled() {
     assert_eq!(other.request().unwrap(), "rs3");
 }
 
+/// A client answers at most one unexpected segment in 500 ms.
+#[test]
+fn a_client_gets_its_reset_shortly_after_another_service_has_lost_the_realserver() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 2] = topology.realservers(Forward::Nat);
+    let entries = realservers.each_ref().map(Realserver::toml);
+    let keys = "vip = 'web'\nport = 80\nscheduler = 'rr'\nmonitor = 'none'";
+    let services =
+        service("tcp", keys, &entries) + &service("udp", &format!("{keys}\nprotocol = 'udp'"), &entries);
+    let director = topology.start_director(&services);
+    let connection = connection_to(&topology.client, SERVER, "rs1");
+    for service in ["udp", "tcp"] {
+        director
+            .request("POST", &format!("/v1/realserver?service={service}&realserver=rs1&override=disable"))
+            .unwrap();
+        sleep(Duration::from_millis(100));
+    }
+    time_of_reset(connection).join().unwrap();
+}
+
 /// With direct routing, IPVS sees only the FIN of the client.
 #[test]
 fn a_port_that_is_used_again_does_not_return_to_a_drained_realserver() {

@@ -22,8 +22,8 @@ pub(super) struct CheckState<K> {
     latest: Option<(Instant, Arc<Outcome>)>,
     /// `None` if the latest result is no failure.
     failures: Option<Failures>,
-    /// Whether another realserver has answered since the latest failure, or before it was down.
-    is_confirmed: bool,
+    /// How it has failed while another realserver answered: the latest time, or at any time since it is down.
+    confirmed: Option<Death>,
     advice: Advice,
     /// Whether an answer adds to `advice`. Otherwise it replaces it.
     is_cumulative: bool,
@@ -43,7 +43,7 @@ impl<K> CheckState<K> {
             rise_fall: RiseFall::default(),
             latest: None,
             failures: None,
-            is_confirmed: false,
+            confirmed: None,
             advice: Advice::default(),
             is_cumulative: false,
             silences: 0,
@@ -77,16 +77,21 @@ impl<K> CheckState<K> {
     }
 
     /// Whether it is unknown if the latest failure is one of the realserver.
-    pub(super) const fn is_suspect(&self) -> bool {
-        self.failures.is_some() && !self.is_confirmed
+    pub(super) fn is_suspect(&self) -> bool {
+        self.confirmed < self.failure()
+    }
+
+    /// How the latest check failed, if it did.
+    fn failure(&self) -> Option<Death> {
+        let (_, outcome) = self.latest.as_ref().filter(|_| self.failures.is_some())?;
+        // An agent can end while its realserver works.
+        let is_unreachable = matches!(outcome.code, Code::L4Connection | Code::L4Timeout) && !self.is_agent();
+        Some(if is_unreachable { Death::Unreachable } else { Death::Faulty })
     }
 
     /// What this check contributes to its targets.
     pub(super) fn verdict(&self) -> (Health, Findings) {
-        let latest = self.latest.as_ref().filter(|_| self.is_confirmed && self.health() == Health::Down);
-        let death = latest.map(
-            |(_, outcome)| if self.is_unreachable(outcome) { Death::Unreachable } else { Death::Faulty },
-        );
+        let death = self.confirmed.filter(|_| self.health() == Health::Down);
         (self.health(), Findings { death, advice: self.advice })
     }
 
@@ -112,22 +117,15 @@ impl<K> CheckState<K> {
         };
         self.rise_fall.record(&pace, passed);
         let latest = now.checked_sub(outcome.took).unwrap_or(now);
-        // This may be the network of the director, whatever was known about the former failures.
-        if self.is_unreachable(&outcome)
-            && self.latest.as_ref().is_some_and(|(_, it)| !self.is_unreachable(it))
-        {
-            (self.failures, self.is_confirmed) = (None, false);
-        }
-        let first = self.failures.map_or(latest, |failures| failures.first);
+        let (former, first) = (self.failure(), self.failures.map_or(latest, |failures| failures.first));
         self.failures = (!passed).then_some(Failures { first, latest });
-        self.is_confirmed &= !passed && self.health() == Health::Down;
         self.latest = Some((now, Arc::new(outcome)));
+        // If a faulty realserver becomes unreachable, the cause may be the network of the director.
+        if self.failure() > former {
+            self.failures = Some(Failures { first: latest, latest });
+        }
+        self.confirmed = self.confirmed.min(self.failure()).filter(|_| self.health() == Health::Down);
         passed
-    }
-
-    /// An agent can end while its realserver works.
-    fn is_unreachable(&self, outcome: &Outcome) -> bool {
-        matches!(outcome.code, Code::L4Connection | Code::L4Timeout) && !self.is_agent()
     }
 
     fn may_answer_again(&self) -> bool {
@@ -136,7 +134,9 @@ impl<K> CheckState<K> {
 
     /// Another realserver has answered since a failure of this check.
     pub(super) fn cross_check(&mut self, answer: &Answer) {
-        self.is_confirmed |= self.failures.is_some_and(|failures| answer.confirms(failures));
+        if self.failures.is_some_and(|failures| answer.confirms(failures)) {
+            self.confirmed = self.failure();
+        }
     }
 
     /// The time from the latest start to the next one.

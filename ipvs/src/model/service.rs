@@ -72,6 +72,12 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// The same address with port 0, which stands for all ports.
+    #[must_use]
+    pub const fn any_port(self) -> Self {
+        Self { port: 0, ..self }
+    }
+
     pub fn new(address: IpAddr, port: u16) -> Result<Self, Invalid> {
         match address {
             IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => Err(Invalid::MappedAddress(v6)),

@@ -104,4 +104,8 @@ fn a_faulty_realserver_is_not_unreachable_because_all_are() {
         [Death::Faulty]
     );
     assert_eq!(deaths_while(|_| Code::L4Timeout), []);
+    assert_eq!(
+        deaths_while(|address| if address == server(1) { Code::L4Timeout } else { Code::L4Ok }),
+        [Death::Unreachable]
+    );
 }
