@@ -88,7 +88,9 @@ async fn receive(
             Message::Owned { total, vips } => {
                 let vips = vips.into_iter().collect();
                 let synced = context.own_connections(&vips).count(&context.listings.latest());
-                context.reporter.receiving(peer.id, |direction| direction.set_counts(synced, total));
+                context
+                    .reporter
+                    .receiving(peer.id, |direction| direction.set_counts(synced, total, Instant::now()));
                 writer.send(&Message::Synced(synced)).await?;
             }
             Message::HandOver(vip) => {

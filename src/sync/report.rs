@@ -1,6 +1,7 @@
 //! How far the connections of each director have got to the others.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,8 @@ use crate::events::{Events, Kind};
 use crate::status::format::connections;
 
 const CAUSE: &str = "sync";
+/// The time between two reports, which are sent each second, if the network has not kept them back.
+const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(1500);
 
 #[derive(Clone, Debug, Default)]
 pub struct Report {
@@ -45,6 +48,8 @@ pub struct Direction {
     pub total: u64,
     /// The last message from the other director.
     pub last_message: Option<Instant>,
+    /// The last one that was [`PUNCTUAL`].
+    last_punctual: Option<Instant>,
     /// The number of updates that were lost. After each loss, all connections are sent again.
     pub lost: u64,
 }
@@ -81,14 +86,25 @@ impl Moved {
 impl Direction {
     fn new() -> Self {
         let since = Instant::now();
-        Self { state: State::Connecting, since, synced: 0, total: 0, last_message: None, lost: 0 }
+        Self {
+            state: State::Connecting,
+            since,
+            synced: 0,
+            total: 0,
+            last_message: None,
+            last_punctual: None,
+            lost: 0,
+        }
     }
 
     /// Whether the receiver has all connections, and has heard from the sender within this time. The messages keep their order, so it then
     /// also has what was sent before.
+    ///
+    /// The messages that TCP repeats after an interruption do not count. More of them follow, and the sender has no answer yet, so it
+    /// would release a VIP without a handover.
     #[must_use]
     pub fn is_complete_within(&self, time: Duration) -> bool {
-        let latest = self.last_message.map_or(self.since, |at| at.max(self.since));
+        let latest = self.last_punctual.map_or(self.since, |at| at.max(self.since));
         self.state == State::Complete && latest.elapsed() < time
     }
 
@@ -98,9 +114,11 @@ impl Direction {
         }
     }
 
-    pub(super) fn set_counts(&mut self, synced: u64, total: u64) {
+    pub(super) fn set_counts(&mut self, synced: u64, total: u64, now: Instant) {
         (self.synced, self.total) = (synced, total);
-        self.last_message = Some(Instant::now());
+        if self.last_message.replace(now).is_some_and(|before| PUNCTUAL.contains(&(now - before))) {
+            self.last_punctual = Some(now);
+        }
     }
 }
 
@@ -224,8 +242,15 @@ mod tests {
         assert!(direction.is_complete_within(minute), "the copy has just ended");
         direction.since -= minute;
         assert!(!direction.is_complete_within(minute));
-        direction.set_counts(1, 1);
-        assert!(direction.is_complete_within(minute));
+        let mut report_after = |seconds| {
+            let now = Instant::now();
+            direction.last_message = now.checked_sub(Duration::from_secs(seconds));
+            direction.set_counts(1, 1, now);
+            direction.is_complete_within(minute)
+        };
+        assert!(!report_after(2), "it was sent during an interruption");
+        assert!(!report_after(0), "so was the next one");
+        assert!(report_after(1));
         direction.set_state(State::Failed("it was silent".to_owned()));
         assert!(!direction.is_complete_within(minute));
     }

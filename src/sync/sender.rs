@@ -195,7 +195,9 @@ impl Sender<'_> {
         match message {
             Message::Synced(synced) => {
                 let total = self.total();
-                self.context.reporter.sending(self.peer, |direction| direction.set_counts(synced, total));
+                self.context
+                    .reporter
+                    .sending(self.peer, |direction| direction.set_counts(synced, total, now));
                 // Until the end of a copy, the number says nothing.
                 self.needs_copy |= self.copy.is_none() && self.missing.report(synced, total);
             }
