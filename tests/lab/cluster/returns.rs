@@ -15,7 +15,8 @@ use crate::wait::{throughout, until};
 
 const MAIL: &str = "192.168.71.206";
 
-/// The realservers reply through the VIP `web`, so `mail` has to be at the same director.
+/// The realservers reply through the VIP `web`, so `mail` has to be at the same director. Their ports differ, because a client can use
+/// the same port for both VIPs.
 const VIPS: &str = r#"
 [[vip]]
 name = "web"
@@ -41,7 +42,7 @@ name = "held-mail"
 vip = "mail"
 port = 1080
 forward = "nat"
-realservers = ["192.168.71.220", "192.168.71.221"]
+realservers = ["192.168.71.220:1081", "192.168.71.221:1081"]
 monitor = { type = "tcp", interval = "2s", timeout = "1s" }
 "#;
 
@@ -84,7 +85,7 @@ const CASES: [Case; 5] = [
         name: "realservers that it does not reach",
         leave: |it| it.cut_off(0),
         return_: |it| {
-            drop_packets(&it.nodes[0], "output", "tcp dport { 80, 1080 }");
+            drop_packets(&it.nodes[0], "output", "tcp dport { 80, 1080, 1081 }");
             it.reconnect(0);
             throughout(Duration::from_secs(10), "the VIP stays", || it.has_vip(1));
             accept_all(&it.nodes[0]);
@@ -94,13 +95,7 @@ const CASES: [Case; 5] = [
 
 #[test]
 fn no_connection_and_no_request_fails_when_a_director_returns() {
-    raise_file_limit();
-    let mut cluster = ThreeDirectors::new();
-    let servers = cluster.realservers[..2].iter();
-    let _servers: Vec<_> = servers.map(|node| Server::start(node, &["0.0.0.0:1080".to_owned()])).collect();
-    cluster.start_with(&config(CLUSTER, VIPS));
-    keep_together(&cluster);
-    cluster.until_settled();
+    let (mut cluster, _servers) = start();
     for case in CASES {
         (case.leave)(&mut cluster);
         until("the next director has both VIPs", || cluster.has_vip(1) && cluster.has_address(1, MAIL));
@@ -122,13 +117,7 @@ fn no_connection_and_no_request_fails_when_a_director_returns() {
 /// All realservers are down for this director, and come up one after the other.
 #[test]
 fn a_director_whose_cable_is_out_keeps_its_connections() {
-    raise_file_limit();
-    let mut cluster = ThreeDirectors::new();
-    let servers = cluster.realservers[..2].iter();
-    let _servers: Vec<_> = servers.map(|node| Server::start(node, &["0.0.0.0:1080".to_owned()])).collect();
-    cluster.start_with(&config(CLUSTER, VIPS));
-    keep_together(&cluster);
-    cluster.until_settled();
+    let (cluster, _servers) = start();
     let mut connections = Connections::open(&cluster.client, &format!("{VIP}:1080"), 100);
     let entries = |index: usize| {
         cluster.nodes[index].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count()
@@ -173,11 +162,20 @@ fn a_director_that_fails_repeatedly_moves_the_vip_three_times() {
     assert!(until.is_some(), "the status shows until when the director is distrusted");
 }
 
-fn keep_together(cluster: &ThreeDirectors) {
+/// Returns the cluster with both VIPs at the first director, and the servers of the held connections.
+fn start() -> (ThreeDirectors, Vec<Server>) {
+    raise_file_limit();
+    let mut cluster = ThreeDirectors::new();
+    let endpoints = ["0.0.0.0:1080", "0.0.0.0:1081"].map(str::to_owned);
+    let servers = cluster.realservers[..2].iter().map(|node| Server::start(node, &endpoints)).collect();
+    cluster.start_with(&config(CLUSTER, VIPS));
     until("the document declares both VIPs", || {
         let query = cluster.directors[0].lvsd(["cib", "query"]);
         let file = cluster.nodes[0].directory().join("cib.toml");
         fs::write(&file, [&query.stdout[..], TOGETHER.as_bytes()].concat()).expect("a file");
         cluster.directors[0].lvsd(["cib", "replace", file.to_str().expect("a UTF-8 path")]).status.success()
     });
+    cluster.until_settled();
+    until("the first director has both VIPs", || cluster.has_address(0, MAIL));
+    (cluster, servers)
 }
