@@ -2,18 +2,19 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use healthcheck::{Check, HealthChange, Monitor, Prober};
+use healthcheck::{Check, Code, HealthChange, Monitor, Outcome, Prober};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::sync::mpsc;
 
 use crate::config::Config;
-use crate::health::{HealthTracker, Key, targets};
+use crate::health::{HealthTracker, Key, PathMonitors, targets};
 use crate::kernel::KernelState;
 use crate::liveness::{Component, IDLE_REPORT_INTERVAL, Liveness};
 use crate::state::{Store, StoreError};
@@ -27,11 +28,16 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(20);
 /// The same after a change. A daemon that is killed must not start with realservers that failed just before.
 const SAVE_DELAY: Duration = Duration::from_secs(1);
 
+/// Paths of clients, each from a VIP to a realserver.
+pub type BrokenPaths = BTreeSet<(SocketAddr, SocketAddr)>;
+
 /// The thread that checks realservers and hosts.
 pub struct Checks {
     pub(crate) checker: healthcheck::CheckerHandle<Key>,
     pub(crate) changes: mpsc::Receiver<Vec<HealthChange<Key>>>,
     prober: Arc<Mutex<Arc<Prober>>>,
+    /// What the owners of VIPs have found. Their checks see more.
+    broken_at_owners: Arc<Mutex<BrokenPaths>>,
     /// When health was last saved.
     saved_at: Instant,
     /// Whether it has changed since.
@@ -45,6 +51,8 @@ impl Checks {
         let files = state_directory.join("mon");
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(MAX_PROGRAMS))));
         let current = Arc::clone(&prober);
+        let broken_at_owners = Arc::<Mutex<BrokenPaths>>::default();
+        let broken = Arc::clone(&broken_at_owners);
         // Directors that were started together must not check together.
         let seed = u64::from(std::process::id());
         let report = move || liveness.report(Component::Checks);
@@ -55,11 +63,24 @@ impl Checks {
                 let monitor = with_state_directory(monitor, &files);
                 // On a busy thread, the task below waits behind all checks.
                 let report = report_check.clone();
+                let broken = monitor
+                    .origin
+                    .path
+                    .as_ref()
+                    .map(|path| (path.vip, path.realserver))
+                    .filter(|path| broken.lock().unwrap_or_else(PoisonError::into_inner).contains(path));
                 async move {
                     report();
                     let outcome = prober.check(address, &monitor, held).await;
                     report();
-                    outcome
+                    match broken.filter(|_| outcome.code.passed()) {
+                        Some((vip, _)) => Outcome::new(
+                            Code::L4Connection,
+                            format!("the owner of the vip fails via {vip}"),
+                            outcome.took,
+                        ),
+                        None => outcome,
+                    }
                 }
             });
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -75,7 +96,7 @@ impl Checks {
             }
         });
         thread::Builder::new().name("checks".to_owned()).spawn(move || runtime.block_on(run))?;
-        Ok(Self { checker, changes, prober, saved_at: Instant::now(), changed: false })
+        Ok(Self { checker, changes, prober, broken_at_owners, saved_at: Instant::now(), changed: false })
     }
 
     /// Makes no checks, so that tests determine the results.
@@ -85,18 +106,36 @@ impl Checks {
             healthcheck::CheckerHandle::new(0, NonZeroUsize::MIN, |_, _, _| std::future::pending());
         tokio::spawn(run);
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(0))));
-        Self { checker, changes, prober, saved_at: Instant::now(), changed: false }
+        Self {
+            checker,
+            changes,
+            prober,
+            broken_at_owners: Arc::default(),
+            saved_at: Instant::now(),
+            changed: false,
+        }
     }
 
     /// Checks what this configuration requires, and nothing else. Certificates of authorities are read again.
-    pub async fn watch(&self, config: &Config, health: &HealthTracker, kernel: &KernelState) {
+    pub async fn watch(
+        &self,
+        config: &Config,
+        health: &HealthTracker,
+        kernel: &KernelState,
+        paths: &PathMonitors,
+    ) {
         *self.prober.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Prober::new(MAX_PROGRAMS));
         let local: BTreeSet<_> = kernel.addresses.iter().map(|address| address.net.addr()).collect();
-        let mut targets = targets(config, health);
+        let mut targets = targets(config, health, paths);
         for (_, target) in &mut targets {
             target.is_local = local.contains(&target.address.ip());
         }
         self.checker.watch(targets).await;
+    }
+
+    /// From now on, checks of these paths fail.
+    pub fn set_broken_at_owners(&self, paths: BrokenPaths) {
+        *self.broken_at_owners.lock().unwrap_or_else(PoisonError::into_inner) = paths;
     }
 
     /// Saves health soon instead of at the next interval.
@@ -168,7 +207,7 @@ pub(crate) mod tests {
                     monitor = { type = 'exec', command = ['/bin/sh', '-c', 'touch \"${MON_STATEDIR:?}/seen\"'], rise = 1, fall = 1 }";
         let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
         let mut checks = Checks::start(state.path(), Liveness::default()).unwrap();
-        checks.watch(&config, &HealthTracker::default(), &KernelState::default()).await;
+        checks.watch(&config, &HealthTracker::default(), &KernelState::default(), &PathMonitors::new()).await;
         let changes = checks.changes.recv().await.unwrap();
         assert_eq!(changes[0].to, Health::Up, "{:?}", changes[0].cause);
         assert!(state.path().join("mon/seen").exists());

@@ -7,6 +7,7 @@ mod cluster;
 mod discovery;
 mod health;
 mod overrides;
+mod paths;
 mod plan;
 mod reload;
 mod request;
@@ -178,6 +179,7 @@ impl Director {
         loop {
             self.liveness.report(Component::Director);
             self.update_overrides();
+            self.update_paths().await;
             self.update_routes();
             self.report_readiness();
             self.report_expired();

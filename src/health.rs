@@ -1,5 +1,6 @@
 //! Tracks the health of realservers, and decides from it which of them serve.
 
+mod paths;
 mod targets;
 #[cfg(test)]
 mod tests;
@@ -10,8 +11,8 @@ use std::time::Instant;
 
 use failover::{Connectivity, NotReady};
 use healthcheck::{
-    Advice, Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, Reply, ServingSet, Status,
-    Substitute, TableEntry,
+    Advice, Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, PathHealth, Reason, Reply,
+    ServingSet, Status, Substitute, TableEntry,
 };
 use ipvs::{Endpoint, Forward, ServiceId, Table};
 
@@ -23,7 +24,7 @@ use crate::status::ServiceState;
 
 use targets::is_checked;
 
-pub use targets::{Key, monitors, targets};
+pub use targets::{Key, PathMonitors, monitors, targets};
 
 /// What the next daemon starts with, by service and realserver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +48,10 @@ pub struct HealthRecord {
     pub cause: Option<LastCheck>,
     /// What a realserver says about itself.
     pub advice: Advice,
+    /// Whether clients reach it.
+    pub path: Option<PathHealth>,
+    /// Whether it counts as up although it is down, see [`HealthTracker::spare`].
+    is_spared: bool,
     /// Whether it is dead, and since when this is known.
     death: Option<(Death, Instant)>,
     /// The address of a realserver. `None` if it was not needed yet.
@@ -55,7 +60,22 @@ pub struct HealthRecord {
 
 impl HealthRecord {
     fn new(health: Health, since: Instant, endpoint: Option<Endpoint>) -> Self {
-        Self { health, since, cause: None, advice: Advice::default(), death: None, endpoint }
+        Self {
+            health,
+            since,
+            cause: None,
+            advice: Advice::default(),
+            path: None,
+            is_spared: false,
+            death: None,
+            endpoint,
+        }
+    }
+
+    /// The health by which it is treated.
+    #[must_use]
+    pub fn effective(&self) -> Health {
+        if self.is_spared { Health::Up } else { self.health }
     }
 }
 
@@ -83,6 +103,7 @@ impl ServiceHealth {
         };
         let serving = count(&|member| matches!(member.entry, TableEntry::Serving { .. }));
         let held = count(&|member| member.status == Status::Held);
+        let spared = count(&|member| member.reason == Reason::NoPathWorks);
         let failing = count(&|member| matches!(member.status, Status::Down | Status::Held));
         let waiting = count(&|member| member.status == Status::Probing && member.entry == TableEntry::Absent);
         let all = decision.members.len();
@@ -99,6 +120,12 @@ impl ServiceHealth {
                 format!("no realserver serves; the fallback {} does", fallback.endpoint),
             ),
             (None, 0) => (ServiceState::Down, "no realserver serves".to_owned()),
+            _ if spared > 0 => (
+                ServiceState::Panic,
+                format!(
+                    "{spared} of {serving} serving realservers fail, but are kept because none answers through the vip"
+                ),
+            ),
             _ if held > 0 => (
                 ServiceState::Panic,
                 format!(
@@ -186,7 +213,7 @@ impl HealthTracker {
             // A service without any result replaces what was saved before.
             let realservers = saved.up.entry(service.to_string()).or_default();
             if record.health != Health::Unknown {
-                realservers.insert(realserver.to_string(), record.health == Health::Up);
+                realservers.insert(realserver.to_string(), record.effective() == Health::Up);
             }
             if record.advice != Advice::default() {
                 let advice = saved.advice.entry(service.to_string()).or_default();
@@ -203,7 +230,8 @@ impl HealthTracker {
         if change.from != change.to {
             (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
         }
-        record.advice = change.findings.advice;
+        (record.advice, record.path) = (change.findings.advice, change.findings.path);
+        record.is_spared &= record.health == Health::Down && record.path.is_some();
         let death = change.findings.death.filter(|_| record.health == Health::Down);
         if death != record.death.map(|(known, _)| known) {
             record.death = death.map(|death| (death, now));
@@ -241,17 +269,23 @@ impl HealthTracker {
             {
                 continue;
             }
+            if service.checks_via_vip() {
+                self.spare(service);
+            }
+            let mut spared = Vec::new();
             let members = service.realservers.iter().map(|realserver| {
                 let record = self.record_of(service, realserver, now);
+                spared.extend(record.filter(|record| record.is_spared).map(|_| &realserver.name));
                 let in_force = overrides.get(service, realserver);
                 let advice = record.map(|record| record.advice).unwrap_or_default();
                 let overridden = in_force.state().or_else(|| advice.as_override());
                 let weight =
                     in_force.weight().unwrap_or_else(|| advice.weight(realserver.destination.weight.get()));
-                let (health, since) = record.map_or((Health::Up, None), |it| (it.health, Some(it.since)));
+                let (health, since) =
+                    record.map_or((Health::Up, None), |it| (it.effective(), Some(it.since)));
                 let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));
                 let is_ipv6 = realserver.endpoint.address().is_ipv6() && !is_tunnel;
-                let death = record.and_then(|record| record.death);
+                let death = record.filter(|record| !record.is_spared).and_then(|record| record.death);
                 (
                     realserver.name.clone(),
                     Member {
@@ -267,7 +301,14 @@ impl HealthTracker {
             });
             let members: Vec<_> = members.collect();
             let serving_set = self.serving_sets.entry(name.clone()).or_default();
-            let decision = serving_set.decide(now, &service.policy, members);
+            let mut decision = serving_set.decide(now, &service.policy, members);
+            for realserver in spared {
+                if let Some(member @ MemberState { entry: TableEntry::Serving { .. }, .. }) =
+                    decision.members.get_mut(realserver)
+                {
+                    (member.status, member.reason) = (Status::Held, Reason::NoPathWorks);
+                }
+            }
             changes.extend(self.update_service(name, ServiceHealth::of(service, &decision, now)));
             self.decisions.insert(name.clone(), decision);
         }
@@ -307,7 +348,8 @@ impl HealthTracker {
 
     /// Forgets what is not in the configuration.
     pub fn retain(&mut self, config: &Config) {
-        let known: BTreeSet<Key> = targets(config, self).into_iter().map(|(key, _)| key).collect();
+        let known: BTreeSet<Key> =
+            targets(config, self, &PathMonitors::new()).into_iter().map(|(key, _)| key).collect();
         self.records.retain(|key, _| known.contains(key));
         let services: BTreeSet<&Name> = config.services.iter().map(|service| &service.name).collect();
         self.serving_sets.retain(|name, _| services.contains(name));
@@ -379,11 +421,12 @@ impl HealthTracker {
     #[must_use]
     pub fn connectivity(&self, cluster: Option<&Cluster>) -> (Connectivity, Option<NotReady>) {
         let (mut all, mut up, mut unknown, mut known_monitors) = (0, 0, false, 0);
-        for (key, HealthRecord { health, .. }) in &self.records {
+        for (key, HealthRecord { health, path, .. }) in &self.records {
             match key {
                 Key::Realserver(..) => {
                     all += 1;
-                    up += usize::from(*health == Health::Up);
+                    // Only the owner may see a broken path, and so would the next one.
+                    up += usize::from(*health == Health::Up || path.is_some());
                     unknown |= *health == Health::Unknown;
                 }
                 Key::Monitor(..) => known_monitors += usize::from(*health != Health::Unknown),

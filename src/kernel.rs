@@ -41,7 +41,7 @@ pub use linux::{ADVERTISED_LIFETIME, Linux, OpenError};
 pub use rtnetlink::{Link, Route};
 pub use state::{
     ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, ParseAddressError, Routes, advertised,
-    mac_text, missing_interface,
+    is_path_check, mac_text, missing_interface,
 };
 pub use sysctl::Sysctl;
 pub use unused::Unused;

@@ -10,6 +10,7 @@ mod describe;
 pub mod desired;
 mod events;
 mod expiry;
+pub mod path_checks;
 pub mod paths;
 mod plan;
 mod release;
@@ -25,7 +26,7 @@ use jiff::Timestamp;
 
 use crate::config::{Config, Interface, Name, VirtualService};
 use crate::events::{Cause, Events, Kind};
-use crate::health::Decisions;
+use crate::health::{Decisions, PathMonitors};
 use crate::kernel::announcement_schedule::AnnouncementSchedule;
 use crate::kernel::{
     self, ADVERTISED_LIFETIME, Counters, Failure, KernelChange, KernelError, KernelState, Routes, Sysctl,
@@ -66,6 +67,8 @@ pub struct Reconciler {
     /// The NAT rules of the configuration. `None` before the first one.
     rules: Option<RuleSet>,
     paths: Paths,
+    /// Whether addresses or routes have changed since [`Self::path_monitors`].
+    has_moved: bool,
     observed: Arc<KernelState>,
     /// The services of others.
     foreign: BTreeSet<ServiceId>,
@@ -92,7 +95,7 @@ impl Observed {
     /// From then on, the kernel thread also watches the sysctls of this configuration.
     pub fn new(kernel: &kernel::Handle, config: &Config, state: &State) -> Result<Self, KernelError> {
         let paths = Paths::look_up(config, |to| kernel.lock().routes(to))?;
-        let sysctls = sysctls(config, &paths.egress).into_keys().chain(state.sysctls.keys().cloned());
+        let sysctls = sysctls(config, &paths).into_keys().chain(state.sysctls.keys().cloned());
         let kernel = kernel.lock().observe(&sysctls.collect())?;
         Ok(Self { paths, kernel })
     }
@@ -126,6 +129,7 @@ impl Reconciler {
             desired: Desired::default(),
             rules: None,
             paths: Paths::default(),
+            has_moved: false,
             observed: Arc::default(),
             foreign: BTreeSet::new(),
             missing: BTreeSet::new(),
@@ -160,6 +164,18 @@ impl Reconciler {
     #[must_use]
     pub fn obstacles(&self) -> &[Obstacle] {
         &self.paths.obstacles
+    }
+
+    /// The monitors that take the way of the clients, as the addresses and routes of this machine allow it.
+    pub fn path_monitors(&mut self, config: &Config) -> PathMonitors {
+        self.has_moved = false;
+        path_checks::path_monitors(config, &self.state.path_slots, &self.paths.hops, &self.observed)
+    }
+
+    /// Whether [`Self::path_monitors`] may return others than before.
+    #[must_use]
+    pub fn has_new_paths(&self) -> bool {
+        self.has_moved && !self.state.path_slots.is_empty()
     }
 
     /// The counters of the IPVS table.
@@ -290,9 +306,11 @@ impl Reconciler {
         if !has_moved {
             return Ok(observed);
         }
-        self.paths = Paths::look_up(config, |to| self.kernel.lock().routes(to))?;
+        let paths = Paths::look_up(config, |to| self.kernel.lock().routes(to))?;
+        self.has_moved |= paths.hops != self.paths.hops;
+        self.paths = paths;
         let routes = std::mem::take(&mut self.desired.routes);
-        self.desired = desired(config, &self.paths.egress, decisions, routes);
+        self.desired = desired(config, &self.paths, &self.state.path_slots, decisions, routes);
         self.kernel.lock().observe(&self.sysctls(&self.desired))
     }
 
@@ -424,6 +442,7 @@ impl Reconciler {
         self.report_interfaces(&observed, cause);
         self.report_conflicts(&observed, cause);
         self.expiry.update(&self.desired, &observed);
+        self.has_moved |= observed.addresses != self.observed.addresses;
         self.observed = observed;
         let is_advertising = !self.desired.routes.advertised.is_empty();
         // After a restart, the lifetimes may be about to end.

@@ -29,6 +29,17 @@ use crate::overrides::{self, Overrides};
 /// not report them.
 pub type HashWeights = BTreeMap<ServiceId, BTreeMap<Endpoint, u32>>;
 
+/// The slots of checks through VIPs, by a description of where they lead.
+pub type PathSlots = BTreeMap<String, PathSlot>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathSlot {
+    /// See [`healthcheck::Slot`].
+    pub number: u16,
+    /// When the kernel has forgotten its last connection. `None` while it is in use.
+    pub free_at: Option<BootTime>,
+}
+
 /// Everything that lvsd owns in the kernel.
 ///
 /// After a downgrade, fields of the later release are kept for the next upgrade, until the machine restarts. Unknown entries of known
@@ -51,6 +62,9 @@ pub struct State {
     #[serde_as(as = "MapSkipError<DisplayFromStr, BTreeMap<DisplayFromStr, _>>")]
     #[serde(default)]
     pub hash_weights: HashWeights,
+    #[serde_as(as = "Arc<_>")]
+    #[serde(default, skip_serializing_if = "PathSlots::is_empty")]
+    pub path_slots: Arc<PathSlots>,
     /// Those of this director alone. Also survives a restart of the machine.
     #[serde(flatten, with = "overrides::state_file")]
     pub overrides: Overrides,

@@ -19,6 +19,7 @@ pub mod text;
 pub mod wording;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use compact_str::CompactString;
 use jiff::Timestamp;
@@ -309,7 +310,7 @@ pub enum ServiceState {
     Up,
     /// By some of them.
     Degraded,
-    /// Also by realservers whose checks fail, because of `min_serving`.
+    /// Also by realservers whose checks fail.
     Panic,
     /// By the fallback server.
     Fallback,
@@ -359,9 +360,31 @@ pub struct Realserver {
     pub connections_total: u64,
     /// The last check. With several monitors, that of the monitor which determines the state. Null before the first one.
     pub check: Option<Box<Check>>,
+    /// Whether clients reach it. Null if this director does not test that, or if other checks fail.
+    #[serde(default)]
+    pub path: Option<Box<Path>>,
     /// What operators have set: at most one state and one weight.
     #[serde(default)]
     pub overrides: Vec<Override>,
+}
+
+impl Realserver {
+    /// Its path, if clients do not reach it.
+    #[must_use]
+    pub fn broken_path(&self) -> Option<&Path> {
+        self.path.as_deref().filter(|path| !path.works)
+    }
+}
+
+/// The way of clients to a realserver.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Path {
+    /// Whether the realserver answers on it.
+    pub works: bool,
+    /// The address and port that the check connects to. With several, one that fails.
+    pub vip: SocketAddr,
+    /// The last check.
+    pub check: Check,
 }
 
 /// The effect of `lvsd realserver`.
@@ -408,7 +431,7 @@ pub enum RealserverState {
     /// Keeps its connections and gets no new ones.
     Draining,
     Disabled,
-    /// In service although its checks failed, because of `min_serving`.
+    /// In service although its checks failed: because of `min_serving`, or because no other one answers through the VIP.
     Held,
 }
 

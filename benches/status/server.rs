@@ -44,6 +44,7 @@ fn service(number: usize, snapshot: u64) -> Service {
     let since = Timestamp::UNIX_EPOCH;
     let realserver = |index| Realserver {
         overrides: Vec::new(),
+        path: None,
         name: format!("realserver-{number}-{index}").into(),
         address: "192.0.2.1:80".into(),
         forward: "dr".into(),

@@ -45,6 +45,9 @@ pub enum Kind {
     Released,
     RealserverUp,
     RealserverDown,
+    /// A realserver passes its checks, but does not answer through the VIP.
+    PathBroken,
+    PathRestored,
     /// lvsd ended the connections of a dead realserver.
     ConnectionsExpired,
     /// The state of a service changed.
@@ -132,6 +135,7 @@ impl Kind {
             | Self::RulesError => Level::ERROR,
             Self::DriftRepaired
             | Self::RealserverDown
+            | Self::PathBroken
             | Self::AlertFailed
             | Self::NodeDead
             | Self::LinkDown

@@ -36,8 +36,10 @@ mod value;
 mod vip;
 mod warnings;
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use ipnet::IpNet;
 use sha2::{Digest, Sha256};
 use toml::de::DeTable;
 
@@ -134,6 +136,12 @@ impl Config {
             }
             _ => Err(problems.into_report(path, text.to_owned())),
         }
+    }
+
+    /// The addresses of all VIPs, owned and routed.
+    pub fn vip_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let routed = self.routed_vips.iter().flat_map(|vip| vip.addresses.iter().copied());
+        self.vips.iter().flat_map(|vip| vip.addresses.iter().map(IpNet::addr)).chain(routed)
     }
 
     /// Reads all tables, without [`Config::text`] and [`Config::path`].

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use Kind::{Agent, Dns, Exec, Http, Https, Idle, Ping, Smtp, Tcp, Tls, Udp};
-use healthcheck::{Check, Monitor, Origin, Pace};
+use healthcheck::{Check, Monitor, Origin, Pace, Via};
 use rustc_hash::FxHashSet;
 use toml::de::{DeTable, DeValue};
 
@@ -54,6 +54,8 @@ const KINDS: [(&str, Kind); 12] = [
     ("agent", Agent),
 ];
 
+const WAYS: [(&str, Via); 2] = [("realserver", Via::Realserver), ("vip", Via::Vip)];
+
 const ALL: &[Kind] = &[Kind::None, Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
 const CHECKS: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
 /// The types that do not run another program.
@@ -65,10 +67,11 @@ const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// The keys and the types that have them.
-const KEYS: [(&str, &[Kind]); 36] = [
+const KEYS: [(&str, &[Kind]); 37] = [
     ("type", ALL),
     ("address", CHECKS),
     ("port", WITH_PORT),
+    ("via", CHECKS),
     ("source", BUILT_IN),
     ("interface", BUILT_IN),
     ("timeout", CHECKS),
@@ -159,7 +162,7 @@ impl<'c> MonitorContext<'c> {
 pub(crate) struct MonitorSpec {
     pub(crate) monitor: Monitor,
     pub(crate) span: Span,
-    /// Its addresses, which must be of the realservers' family.
+    /// Its `address` and its `source`.
     pub(crate) addresses: Vec<At<IpAddr>>,
 }
 
@@ -246,6 +249,7 @@ fn spec(
     let port = section.optional("port", value::port);
     let source = section.optional_at("source", value::address);
     let interface = section.optional("interface", value::interface);
+    let via = section.optional("via", value::word(&WAYS));
     let timeout = section.optional("timeout", value::duration_between("10ms", "60s"));
     let pace = pace(section, kind);
     let check = check(section, kind, context);
@@ -264,12 +268,38 @@ fn spec(
         origin: Origin {
             address: source.map(|at| at.value),
             interface: interface?.map(|interface| interface.as_str().to_owned()),
+            via: via?,
+            path: None,
         },
         timeout: timeout?.unwrap_or(DEFAULT_TIMEOUT),
         pace: pace?,
     };
+    if monitor.origin.via == Some(Via::Vip) {
+        check_via_vip(section, &monitor)?;
+    }
     let addresses = [address, source].into_iter().flatten().collect();
     Ok(Some(MonitorSpec { monitor, span: section.span, addresses }))
+}
+
+/// Refuses a monitor that cannot take the way of the clients.
+fn check_via_vip(section: &Section<'_>, monitor: &Monitor) -> Result<(), Reported> {
+    let (key, what, help) = match &monitor.check {
+        Check::Udp(udp) if udp.reply.is_none() => (
+            "via",
+            "a realserver without the vip is silent, and this monitor expects no answer".to_owned(),
+            "add `contains` or `matches`",
+        ),
+        check if !check.can_test_path() => (
+            "via",
+            format!("a monitor of type {:?} cannot go through the vip", check.name()),
+            "take `via` out, and add another monitor: { type = \"tcp\", via = \"vip\" }",
+        ),
+        _ if monitor.origin.interface.is_some() => {
+            ("interface", "IPVS chooses the interface of a check through the vip".to_owned(), "take it out")
+        }
+        _ => return Ok(()),
+    };
+    Err(section.problems.add(section.key_or_table_span(key), what, help))
 }
 
 fn pace(section: &Section<'_>, kind: Kind) -> Result<Pace, Reported> {

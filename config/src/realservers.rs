@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::iter;
 use std::sync::Arc;
 
-use healthcheck::{Check, Hosts, Monitor};
+use healthcheck::{Check, Hosts, Monitor, Via};
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 
 use crate::forwarding::{Forwarding, Method, forward};
@@ -13,6 +13,7 @@ use crate::name::Name;
 use crate::pool::{RealserverList, RealserverSpec};
 use crate::report::{Problems, Reported};
 use crate::section::{At, Section, Unique, collect_all};
+use crate::service::has_address;
 use crate::value;
 
 /// A realserver of a service.
@@ -260,6 +261,9 @@ impl ServiceContext<'_> {
         mut realservers: impl Iterator<Item = Endpoint> + Clone,
     ) -> Result<Arc<Monitor>, Reported> {
         let (label, monitor) = (&self.label, &spec.monitor);
+        if monitor.origin.via == Some(Via::Vip) {
+            return self.check_path(spec).map(|()| self.monitors.share(monitor));
+        }
         for &At { value: address, span } in &spec.addresses {
             let other = realservers.clone().find(|other| other.address().is_ipv4() != address.is_ipv4());
             if let Some(other) = other {
@@ -292,6 +296,31 @@ impl ServiceContext<'_> {
         // The variables of the file come last, so that they take precedence.
         exec.environment.splice(0..0, variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
         Ok(self.monitors.share(&Monitor { check: Check::Exec(exec), ..monitor.clone() }))
+    }
+
+    /// Checks that a monitor through the VIP has an address and a port to connect to.
+    fn check_path(&self, spec: &MonitorSpec) -> Result<(), Reported> {
+        let (label, Monitor { address, port, origin, .. }) = (&self.label, &spec.monitor);
+        let has_family = |address| self.ids.iter().any(|id| id.family() == Family::from(address));
+        let foreign = address.iter().chain(&origin.address).find(|address| !has_family(**address));
+        let (what, help) = match (self.ids.first().map(|id| port_of(*id)), address, foreign) {
+            (None, ..) => (format!("{label} has no address that a check could use"), "take `via` out"),
+            (Some(None), ..) if address.is_none() || port.is_none() => (
+                format!("{label} has only a firewall mark"),
+                "add the `address` and the `port` that clients connect to",
+            ),
+            (_, _, Some(foreign)) => {
+                (format!("{foreign} is not of the family of {label}"), "use an address of the other family")
+            }
+            (Some(Some(_)), Some(address), _) if !has_address(self.ids, *address) => {
+                (format!("{address} is no address of {label}"), "take `address` out, or `via`")
+            }
+            (Some(Some(0)), ..) if port.is_none() => {
+                (format!("{label} takes every port"), "add the `port` that the check connects to")
+            }
+            _ => return Ok(()),
+        };
+        Err(self.problems().add(spec.span, what, help))
     }
 
     /// Reads `source_nat`. Only a realserver by NAT sends its answers through the director.

@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Check, Monitor, OnFailure, Policy, Tls, Trust};
+use healthcheck::{Check, Monitor, OnFailure, Policy, Tls, Trust, Via};
 use ipvs::{Endpoint, Family, Flags, Protocol, Service, ServiceId};
 use toml::de::DeValue;
 
@@ -109,6 +109,12 @@ impl VirtualService {
     #[must_use]
     pub fn runs_programs(&self) -> bool {
         self.all_monitors().any(|monitor| matches!(monitor.check, Check::Exec(_)))
+    }
+
+    /// Whether a monitor has `via = "vip"`.
+    #[must_use]
+    pub fn checks_via_vip(&self) -> bool {
+        self.all_monitors().any(|monitor| monitor.origin.via == Some(Via::Vip))
     }
 
     /// The monitors of the service and those of single realservers.

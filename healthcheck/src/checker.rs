@@ -12,10 +12,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use self::check_state::{CheckState, last_check};
+use self::check_state::{CheckState, last_check, path_health};
 use self::cross_checks::CrossChecks;
 use self::schedule::Schedule;
-use crate::{Advice, Check, Health, Monitor, Outcome, Streak};
+use crate::{Advice, Check, Health, Monitor, Outcome, PathHealth, Streak};
 
 /// Identifies a check: a monitor at an address. It is repeated, but never runs twice at the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,6 +77,8 @@ pub struct Findings {
     pub death: Option<Death>,
     /// What it says about itself.
     pub advice: Advice,
+    /// `None` if no check takes the way of the clients, or if the results say nothing about it.
+    pub path: Option<PathHealth>,
 }
 
 /// A check that has to start now.
@@ -129,6 +131,8 @@ pub struct TargetHealth {
     pub since: Instant,
     /// The result that explains `health`: of the first check that is down or failing, otherwise the latest.
     pub last_check: Option<LastCheck>,
+    /// The result that explains [`Findings::path`].
+    pub path_check: Option<LastCheck>,
 }
 
 /// Schedules checks and derives the health of targets from their results. `K` identifies a target.
@@ -146,7 +150,7 @@ pub struct TargetHealth {
 pub struct Checker<K> {
     targets: BTreeMap<K, TargetState>,
     /// Boxed, because half of a B-tree's slots are empty.
-    checks: BTreeMap<CheckId, Box<CheckState<K>>>,
+    checks: Checks<K>,
     next_id: CheckId,
     schedule: Schedule,
     cross_checks: CrossChecks,
@@ -168,32 +172,48 @@ struct TargetState {
     since: Instant,
 }
 
+type Checks<K> = BTreeMap<CheckId, Box<CheckState<K>>>;
+
 impl TargetState {
+    fn checks<'a, K>(
+        &self,
+        all: &'a Checks<K>,
+    ) -> impl DoubleEndedIterator<Item = &'a CheckState<K>> + Clone {
+        self.checks.iter().filter_map(|id| all.get(id)).map(AsRef::as_ref)
+    }
+
+    /// The checks that determine its health.
+    fn deciding<'a, K>(&self, all: &'a Checks<K>) -> impl DoubleEndedIterator<Item = &'a CheckState<K>> {
+        self.checks(all).filter(|check| !check.is_advisory())
+    }
+
     /// Derives health and findings from the checks again. Returns the former health if either changed.
-    fn update<K>(&mut self, now: Instant, checks: &BTreeMap<CheckId, Box<CheckState<K>>>) -> Option<Health> {
-        let verdicts = self.checks.iter().filter_map(|id| checks.get(id)).map(|check| check.verdict());
+    fn update<K>(&mut self, now: Instant, checks: &Checks<K>) -> Option<Health> {
+        let verdicts = self.deciding(checks).map(CheckState::verdict);
         let worst = |(health, findings): (Health, Findings), (other_health, other): (Health, Findings)| {
             (
                 health.min(other_health),
                 Findings {
                     death: findings.death.max(other.death),
                     advice: findings.advice.and(other.advice),
+                    path: None,
                 },
             )
         };
-        let (health, findings) = verdicts.fold((Health::Up, Findings::default()), worst);
-        if (health, findings) == (self.health, self.findings) {
-            return None;
-        }
+        let (health, mut findings) = verdicts.fold((Health::Up, Findings::default()), worst);
         if health != self.health {
             self.since = now;
+        }
+        findings.path = path_health(self.checks(checks), health, self.since).map(|(path, _)| path);
+        if (health, findings) == (self.health, self.findings) {
+            return None;
         }
         self.findings = findings;
         Some(mem::replace(&mut self.health, health))
     }
 
-    fn last_check<K>(&self, checks: &BTreeMap<CheckId, Box<CheckState<K>>>) -> Option<LastCheck> {
-        last_check(self.checks.iter().filter_map(|id| checks.get(id)).map(AsRef::as_ref))
+    fn last_check<K>(&self, checks: &Checks<K>) -> Option<LastCheck> {
+        last_check(self.deciding(checks))
     }
 
     fn change<K: Clone>(&self, key: &K, from: Health, cause: Option<LastCheck>) -> HealthChange<K> {
@@ -259,7 +279,7 @@ impl<K: Ord + Clone> Checker<K> {
                 state.is_local = target.is_local;
             } else {
                 let Target { address, group, is_local, initial: health, advice, .. } = target;
-                let findings = Findings { death: None, advice };
+                let findings = Findings { advice, ..Findings::default() };
                 let state = TargetState { address, checks, group, is_local, health, findings, since: now };
                 self.targets.insert(key, state);
             }
@@ -281,8 +301,11 @@ impl<K: Ord + Clone> Checker<K> {
         self.cross_checks.watch(self.targets.values().filter_map(|target| {
             let checks = target.checks.iter().filter_map(|id| Some((self.checks.get(id)?, *id)));
             let remote = checks.filter(|(check, _)| !target.is_local && !check.address.ip().is_loopback());
-            let member =
-                remote.min_by_key(|(check, _)| check.is_agent()).map(|(check, id)| (check.address.ip(), id));
+            // Only an answer through the VIP shows that this machine can test that way.
+            let member = remote
+                .filter(|(check, _)| !check.is_advisory())
+                .min_by_key(|(check, _)| (check.is_agent(), check.vip().is_none()))
+                .map(|(check, id)| (check.address.ip(), id));
             Some((target.group.clone()?, member))
         }));
     }
@@ -297,7 +320,8 @@ impl<K: Ord + Clone> Checker<K> {
     /// Begins to wait until all checks have confirmed or changed the health that they have now: the surroundings of this machine may
     /// have changed.
     pub fn renew(&mut self) {
-        self.unconfirmed = self.checks.keys().copied().collect();
+        let deciding = self.checks.iter().filter(|(_, check)| !check.is_advisory());
+        self.unconfirmed = deciding.map(|(id, _)| *id).collect();
     }
 
     /// Whether they have.
@@ -312,9 +336,10 @@ impl<K: Ord + Clone> Checker<K> {
         self.checks.contains_key(&id) || self.cross_checks.is_running(id)
     }
 
-    /// The group of each target that has the check.
+    /// The group of each target whose health depends on the check.
     pub fn groups(&self, id: CheckId) -> impl Iterator<Item = &Arc<str>> {
-        let targets = self.checks.get(&id).into_iter().flat_map(|check| &check.targets);
+        let check = self.checks.get(&id).filter(|check| !check.is_advisory());
+        let targets = check.into_iter().flat_map(|check| &check.targets);
         targets.filter_map(|key| self.targets.get(key)?.group.as_ref())
     }
 
@@ -333,12 +358,12 @@ impl<K: Ord + Clone> Checker<K> {
 
     fn start_cross_checks(&mut self, now: Instant) {
         let Self { checks, targets, .. } = self;
-        let is_passing = |id: &CheckId| checks.get(id).is_some_and(|check| check.is_passing());
         let passes = |id| {
             let target = checks.get(&id).and_then(|check| targets.get(check.targets.first()?));
-            is_passing(&id) && target.is_some_and(|target| target.checks.iter().all(is_passing))
+            target.is_some_and(|target| target.deciding(checks).all(CheckState::is_passing))
         };
-        let address_of = |id| Some(checks.get(&id)?.address.ip());
+        // Realservers of other services say nothing about the way through this VIP.
+        let address_of = |id| Some(checks.get(&id).filter(|check| check.vip().is_none())?.address.ip());
         for (id, other) in self.cross_checks.start(now, &mut self.next_id, passes, address_of) {
             let Some(other) = checks.get(&other) else { continue };
             let monitor = match other.monitor.check {
@@ -363,7 +388,7 @@ impl<K: Ord + Clone> Checker<K> {
                 self.cross_checks.suspect(now, group, id);
             }
         }
-        if check.verdict() != before {
+        if check.verdict() != before || check.vip().is_some() {
             self.update_targets(now, id);
         }
     }
@@ -420,6 +445,8 @@ impl<K: Ord + Clone> Checker<K> {
 
     fn health_of(&self, target: &TargetState) -> TargetHealth {
         let last_check = target.last_check(&self.checks);
-        TargetHealth { health: target.health, since: target.since, last_check }
+        let path = path_health(target.checks(&self.checks), target.health, target.since);
+        let path_check = path.and_then(|(_, check)| check.last_check());
+        TargetHealth { health: target.health, since: target.since, last_check, path_check }
     }
 }

@@ -9,10 +9,11 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
-use tokio::net::{TcpSocket, TcpStream, UdpSocket};
+use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout_at};
 
-use crate::Origin;
+use crate::probe::random;
+use crate::{NAT_SOURCES, Origin, Slot};
 
 /// How long a server may take to close a connection after the conversation.
 const MAX_CLOSE: Duration = Duration::from_secs(1);
@@ -22,35 +23,64 @@ const MAX_REST: usize = 64 * 1024;
 
 /// Connects over TCP.
 pub(crate) async fn connect(address: SocketAddr, origin: &Origin) -> io::Result<TcpStream> {
-    connect_socket(open_tcp(address, origin)?, address).await
+    connect_tcp(address, origin, |_| Ok(())).await
 }
 
 /// Connects over TCP to send something at once. The last packet of the handshake waits for it, by up to 200 ms, which saves processor time
 /// on both sides.
 pub(crate) async fn connect_to_send(address: SocketAddr, origin: &Origin) -> io::Result<TcpStream> {
-    let socket = open_tcp(address, origin)?;
-    socket.set_tcp_quickack(false)?;
-    connect_socket(socket, address).await
+    connect_tcp(address, origin, |socket| socket.set_tcp_quickack(false)).await
 }
 
 /// Connects over TCP, and resets the connection before the handshake ends. The server's program does not notice it, and no `TIME_WAIT` state
 /// is left.
 pub(crate) async fn knock(address: SocketAddr, origin: &Origin) -> io::Result<()> {
-    let socket = open_tcp(address, origin)?;
-    // Delays the last packet of the handshake, by up to 200 ms.
-    socket.set_tcp_quickack(false)?;
-    socket.set_linger(Some(Duration::ZERO))?;
-    connect_socket(socket, address).await.map(drop)
+    // This delays the last packet of the handshake, by up to 200 ms.
+    let prepare = |socket: &Socket| {
+        socket.set_tcp_quickack(false).and_then(|()| socket.set_linger(Some(Duration::ZERO)))
+    };
+    connect_tcp(address, origin, prepare).await.map(drop)
 }
 
-fn open_tcp(address: SocketAddr, origin: &Origin) -> io::Result<Socket> {
-    let socket = open(address.ip(), Type::STREAM, Protocol::TCP)?;
-    bind(&socket, origin)?;
-    Ok(socket)
+async fn connect_tcp(
+    address: SocketAddr,
+    origin: &Origin,
+    prepare: impl Fn(&Socket) -> io::Result<()>,
+) -> io::Result<TcpStream> {
+    let socket = dial(address, origin, Type::STREAM, prepare)?;
+    let connection = TcpStream::from_std(socket.into())?;
+    connection.writable().await?;
+    connection.take_error()?.map_or(Ok(connection), Err)
 }
 
-async fn connect_socket(socket: Socket, address: SocketAddr) -> io::Result<TcpStream> {
-    TcpSocket::from_std_stream(socket.into()).connect(address).await
+/// Opens a socket for TCP or UDP, and begins to connect it.
+fn dial(
+    address: SocketAddr,
+    origin: &Origin,
+    kind: Type,
+    prepare: impl Fn(&Socket) -> io::Result<()>,
+) -> io::Result<Socket> {
+    let connect = |to: SocketAddr, bind: &dyn Fn(&Socket) -> io::Result<()>| {
+        let socket = open(to.ip(), kind, if kind == Type::STREAM { Protocol::TCP } else { Protocol::UDP })?;
+        bind(&socket)?;
+        prepare(&socket)?;
+        match socket.connect(&to.into()) {
+            Err(error) if error.raw_os_error() != Some(Errno::EINPROGRESS as i32) => Err(error),
+            _ => Ok(socket),
+        }
+    };
+    let (Some((vip, slot)), Some(source)) = (origin.through(), origin.address) else {
+        return connect(address, &|socket| bind(socket, origin));
+    };
+    let mut result = Err(io::ErrorKind::AddrInUse.into());
+    for port in slot.ports(u16::from(random().to_le_bytes()[0])) {
+        result = connect(vip, &|socket| bind_to_slot(socket, kind, SocketAddr::new(source, port), slot));
+        let kind = result.as_ref().err().map(io::Error::kind);
+        if !matches!(kind, Some(io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)) {
+            break;
+        }
+    }
+    result
 }
 
 /// Closes a connection in the background, if possible after the server, whose kernel then has the `TIME_WAIT` state. Neither side resets it,
@@ -86,13 +116,9 @@ async fn discard_rest(connection: &TcpStream) -> io::Result<()> {
 }
 
 /// Opens a UDP socket that is connected to the address and reports every ICMP error.
-pub(crate) async fn udp(address: SocketAddr, origin: &Origin) -> io::Result<UdpSocket> {
-    let socket = open(address.ip(), Type::DGRAM, Protocol::UDP)?;
-    report_errors(&socket, address.ip())?;
-    bind(&socket, origin)?;
-    let socket = UdpSocket::from_std(socket.into())?;
-    socket.connect(address).await?;
-    Ok(socket)
+pub(crate) fn udp(address: SocketAddr, origin: &Origin) -> io::Result<UdpSocket> {
+    let to = origin.through().map_or(address, |(vip, _)| vip);
+    UdpSocket::from_std(dial(address, origin, Type::DGRAM, |socket| report_errors(socket, to.ip()))?.into())
 }
 
 /// A socket for ICMP echo messages.
@@ -175,6 +201,21 @@ fn bind(socket: &Socket, origin: &Origin) -> io::Result<()> {
         local(format_args!("send from {address}"), bound)?;
     }
     Ok(())
+}
+
+/// Makes IPVS send the packets of a socket to the realserver of a slot.
+fn bind_to_slot(socket: &Socket, kind: Type, source: SocketAddr, slot: Slot) -> io::Result<()> {
+    local("set a firewall mark", socket.set_mark(slot.mark().get()))?;
+    if kind == Type::STREAM {
+        // Connections to other VIPs and ports share the port. A reset leaves no `TIME_WAIT` state, which would block it for a minute.
+        socket.set_reuse_address(true)?;
+        socket.set_linger(Some(Duration::ZERO))?;
+    }
+    if NAT_SOURCES.contains(&source.ip()) && source.is_ipv6() {
+        // It has only a local route.
+        socket.set_freebind_v6(true)?;
+    }
+    local(format_args!("send from {source}"), socket.bind(&source.into()))
 }
 
 /// Makes the kernel choose the source port when connecting. Then connections to different addresses can share a port.

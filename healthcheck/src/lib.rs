@@ -19,6 +19,7 @@ mod monitor;
 #[cfg(feature = "io")]
 mod neighbour;
 mod outcome;
+mod path;
 #[cfg(feature = "io")]
 mod probe;
 mod rise_fall;
@@ -36,6 +37,7 @@ pub use checker::{
 pub use expiry::Expiry;
 pub use monitor::*;
 pub use outcome::{Code, Outcome};
+pub use path::{NAT_SOURCES, Path, PathHealth, Slot, Via};
 #[cfg(feature = "io")]
 pub use probe::Prober;
 pub use rise_fall::{Health, RiseFall, Streak};

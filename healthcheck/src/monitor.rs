@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use md5::{Digest as _, Md5};
 
+use crate::{Path, Slot, Via};
+
 /// How a realserver is monitored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Monitor {
@@ -42,13 +44,26 @@ impl Monitor {
     }
 }
 
-/// Where a check comes from. The kernel chooses what is `None`.
+/// Where a check comes from, and which way it takes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Origin {
-    /// The source address.
+    /// The source address, unless the kernel chooses it.
     pub address: Option<IpAddr>,
     /// The interface (`SO_BINDTODEVICE`).
     pub interface: Option<String>,
+    /// The way that was asked for.
+    pub via: Option<Via>,
+    /// The way of clients that the check is about.
+    pub path: Option<Box<Path>>,
+}
+
+impl Origin {
+    /// The VIP and the slot, if the check takes the way of the clients.
+    #[must_use]
+    pub fn through(&self) -> Option<(SocketAddr, Slot)> {
+        let path = self.path.as_ref()?;
+        Some((path.vip, path.slot?))
+    }
 }
 
 /// How often to check, and how many equal results change the health.
@@ -112,6 +127,21 @@ impl Check {
             Self::Idle => "idle",
             Self::Agent(_) => "agent",
         }
+    }
+
+    /// Whether it can test the way of the clients: it needs an answer from the port of the service.
+    #[must_use]
+    pub const fn can_test_path(&self) -> bool {
+        !matches!(
+            self,
+            Self::Udp(Udp { reply: None, .. }) | Self::Ping | Self::Exec(_) | Self::Idle | Self::Agent(_)
+        )
+    }
+
+    /// Whether it uses UDP.
+    #[must_use]
+    pub const fn uses_udp(&self) -> bool {
+        matches!(self, Self::Udp(_) | Self::Dns(_))
     }
 
     /// Whether the realserver can choose its weight by it.

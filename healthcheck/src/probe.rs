@@ -93,6 +93,7 @@ struct Attempt<'a> {
     address: SocketAddr,
     origin: &'a Origin,
     timeout: Duration,
+    interval: Duration,
     start: Instant,
 }
 
@@ -102,12 +103,24 @@ impl<'a> Attempt<'a> {
 
     fn new(address: SocketAddr, monitor: &'a Monitor) -> Self {
         let timeout = monitor.timeout.min(Self::MAX_TIMEOUT);
-        Self { address, origin: &monitor.origin, timeout, start: Instant::now() }
+        Self {
+            address,
+            origin: &monitor.origin,
+            timeout,
+            interval: monitor.pace.interval,
+            start: Instant::now(),
+        }
     }
 
     /// When the check ends, whatever the server does.
     fn deadline(&self) -> Instant {
         self.start + self.timeout
+    }
+
+    /// When its connection is closed at the latest. Through a VIP, the next checks need its port.
+    fn close_deadline(&self) -> Instant {
+        self.start
+            + if self.origin.through().is_some() { self.timeout.min(self.interval) } else { self.timeout }
     }
 
     /// Awaits a step of the check. If it does not end before the deadline, the result is `code` and "`missing` within
@@ -137,11 +150,15 @@ impl<'a> Attempt<'a> {
     }
 
     fn outcome(&self, result: &ProbeResult) -> Outcome {
-        Outcome { reply: result.reply, ..Outcome::new(result.code, &result.detail, self.start.elapsed()) }
+        let detail = match self.origin.through() {
+            Some((vip, _)) => &format!("{} via {vip}", result.detail),
+            None => &*result.detail,
+        };
+        Outcome { reply: result.reply, ..Outcome::new(result.code, detail, self.start.elapsed()) }
     }
 }
 
 /// A random number. The standard library seeds its hashers randomly.
-fn random() -> u64 {
+pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(())
 }

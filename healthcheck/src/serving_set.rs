@@ -215,7 +215,7 @@ pub enum Status {
     Draining,
     /// The operator disabled it.
     Disabled,
-    /// Its checks fail, and it serves because of `min_serving`.
+    /// Its checks fail, and it serves nevertheless.
     Held,
 }
 
@@ -234,6 +234,8 @@ pub enum Reason {
     Failing,
     /// Its checks fail, and too few others serve or have been up for long enough.
     TooFewOthers,
+    /// Its checks through the VIP fail, and no other realserver passes them.
+    NoPathWorks,
     /// [`Member::overridden`].
     Overridden,
     /// Its full weight is 0.
@@ -251,6 +253,7 @@ impl fmt::Display for Reason {
             Self::Unchecked => "it serves until its first checks fail",
             Self::Failing => "its checks fail",
             Self::TooFewOthers => "its checks fail; it serves because too few others do",
+            Self::NoPathWorks => "its checks fail; it serves because no other one answers through the vip",
             Self::Overridden => "it was taken out of service",
             Self::NoWeight => "its weight is 0",
             Self::Backup => "it is a backup; enough realservers with a better priority serve",

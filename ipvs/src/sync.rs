@@ -158,12 +158,18 @@ impl<'a> Record<'a> {
         self.address(1)
     }
 
+    /// The firewall mark of its service, or 0.
+    #[must_use]
+    pub fn mark(self) -> u32 {
+        self.u32(16)
+    }
+
     /// For a flow of UDP: its service, and its realserver.
     #[must_use]
     pub fn flow(self) -> Option<(ServiceId, Endpoint)> {
         let protocol = Protocol::from_number(self.protocol().into()).filter(|it| *it == Protocol::Udp)?;
         let endpoint = Endpoint::new(self.virtual_address(), self.virtual_port()).ok()?;
-        let service = match NonZeroU32::new(self.u32(16)) {
+        let service = match NonZeroU32::new(self.mark()) {
             Some(mark) => ServiceId::Mark { mark, family: endpoint.family() },
             None => ServiceId::Address { protocol, endpoint },
         };

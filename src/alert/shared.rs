@@ -12,8 +12,10 @@ use crate::config::Occasion;
 use crate::events::Kind;
 
 /// Kinds of events that all directors of a cluster record.
-const COMMON: [Kind; 15] = [
+const COMMON: [Kind; 17] = [
     Kind::RealserverUp,
+    Kind::PathBroken,
+    Kind::PathRestored,
     Kind::RealserverDown,
     Kind::ConnectionsExpired,
     Kind::OverrideChanged,

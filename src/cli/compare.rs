@@ -18,9 +18,10 @@ use super::client;
 use crate::checks::Checks;
 use crate::config::{Config, Realserver, VirtualService};
 use crate::health::{HealthTracker, Key, monitors};
-use crate::kernel::KernelState;
+use crate::kernel::{KernelState, is_path_check};
 use crate::liveness::Liveness;
-use crate::state::Store;
+use crate::reconcile::path_checks::{Hops, path_monitors};
+use crate::state::{PathSlots, Store};
 
 /// The health of each realserver, and the result of its last check.
 type HealthByKey = BTreeMap<Key, (Health, String)>;
@@ -47,7 +48,10 @@ pub(super) fn compare(path: &Path) -> anyhow::Result<ExitCode> {
 async fn check_realservers(config: &Config) -> anyhow::Result<HealthByKey> {
     let checks =
         Checks::start(&Store::default_directory(), Liveness::default()).context("start the checks")?;
-    checks.watch(config, &HealthTracker::default(), &KernelState::default()).await;
+    // Nothing may change in the kernel, so monitors with `via = "vip"` go to the realservers' own addresses.
+    let kernel = KernelState::default();
+    let paths = path_monitors(config, &PathSlots::new(), &Hops::new(), &kernel);
+    checks.watch(config, &HealthTracker::default(), &kernel, &paths).await;
     let grace = config.services.iter().map(|service| service.policy.first_check_grace).max();
     let deadline = Instant::now() + grace.unwrap_or_default() + Duration::from_secs(1);
     loop {
@@ -79,7 +83,7 @@ fn differences(config: &Config, health: &HealthByKey, kernel: &Table) -> Vec<Str
                 .extend(found.into_iter().map(|what| format!("{id} (service {}): {what}", service.name)));
         }
     }
-    let unknown = kernel.keys().filter(|id| !known.contains(id));
+    let unknown = kernel.keys().filter(|id| !known.contains(id) && !is_path_check(**id));
     differences.extend(unknown.map(|id| format!("{id}: this service is not in the file")));
     differences
 }

@@ -6,7 +6,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use healthcheck::{Health, HealthChange, MemberState, Status, TableEntry};
+use healthcheck::{Health, HealthChange, MemberState, Reason, Status, TableEntry};
 
 use super::Director;
 use crate::config::Name;
@@ -20,6 +20,7 @@ impl Director {
         let mut services = BTreeSet::new();
         let mut before = BTreeMap::new();
         let mut wishes = Vec::new();
+        self.report_path_changes(changes);
         for change in changes {
             let mut state = None;
             if let Key::Realserver(service, realserver) = &change.key {
@@ -142,6 +143,9 @@ fn effect(before: Option<&MemberState>, after: Option<&MemberState>) -> &'static
     let entry = |state: Option<&MemberState>| state.map(|state| state.entry);
     let serves = |state| matches!(entry(state), Some(TableEntry::Serving { .. }));
     match after {
+        Some(MemberState { reason: Reason::NoPathWorks, .. }) => {
+            "kept until another one answers through the vip"
+        }
         Some(MemberState { status: Status::Held, .. }) => "kept, because too few others serve",
         Some(MemberState { entry: TableEntry::Absent, .. }) if serves(before) => "removed",
         Some(MemberState { entry: TableEntry::Quiesced, .. }) if serves(before) => "gets no new connections",

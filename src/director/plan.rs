@@ -1,8 +1,10 @@
 //! What a configuration would change. Startup, reload and `lvsd plan` use the same function, which changes nothing.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Instant;
 
+use failover::BootTime;
 use healthcheck::Reason;
 use jiff::Timestamp;
 
@@ -13,6 +15,7 @@ use crate::kernel::{InterfaceAddress, KernelState, missing_interface};
 use crate::nat::{self, RuleSet, nft};
 use crate::overrides::Overrides;
 use crate::reconcile::desired::{Desired, desired};
+use crate::reconcile::path_checks::assign_slots;
 use crate::reconcile::{self, Observed};
 use crate::routed_vips::RoutedVips;
 use crate::state::State;
@@ -86,7 +89,9 @@ pub fn plan(
     let service_changes = health.update(now, config, &overrides, None);
     let mut routed_vips = current.routed_vips.clone();
     routed_vips.configure(config, &observed.kernel.routes().advertised, state.standby, now);
-    let desired = desired(config, &observed.paths.egress, health.decisions(), routed_vips.routes());
+    state.path_slots = Arc::new(assign_slots(config, &state.path_slots, BootTime::now()));
+    let desired =
+        desired(config, &observed.paths, &state.path_slots, health.decisions(), routed_vips.routes());
 
     if current.adopt {
         state.addresses.extend(foreign_addresses(&desired, &observed.kernel).cloned());

@@ -125,7 +125,7 @@ impl Director {
             (config, overrides, health, routed_vips);
         self.health.retain(&self.config);
         self.file = ActiveConfig::of(&self.config, Timestamp::now());
-        self.checks.watch(&self.config, &self.health, self.reconciler.observed()).await;
+        self.watch().await;
         self.alerts.reload(&self.config);
         Ok(message.join("\n"))
     }

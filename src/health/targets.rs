@@ -1,13 +1,13 @@
 //! What a configuration requires to be checked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Check, Monitor, Origin, Pace, Target};
+use healthcheck::{Check, Monitor, Origin, Pace, Target, Via};
 
 use super::HealthTracker;
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
@@ -22,6 +22,9 @@ pub enum Key {
     /// A monitor of `[cluster]` by its position, with a description.
     Monitor(usize, String),
 }
+
+/// The monitors of realservers that are about the way of the clients. They replace those with `via = "vip"`.
+pub type PathMonitors = BTreeMap<Key, Vec<Arc<Monitor>>>;
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -61,23 +64,26 @@ pub(super) fn is_checked(service: &VirtualService) -> bool {
     !service.monitors.is_empty() || service.realservers.iter().any(|realserver| realserver.monitors.is_some())
 }
 
-fn realserver_targets(config: &Config) -> impl Iterator<Item = (Key, Target)> {
-    config.services.iter().filter(|service| is_checked(service)).flat_map(|service| {
-        service.realservers.iter().filter_map(|realserver| {
-            let monitors = monitors(service, realserver);
-            let address = SocketAddr::new(realserver.endpoint.address(), realserver.endpoint.port());
-            let target =
-                Target { group: Some(Arc::from(&service.name)), ..Target::new(address, monitors.to_vec()) };
-            let key = || Key::Realserver(service.name.clone(), realserver.name.clone());
-            (!monitors.is_empty()).then(|| (key(), target))
-        })
-    })
+fn realserver_target(
+    service: &VirtualService,
+    realserver: &Realserver,
+    paths: &PathMonitors,
+) -> Option<(Key, Target)> {
+    let configured = Some(monitors(service, realserver)).filter(|monitors| !monitors.is_empty())?;
+    let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+    let direct = configured.iter().filter(|monitor| monitor.origin.via != Some(Via::Vip));
+    let monitors = direct.chain(paths.get(&key).into_iter().flatten()).cloned().collect();
+    let address = SocketAddr::new(realserver.endpoint.address(), realserver.endpoint.port());
+    Some((key, Target { group: Some(Arc::from(&service.name)), ..Target::new(address, monitors) }))
 }
 
 /// Everything that a configuration requires to be checked, with the health known so far.
 #[must_use]
-pub fn targets(config: &Config, health: &HealthTracker) -> Vec<(Key, Target)> {
-    let mut targets: Vec<_> = realserver_targets(config).collect();
+pub fn targets(config: &Config, health: &HealthTracker, paths: &PathMonitors) -> Vec<(Key, Target)> {
+    let services = config.services.iter().filter(|service| is_checked(service));
+    let realservers = services.flat_map(|service| service.realservers.iter().map(move |it| (service, it)));
+    let mut targets: Vec<_> =
+        realservers.filter_map(|(service, it)| realserver_target(service, it, paths)).collect();
     let dependencies = config.services.iter().flat_map(|service| &service.depends);
     let dependencies = dependencies.filter_map(|dependency| match dependency {
         Dependency::Ping(address) => Some(*address),
@@ -95,7 +101,7 @@ pub fn targets(config: &Config, health: &HealthTracker) -> Vec<(Key, Target)> {
         .extend(monitors.map(|(key, monitor)| (key, Target::new(THIS_DIRECTOR, vec![Arc::clone(monitor)]))));
     for (key, target) in &mut targets {
         if let Some(record) = health.records.get(key) {
-            (target.initial, target.advice) = (record.health, record.advice);
+            (target.initial, target.advice) = (record.effective(), record.advice);
         }
     }
     targets

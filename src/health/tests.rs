@@ -75,7 +75,8 @@ fn health_is_restored_by_name_for_configured_realservers() {
     let mut moved = HealthTracker::default();
     moved.restore(&saved, &one, |_, _| false, now);
     assert!(moved.to_saved().up.is_empty(), "the realserver has another address now");
-    let initial: Vec<_> = targets(&both, &later).into_iter().map(|(_, target)| target.initial).collect();
+    let initial: Vec<_> =
+        targets(&both, &later, &PathMonitors::new()).into_iter().map(|(_, target)| target.initial).collect();
     assert_eq!(initial, [Health::Down, Health::Unknown]);
 
     health.retain(&one);

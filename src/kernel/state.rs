@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use healthcheck::Slot;
 use ipnet::IpNet;
 use ipvs::{
     Destination, Endpoint, Forward, Listing, Op, Scheduler, Service, ServiceEntry, ServiceId, ServiceListing,
@@ -17,6 +18,12 @@ use crate::config::{Interface, Vip};
 
 /// The dummy interface whose addresses a routing daemon advertises. It exists while this director accepts packets for a routed VIP.
 pub const ADVERTISED_INTERFACE: &str = "lvsd-vips";
+
+/// Whether a service has a firewall mark that is reserved for checks through VIPs.
+#[must_use]
+pub fn is_path_check(id: ServiceId) -> bool {
+    matches!(id, ServiceId::Mark { mark, .. } if Slot::MARKS.contains(&mark.get()))
+}
 
 /// An address on an interface.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -118,6 +125,12 @@ impl KernelState {
     #[must_use]
     pub fn has_address(&self, address: &InterfaceAddress) -> bool {
         address.is_in(&self.addresses)
+    }
+
+    /// Whether any interface has the address.
+    #[must_use]
+    pub fn is_local(&self, address: IpAddr) -> bool {
+        self.addresses.iter().any(|own| own.net.addr() == address)
     }
 
     /// The addresses of VIPs in networks where a VIP came before the first address of this machine, for example because its network

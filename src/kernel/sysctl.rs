@@ -69,6 +69,10 @@ pub enum Sysctl {
     TcpFinTimeout,
     /// The same for UDP.
     UdpTimeout,
+    /// Whether the kernel accepts packets from an interface whose source is an address of this machine. The owner of a VIP gets such
+    /// packets when a realserver answers a check through it.
+    #[strum(disabled)]
+    AcceptLocal(Interface),
 }
 
 /// The value of a sysctl.
@@ -124,6 +128,7 @@ impl Sysctl {
             Self::SendRedirects(_) => ("net/ipv4/conf/*/send_redirects", Switch),
             Self::SendRedirectsAll => ("net/ipv4/conf/all/send_redirects", Switch),
             Self::PromoteSecondaries(_) => ("net/ipv4/conf/*/promote_secondaries", Switch),
+            Self::AcceptLocal(_) => ("net/ipv4/conf/*/accept_local", Switch),
             Self::PingGroupRange => ("net/ipv4/ping_group_range", Numbers),
             Self::IpvsConntrack => ("net/ipv4/vs/conntrack", Switch),
             Self::SyncThreshold => ("net/ipv4/vs/sync_threshold", Numbers),
@@ -161,7 +166,9 @@ impl Sysctl {
 
     const fn interface(&self) -> Option<&Interface> {
         match self {
-            Self::SendRedirects(interface) | Self::PromoteSecondaries(interface) => Some(interface),
+            Self::SendRedirects(interface)
+            | Self::PromoteSecondaries(interface)
+            | Self::AcceptLocal(interface) => Some(interface),
             _ => None,
         }
     }
@@ -184,12 +191,11 @@ impl FromStr for Sysctl {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        if let Some(sysctl) = Self::iter().find(|sysctl| sysctl.to_string() == text) {
-            return Ok(sysctl);
-        }
-        let name = text.strip_prefix("net.ipv4.conf.").and_then(|rest| rest.strip_suffix(".send_redirects"));
+        let name = text.strip_prefix("net.ipv4.conf.").and_then(|rest| rest.split('.').next());
         let interface = name.and_then(|name| Interface::new(&name.replace('/', ".")));
-        interface.map(Self::SendRedirects).ok_or_else(|| Error::Unknown(text.to_owned()))
+        let of_interface = interface.map(|it| [Self::SendRedirects(it.clone()), Self::AcceptLocal(it)]);
+        let mut known = Self::iter().chain(of_interface.into_iter().flatten());
+        known.find(|sysctl| sysctl.to_string() == text).ok_or_else(|| Error::Unknown(text.to_owned()))
     }
 }
 

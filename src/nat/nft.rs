@@ -28,7 +28,8 @@ use crate::kernel::netlink::{DATAGRAM, datagram, messages};
 /// No other program uses this table, and lvsd uses no other table.
 const FAMILY: &str = "inet";
 const TABLE: &str = "lvsd";
-/// The first chain that gives a flow a source decides, so this one precedes those at `srcnat` (100).
+/// The first chain that gives a flow a source decides, so this one precedes those at `srcnat` (100). For arriving packets, it
+/// precedes IPVS (98).
 const PRIORITY: i32 = 90;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -169,15 +170,23 @@ pub(super) fn script(rules: &[InstalledRule]) -> String {
     if rules.is_empty() {
         return script;
     }
-    let _ = writeln!(script, "table {FAMILY} {TABLE} {{\n\tchain postrouting {{");
-    let _ = writeln!(script, "\t\ttype nat hook postrouting priority {PRIORITY}; policy accept;");
-    for InstalledRule { tag, text } in rules {
-        let _ = match tag.as_str() {
-            "" => writeln!(script, "\t\t{text}"),
-            tag => writeln!(script, "\t\t{text} comment \"{tag}\""),
-        };
+    let _ = writeln!(script, "table {FAMILY} {TABLE} {{");
+    let (input, output): (Vec<_>, Vec<_>) = rules.iter().partition(|rule| rule.is_for_input());
+    let chains = [("filter", "input", input), ("nat", "postrouting", output)];
+    for (kind, hook, rules) in chains.into_iter().filter(|(.., rules)| !rules.is_empty()) {
+        let _ = writeln!(
+            script,
+            "\tchain {hook} {{\n\t\ttype {kind} hook {hook} priority {PRIORITY}; policy accept;"
+        );
+        for InstalledRule { tag, text } in rules {
+            let _ = match tag.as_str() {
+                "" => writeln!(script, "\t\t{text}"),
+                tag => writeln!(script, "\t\t{text} comment \"{tag}\""),
+            };
+        }
+        script.push_str("\t}\n");
     }
-    script.push_str("\t}\n}\n");
+    script.push_str("}\n");
     script
 }
 

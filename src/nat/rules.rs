@@ -7,16 +7,19 @@ use std::fmt;
 use std::net::IpAddr;
 
 use failover::VipId;
+use healthcheck::Slot;
 use ipnet::IpNet;
 use ipvs::{Family, ServiceId};
 use sha2::{Digest, Sha256};
 
 use crate::config::{Config, Traffic, Vip, VirtualService, port_text};
 
+const CHECKS: &str = "checks";
+
 /// A rule. The first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The part of the configuration that requires it: `vip web`, `service http`, `host` or `cluster`.
+    /// The part of the configuration that requires it: `vip web`, `service http`, `host`, `cluster` or `checks`.
     pub owner: String,
     pub matches: Match,
     pub action: Action,
@@ -30,6 +33,8 @@ pub enum Match {
     Service(ServiceId),
     /// Heartbeats to this address and port of another node.
     Heartbeat(IpAddr, u16),
+    /// All arriving packets with a firewall mark of checks through VIPs. IPVS would take them for checks.
+    CheckMarks,
 }
 
 /// What a rule does with the source address of a packet.
@@ -40,6 +45,8 @@ pub enum Action {
     Masquerade,
     /// Keeps it.
     Accept,
+    /// Keeps it, and clears the firewall mark.
+    ClearMark,
 }
 
 impl Rule {
@@ -72,11 +79,13 @@ impl fmt::Display for Rule {
             }
             Match::Service(id) => write!(f, "clients of {id}")?,
             Match::Heartbeat(to, port) => write!(f, "heartbeats to {to} port {port}")?,
+            Match::CheckMarks => f.write_str("arriving packets with the mark of a check")?,
         }
         match self.action {
             Action::Snat(address) => write!(f, ", source {address}"),
             Action::Masquerade => f.write_str(", masqueraded"),
             Action::Accept => f.write_str(", source unchanged"),
+            Action::ClearMark => f.write_str(", mark cleared"),
         }
     }
 }
@@ -100,6 +109,7 @@ impl Match {
             Self::Heartbeat(to, port) => {
                 format!("{} daddr {to} udp dport {port}", ip_keyword(Family::from(*to)))
             }
+            Self::CheckMarks => format!("meta mark {:#x}-{:#x}", Slot::MARKS.start(), Slot::MARKS.end()),
         }
     }
 }
@@ -127,6 +137,7 @@ impl Action {
             Self::Snat(address) => format!("snat {} to {address}", ip_keyword(Family::from(address))),
             Self::Masquerade => "masquerade".to_owned(),
             Self::Accept => "accept".to_owned(),
+            Self::ClearMark => "meta mark set 0".to_owned(),
         }
     }
 }
@@ -154,6 +165,7 @@ fn nfproto(family: Family) -> &'static str {
 /// All NAT rules of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSet {
+    checks: Option<Rule>,
     /// Exempt heartbeats from the rules of VIPs and of the host.
     heartbeats: Vec<Rule>,
     services: Vec<Rule>,
@@ -168,6 +180,11 @@ impl RuleSet {
     pub fn new(config: &Config) -> Self {
         let vips = config.vips.iter().filter(|vip| !vip.snat.is_empty());
         Self {
+            checks: config.services.iter().any(VirtualService::checks_via_vip).then(|| Rule {
+                owner: CHECKS.to_owned(),
+                matches: Match::CheckMarks,
+                action: Action::ClearMark,
+            }),
             heartbeats: heartbeat_rules(config),
             services: service_rules(config),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
@@ -182,7 +199,13 @@ impl RuleSet {
         let vips = self.vips.iter().filter(|(vip, _)| self.standalone || vips.contains(vip));
         let broad: Vec<&Rule> = vips.flat_map(|(_, rules)| rules).chain(&self.host).collect();
         let heartbeats = self.heartbeats.iter().filter(|_| !broad.is_empty());
-        heartbeats.chain(&self.services).chain(broad.iter().copied()).cloned().collect()
+        self.checks
+            .iter()
+            .chain(heartbeats)
+            .chain(&self.services)
+            .chain(broad.iter().copied())
+            .cloned()
+            .collect()
     }
 
     /// The rules that this node has only while it has the VIP.
@@ -208,7 +231,7 @@ impl RuleSet {
     /// Whether no node ever has a rule.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.services.is_empty() && self.vips.is_empty() && self.host.is_empty()
+        self.checks.is_none() && self.services.is_empty() && self.vips.is_empty() && self.host.is_empty()
     }
 }
 
@@ -286,6 +309,11 @@ impl From<&Rule> for InstalledRule {
 }
 
 impl InstalledRule {
+    /// Whether it is for arriving packets. All others are for those that leave.
+    pub(super) fn is_for_input(&self) -> bool {
+        self.owner() == Some(CHECKS)
+    }
+
     fn owner(&self) -> Option<&str> {
         self.tag.rsplit_once(' ').map(|(owner, _)| owner)
     }

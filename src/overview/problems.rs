@@ -38,6 +38,7 @@ enum Kind {
     Reserved,
     Interface,
     Obstacle(IpAddr, Discriminant<Why>),
+    BrokenPath,
     Unserved,
     NotAdvertised,
     OnLink(IpAddr),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, format_compact};
-use healthcheck::{Advice, Counters, MemberState, Reason, TargetHealth};
+use healthcheck::{Advice, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth};
 use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics};
 use rustc_hash::FxHashMap;
 
@@ -188,6 +188,7 @@ impl Snapshot<'_> {
             inactive_everywhere: 0,
             connections_total: seen().map(|it| it.total).sum(),
             check: None,
+            path: None,
             overrides: Vec::new(),
         })
     }
@@ -221,9 +222,20 @@ impl Snapshot<'_> {
         });
         let advice = self.health.get(&key).map(|record| record.advice).filter(|it| *it != Advice::default());
         let advice = advice.map(|advice| format_compact!("it says {advice}"));
+        let path = target.and_then(|target| target.path_check.as_ref()).and_then(|last| {
+            let works = self.health.get(&key)?.path? == PathHealth::Works;
+            Some(Box::new(status::Path {
+                works,
+                vip: last.monitor.origin.through()?.0,
+                check: self.check(last),
+            }))
+        });
+        let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
+        let unreached = path.as_ref().filter(|path| is_up && !path.works);
+        let unreached = unreached.map(|it| format_compact!("but {} {}", it.check.code, it.check.detail));
         // These say more than that there is an override.
         let reason = member.is_none_or(|member| member.reason != Reason::Overridden).then_some(reason);
-        let reason = reason.into_iter().chain(set_by).chain(advice).join_compact("; ");
+        let reason = reason.into_iter().chain(unreached).chain(set_by).chain(advice).join_compact("; ");
         status::Realserver {
             name: realserver.name.as_str().into(),
             address: realserver.endpoint.to_compact_string(),
@@ -240,15 +252,18 @@ impl Snapshot<'_> {
             active_everywhere: 0,
             inactive_everywhere: 0,
             connections_total: seen().map(|it| it.total).sum(),
-            check: last_check.map(|last_check| {
-                Box::new(Check {
-                    code: last_check.outcome.code.name().to_owned(),
-                    detail: last_check.outcome.detail.clone(),
-                    seconds: last_check.outcome.took.as_secs_f64(),
-                    at: self.timestamp(last_check.at),
-                })
-            }),
+            check: last_check.map(|it| Box::new(self.check(it))),
+            path,
             overrides: in_force.notable().map(override_status).collect(),
+        }
+    }
+
+    fn check(&self, last: &LastCheck) -> Check {
+        Check {
+            code: last.outcome.code.name().to_owned(),
+            detail: last.outcome.detail.clone(),
+            seconds: last.outcome.took.as_secs_f64(),
+            at: self.timestamp(last.at),
         }
     }
 }

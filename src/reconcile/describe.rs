@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use ipvs::{Destination, Endpoint, Op, Service, ServiceId, Table};
 
-use crate::kernel::{InterfaceAddress, KernelChange, KernelState};
+use crate::kernel::{InterfaceAddress, KernelChange, KernelState, is_path_check};
 
 /// How many realservers of one service are named.
 const MAX_NAMES: usize = 3;
@@ -197,8 +197,13 @@ pub fn summary(changes: &[KernelChange]) -> String {
                     let again = |first: &mut Verb| *first = (*first).min(Verb::Changed);
                     objects.entry((op.service(), endpoint)).and_modify(again).or_insert(verb);
                 }
-                for ((_, endpoint), verb) in objects {
-                    count(verb, if endpoint.is_some() { "realserver" } else { "service" });
+                for ((id, endpoint), verb) in objects {
+                    match (is_path_check(id), endpoint) {
+                        (false, None) => count(verb, "service"),
+                        (false, Some(_)) => count(verb, "realserver"),
+                        (true, None) => count(verb, "path check"),
+                        (true, Some(_)) => {}
+                    }
                 }
             }
         }

@@ -5,6 +5,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +13,13 @@ use healthcheck::{Decision, OnFailure, Reason, Status, Substitute, TableEntry};
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceEntry, ServiceId, Table, Timeouts, Weight};
 use sha2::{Digest, Sha256};
 
-use crate::config::{Config, Interface, Name, Realserver, VirtualService};
+use super::path_checks;
+use super::paths::Paths;
+use crate::config::{Config, Name, Realserver, VirtualService};
 use crate::health::Decisions;
 use crate::kernel::sysctl::{Sysctl, Value};
 use crate::kernel::{InterfaceAddress, Routes};
-use crate::state::HashWeights;
+use crate::state::{HashWeights, PathSlots};
 
 /// In seconds. The copy of a connection expires earlier than the connection itself by at most this time.
 const SYNC_REFRESH_PERIOD: &str = "10";
@@ -45,6 +48,8 @@ pub struct Desired {
     pub(super) assignments: BTreeMap<ServiceId, [u8; 32]>,
     /// The routes of routed VIPs.
     pub routes: Routes,
+    /// The sources of checks that need a local route.
+    pub(super) check_sources: BTreeSet<IpAddr>,
 }
 
 /// What happens to the connections of a realserver that is down.
@@ -65,15 +70,29 @@ pub struct ServiceInfo {
     pub members: Arc<BTreeSet<Endpoint>>,
 }
 
-/// `egress` are the interfaces that lead to realservers.
+impl ServiceInfo {
+    /// That of a service for checks through a VIP.
+    #[expect(clippy::missing_panics_doc, reason = "the name is valid")]
+    #[must_use]
+    pub fn of_path_check(members: impl Iterator<Item = Endpoint>) -> Self {
+        let name = Name::new("path-check").expect("a valid name");
+        Self { name, drain_timeout: Duration::ZERO, members: Arc::new(members.collect()) }
+    }
+}
+
 #[must_use]
 pub fn desired(
     config: &Config,
-    egress: &BTreeSet<Interface>,
+    paths: &Paths,
+    slots: &PathSlots,
     decisions: &Decisions,
     routes: Routes,
 ) -> Desired {
-    let mut desired = Desired { routes, ..Desired::default() };
+    let (table, check_sources) = path_checks::requirements(config, slots);
+    let services =
+        table.iter().map(|(id, it)| (*id, ServiceInfo::of_path_check(it.destinations.keys().copied())));
+    let mut desired =
+        Desired { services: services.collect(), table, routes, check_sources, ..Desired::default() };
     for service in &config.services {
         desired.update_table(service, decisions.get(&service.name));
         for &id in &service.ids {
@@ -94,7 +113,7 @@ pub fn desired(
         addresses
             .extend(vip.addresses.iter().map(|&net| InterfaceAddress { interface: interface.clone(), net }));
     }
-    desired.sysctls = sysctls(config, egress);
+    desired.sysctls = sysctls(config, paths);
     desired
 }
 
@@ -115,6 +134,11 @@ impl Desired {
         ids.into_iter().filter_map(|id| self.assignments.get(id)).for_each(|part| digest.update(part));
         let [a, b, c, d, ..]: [u8; 32] = digest.finalize().into();
         u32::from_be_bytes([a, b, c, d])
+    }
+
+    /// All routes that lvsd needs.
+    pub(super) fn all_routes(&self) -> Routes {
+        Routes { accepted: &self.routes.accepted | &self.check_sources, ..self.routes.clone() }
     }
 
     /// Whether new connections to a service get a server of the configuration.
@@ -247,7 +271,7 @@ fn destination(realserver: &Realserver, decision: Option<&Decision<Name>>) -> Op
 /// NAT needs forwarding. If realservers and clients are on the same network, the kernel must not send ICMP redirects, since replies would
 /// bypass the director. Monitors that are programs have no capabilities, and may use ping.
 #[must_use]
-pub fn sysctls(config: &Config, egress: &BTreeSet<Interface>) -> BTreeMap<Sysctl, Value> {
+pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
     let forwards_by_nat = |family| {
         config
             .services
@@ -273,10 +297,11 @@ pub fn sysctls(config: &Config, egress: &BTreeSet<Interface>) -> BTreeMap<Sysctl
         sysctls.insert(Sysctl::Ipv6Forward, true.into());
     }
     if !config.host.send_redirects.unwrap_or(!nat4) {
-        let used = egress.iter().chain(config.vips.iter().map(|vip| &vip.interface));
+        let used = paths.egress.iter().chain(config.vips.iter().map(|vip| &vip.interface));
         sysctls.extend(used.map(|interface| (Sysctl::SendRedirects(interface.clone()), false.into())));
         sysctls.insert(Sysctl::SendRedirectsAll, false.into());
     }
+    sysctls.extend(paths.accept_local.iter().map(|it| (Sysctl::AcceptLocal(it.clone()), true.into())));
     let forwarding = || config.services.iter().filter(|service| !service.ids.is_empty());
     if forwarding().next().is_some() {
         // With 1, each deletion would end the connections of realservers that may return, and of those that `mh` needs in another order.

@@ -13,7 +13,7 @@ use super::describe::{Difference, Object, differences};
 use super::plan::ends_drain;
 use crate::config::Interface;
 use crate::events::{Cause, Kind};
-use crate::kernel::{Failure, KernelChange, KernelError, KernelState, mac_text};
+use crate::kernel::{Failure, KernelChange, KernelError, KernelState, is_path_check, mac_text};
 use crate::state::{OwnedService, State};
 
 /// How many realservers are named in one event.
@@ -52,16 +52,17 @@ impl Reconciler {
 
     /// One event for each service with realservers that drain in `state` but not in `other`.
     fn report_drains(&self, kind: Kind, state: &State, other: &State, what: &str, cause: Cause) {
-        let drains = state.services.iter().filter_map(|(id, owned)| {
-            let others = other.services.get(id).map(|owned| &owned.draining);
-            let present = self.observed.table.get(id).map(|service| &service.destinations);
-            let is_reported = |realserver: &&Endpoint| {
-                present.is_some_and(|present| present.contains_key(*realserver))
-                    && others.is_none_or(|others| !others.contains_key(*realserver))
-            };
-            let realservers: Vec<_> = owned.draining.keys().filter(is_reported).collect();
-            (!realservers.is_empty()).then_some((id, owned, realservers))
-        });
+        let drains =
+            state.services.iter().filter(|(id, _)| !is_path_check(**id)).filter_map(|(id, owned)| {
+                let others = other.services.get(id).map(|owned| &owned.draining);
+                let present = self.observed.table.get(id).map(|service| &service.destinations);
+                let is_reported = |realserver: &&Endpoint| {
+                    present.is_some_and(|present| present.contains_key(*realserver))
+                        && others.is_none_or(|others| !others.contains_key(*realserver))
+                };
+                let realservers: Vec<_> = owned.draining.keys().filter(is_reported).collect();
+                (!realservers.is_empty()).then_some((id, owned, realservers))
+            });
         let describe = |(id, owned, realservers): (&ServiceId, &OwnedService, Vec<&Endpoint>)| {
             (format!("{} ({id})", owned.name), format!("{what} {}", names(&realservers)))
         };

@@ -12,7 +12,7 @@ use ipvs::{Destination, Endpoint, Op, ServiceId, Weight};
 use super::desired::{Desired, Failed};
 use super::{RETRY, Reconciler};
 use crate::events::{Cause, Kind};
-use crate::kernel::{Destinations, KernelChange, KernelError, KernelState};
+use crate::kernel::{Destinations, KernelChange, KernelError, KernelState, is_path_check};
 
 /// The time between two expiries, at least. The director waits during each.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -47,6 +47,9 @@ impl Expiry {
         });
         for op in ops {
             let id = op.service();
+            if is_path_check(id) {
+                continue;
+            }
             let Some(present) = before.table.get(&id).map(|service| &service.destinations) else { continue };
             let deleted = match op {
                 Op::DeleteService(_) => present.range::<Endpoint, _>(..),

@@ -3,13 +3,13 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
-use ipnet::IpNet;
 use ipvs::{Forward, ServiceId};
 
+use super::path_checks::{self, Hops};
 use crate::config::{Config, Interface, Name, Realserver, VirtualService};
 use crate::health::monitors;
 use crate::kernel::Route;
@@ -19,6 +19,10 @@ pub struct Paths {
     /// The interfaces that lead to IPv4 realservers.
     pub egress: BTreeSet<Interface>,
     pub obstacles: Vec<Obstacle>,
+    /// Of the realservers that are checked through a VIP.
+    pub(super) hops: Hops,
+    /// The interfaces on which their answers arrive from an address of this machine.
+    pub(super) accept_local: BTreeSet<Interface>,
 }
 
 /// Why clients get no answer from a service, although its configuration is valid and its checks may pass.
@@ -71,7 +75,7 @@ impl Paths {
         let realservers: Vec<_> = services()
             .flat_map(|service| service.realservers.iter().map(move |realserver| (service, realserver)))
             .collect();
-        let vips: BTreeSet<IpAddr> = vip_addresses(config).collect();
+        let vips: BTreeSet<IpAddr> = config.vip_addresses().collect();
         let own: Vec<_> = services()
             .flat_map(|service| addresses(service).map(move |address| (service, address)))
             .filter(|(_, address)| !vips.contains(address))
@@ -82,11 +86,19 @@ impl Paths {
         let (to_realservers, to_services) = routes.split_at(realservers.len().min(routes.len()));
 
         let mut paths = Self::default();
+        let mut on_path: BTreeMap<IpAddr, bool> = BTreeMap::new();
+        for check in path_checks::wanted(config) {
+            *on_path.entry(check.realserver.endpoint.address()).or_default() |= check.needs_accept_local();
+        }
         for ((service, realserver), route) in realservers.into_iter().zip(to_realservers) {
             let Route::Egress { interface, source, gateway } = route else { continue };
             let address = realserver.endpoint.address();
             if address.is_ipv4() && !paths.egress.contains(interface) {
                 paths.egress.insert(interface.clone());
+            }
+            if let Some(needs_accept_local) = on_path.remove(&address) {
+                paths.hops.insert(address, (interface.clone(), *source));
+                paths.accept_local.extend(needs_accept_local.then(|| interface.clone()));
             }
             let forward = realserver.destination.forward;
             let has_vip = matches!(forward, Forward::Route | Forward::Tunnel(_));
@@ -119,11 +131,6 @@ impl Paths {
 fn uses_own_address(service: &VirtualService, realserver: &Realserver) -> bool {
     let monitors = monitors(service, realserver);
     monitors.iter().any(|monitor| monitor.address.is_none() && monitor.origin.address.is_none())
-}
-
-fn vip_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
-    let routed = config.routed_vips.iter().flat_map(|vip| vip.addresses.iter().copied());
-    config.vips.iter().flat_map(|vip| vip.addresses.iter().map(IpNet::addr)).chain(routed)
 }
 
 /// The addresses of a service, each once.

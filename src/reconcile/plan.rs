@@ -7,19 +7,21 @@ mod lookup_table;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{iter, mem};
 
 use failover::BootTime;
 use ipvs::{Destination, Endpoint, Op, ServiceEntry, ServiceId, Table, Weight, plan as table_difference};
 
-use super::desired::{Desired, members};
+use super::desired::{Desired, ServiceInfo, members};
 use super::paths::Paths;
 use super::{Observed, summary};
 use crate::config::{Config, Interface, Name, VirtualService};
 use crate::kernel::sysctl::{Sysctl, Value};
-use crate::kernel::{ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, Routes};
+use crate::kernel::{
+    ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, Routes, is_path_check,
+};
 use crate::nat::RuleSet;
 use crate::state::{OwnedService, State};
 
@@ -124,7 +126,11 @@ pub(super) fn retarget(
     now: BootTime,
     cut: bool,
 ) {
-    for (id, info) in &desired.services {
+    // Also without a state file, those that checks have left belong to lvsd.
+    let left =
+        observed.table.iter().filter(|(id, _)| is_path_check(**id) && !desired.services.contains_key(id));
+    let left: Vec<_> = left.map(|(id, _)| (id, ServiceInfo::of_path_check(iter::empty()))).collect();
+    for (id, info) in desired.services.iter().chain(left.iter().map(|(id, info)| (*id, info))) {
         let owned = state.services.entry(*id).or_insert_with(|| OwnedService {
             name: info.name.to_string(),
             drain_timeout: info.drain_timeout,
@@ -205,8 +211,8 @@ pub(super) fn changes(
         [KernelChange::RemoveAddress(address.clone()), KernelChange::AddAddress(address)]
     });
     let added = added_addresses(desired, state, observed);
-    let present = observed.routes();
-    let (added_routes, removed_routes) = (desired.routes.without(&present), present.without(&desired.routes));
+    let (present, routes) = (observed.routes(), desired.all_routes());
+    let (added_routes, removed_routes) = (routes.without(&present), present.without(&routes));
     let interface = advertised_interface(observed).filter(|_| desired.routes == Routes::default());
     needed
         .chain(removed.into_iter().map(KernelChange::RemoveAddress))
@@ -406,7 +412,7 @@ pub fn conflicts<'a>(
     observed: &KernelState,
 ) -> Vec<(ServiceId, &'a Name)> {
     let is_conflict = |(id, service): &(&ServiceId, &ServiceEntry)| {
-        let is_foreign = !state.services.contains_key(id);
+        let is_foreign = !state.services.contains_key(id) && !is_path_check(**id);
         is_foreign && observed.table.get(id).is_some_and(|present| present != *service)
     };
     let name = |(id, _): (&ServiceId, _)| desired.services.get(id).map(|info| (*id, &info.name));

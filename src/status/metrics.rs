@@ -329,7 +329,7 @@ const SERVICE: [Metric<Service>; 10] = [
 ];
 
 /// With the labels `service` and `realserver`.
-const REALSERVER: [Metric<Realserver>; 5] = [
+const REALSERVER: [Metric<Realserver>; 6] = [
     (Gauge, "lvsd_realserver_state", "State of a realserver: 1 for the current one", |out, realserver, _| {
         out.state(realserver.state)
     }),
@@ -351,6 +351,12 @@ const REALSERVER: [Metric<Realserver>; 5] = [
         "lvsd_realserver_connections_total",
         "Connections to a realserver since it was added",
         |out, realserver, _| out.add(&[], realserver.connections_total),
+    ),
+    (
+        Gauge,
+        "lvsd_realserver_path_up",
+        "Whether a realserver answers through the VIP",
+        |out, realserver, _| out.add_some(realserver.path.as_ref().map(|path| u32::from(path.works))),
     ),
     (Gauge, "lvsd_realserver_check_duration_seconds", "Duration of the last check", |out, realserver, _| {
         out.add_some(realserver.check.as_ref().map(|check| check.seconds))

@@ -50,6 +50,7 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
         inactive_everywhere: 12,
         connections_total: 4711,
         check: (state != Probing).then(|| check.into()),
+        path: None,
         overrides: Vec::new(),
     }
 }

@@ -1,7 +1,8 @@
 //! What the directors of a cluster tell each other for their status.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Sum;
+use std::net::SocketAddr;
 use std::ops::Add;
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_with::{VecSkipError, serde_as};
 
 use super::format::truncated;
-use super::{Problem, Service, Status, Vip};
+use super::{Problem, RealserverState, Service, Status, Vip};
 
 const MAX_PROBLEMS: usize = 20;
 /// In characters.
@@ -60,6 +61,9 @@ pub struct Summary {
     pub distrusts: BTreeMap<String, u64>,
     /// Services with traffic or connections, by name.
     pub services: BTreeMap<String, ServiceSummary>,
+    /// The addresses of its own VIPs, each with a realserver that does not answer there.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub broken_paths: BTreeSet<(SocketAddr, SocketAddr)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -100,6 +104,7 @@ impl Summary {
             not_ready: own.and_then(|node| node.not_ready.as_ref()).map(|why| truncated(why, MAX_TEXT)),
             distrusts: distrusts.collect(),
             services: services.filter(|(_, summary)| *summary != ServiceSummary::default()).collect(),
+            broken_paths: broken_paths(status).collect(),
         }
     }
 
@@ -108,6 +113,17 @@ impl Summary {
     pub fn traffic(&self) -> Traffic {
         self.services.values().map(|service| service.traffic).sum()
     }
+}
+
+/// Leaves out realservers that are held: the cause may be this director.
+fn broken_paths(status: &Status) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
+    let services = status.services.iter().filter(|service| {
+        serves(&status.vips, service)
+            && status.routed_vips.iter().all(|vip| service.vip.as_ref() != Some(&vip.name))
+    });
+    let realservers =
+        services.flat_map(|service| &service.realservers).filter(|it| it.state != RealserverState::Held);
+    realservers.filter_map(|it| Some((it.broken_path()?.vip, it.address.parse().ok()?)))
 }
 
 /// Whether this director gets the packets for a service. Otherwise it may have copies of the connections.

@@ -9,12 +9,14 @@ use std::thread;
 use std::time::Instant;
 
 use failover::stream::MAX_BODY;
+use healthcheck::{NAT_SOURCES, Slot};
 use ipvs::sync::{append, message_records, records};
 use ipvs::{Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId, ServiceListing};
 use tokio::sync::{mpsc, watch};
 
 use super::daemons::FLUSH_ADDRESSES;
 use super::{Context, RETRY, schedule};
+use crate::kernel::is_path_check;
 
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// How many bytes of records a message has at most. One more record fits into it.
@@ -83,7 +85,8 @@ impl OwnConnections {
     pub(super) fn select(&self, messages: &[Vec<u8>], mut on_flush: impl FnMut(u16)) -> Vec<u8> {
         let mut selected = Vec::new();
         let records = messages.iter().filter_map(|message| message_records(message).ok()).flatten();
-        for record in records.flatten() {
+        // Another director uses the mark and the port of a check for another realserver.
+        for record in records.flatten().filter(|record| !Slot::MARKS.contains(&record.mark())) {
             if self.contains(record.virtual_address(), record.is_mark_template()) {
                 append(&mut selected, record);
             } else if FLUSH_ADDRESSES.contains(&record.virtual_address()) {
@@ -101,7 +104,7 @@ impl OwnConnections {
                 ServiceId::Address { endpoint, .. } if !self.addresses.contains(&endpoint.address()) => {
                     return 0;
                 }
-                ServiceId::Mark { .. } if self.addresses.is_empty() => return 0,
+                ServiceId::Mark { .. } if self.addresses.is_empty() || is_path_check(service.id) => return 0,
                 ServiceId::Address { protocol, .. } => protocol == Protocol::Udp,
                 ServiceId::Mark { .. } => true,
             };
@@ -158,6 +161,7 @@ impl OwnConnections {
             // The first line has the titles, and is not parsed as a connection.
             if let Some(entry) = ConnectionEntry::parse_bytes(&line)
                 && self.contains(entry.virtual_endpoint().address(), entry.protocol().is_none())
+                && !NAT_SOURCES.contains(&entry.source.address())
                 && (!only_half_open || entry.is_half_open())
             {
                 let (forward, mark) = services.forward_and_mark(&entry);
@@ -185,7 +189,7 @@ struct Services {
 impl Services {
     fn new(listing: &Listing) -> Self {
         let mut services = Self { addresses: HashMap::new(), marks: HashMap::new() };
-        for service in &listing.services {
+        for service in listing.services.iter().filter(|service| !is_path_check(service.id)) {
             let destinations = service.destinations.iter().map(|it| (it.endpoint, it.destination.forward));
             match service.id {
                 ServiceId::Address { protocol, endpoint } => {

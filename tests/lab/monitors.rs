@@ -7,6 +7,7 @@ mod flapping;
 mod min_serving;
 mod mon_programs;
 mod overrides;
+mod paths;
 mod probe_clients;
 pub(crate) mod programs;
 mod replacement;
@@ -108,7 +109,8 @@ fn all_up(director: &Director) -> bool {
 fn weights(director: &Node) -> BTreeMap<String, BTreeMap<String, u32>> {
     let rules = director.run(["ipvsadm", "-S", "-n"]);
     let mut services: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
-    for rule in rules.lines() {
+    // Those with a mark are for checks through the VIP.
+    for rule in rules.lines().filter(|rule| !rule.contains(" -f ")) {
         let words: Vec<&str> = rule.split(' ').collect();
         let value = |option: &str| {
             let at = words.iter().position(|word| *word == option)?;

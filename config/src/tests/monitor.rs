@@ -160,7 +160,8 @@ fn every_key_of_a_monitor_sets_its_field() {
     assert_eq!(own(0), None);
     assert_eq!(own(1).map(|own| own.iter().map(|it| it.check.name()).collect()), Some(vec!["tcp"]));
     assert_eq!(own(2), Some([].as_slice()));
-    let origin = Origin { address: Some([192, 0, 2, 1].into()), interface: Some("eth0".into()) };
+    let origin =
+        Origin { address: Some([192, 0, 2, 1].into()), interface: Some("eth0".into()), ..Origin::default() };
     assert_eq!(own(3).map(|own| &own[1].origin), Some(&origin));
 
     let tls = |name: &str| Tls { server_name: Some(name.to_owned()), trust: Trust::System };
@@ -380,5 +381,27 @@ fn only_circular_dependencies_are_refused() {
         let text: String = "abcde".chars().enumerate().map(one).collect();
         let parsed = Config::parse("f".as_ref(), text.as_bytes());
         assert_eq!(parsed.map_or_else(|report| report.count(), |_| 0), expected, "{edges}");
+    }
+}
+
+#[test]
+fn a_monitor_through_the_vip_needs_an_answer_from_an_address_of_the_service() {
+    let web = "address = '192.0.2.1'\nport = 80";
+    let table = [
+        (web, "type = 'ping'", "cannot go through the vip"),
+        (web, "type = 'udp'", "expects no answer"),
+        (web, "type = 'tcp', interface = 'eth0'", "IPVS chooses the interface"),
+        (web, "type = 'tcp', address = '192.0.2.2'", "192.0.2.2 is no address of"),
+        (web, "type = 'tcp', source = 'fd00::1'", "fd00::1 is not of the family"),
+        ("address = 'none'", "type = 'tcp', port = 80", "has no address"),
+        ("address = '192.0.2.1'\nport = 0\npersistent = '1m'", "type = 'tcp'", "takes every port"),
+        ("fwmark = 1", "type = 'tcp', port = 80", "has only a firewall mark"),
+    ];
+    for (keys, monitor, expected) in table {
+        let text = format!(
+            "[[service]]\nname = 's'\n{keys}\nforward = 'dr'\nrealservers = ['192.0.2.10']\nmonitor = {{ via = 'vip', {monitor} }}"
+        );
+        let report = super::parse(&text).unwrap_err();
+        assert!(report.contains(expected), "{report}");
     }
 }

@@ -1,6 +1,6 @@
 //! What the results of one check say about its targets.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::cross_checks::{Answer, Failures};
 use super::schedule::Slot;
 use super::{Death, Findings, LastCheck, Target};
-use crate::{Advice, Check, Code, Health, Monitor, Outcome, Pace, RiseFall};
+use crate::{Advice, Check, Code, Health, Monitor, Outcome, Pace, PathHealth, RiseFall, Via};
 
 #[derive(Debug)]
 pub(super) struct CheckState<K> {
@@ -24,6 +24,8 @@ pub(super) struct CheckState<K> {
     failures: Option<Failures>,
     /// How it has failed while another realserver answered: the latest time, or at any time since it is down.
     confirmed: Option<Death>,
+    /// Whether it was up, and no other realserver has answered since it began to fail.
+    is_unconfirmed: bool,
     advice: Advice,
     /// Whether an answer adds to `advice`. Otherwise it replaces it.
     is_cumulative: bool,
@@ -44,6 +46,7 @@ impl<K> CheckState<K> {
             latest: None,
             failures: None,
             confirmed: None,
+            is_unconfirmed: false,
             advice: Advice::default(),
             is_cumulative: false,
             silences: 0,
@@ -52,9 +55,13 @@ impl<K> CheckState<K> {
 
     /// A new check starts with what is known about one of its targets.
     pub(super) fn inherit(&mut self, target: &Target) {
+        if self.is_advisory() {
+            return;
+        }
         // If a target was up, all its checks were. If it was down, it is not known which of them were.
         if target.initial == Health::Up || self.health() == Health::Unknown {
             self.rise_fall = RiseFall::new(target.initial);
+            self.is_unconfirmed = target.initial == Health::Up;
         }
         if self.monitor.check.gives_advice() {
             self.advice = self.advice.and(target.advice);
@@ -72,13 +79,23 @@ impl<K> CheckState<K> {
         matches!(self.monitor.check, Check::Agent(_))
     }
 
+    /// The VIP, if it takes the way of the clients.
+    pub(super) fn vip(&self) -> Option<IpAddr> {
+        self.monitor.origin.through().map(|(vip, _)| vip.ip())
+    }
+
+    /// Whether its results are only reported, and change no health.
+    pub(super) fn is_advisory(&self) -> bool {
+        self.vip().is_some() && self.monitor.origin.via != Some(Via::Vip)
+    }
+
     pub(super) fn is_passing(&self) -> bool {
         self.health() == Health::Up && self.failures.is_none()
     }
 
     /// Whether it is unknown if the latest failure is one of the realserver.
     pub(super) fn is_suspect(&self) -> bool {
-        self.confirmed < self.failure()
+        self.confirmed < self.failure() && !self.is_advisory()
     }
 
     /// How the latest check failed, if it did.
@@ -92,7 +109,7 @@ impl<K> CheckState<K> {
     /// What this check contributes to its targets.
     pub(super) fn verdict(&self) -> (Health, Findings) {
         let death = self.confirmed.filter(|_| self.health() == Health::Down);
-        (self.health(), Findings { death, advice: self.advice })
+        (self.health(), Findings { death, advice: self.advice, path: None })
     }
 
     /// Returns whether it passed.
@@ -116,6 +133,7 @@ impl<K> CheckState<K> {
             (outcome.code.passed(), self.monitor.pace)
         };
         self.rise_fall.record(&pace, passed);
+        self.is_unconfirmed |= passed && self.health() == Health::Up;
         let latest = now.checked_sub(outcome.took).unwrap_or(now);
         let (former, first) = (self.failure(), self.failures.map_or(latest, |failures| failures.first));
         self.failures = (!passed).then_some(Failures { first, latest });
@@ -135,7 +153,7 @@ impl<K> CheckState<K> {
     /// Another realserver has answered since a failure of this check.
     pub(super) fn cross_check(&mut self, answer: &Answer) {
         if self.failures.is_some_and(|failures| answer.confirms(failures)) {
-            self.confirmed = self.failure();
+            (self.confirmed, self.is_unconfirmed) = (self.failure(), false);
         }
     }
 
@@ -161,4 +179,27 @@ pub(super) fn last_check<'a, K: 'a>(
         (is_down, is_failing, (!is_down && !is_failing).then(|| (!check.is_agent(), result.at)))
     });
     best.map(|(_, result)| result)
+}
+
+/// What the checks of a target say about the way of the clients, and the check that explains it. The target has `health` since `since`.
+pub(super) fn path_health<'a, K: 'a>(
+    checks: impl Iterator<Item = &'a CheckState<K>> + Clone,
+    health: Health,
+    since: Instant,
+) -> Option<(PathHealth, &'a CheckState<K>)> {
+    let mut on_path = checks.clone().filter(|check| check.vip().is_some());
+    let first = on_path.clone().next()?;
+    if checks.filter(|check| check.vip().is_none()).any(|check| check.health() == Health::Down) {
+        return None;
+    }
+    // Failures from the time when the realserver was down say nothing about its path.
+    let is_recent = |check: &CheckState<K>| check.failures.is_some_and(|failures| failures.latest >= since);
+    let broken = on_path.clone().filter(|check| {
+        check.health() == Health::Down && (!check.is_advisory() || health == Health::Up && is_recent(check))
+    });
+    if let Some(check) = broken.min_by_key(|check| check.is_unconfirmed) {
+        return Some((PathHealth::Broken { vip: check.vip()?, is_confirmed: !check.is_unconfirmed }, check));
+    }
+    let works = health == Health::Up && on_path.all(|check| check.health() == Health::Up);
+    works.then_some((PathHealth::Works, first))
 }

@@ -1,4 +1,5 @@
 mod deaths;
+mod paths;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -20,7 +20,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, agent: &Agent) -> Result {
     let conversation =
         async { conversation.await.map_err(|error| ProbeResult::io_error(Code::L7Response, &error)) };
     attempt.step(Code::L7Timeout, "no line", conversation).await?;
-    dialer::close_later(connection, attempt.deadline());
+    dialer::close_later(connection, attempt.close_deadline());
     if line.is_empty() {
         return Err(ProbeResult::new(Code::L7Response, "closed without an answer"));
     }

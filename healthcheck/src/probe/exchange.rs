@@ -20,13 +20,13 @@ pub(super) async fn check(attempt: &Attempt<'_>, exchange: &Exchange, tls_config
             let result = converse(attempt, exchange, &mut connection).await;
             // The server may wait for another request.
             let _ = SockRef::from(&connection).shutdown(Shutdown::Write);
-            dialer::close_later(connection, attempt.deadline());
+            dialer::close_later(connection, attempt.close_deadline());
             result
         }
         Some(tls) => {
             let mut stream = tls::handshake(attempt, tls, tls_configs, connection).await?;
             let result = converse(attempt, exchange, &mut stream).await;
-            tls::close_later(stream, attempt.deadline());
+            tls::close_later(stream, attempt.close_deadline());
             result
         }
     }

@@ -29,7 +29,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsC
             let result = exchange(attempt, http, &request, &mut connection).await;
             // Most servers have closed it by now. A failure is reported before it is closed here.
             if result.is_err() || !dialer::is_closed(&connection) {
-                dialer::close_later(connection, attempt.deadline());
+                dialer::close_later(connection, attempt.close_deadline());
             }
             result
         }
@@ -39,7 +39,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsC
                 let mut stream = tls::handshake(attempt, tls, tls_configs, connection).await?;
                 let result = exchange(attempt, http, &request, &mut stream).await;
                 // Without an end of TLS from this side, since the server closes the connection, and may have done so already.
-                dialer::close_later(stream.into_inner().0, attempt.deadline());
+                dialer::close_later(stream.into_inner().0, attempt.close_deadline());
                 result
             };
             Box::pin(encrypted).await

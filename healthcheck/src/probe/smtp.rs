@@ -22,7 +22,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, smtp: &Smtp) -> Result {
         // Then the server closes the connection.
         let _ = server.get_ref().try_write(b"QUIT\r\n");
     }
-    dialer::close_later(server.into_inner(), attempt.deadline());
+    dialer::close_later(server.into_inner(), attempt.close_deadline());
     Ok(ProbeResult::new(Code::L7Ok, greeting?))
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, tls: &Tls, tls_configs: &TlsCon
         Some(ProtocolVersion::TLSv1_3) => "TLS 1.3",
         _ => "TLS",
     };
-    close_later(stream, attempt.deadline());
+    close_later(stream, attempt.close_deadline());
     Ok(ProbeResult::new(Code::L6Ok, version))
 }
 

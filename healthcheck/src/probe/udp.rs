@@ -63,7 +63,7 @@ async fn exchange(attempt: &Attempt<'_>, payload: &[u8]) -> Result<Vec<u8>> {
 /// Sends a datagram from a new socket.
 pub(super) async fn send(attempt: &Attempt<'_>, datagram: &[u8]) -> Result<UdpSocket> {
     let sent = async {
-        let socket = dialer::udp(attempt.address, attempt.origin).await?;
+        let socket = dialer::udp(attempt.address, attempt.origin)?;
         socket.send(datagram).await?;
         Ok(socket)
     };

@@ -78,7 +78,7 @@ async fn a_connection_comes_from_the_configured_origin() {
     let (target, mut saw) = record_connections().await;
     let check = Check::Exchange(Box::new(Exchange { tls: None, payload: Vec::new(), answer: contains("x") }));
     for (address, interface, expected) in cases {
-        let origin = Origin { address, interface: interface.map(str::to_owned) };
+        let origin = Origin { address, interface: interface.map(str::to_owned), ..Origin::default() };
         let outcome = probe(target, &Monitor { origin, ..monitor(check.clone(), LONG) }).await;
         match expected {
             Ok(from) => assert_eq!(saw.recv().await.unwrap(), from, "{outcome:?}"),

@@ -6,7 +6,7 @@ use super::{Kind, List, SHOW_LOG};
 use crate::kernel::KernelState;
 use crate::overview::snapshot::Snapshot;
 use crate::reconcile::paths::{Obstacle, Why};
-use crate::status::{Health, RealserverState, Service, ServiceState, Vip};
+use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Vip};
 
 impl List<'_> {
     pub(super) fn standalone_vips(&mut self, vips: &[Vip], kernel: &KernelState) {
@@ -59,14 +59,35 @@ impl List<'_> {
                 let command = format!("lvsd explain {object}");
                 self.add(severity, object, what, command, service.since);
             }
+            self.paths(service);
             for it in &service.realservers {
                 if matches!(it.state, RealserverState::Down | RealserverState::Held) {
                     let object = format!("realserver {}/{}", service.name, it.name);
                     let what = format!("{}: {}", it.state.into_str(), it.reason);
-                    let command = format!("lvsd explain {object}");
+                    let command = match it.broken_path() {
+                        Some(_) => setup(service, it),
+                        None => format!("lvsd explain {object}"),
+                    };
                     self.add(Health::Degraded, object, what, command, it.since);
                 }
             }
+        }
+    }
+
+    /// Realservers that get connections although clients do not reach them.
+    fn paths(&mut self, service: &Service) {
+        let is_up = |it: &&Realserver| matches!(it.state, RealserverState::Up | RealserverState::Failing);
+        let any_works = service.realservers.iter().any(|it| it.path.as_ref().is_some_and(|path| path.works));
+        let cause =
+            if any_works { "" } else { "; as none answers there, this director may drop the answers" };
+        for it in service.realservers.iter().filter(is_up) {
+            let Some(Path { check, .. }) = it.broken_path() else { continue };
+            let object = format!("realserver {}/{}", service.name, it.name);
+            let what = format!(
+                "its checks pass, but its clients get no answer: {} {}{cause}",
+                check.code, check.detail
+            );
+            self.discover(Kind::BrokenPath, Health::Degraded, object, what, setup(service, it));
         }
     }
 
@@ -100,4 +121,8 @@ impl List<'_> {
         }
         self.problems.extend_from_slice(&snapshot.failed_programs);
     }
+}
+
+fn setup(service: &Service, realserver: &Realserver) -> String {
+    format!("lvsd realserver setup {} {}", service.name, realserver.name)
 }

@@ -8,7 +8,7 @@ fn wanted(realservers: &str) -> Desired {
          monitor = 'none'\nrealservers = [{realservers}]\n"
     );
     let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();
-    desired(&config, &BTreeSet::new(), &Decisions::new(), Routes::default())
+    desired(&config, &Paths::default(), &BTreeMap::new(), &Decisions::new(), Routes::default())
 }
 
 #[test]

@@ -1,0 +1,53 @@
+//! Keeps the checks through VIPs up to date, and reports what they find.
+
+use healthcheck::{Health, HealthChange, PathHealth};
+
+use super::Director;
+use crate::events::{Cause, Kind};
+use crate::health::Key;
+
+impl Director {
+    /// Checks what the configuration requires.
+    pub(super) async fn watch(&mut self) {
+        let paths = self.reconciler.path_monitors(&self.config);
+        self.checks.watch(&self.config, &self.health, self.reconciler.observed(), &paths).await;
+    }
+
+    /// Follows the addresses and routes of this machine, and what the owners of other VIPs find. Without the VIP, a director cannot test
+    /// the gateway of NAT, and a realserver that lacks the VIP may pass its checks on to the owner.
+    pub(super) async fn update_paths(&mut self) {
+        if self.reconciler.has_new_paths() {
+            self.watch().await;
+        }
+        if let Some(member) = &self.cluster {
+            let (summaries, kernel) = (member.handle.sync.summaries.others(), self.reconciler.observed());
+            let broken = summaries.values().flat_map(|summary| &summary.broken_paths);
+            self.checks.set_broken_at_owners(
+                broken.filter(|(vip, _)| !kernel.is_local(vip.ip())).copied().collect(),
+            );
+        }
+    }
+
+    /// Call it before the changes are recorded. Other events tell of paths that change the health.
+    pub(super) fn report_path_changes(&self, changes: &[HealthChange<Key>]) {
+        let broken = |path| match path {
+            Some(PathHealth::Broken { vip, .. }) => Some(vip),
+            _ => None,
+        };
+        let (mut found, mut restored) = (Vec::new(), Vec::new());
+        for change in changes.iter().filter(|change| change.to == Health::Up) {
+            let before = self.health.get(&change.key).filter(|record| record.health == Health::Up);
+            match (broken(before.and_then(|record| record.path)), change.findings.path) {
+                (None, Some(PathHealth::Broken { vip, .. })) => {
+                    found.push((change, format!("passes its checks, but does not answer via {vip}")));
+                }
+                (Some(vip), Some(PathHealth::Works)) => restored.push((change, format!("answers via {vip}"))),
+                _ => {}
+            }
+        }
+        for (kind, changes) in [(Kind::PathBroken, found), (Kind::PathRestored, restored)] {
+            let describe = |(change, what): (&HealthChange<Key>, String)| (change.key.to_string(), what);
+            self.events.record_all(kind, changes, describe, "not listed", Cause::Check);
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The checks that take the way of the clients, and what they need in the kernel: an IPVS service for each [`Slot`].
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+
+use failover::BootTime;
+use healthcheck::{Check, Monitor, NAT_SOURCES, Origin, Pace, Path, Slot, Via};
+use ipvs::{
+    Destination, Endpoint, Family, Forward, Protocol, Scheduler, Service, ServiceEntry, ServiceId, Table,
+};
+
+use crate::config::{Config, Interface, Realserver, VirtualService};
+use crate::health::{Key, PathMonitors, monitors};
+use crate::kernel::KernelState;
+use crate::state::{PathSlot, PathSlots};
+
+/// IPVS keeps a connection for 15 minutes by default. Until then, it drops other packets from the same port.
+const QUARANTINE: Duration = Duration::from_secs(15 * 60);
+
+/// The pace of checks that nobody has asked for. They are never more frequent than the first monitor.
+const ADVISORY_PACE: Pace = Pace {
+    interval: Duration::from_secs(10),
+    fast_interval: Duration::from_secs(1),
+    down_interval: Duration::from_secs(5),
+    rise: NonZeroU32::MIN,
+    fall: NonZeroU32::MIN.saturating_add(2),
+};
+const ADVISORY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The interface that leads to a realserver, and the source address that the kernel selects there.
+pub type Hops = BTreeMap<IpAddr, (Interface, Option<IpAddr>)>;
+
+/// A check of one realserver through one address of its service.
+pub(super) struct PathCheck<'a> {
+    service: &'a VirtualService,
+    pub(super) realserver: &'a Realserver,
+    monitor: Monitor,
+    vip: SocketAddr,
+}
+
+/// All checks that a configuration needs. Those with `via = "vip"` come first.
+pub(super) fn wanted(config: &Config) -> impl Iterator<Item = PathCheck<'_>> {
+    let realservers =
+        || config.services.iter().flat_map(|service| service.realservers.iter().map(move |it| (service, it)));
+    let asked = realservers().flat_map(|(service, realserver)| {
+        let monitors = monitors(service, realserver).iter().filter(|it| it.origin.via == Some(Via::Vip));
+        monitors.flat_map(move |monitor| through_each_vip(service, realserver, Monitor::clone(monitor)))
+    });
+    let advisory = realservers().filter_map(|(service, realserver)| {
+        Some(through_each_vip(service, realserver, advisory(service, realserver)?))
+    });
+    asked.chain(advisory.flatten())
+}
+
+fn through_each_vip<'a>(
+    service: &'a VirtualService,
+    realserver: &'a Realserver,
+    monitor: Monitor,
+) -> impl Iterator<Item = PathCheck<'a>> {
+    service.ids.iter().filter(|id| realserver.serves(**id)).filter_map(move |id| {
+        let (address, port) = match id {
+            ServiceId::Address { endpoint, .. } => (endpoint.address(), endpoint.port()),
+            ServiceId::Mark { .. } => (monitor.address?, 0),
+        };
+        let vip = SocketAddr::new(address, monitor.port.unwrap_or(port));
+        let is_wanted = vip.port() != 0 && monitor.address.is_none_or(|wanted| wanted == address);
+        is_wanted.then(|| PathCheck { service, realserver, monitor: monitor.clone(), vip })
+    })
+}
+
+/// The monitor that only reports, for a checked realserver by direct routing or tunnel whose monitors have no `via`.
+fn advisory(service: &VirtualService, realserver: &Realserver) -> Option<Monitor> {
+    let monitors = monitors(service, realserver);
+    let first = monitors.first().filter(|_| monitors.iter().all(|it| it.origin.via.is_none()))?;
+    let check = match (realserver.destination.forward, service.ids.first()?) {
+        (Forward::Route | Forward::Tunnel(_), ServiceId::Address { protocol: Protocol::Tcp, .. }) => {
+            Check::Tcp
+        }
+        (Forward::Route | Forward::Tunnel(_), ServiceId::Address { protocol: Protocol::Udp, endpoint }) => {
+            let mut of_service =
+                monitors.iter().filter(|it| it.port.is_none_or(|port| port == endpoint.port()));
+            of_service.find(|it| it.check.uses_udp() && it.check.can_test_path())?.check.clone()
+        }
+        _ => return None,
+    };
+    let pace = Pace {
+        interval: ADVISORY_PACE.interval.max(first.pace.interval),
+        down_interval: ADVISORY_PACE.down_interval.max(first.pace.down_interval),
+        ..ADVISORY_PACE
+    };
+    let timeout = ADVISORY_TIMEOUT.max(first.timeout);
+    Some(Monitor { check, address: None, port: None, origin: Origin::default(), timeout, pace })
+}
+
+impl PathCheck<'_> {
+    fn is_nat(&self) -> bool {
+        self.realserver.destination.forward == Forward::Masquerade
+    }
+
+    /// Whether the answers come from an address of IPv4 that this machine may have, too.
+    pub(super) fn needs_accept_local(&self) -> bool {
+        self.vip.is_ipv4() && !self.is_nat()
+    }
+
+    fn destination(&self) -> Endpoint {
+        let endpoint = self.realserver.endpoint;
+        match self.monitor.port {
+            None if self.is_nat() => endpoint,
+            _ => endpoint.any_port(),
+        }
+    }
+
+    /// Checks with the same key share a slot. Only TCP can use one port for several VIPs, and NAT makes them equal.
+    fn key(&self) -> String {
+        let (destination, forward) = (self.destination(), self.realserver.destination.forward);
+        if self.is_nat() || self.monitor.check.uses_udp() {
+            format!("{destination} {forward:?} {}", self.vip)
+        } else {
+            format!("{destination} {forward:?} {:?}", Family::from(self.vip.ip()))
+        }
+    }
+
+    fn slot(&self, slots: &PathSlots) -> Option<Slot> {
+        Slot::new(slots.get(&self.key())?.number)
+    }
+
+    /// The source that the file or the forwarding method determines.
+    fn fixed_source(&self) -> Option<IpAddr> {
+        let mut sources =
+            self.monitor.origin.address.into_iter().chain(NAT_SOURCES.into_iter().filter(|_| self.is_nat()));
+        sources.find(|source| source.is_ipv4() == self.vip.is_ipv4())
+    }
+
+    /// `None` if this machine cannot test the path: it is the realserver itself, has no address beside its VIPs, or is not the gateway.
+    fn source(&self, hops: &Hops, vips: &BTreeSet<IpAddr>, kernel: &KernelState) -> Option<IpAddr> {
+        let (interface, selected) = hops.get(&self.realserver.endpoint.address())?;
+        if self.is_nat() {
+            return self.fixed_source().filter(|_| kernel.is_local(self.vip.ip()));
+        }
+        let own = kernel.addresses.iter().filter(|own| own.interface == *interface).map(|own| own.net.addr());
+        let is_usable = |source: &IpAddr| {
+            source.is_ipv4() == self.vip.is_ipv4()
+                && !(vips.contains(source) || self.service.has_address(*source))
+                && !matches!(source, IpAddr::V6(source) if source.is_unicast_link_local())
+        };
+        self.fixed_source().or_else(|| selected.iter().copied().chain(own).find(is_usable))
+    }
+}
+
+/// Gives each check a slot as long as there are any. It keeps its former one, and gets none that another check has used recently.
+#[must_use]
+pub fn assign_slots(config: &Config, former: &PathSlots, now: BootTime) -> PathSlots {
+    let released = former.iter().filter_map(|(key, slot)| {
+        let free_at = slot.free_at.unwrap_or(now + QUARANTINE);
+        (free_at > now).then(|| (key.clone(), PathSlot { free_at: Some(free_at), ..*slot }))
+    });
+    let mut slots: PathSlots = released.collect();
+    let taken: BTreeSet<u16> = slots.values().map(|slot| slot.number).collect();
+    let ids: BTreeSet<_> = config.services.iter().flat_map(|service| &service.ids).collect();
+    let is_configured = |slot: Slot| {
+        [Family::V4, Family::V6]
+            .iter()
+            .any(|&family| ids.contains(&ServiceId::Mark { mark: slot.mark(), family }))
+    };
+    let mut free = (0..Slot::COUNT)
+        .filter(|number| !taken.contains(number) && !Slot::new(*number).is_some_and(is_configured));
+    for key in wanted(config).map(|check| check.key()) {
+        if let Some(number) = slots.get(&key).map(|slot| slot.number).or_else(|| free.next()) {
+            slots.insert(key, PathSlot { number, free_at: None });
+        }
+    }
+    slots
+}
+
+/// The IPVS services of the checks, and the sources that need a local route. They are the same on all directors, so that a takeover
+/// changes nothing.
+pub(super) fn requirements(config: &Config, slots: &PathSlots) -> (Table, BTreeSet<IpAddr>) {
+    let (mut table, mut sources) = (Table::new(), BTreeSet::new());
+    let scheduler = Scheduler::new("rr").unwrap_or_else(|_| Scheduler::none());
+    for check in wanted(config) {
+        let Some(slot) = check.slot(slots) else { continue };
+        let id = ServiceId::Mark { mark: slot.mark(), family: check.vip.ip().into() };
+        let entry = table.entry(id).or_insert_with(|| ServiceEntry::new(Service::new(scheduler.clone())));
+        entry
+            .destinations
+            .insert(check.destination(), Destination::new(check.realserver.destination.forward));
+        sources.extend(check.fixed_source().filter(|source| NAT_SOURCES.contains(source)));
+    }
+    (table, sources)
+}
+
+/// The monitors of the checks, as this machine can run them now.
+#[must_use]
+pub fn path_monitors(config: &Config, slots: &PathSlots, hops: &Hops, kernel: &KernelState) -> PathMonitors {
+    let vips = config.vip_addresses().collect();
+    let mut monitors = PathMonitors::new();
+    for check in wanted(config) {
+        let (source, slot) = check.source(hops, &vips, kernel).zip(check.slot(slots)).unzip();
+        let PathCheck { service, realserver, monitor, vip } = check;
+        if slot.is_none() && monitor.origin.via.is_none() {
+            continue;
+        }
+        let endpoint = SocketAddr::new(realserver.endpoint.address(), realserver.endpoint.port());
+        let path = Some(Box::new(Path { vip, realserver: endpoint, slot }));
+        let origin = Origin { address: source, path, ..monitor.origin };
+        let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+        monitors.entry(key).or_default().push(Arc::new(Monitor { address: None, origin, ..monitor }));
+    }
+    monitors
+}
