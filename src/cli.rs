@@ -91,9 +91,9 @@ enum Command {
     ///
     /// Exit status: 0 healthy, 2 problems, 1 no answer.
     Status(status::Options),
-    /// Drain, disable or enable a realserver, or set its weight.
+    /// Drain, disable or enable a realserver, set its weight, or set up its network.
     ///
-    /// This overrides the file and the checks on all directors of the cluster, also after restarts.
+    /// All but `setup` override the file and the checks on all directors of the cluster, also after restarts.
     Realserver {
         #[command(subcommand)]
         command: realserver::Command,

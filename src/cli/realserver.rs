@@ -1,5 +1,7 @@
 //! `lvsd realserver`.
 
+mod setup;
+
 use std::env;
 use std::path::Path;
 use std::process::ExitCode;
@@ -34,6 +36,11 @@ pub(super) enum Command {
         #[command(flatten)]
         limit: Limit,
     },
+    /// Print what a realserver needs for a service, as a shell script, or prepare this machine.
+    ///
+    /// Direct routing needs the VIP and sysctls for ARP, a tunnel also its device, and NAT a default route through the director. This
+    /// reads only the configuration file, and needs no daemon.
+    Setup(setup::Options),
 }
 
 #[derive(Args)]
@@ -71,6 +78,7 @@ pub(super) struct Limit {
 
 pub(super) fn run(socket: &Path, command: Command) -> anyhow::Result<ExitCode> {
     let (Limited { realserver, limit }, state, weight) = match command {
+        Command::Setup(options) => return setup::setup(&options),
         Command::Drain(limited) => (limited, Some(RealserverState::Drain), None),
         Command::Disable(limited) => (limited, Some(RealserverState::Disable), None),
         Command::Enable(realserver) => (Limited { realserver, limit: Limit { duration: None } }, None, None),

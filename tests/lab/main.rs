@@ -35,6 +35,7 @@ mod monitors;
 mod no_ipvs;
 mod persistence;
 mod plan;
+mod realserver_setup;
 mod release;
 mod reload;
 mod restarts;

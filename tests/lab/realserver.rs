@@ -49,7 +49,7 @@ impl Forward {
         }
     }
 
-    fn toml(self) -> String {
+    pub(crate) fn toml(self) -> String {
         match self {
             Self::Nat => "forward = 'nat'".to_owned(),
             Self::Dr => "forward = 'dr'".to_owned(),

@@ -63,6 +63,13 @@ impl Topology {
 
     /// Adds a realserver, named `rs1`, `rs2` and so on, which answers on ports 80 and 443.
     pub(crate) fn realserver(&self, forward: Forward) -> Realserver {
+        let (node, address, address6) = self.realserver_node(forward);
+        forward.prepare(&node, &[VIP, VIP6]);
+        Realserver::new(node, address, address6, forward)
+    }
+
+    /// Adds a node to the network for this method. Returns it with its IPv4 and IPv6 address.
+    pub(crate) fn realserver_node(&self, forward: Forward) -> (Node, String, String) {
         let number = 101 + self.realservers.fetch_add(1, Ordering::Relaxed);
         let name = format!("rs{}", number - 100);
         let (switch, network) = match forward {
@@ -79,8 +86,7 @@ impl Topology {
             .address("eth0", &format!("{address6}/64"))
             .gateway(&format!("192.168.{network}.1"))
             .gateway(&format!("fd00:{network}::1"));
-        forward.prepare(&node, &[VIP, VIP6]);
-        Realserver::new(node, address, address6, forward)
+        (node, address, address6)
     }
 
     pub(crate) fn realservers<const N: usize>(&self, forward: Forward) -> [Realserver; N] {

@@ -1,0 +1,198 @@
+//! `--apply` and `--undo`. A file records each change before it is made, and which services need it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use anyhow::{Context, bail, ensure};
+use nix::fcntl::{Flock, FlockArg};
+use serde::{Deserialize, Serialize};
+use serde_with::{Seq, serde_as};
+
+use super::commands::{Commands, WAIT_FOR_UDEV};
+use super::needs::{Need, Needs};
+use crate::state::write_atomically;
+
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// What `ip route show` prints, but `ip route replace` refuses.
+const ROUTE_STATES: [&str; 5] = ["linkdown", "dead", "offload", "rt_offload", "rt_trap"];
+
+/// The locked record of this machine.
+pub(super) struct Record {
+    path: PathBuf,
+    content: Content,
+    _lock: Flock<File>,
+}
+
+#[serde_as]
+#[derive(Default, Serialize, Deserialize)]
+struct Content {
+    /// No change survives a reboot.
+    boot: String,
+    services: BTreeMap<String, Needs>,
+    /// The needs that were not met already, with the values that they have replaced.
+    #[serde_as(as = "Seq<(_, _)>")]
+    changes: BTreeMap<Need, Option<String>>,
+}
+
+impl Record {
+    /// Waits until no other command has the record.
+    pub(super) fn open(directory: &Path) -> anyhow::Result<Self> {
+        let lock = fs::create_dir_all(directory)
+            .and_then(|()| File::open(directory))
+            .and_then(|file| Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno.into()))
+            .with_context(|| format!("lock {}", directory.display()))?;
+        let path = directory.join("realserver.json");
+        let content: Content = match fs::read(&path) {
+            Ok(text) => serde_json::from_slice(&text).with_context(|| {
+                format!("read {}; if you delete it, --undo leaves earlier changes in place", path.display())
+            })?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Content::default(),
+            Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
+        };
+        let boot = fs::read_to_string(BOOT_ID).with_context(|| format!("read {BOOT_ID}"))?.trim().to_owned();
+        let content = if content.boot == boot { content } else { Content { boot, ..Content::default() } };
+        Ok(Self { path, content, _lock: lock })
+    }
+
+    pub(super) fn apply(mut self, service: &str, needs: Needs) -> anyhow::Result<()> {
+        for (other, others) in self.content.services.iter().filter(|(name, _)| *name != service) {
+            if let Some(conflict) = needs.iter().find_map(|one| others.iter().find_map(|it| one.conflict(it)))
+            {
+                bail!("service {service} would break service {other} on this machine: {conflict}");
+            }
+        }
+        let former = self.content.services.get(service).cloned();
+        if let Err(error) = self.set_needs(service, Some(needs)) {
+            match self.set_needs(service, former) {
+                Ok(()) => bail!("{error:#}; the changes are rolled back"),
+                Err(second) => bail!(
+                    "{error:#}; the rollback failed too: {second:#}; correct this, and repeat --apply or --undo"
+                ),
+            }
+        }
+        say(&format!("this machine is ready for service {service}, until it reboots"));
+        Ok(())
+    }
+
+    pub(super) fn undo(mut self, service: &str) -> anyhow::Result<()> {
+        let was_applied = self.content.services.contains_key(service);
+        // Also continues an earlier attempt that failed.
+        if let Err(error) = self.set_needs(service, None) {
+            bail!("{error:#}; correct this, and repeat --undo");
+        }
+        if !was_applied {
+            say(&format!("nothing is recorded for service {service} since the last boot"));
+        }
+        for other in self.content.services.keys() {
+            say(&format!("what service {other} needs stays"));
+        }
+        Ok(())
+    }
+
+    /// Undoes the changes that no service needs any more, and meets the needs of this one.
+    fn set_needs(&mut self, service: &str, needs: Option<Needs>) -> anyhow::Result<()> {
+        match &needs {
+            Some(needs) => self.content.services.insert(service.to_owned(), needs.clone()),
+            None => self.content.services.remove(service),
+        };
+        self.save()?;
+        for (need, former) in self.content.changes.clone().into_iter().rev() {
+            if !self.content.services.values().any(|needs| needs.contains(&need)) {
+                restore(&need.commands(), former.as_deref())?;
+                self.content.changes.remove(&need);
+                self.save()?;
+            }
+        }
+        needs.into_iter().flatten().try_for_each(|need| self.meet(need))
+    }
+
+    fn meet(&mut self, need: Need) -> anyhow::Result<()> {
+        if matches!(need, Need::LooseFilter { .. }) {
+            // Not every machine has udev.
+            let _ = output(WAIT_FOR_UDEV);
+        }
+        let commands = need.commands();
+        if is_met(&commands)? {
+            return Ok(());
+        }
+        let current = current_value(&commands)?;
+        let former = self.content.changes.entry(need).or_default();
+        // If somebody has deleted the route of an earlier run, the one before that is still to be restored.
+        *former = current.or_else(|| former.take());
+        self.save()?;
+        change(&commands.change)
+    }
+
+    fn save(&self) -> anyhow::Result<()> {
+        let Self { path, content, .. } = self;
+        if content.services.is_empty() && content.changes.is_empty() {
+            let removed = if path.exists() { fs::remove_file(path) } else { Ok(()) };
+            return removed.with_context(|| format!("delete {}", path.display()));
+        }
+        write_atomically(path, &serde_json::to_vec_pretty(content)?).with_context(|| format!("write {}", path.display()))
+    }
+}
+
+/// Reverses a change, unless it was never made or somebody has set another value since.
+fn restore(commands: &Commands, former: Option<&str>) -> anyhow::Result<()> {
+    let is_met = is_met(commands)?;
+    match (commands.replaces.as_ref().zip(former), &commands.remove) {
+        (Some((replaced, former)), remove) => {
+            // A route can be missing altogether. A sysctl is missing only with its device.
+            let is_missing = || anyhow::Ok(remove.is_some() && current_value(commands)?.is_none());
+            if is_met || is_missing()? { change(&format!("{}{former}", replaced.write)) } else { Ok(()) }
+        }
+        (None, Some(remove)) if is_met => change(remove),
+        (None, _) => Ok(()),
+    }
+}
+
+/// A test fails if its device or module is missing. The need is not met then.
+fn is_met(commands: &Commands) -> anyhow::Result<bool> {
+    let stdout = output(&commands.test)?.stdout;
+    let is_expected = |line: &str| commands.expected.as_ref().map_or(!line.is_empty(), |it| it == line);
+    Ok(String::from_utf8_lossy(&stdout).lines().map(str::trim).any(is_expected))
+}
+
+/// Returns the value that the change would overwrite.
+fn current_value(commands: &Commands) -> anyhow::Result<Option<String>> {
+    let Some(replaced) = &commands.replaces else { return Ok(None) };
+    // The next hops of a route are on indented lines. Only the first route is replaced.
+    let text = succeed(&replaced.read)?.replace("\n\t", " ");
+    let words = |line: &str| {
+        line.split_whitespace().filter(|word| !ROUTE_STATES.contains(word)).collect::<Vec<_>>().join(" ")
+    };
+    Ok(text.lines().next().map(words))
+}
+
+fn change(command: &str) -> anyhow::Result<()> {
+    say(command);
+    succeed(command).map(drop)
+}
+
+fn succeed(command: &str) -> anyhow::Result<String> {
+    let Output { status, stdout, stderr } = output(command)?;
+    let message = String::from_utf8_lossy(&stderr);
+    // Some versions of sysctl only print a message if they may not write.
+    let was_ignored = command.starts_with("sysctl") && !message.is_empty();
+    ensure!(status.success() && !was_ignored, "`{command}` failed: {}", message.trim());
+    Ok(String::from_utf8_lossy(&stdout).into_owned())
+}
+
+fn output(command: &str) -> anyhow::Result<Output> {
+    let mut words = command.split(' ');
+    let program = words.next().unwrap_or_default();
+    Command::new(program)
+        .args(words)
+        .output()
+        .with_context(|| format!("run {program}, which must be in PATH"))
+}
+
+/// A closed pipe or terminal must not stop the changes halfway.
+fn say(line: &str) {
+    let _ = writeln!(io::stdout(), "{line}");
+}

@@ -1,0 +1,164 @@
+//! The commands that test, meet and undo each need. Scripts, files and `--apply` use the same ones.
+//!
+//! A command is a line of words that mean nothing to a shell, so it can also run without one.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
+use super::needs::{Need, Needs};
+
+/// udev applies the files in `sysctl.d` to a new device. That could overwrite a sysctl that was set too early.
+pub(super) const WAIT_FOR_UDEV: &str = "udevadm settle --timeout=5";
+
+pub(super) struct Commands {
+    /// The comment in scripts.
+    pub(super) reason: &'static str,
+    /// Prints something if the need is met.
+    pub(super) test: String,
+    /// The line that `test` must print, if not any line will do.
+    pub(super) expected: Option<String>,
+    pub(super) change: String,
+    /// Reverses `change` if it has replaced nothing.
+    pub(super) remove: Option<String>,
+    pub(super) replaces: Option<Replaced>,
+}
+
+/// A value that a change overwrites.
+pub(super) struct Replaced {
+    /// Prints the value, if there is one.
+    pub(super) read: String,
+    /// Sets the value that is appended to it.
+    pub(super) write: String,
+}
+
+impl Commands {
+    fn new(reason: &'static str, test: String, change: String, remove: Option<String>) -> Self {
+        Self { reason, test, expected: None, change, remove, replaces: None }
+    }
+
+    fn sysctl(reason: &'static str, (name, value): (String, u8)) -> Self {
+        let (read, write) = (format!("sysctl -n {name}"), format!("sysctl -qw {name}="));
+        let commands = Self::new(reason, read.clone(), format!("{write}{value}"), None);
+        Self { expected: Some(value.to_string()), replaces: Some(Replaced { read, write }), ..commands }
+    }
+}
+
+impl Need {
+    /// The name and the value, if this is a sysctl.
+    pub(super) fn sysctl(&self) -> Option<(String, u8)> {
+        let (device, key, value) = match self {
+            Self::ArpIgnore => ("all", "arp_ignore", 1),
+            Self::ArpAnnounce => ("all", "arp_announce", 2),
+            Self::LooseFilter { device } => (device.as_str(), "rp_filter", 2),
+            _ => return None,
+        };
+        Some((format!("net.ipv4.conf.{device}.{key}"), value))
+    }
+
+    pub(super) fn commands(&self) -> Commands {
+        let sysctl = |reason| Commands::sysctl(reason, self.sysctl().expect("the need is a sysctl"));
+        match self {
+            // It stays loaded: to unload it would delete the tunnels of all network namespaces.
+            Self::Module(name) => Commands::new(
+                "Load the drivers of the tunnel.",
+                format!("ls -d /sys/module/{name}"),
+                format!("modprobe {name}"),
+                None,
+            ),
+            Self::Device { name, kind, options } => Commands::new(
+                "This device unpacks the packets from the director.",
+                format!("ip link show dev {name}"),
+                format!("ip link add {name} type {kind} {}", options.as_deref().unwrap_or("local any")),
+                Some(format!("ip link delete {name}")),
+            ),
+            Self::ArpIgnore | Self::ArpAnnounce => {
+                sysctl("Only the director may use the VIP in ARP. This must come before the VIP.")
+            }
+            Self::LooseFilter { .. } => sysctl(
+                "Accept packets from the tunnel, although the route to the client uses another interface.",
+            ),
+            Self::Up { device } => Commands::new(
+                "The device receives only while it is up.",
+                format!("ip link show dev {device} up"),
+                format!("ip link set {device} up"),
+                Some(format!("ip link set {device} down")),
+            ),
+            Self::GuePort { port, is_ipv6 } => {
+                let family = if *is_ipv6 { " -6" } else { "" };
+                let listener = format!("port {port} gue{family}");
+                let commands = Commands::new(
+                    "Receive GUE on this UDP port, with or without checksums.",
+                    "ip fou show".to_owned(),
+                    format!("ip fou add {listener}"),
+                    Some(format!("ip fou del port {port}{family}")),
+                );
+                Commands { expected: Some(listener), ..commands }
+            }
+            Self::Vip { device, address } => {
+                // The kernel avoids a deprecated address as the source of its own connections.
+                let flags = if address.is_ipv6() { " nodad preferred_lft 0" } else { "" };
+                let host = IpNet::from(*address);
+                Commands::new(
+                    "Accept packets for the VIP.",
+                    format!("ip address show dev {device} to {address}"),
+                    format!("ip address add {host} dev {device}{flags}"),
+                    Some(format!("ip address delete {host} dev {device}")),
+                )
+            }
+            Self::Gateway(gateway) => default_route(*gateway),
+        }
+    }
+
+    /// A line for the shell that meets the need, and can run again.
+    pub(super) fn shell(&self) -> String {
+        match self.commands() {
+            Commands { change, replaces: Some(_), .. } => change,
+            Commands { test, expected: Some(line), change, .. } => {
+                format!("{test} | grep -qx '{line}' || {change}")
+            }
+            Commands { test, change, .. } => format!("{test} 2>/dev/null | grep -q . || {change}"),
+        }
+    }
+}
+
+/// The route has the best metric, so those from DHCP and router advertisements can usually stay.
+fn default_route(gateway: IpAddr) -> Commands {
+    // For IPv6, 0 stands for 1024.
+    let (route, metric) = if gateway.is_ipv4() { ("ip -4 route", 0) } else { ("ip -6 route", 1) };
+    let ours = format!("default via {gateway} metric {metric}");
+    let commands = Commands::new(
+        "Replies must pass the director. This can end connections from other networks, also that of ssh.",
+        format!("{route} show {ours}"),
+        format!("{route} replace {ours}"),
+        Some(format!("{route} delete {ours}")),
+    );
+    // `show` leaves out what it selects by.
+    let read = format!("{route} show default metric {metric}");
+    Commands {
+        replaces: Some(Replaced { read, write: format!("{route} replace metric {metric} ") }),
+        ..commands
+    }
+}
+
+pub(super) fn script(service: &str, needs: &Needs) -> String {
+    let mut lines = vec![format!(
+        "#!/bin/sh\n\
+         # Prepares a realserver of service {service} until it reboots; see --permanent. Run this there as root.\n\
+         set -e\n\
+         PATH=$PATH:/usr/sbin:/sbin"
+    )];
+    let mut last_reason = "";
+    for need in needs {
+        let reason = need.commands().reason;
+        if reason != last_reason {
+            lines.push(format!("\n# {reason}"));
+            last_reason = reason;
+        }
+        if matches!(need, Need::LooseFilter { .. }) {
+            lines.push(format!("{WAIT_FOR_UDEV} 2>/dev/null || true"));
+        }
+        lines.push(need.shell());
+    }
+    lines.join("\n") + "\n"
+}

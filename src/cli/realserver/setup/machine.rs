@@ -1,0 +1,79 @@
+//! What `--apply` must know about this machine before it changes anything.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use anyhow::{Context, bail, ensure};
+use nix::ifaddrs::getifaddrs;
+use nix::net::if_::InterfaceFlags;
+
+use super::needs::{Need, Needs};
+use crate::config::{Config, Role};
+use crate::state::{self, Found};
+
+pub(super) struct Machine {
+    pub(super) addresses: Vec<Address>,
+    /// Whether a daemon has objects in the kernel. They stay while it is stopped.
+    pub(super) has_director_state: bool,
+}
+
+pub(super) struct Address {
+    pub(super) ip: IpAddr,
+    pub(super) interface: String,
+    /// Whether other hosts find it by ARP or neighbour discovery.
+    pub(super) is_announced: bool,
+}
+
+impl Machine {
+    pub(super) fn read(state_directory: &Path) -> anyhow::Result<Self> {
+        let addresses = getifaddrs().context("list the addresses of this machine")?.filter_map(|entry| {
+            let socket = entry.address?;
+            let v4 = socket.as_sockaddr_in().map(|v4| v4.ip().into());
+            Some(Address {
+                ip: v4.or_else(|| socket.as_sockaddr_in6().map(|v6| v6.ip().into()))?,
+                is_announced: !entry
+                    .flags
+                    .intersects(InterfaceFlags::IFF_LOOPBACK | InterfaceFlags::IFF_NOARP),
+                interface: entry.interface_name,
+            })
+        });
+        let state = state::peek(state_directory)?;
+        Ok(Self {
+            addresses: addresses.collect(),
+            has_director_state: matches!(state, Found::State(state) if state.has_objects()),
+        })
+    }
+
+    pub(super) fn has(&self, ip: IpAddr) -> bool {
+        self.addresses.iter().any(|address| address.ip == ip)
+    }
+
+    /// With a VIP on `lo`, a director would keep packets for the owner. A default route to a VIP would cut it off from its clients.
+    pub(super) fn check_is_no_director(&self, config: &Config, needs: &Needs) -> anyhow::Result<()> {
+        const REMEDY: &str = "run --apply only on realservers that are not directors";
+        if needs.is_empty() {
+            return Ok(());
+        }
+        ensure!(
+            !self.has_director_state,
+            "this machine is a director: lvsd has configured its kernel; {REMEDY}"
+        );
+        let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes);
+        let mut directors = nodes.filter(|node| node.role == Role::Director);
+        if let Some(node) = directors.find(|node| node.links.iter().any(|link| self.has(*link))) {
+            bail!("this machine is the director {} in {}; {REMEDY}", node.name, config.path.display());
+        }
+        for Address { ip, interface, is_announced } in &self.addresses {
+            ensure!(
+                !needs.contains(&Need::Gateway(*ip)),
+                "this machine has the gateway {ip} on {interface}; {REMEDY}"
+            );
+            let is_vip = needs.iter().any(|need| matches!(need, Need::Vip { address, .. } if address == ip));
+            ensure!(
+                !(is_vip && *is_announced),
+                "this machine answers for the VIP {ip} on {interface}, as only a director may; if it is none, delete the address there"
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,163 @@
+//! `--permanent`: the files that meet the needs at each boot, as a script that writes them.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use clap::ValueEnum;
+use ipnet::IpNet;
+
+use super::needs::{LOOPBACK, Need, Needs, device_name};
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Manager {
+    Networkd,
+    Ifupdown,
+    Networkmanager,
+}
+
+/// The lines of each path.
+#[derive(Default)]
+struct Files(BTreeMap<String, Vec<String>>);
+
+impl Files {
+    /// Appends to a file, which begins with `head`.
+    fn add(&mut self, path: String, head: &str, lines: impl IntoIterator<Item = String>) {
+        self.0.entry(path).or_insert_with(|| head.lines().map(str::to_owned).collect()).extend(lines);
+    }
+}
+
+const INTERFACES: &str = "\
+# /etc/network/interfaces must have the line: source /etc/network/interfaces.d/*
+auto lo
+iface lo inet loopback";
+
+const UNIT: &str = "\
+# The network manager has no settings for some tunnels, such as GUE over IPv6 and GRE with checksums.
+[Unit]
+Description=Tunnel of a realserver
+Before=network.target
+
+[Install]
+WantedBy=multi-user.target
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes";
+
+pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
+    // ifupdown can be set to skip files with a dot in their name.
+    let name = format!("lvsd-{}", service.replace('.', "_"));
+    let unit = format!("/etc/systemd/system/{name}.service");
+    let mut files = Files::default();
+    let mut edits = Vec::new();
+    for need in needs {
+        if let Some((key, value)) = need.sysctl() {
+            files.add(format!("/etc/sysctl.d/90-{name}.conf"), "", [format!("{key} = {value}")]);
+        }
+        match (need, manager) {
+            (Need::Module(module), _) => {
+                files.add(format!("/etc/modules-load.d/{name}.conf"), "", [module.clone()])
+            }
+            (Need::Gateway(gateway), _) => edits.push(gateway_edit(manager, *gateway)),
+            // With the sysctls: without systemd, nothing sets them for a new device.
+            (_, Manager::Ifupdown) => {
+                files.add(
+                    format!("/etc/network/interfaces.d/{name}"),
+                    INTERFACES,
+                    [format!("    up {}", need.shell())],
+                );
+            }
+            (Need::ArpIgnore | Need::ArpAnnounce | Need::LooseFilter { .. }, _)
+            | (Need::Up { .. }, Manager::Networkd) => {}
+            (Need::Vip { device, address }, Manager::Networkd) => {
+                networkd_vip(&mut files, &name, device, *address)
+            }
+            (Need::Vip { device, address }, Manager::Networkmanager) if device == LOOPBACK => {
+                dummy_profile(&mut files, *address);
+            }
+            _ => files.add(unit.clone(), UNIT, [format!("ExecStart=/bin/sh -c \"{}\"", need.shell())]),
+        }
+    }
+
+    let mut parts = vec![format!(
+        "#!/bin/sh\n\
+         # Writes the files that prepare a realserver of service {service} from its next boot on. Run this there as root.\n\
+         set -e\n\
+         umask 022"
+    )];
+    parts.extend(files.0.iter().map(|(path, lines)| write_file(path, lines)));
+    if files.0.contains_key(&unit) {
+        parts.push(format!("systemctl enable {name}.service"));
+    }
+    if !edits.is_empty() {
+        parts.push(format!(
+            "cat >&2 <<'END'\n\
+             The gateway belongs to the existing configuration of the interface towards the director. Change it by hand:\n\
+             {}\n\
+             END\n\
+             exit 1",
+            edits.join("\n")
+        ));
+    }
+    parts.join("\n\n") + "\n"
+}
+
+fn write_file(path: &str, lines: &[String]) -> String {
+    let (directory, _) = path.rsplit_once('/').unwrap_or_default();
+    // NetworkManager ignores profiles that other users can read.
+    let mode = if path.ends_with(".nmconnection") { format!("\nchmod 600 {path}") } else { String::new() };
+    format!("mkdir -p {directory}\ncat >{path} <<'END'\n{}\nEND{mode}", lines.join("\n"))
+}
+
+/// networkd uses one file for each device, so each service adds its addresses in a drop-in.
+fn networkd_vip(files: &mut Files, name: &str, device: &str, address: IpAddr) {
+    let path = format!("/etc/systemd/network/50-lvsd-{device}.network");
+    let network = format!(
+        "# Only the first file that matches a device counts. If there is another one, move the drop-ins to it.\n\
+         [Match]\nName={device}\n\n\
+         [Link]\nRequiredForOnline=no\n\n\
+         [Network]\nKeepConfiguration=static\nLinkLocalAddressing=no"
+    );
+    let mut lines = vec!["[Address]".to_owned(), format!("Address={}", IpNet::from(address))];
+    if address.is_ipv6() {
+        lines.extend(["DuplicateAddressDetection=none", "PreferredLifetime=0"].map(str::to_owned));
+    }
+    files.add(format!("{path}.d/{name}.conf"), "", lines);
+    files.add(path, &network, []);
+}
+
+/// `lo` can have only one profile, and none before version 1.42. So each VIP gets a dummy device.
+fn dummy_profile(files: &mut Files, address: IpAddr) {
+    let (device, host) = (device_name(&address.to_string()), IpNet::from(address));
+    let (used, unused) = if address.is_ipv4() { ("ipv4", "ipv6") } else { ("ipv6", "ipv4") };
+    let profile = format!(
+        "[connection]\nid={device}\ntype=dummy\ninterface-name={device}\n\n\
+         [{used}]\nmethod=manual\naddress1={host}\n\n\
+         [{unused}]\nmethod=disabled"
+    );
+    files.add(format!("/etc/NetworkManager/system-connections/{device}.nmconnection"), &profile, []);
+}
+
+fn gateway_edit(manager: Manager, gateway: IpAddr) -> String {
+    let (family, stanza, automatic) = if gateway.is_ipv4() {
+        ("ipv4", "inet", "With DHCP, add UseGateway=no to [DHCPv4].")
+    } else {
+        ("ipv6", "inet6", "With router advertisements, add UseGateway=no to [IPv6AcceptRA].")
+    };
+    match manager {
+        Manager::Networkd => {
+            format!(
+                "- In [Network] of its .network file, replace the {family} gateway by Gateway={gateway}\n  {automatic}"
+            )
+        }
+        Manager::Ifupdown => format!(
+            "- To its {stanza} stanza in /etc/network/interfaces, add the line: up {}",
+            Need::Gateway(gateway).shell()
+        ),
+        Manager::Networkmanager => {
+            format!(
+                "- With a static address, run: nmcli connection modify PROFILE {family}.gateway {gateway}"
+            )
+        }
+    }
+}

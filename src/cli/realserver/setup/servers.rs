@@ -1,0 +1,210 @@
+//! Selects realservers of a service, and derives their needs from the configuration.
+
+use std::mem::discriminant;
+use std::net::IpAddr;
+
+use anyhow::{Context, bail, ensure};
+use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
+
+use super::Options;
+use super::machine::Machine;
+use super::needs::{self, Need, Needs};
+use crate::config::{Config, Vip, VirtualService};
+
+/// The realservers and the fallback of a service.
+pub(super) struct Servers<'a> {
+    config: &'a Config,
+    service: &'a VirtualService,
+    options: &'a Options,
+    /// The service as errors name it.
+    place: String,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Server<'a> {
+    name: &'a str,
+    address: IpAddr,
+    forward: Forward,
+}
+
+impl<'a> Server<'a> {
+    fn new(name: &'a str, endpoint: Endpoint, destination: Destination) -> Self {
+        Self { name, address: endpoint.address(), forward: destination.forward }
+    }
+}
+
+impl<'a> Servers<'a> {
+    pub(super) fn new(config: &'a Config, options: &'a Options) -> anyhow::Result<Self> {
+        let (path, name) = (config.path.display(), &options.service);
+        let service = config.services.iter().find(|service| service.name.as_str() == name);
+        let service = service.with_context(|| {
+            let names = list(config.services.iter().map(|service| service.name.as_str()));
+            format!("{path} has no service {name:?}; its services are: {names}")
+        })?;
+        let place = format!("service {name} in {path}");
+        match service.ids.first() {
+            None => bail!("{place} has no address and forwards nothing; name another service"),
+            Some(ServiceId::Address { .. }) => {
+                ensure!(options.vips.is_empty(), "{place} has its addresses in the file; take --vip out");
+            }
+            Some(&ServiceId::Mark { family, .. }) => {
+                if let Some(vip) = options.vips.iter().find(|vip| Family::from(**vip) != family) {
+                    bail!("{place} is for the other address family than {vip}; take this --vip out");
+                }
+            }
+        }
+        Ok(Self { config, service, options, place })
+    }
+
+    /// Returns the servers that the command names, or else all realservers if one script fits them.
+    pub(super) fn named_or_alike(&self) -> anyhow::Result<Vec<Server<'a>>> {
+        if !self.options.realservers.is_empty() {
+            return self.named();
+        }
+        let place = &self.place;
+        let all: Vec<_> = self.realservers().collect();
+        let first = all.first();
+        let first = first.with_context(|| format!("{place} has no realservers; `lvsd check` tells why"))?;
+        for server in &all {
+            // A machine with both families is listed once for each.
+            let peer = all.iter().find(|peer| peer.address.is_ipv4() == server.address.is_ipv4());
+            let peer = peer.filter(|_| discriminant(&first.forward) == discriminant(&server.forward));
+            let peer = peer.unwrap_or(first);
+            ensure!(
+                self.needs_of(peer)? == self.needs_of(server)?,
+                "{place}: the realservers {} and {} need different settings; name one: lvsd realserver setup {} {1}",
+                peer.name,
+                server.name,
+                self.service.name
+            );
+        }
+        Ok(all)
+    }
+
+    /// Returns the servers that the command names, or else all that have an address of the machine.
+    pub(super) fn on(&self, machine: &Machine) -> anyhow::Result<Vec<Server<'a>>> {
+        let place = &self.place;
+        let mut servers = self.named()?;
+        if let Some(Server { name, address, .. }) = servers.iter().find(|it| !machine.has(it.address)) {
+            bail!(
+                "{place}: this machine lacks {address}, the address of realserver {name}; run --apply there"
+            );
+        }
+        if servers.is_empty() {
+            servers.extend(self.all().filter(|server| machine.has(server.address)));
+        }
+        ensure!(
+            !servers.is_empty(),
+            "{place}: no realserver has an address of this machine; run --apply on one of: {}",
+            self.names()
+        );
+        Ok(servers)
+    }
+
+    /// Returns the needs of a machine that is all of these servers.
+    pub(super) fn needs(&self, servers: &[Server<'_>]) -> anyhow::Result<Needs> {
+        let mut needs = Needs::new();
+        for server in servers {
+            needs.extend(self.needs_of(server)?);
+        }
+        if let Some(conflict) = needs.iter().find_map(|one| needs.iter().find_map(|it| one.conflict(it))) {
+            bail!("{}: {conflict}", self.place);
+        }
+        Ok(needs)
+    }
+
+    fn realservers(&self) -> impl Iterator<Item = Server<'a>> {
+        self.service.realservers.iter().map(|it| Server::new(it.name.as_str(), it.endpoint, it.destination))
+    }
+
+    fn all(&self) -> impl Iterator<Item = Server<'a>> {
+        let fallback = self.service.fallback.map(|it| Server::new("fallback", it.endpoint, it.destination));
+        self.realservers().chain(fallback.filter(|server| server.forward != Forward::Local))
+    }
+
+    fn names(&self) -> String {
+        list(self.all().map(|server| server.name))
+    }
+
+    fn named(&self) -> anyhow::Result<Vec<Server<'a>>> {
+        let mut servers = Vec::new();
+        for name in &self.options.realservers {
+            let (count, address) = (servers.len(), name.parse().ok());
+            servers.extend(self.all().filter(|it| it.name == name || Some(it.address) == address));
+            ensure!(
+                servers.len() > count,
+                "{} has no realserver {name:?}; its realservers are: {}",
+                self.place,
+                self.names()
+            );
+        }
+        Ok(servers)
+    }
+
+    fn needs_of(&self, server: &Server<'_>) -> anyhow::Result<Needs> {
+        let address = server.address;
+        Ok(match server.forward {
+            Forward::Masquerade if !self.service.source_nat => self.gateways(server)?,
+            Forward::Route => {
+                let vips = self.vips()?.into_iter().filter(|vip| vip.is_ipv4() == address.is_ipv4());
+                vips.flat_map(needs::direct_routing).collect()
+            }
+            Forward::Tunnel(kind) => {
+                self.vips()?.into_iter().flat_map(|vip| needs::tunnel(kind, address, vip)).collect()
+            }
+            Forward::Masquerade | Forward::Local | Forward::Bypass => Needs::new(),
+        })
+    }
+
+    fn vips(&self) -> anyhow::Result<Vec<IpAddr>> {
+        let in_file = self.service.ids.iter().filter_map(|id| match id {
+            ServiceId::Address { endpoint, .. } => Some(endpoint.address()),
+            ServiceId::Mark { .. } => None,
+        });
+        let vips: Vec<_> = in_file.chain(self.options.vips.iter().copied()).collect();
+        ensure!(
+            !vips.is_empty(),
+            "{} has a firewall mark instead of addresses; add --vip ADDRESS for each address that clients connect to",
+            self.place
+        );
+        Ok(vips)
+    }
+
+    /// The gateway is the given one, or a VIP in the server's network. The addresses in `links` do not move with the service.
+    fn gateways(&self, server: &Server<'_>) -> anyhow::Result<Needs> {
+        let Server { name, address, .. } = *server;
+        let given = self.options.gateways.iter().filter(|gateway| gateway.is_ipv4() == address.is_ipv4());
+        let given: Needs = given.copied().map(Need::Gateway).collect();
+        if !given.is_empty() {
+            return Ok(given);
+        }
+        let in_network = |vip: &'a Vip| Some((vip, vip.addresses.iter().find(|net| net.contains(&address))?));
+        let candidates: Vec<_> = self.config.vips.iter().filter_map(in_network).collect();
+        // A single director owns all VIPs. With the first one, all its services have the same gateway.
+        let moves_with_service = |vip: &Vip| {
+            self.config.cluster.is_none()
+                || candidates.len() == 1
+                || vip.addresses.iter().any(|net| self.service.has_address(net.addr()))
+        };
+        let (_, gateway) = candidates.iter().find(|(vip, _)| moves_with_service(vip)).with_context(|| {
+            let count = if candidates.is_empty() { "no VIP is" } else { "several VIPs are" };
+            let which = if self.config.cluster.is_some() {
+                "a VIP there that moves with the service"
+            } else {
+                "the director's address there"
+            };
+            format!(
+                "{}: the gateway of realserver {name} is unknown, because {count} in the network of {address}; add --gateway with {which}",
+                self.place
+            )
+        })?;
+        Ok(Needs::from([Need::Gateway(gateway.addr())]))
+    }
+}
+
+fn list<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
+    const MAX_NAMES: usize = 10;
+    let mut shown: Vec<_> = names.by_ref().take(MAX_NAMES).collect();
+    shown.extend(names.next().map(|_| "..."));
+    if shown.is_empty() { "none".to_owned() } else { shown.join(", ") }
+}
