@@ -133,7 +133,8 @@ impl Record {
             let removed = if path.exists() { fs::remove_file(path) } else { Ok(()) };
             return removed.with_context(|| format!("delete {}", path.display()));
         }
-        write_atomically(path, &serde_json::to_vec_pretty(content)?).with_context(|| format!("write {}", path.display()))
+        write_atomically(path, &serde_json::to_vec_pretty(content)?)
+            .with_context(|| format!("write {}", path.display()))
     }
 }
 

@@ -66,7 +66,7 @@ impl Machine {
         for Address { ip, interface, is_announced } in &self.addresses {
             ensure!(
                 !needs.contains(&Need::Gateway(*ip)),
-                "this machine has the gateway {ip} on {interface}; {REMEDY}"
+                "this machine has the gateway {ip} on {interface}, as only a director may; if it is none, remove the address there, or use another --gateway"
             );
             let is_vip = needs.iter().any(|need| matches!(need, Need::Vip { address, .. } if address == ip));
             ensure!(

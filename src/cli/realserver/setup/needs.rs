@@ -54,6 +54,9 @@ impl Need {
                     "a machine has one default route, but both {one} and {other} would be its gateway; choose one with --gateway"
                 ))
             }
+            (Self::Gateway(gateway), Self::Vip { address, .. }) | (Self::Vip { address, .. }, Self::Gateway(gateway)) if gateway == address => {
+                Some(format!("{gateway} cannot be both the gateway of a machine and its VIP; use one forwarding method for it"))
+            }
             // The kernel does not select the device by the checksum, and the device drops packets of the other kind.
             (Self::Device { kind, options, .. }, Self::Device { kind: other, options: others, .. })
                 if kind == other && kind.ends_with("gre") && options.is_some() != others.is_some() =>

@@ -54,6 +54,11 @@ pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
         if let Some((key, value)) = need.sysctl() {
             files.add(format!("/etc/sysctl.d/90-{name}.conf"), "", [format!("{key} = {value}")]);
         }
+        if let (Need::Device { name, .. }, Manager::Networkmanager) = (need, manager) {
+            // When NetworkManager starts, it deletes the addresses of tunnels that it cannot describe.
+            let unmanaged = format!("[device-lvsd-{name}]\nmatch-device=interface-name:{name}\nmanaged=0");
+            files.add(format!("/etc/NetworkManager/conf.d/lvsd-{name}.conf"), &unmanaged, []);
+        }
         match (need, manager) {
             (Need::Module(module), _) => {
                 files.add(format!("/etc/modules-load.d/{name}.conf"), "", [module.clone()])

@@ -125,6 +125,7 @@ fn errors_have_place_cause_and_remedy() {
         ("mixed", ["near and behind need different", "lvsd realserver setup mixed behind"]),
         ("mixed far", ["no VIP is in the network of 10.9.0.21", "add --gateway"]),
         ("mixed near behind", ["one default route", "--gateway"]),
+        ("mixed near gre", ["both the gateway of a machine and its VIP", "one forwarding method"]),
         ("mixed gre sums", ["with or without checksums", "the same `checksum`"]),
     ];
     for (arguments, [cause, remedy]) in cases {
@@ -202,7 +203,14 @@ fn each_manager_gets_its_files() {
         ),
         (
             "mixed gue --permanent networkmanager",
-            &["[Service]", "set tunl0 up", "fou add", "/32 dev tunl0", "systemctl enable"],
+            &[
+                "interface-name:tunl0\nmanaged=0",
+                "[Service]",
+                "set tunl0 up",
+                "fou add",
+                "/32 dev tunl0",
+                "systemctl enable",
+            ],
         ),
         ("mixed behind --permanent networkd", &["Gateway=10.0.0.1\n", "exit 1"]),
         ("mixed behind --permanent ifupdown", &["up ip -4 route replace default via 10.0.0.1", "exit 1"]),
