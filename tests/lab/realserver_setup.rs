@@ -242,6 +242,24 @@ fn a_gateway_changes_only_if_no_other_service_needs_it() {
 }
 
 #[test]
+fn undo_restores_a_route_with_a_next_hop_object() {
+    let topology = Topology::new();
+    let realserver = BareRealserver::new(&topology, Forward::Nat, Family::V4);
+    let file = config(&service("web", VIP, 80, &realserver.toml()));
+    let ip = |arguments: &str| realserver.node.run(format!("ip {arguments}").split(' '));
+    ip("nexthop add id 1 via 10.9.9.9 dev eth0 onlink");
+    ip("nexthop add id 2 via fd00:73::9 dev eth0");
+    ip("nexthop add id 3 group 1/2");
+    for id in 1..=3 {
+        ip(&format!("route replace default nhid {id} proto static src {} mtu 1400", realserver.address));
+        let before = realserver.state();
+        realserver.apply(&file, "web");
+        realserver.undo("web");
+        assert_eq!(realserver.state(), before);
+    }
+}
+
+#[test]
 fn a_director_is_refused() {
     let topology = Topology::new();
     let services = service("web", VIP, 80, "{ address = '192.168.71.21', forward = 'dr' }");

@@ -164,10 +164,23 @@ fn current_value(commands: &Commands) -> anyhow::Result<Option<String>> {
     let Some(replaced) = &commands.replaces else { return Ok(None) };
     // The next hops of a route are on indented lines. Only the first route is replaced.
     let text = succeed(&replaced.read)?.replace("\n\t", " ");
-    let words = |line: &str| {
-        line.split_whitespace().filter(|word| !ROUTE_STATES.contains(word)).collect::<Vec<_>>().join(" ")
-    };
-    Ok(text.lines().next().map(words))
+    Ok(text.lines().next().map(writable))
+}
+
+/// Leaves out what `ip route replace` refuses. A route with `nhid` is shown with the next hops of that object.
+fn writable(value: &str) -> String {
+    let has_object = value.contains(" nhid ");
+    let mut words = value.split_whitespace().filter(|word| !ROUTE_STATES.contains(word));
+    let mut kept = Vec::new();
+    while let Some(word) = words.next() {
+        match word {
+            "nexthop" if has_object => break,
+            "via" | "dev" if has_object => _ = words.find(|word| *word != "inet6"),
+            "onlink" if has_object => {}
+            _ => kept.push(word),
+        }
+    }
+    kept.join(" ")
 }
 
 fn change(command: &str) -> anyhow::Result<()> {
