@@ -260,6 +260,30 @@ fn undo_restores_a_route_with_a_next_hop_object() {
 }
 
 #[test]
+fn the_script_leaves_a_route_that_has_the_gateway() {
+    let topology = Topology::new();
+    let realserver = BareRealserver::new(&topology, Forward::Nat, Family::V4);
+    let file = config(&service("web", VIP, 80, &realserver.toml()));
+    realserver.node.run("ip route replace default via 192.168.73.1 mtu 1400".split(' '));
+    let before = realserver.state();
+
+    realserver.node.run(["sh", "-c", &stdout(&realserver.setup(&file, &["web"]))]);
+    assert_eq!(realserver.state(), before);
+}
+
+#[test]
+fn the_script_adds_no_vip_if_sysctl_ignores_a_write() {
+    const SYSCTL: &str = r#"sysctl() { [ "$1" != -n ] || command sysctl "$@"; }"#;
+    let topology = Topology::new();
+    let realserver = BareRealserver::new(&topology, Forward::Dr, Family::V4);
+    let file = config(&service("web", VIP, 80, &realserver.toml()));
+    let script = format!("{SYSCTL}\n{}", stdout(&realserver.setup(&file, &["web"])));
+
+    let status = realserver.node.enter(|| Command::new("sh").args(["-c", &script]).status()).unwrap();
+    assert!(!status.success() && !realserver.node.has_address("lo", VIP));
+}
+
+#[test]
 fn a_director_is_refused() {
     let topology = Topology::new();
     let services = service("web", VIP, 80, "{ address = '192.168.71.21', forward = 'dr' }");

@@ -113,7 +113,10 @@ impl Need {
     /// A line for the shell that meets the need, and can run again.
     pub(super) fn shell(&self) -> String {
         match self.commands() {
-            Commands { change, replaces: Some(_), .. } => change,
+            // The status of sysctl does not tell: some versions succeed although they may not write.
+            Commands { test, expected: Some(value), change, replaces: Some(_), .. } => {
+                format!("{change} || true; {test} | grep -qx {value}")
+            }
             Commands { test, expected: Some(line), change, .. } => {
                 format!("{test} | grep -qx '{line}' || {change}")
             }

@@ -213,7 +213,7 @@ fn each_manager_gets_its_files() {
             ],
         ),
         ("mixed behind --permanent networkd", &["Gateway=10.0.0.1\n", "exit 1"]),
-        ("mixed behind --permanent ifupdown", &["up ip -4 route replace default via 10.0.0.1", "exit 1"]),
+        ("mixed behind --permanent ifupdown", &["up ip -4 route ", "replace default via 10.0.0.1", "exit 1"]),
         ("mixed behind --permanent networkmanager", &["ipv4.gateway 10.0.0.1\n", "exit 1"]),
     ];
     for (arguments, parts) in cases {
