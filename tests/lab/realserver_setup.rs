@@ -15,6 +15,7 @@ use crate::{
     realserver::{Forward, endpoint},
     responder::Responder,
     topology::{Topology, VIP, VIP6, config},
+    wait::until,
 };
 
 /// A realserver that answers with its name on TCP port 80, but is not prepared for its forwarding method.
@@ -281,6 +282,37 @@ fn the_script_adds_no_vip_if_sysctl_ignores_a_write() {
 
     let status = realserver.node.enter(|| Command::new("sh").args(["-c", &script]).status()).unwrap();
     assert!(!status.success() && !realserver.node.has_address("lo", VIP));
+}
+
+#[test]
+fn networkd_keeps_the_addresses_of_another_file_for_the_device() {
+    const OTHER: &str = "192.0.2.99";
+    let topology = Topology::new();
+    // It sorts after lvsd's file, before it, or is for another device.
+    for (path, device) in [
+        ("etc/systemd/network/lo", "lo"),
+        ("run/systemd/network/10-netplan-lo", "lo"),
+        ("etc/systemd/network/10-low", "low"),
+    ] {
+        let realserver = BareRealserver::new(&topology, Forward::Dr, Family::V4);
+        let file = config(&service("web", VIP, 80, &realserver.toml()));
+        let script = stdout(&realserver.setup(&file, &["web", "--permanent", "networkd"])).repeat(2);
+        // With a read-only /sys, networkd does not wait for udev.
+        let boot = format!(
+            "set -e
+            for directory in /run /etc/systemd /etc/sysctl.d; do mount -t tmpfs none $directory; done
+            mount -t sysfs -o ro none /sys
+            mkdir -p /etc/systemd/network /run/systemd/network
+            printf '[Match]\\nName={device}\\n[Network]\\nAddress={OTHER}/32\\n' >/{path}.network
+            {script}
+            exec /lib/systemd/systemd-networkd"
+        );
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", &boot]);
+        let _networkd = realserver.node.spawn("networkd", command);
+        let has = |address| realserver.node.has_address("lo", address);
+        until(&format!("lo has its addresses with /{path}"), || has(VIP) && has(OTHER) == (device == "lo"));
+    }
 }
 
 #[test]

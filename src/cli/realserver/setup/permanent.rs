@@ -45,10 +45,12 @@ Type=oneshot
 RemainAfterExit=yes";
 
 pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
-    // ifupdown can be set to skip files with a dot in their name.
-    let name = format!("lvsd-{}", service.replace('.', "_"));
-    let unit = format!("/etc/systemd/system/{name}.service");
+    // ifupdown can be set to skip files with a dot in their name. No two services may get the same name.
+    let name = format!("lvsd-{}", service.replace('_', "__").replace('.', "_-"));
+    // The package has lvsd-witness.service.
+    let unit = format!("/etc/systemd/system/{name}-tunnel.service");
     let mut files = Files::default();
+    let mut networkd_vips = BTreeMap::<_, Vec<_>>::new();
     let mut edits = Vec::new();
     for need in needs {
         if let Some((key, value)) = need.sysctl() {
@@ -75,7 +77,7 @@ pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
             (Need::ArpIgnore | Need::ArpAnnounce | Need::LooseFilter { .. }, _)
             | (Need::Up { .. }, Manager::Networkd) => {}
             (Need::Vip { device, address }, Manager::Networkd) => {
-                networkd_vip(&mut files, &name, device, *address)
+                networkd_vips.entry(device).or_default().extend(networkd_address(*address));
             }
             (Need::Vip { device, address }, Manager::Networkmanager) if device == LOOPBACK => {
                 dummy_profile(&mut files, *address);
@@ -91,8 +93,9 @@ pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
          umask 022"
     )];
     parts.extend(files.0.iter().map(|(path, lines)| write_file(path, lines)));
+    parts.extend(networkd_vips.iter().map(|(device, lines)| networkd_drop_in(&name, device, lines)));
     if files.0.contains_key(&unit) {
-        parts.push(format!("systemctl enable {name}.service"));
+        parts.push(format!("systemctl enable {name}-tunnel.service"));
     }
     if !edits.is_empty() {
         parts.push(format!(
@@ -115,20 +118,30 @@ fn write_file(path: &str, lines: &[String]) -> String {
 }
 
 /// networkd uses one file for each device, so each service adds its addresses in a drop-in.
-fn networkd_vip(files: &mut Files, name: &str, device: &str, address: IpAddr) {
-    let path = format!("/etc/systemd/network/50-lvsd-{device}.network");
+fn networkd_drop_in(name: &str, device: &str, lines: &[String]) -> String {
+    const DIRECTORY: &str = "/etc/systemd/network";
     let network = format!(
         "# Only the first file that matches a device counts. If there is another one, move the drop-ins to it.\n\
          [Match]\nName={device}\n\n\
          [Link]\nRequiredForOnline=no\n\n\
          [Network]\nKeepConfiguration=static\nLinkLocalAddressing=no"
     );
+    format!(
+        "# networkd uses only the first file that matches a device. A second one would hide it, or be ignored.\n\
+         network=$(grep -lsx ' *Name *= *{device} *' {DIRECTORY}/*.network /run/systemd/network/*.network |\n    \
+         sed 's,.*/,,' | LC_ALL=C sort | head -n 1)\n\
+         if [ -z \"$network\" ]; then\nnetwork=50-lvsd-{device}.network\n{}\nfi\n{}",
+        write_file(&format!("{DIRECTORY}/\"$network\""), &[network]),
+        write_file(&format!("{DIRECTORY}/\"$network\".d/{name}.conf"), lines)
+    )
+}
+
+fn networkd_address(address: IpAddr) -> Vec<String> {
     let mut lines = vec!["[Address]".to_owned(), format!("Address={}", IpNet::from(address))];
     if address.is_ipv6() {
         lines.extend(["DuplicateAddressDetection=none", "PreferredLifetime=0"].map(str::to_owned));
     }
-    files.add(format!("{path}.d/{name}.conf"), "", lines);
-    files.add(path, &network, []);
+    lines
 }
 
 /// `lo` can have only one profile, and none before version 1.42. So each VIP gets a dummy device.

@@ -176,7 +176,7 @@ fn each_manager_gets_its_files() {
             &[
                 "cat >/etc/sysctl.d/90-lvsd-dr.conf <<'END'\nnet.ipv4.conf.all.arp_ignore = 1\n",
                 "[Match]\nName=lo\n",
-                "50-lvsd-lo.network.d/lvsd-dr.conf <<'END'\n[Address]\nAddress=192.0.2.10/32\n[Address]\nAddress=2001:db8::10/128\n",
+                "\"$network\".d/lvsd-dr.conf <<'END'\n[Address]\nAddress=192.0.2.10/32\n[Address]\nAddress=2001:db8::10/128\n",
             ],
         ),
         (
@@ -192,8 +192,8 @@ fn each_manager_gets_its_files() {
             &[
                 "lvsd-mixed.conf <<'END'\nfou\nipip\n",
                 "tunl0.rp_filter = 2",
-                "Name=tunl0",
                 "fou add",
+                "Name=tunl0",
                 "systemctl enable",
             ],
         ),
@@ -219,4 +219,16 @@ fn each_manager_gets_its_files() {
     for (arguments, parts) in cases {
         assert_in_order(&printed(FILE, arguments), parts);
     }
+}
+
+#[test]
+fn no_service_overwrites_the_files_of_another_or_of_the_package() {
+    let paths = |name: &str, manager: &str| {
+        let file = FILE.replace("\"mixed\"", &format!("{name:?}"));
+        let script = printed(&file, &format!("{name} gue --permanent {manager}"));
+        script.lines().filter(|line| line.starts_with("cat >")).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let (dot, underscore) = (paths("a.b", "ifupdown"), paths("a_b", "ifupdown"));
+    assert!(!dot.is_empty() && dot.iter().all(|path| !underscore.contains(path)), "{dot:?}");
+    assert!(!paths("witness", "networkd").concat().contains("/lvsd-witness.service"));
 }
