@@ -2,6 +2,7 @@
 
 mod authentication;
 mod cib;
+mod doctor;
 mod log;
 mod openapi;
 mod pages;
@@ -40,6 +41,7 @@ use openapi::ApiRouter;
 use server::{Limits, serve};
 
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
+pub use doctor::DoctorQuery;
 pub use log::LogLevelQuery;
 pub use realserver::{OverrideQuery, RealserverState, parse_duration};
 pub use status::{EventQuery, StatusApi};
@@ -230,6 +232,7 @@ fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiR
             |ManageQuery { vip, force }, reply| Request::ManageVip { vip, force, reply },
         )
         .merge(cib::router())
+        .merge(doctor::router())
         .merge(log::router())
         .with_state(Control { director, xml });
     commands.merge(read_only(status, LOCAL))

@@ -4,6 +4,7 @@ mod check;
 mod cib;
 mod client;
 mod compare;
+mod doctor;
 mod events;
 mod explain;
 mod import;
@@ -91,6 +92,11 @@ enum Command {
     ///
     /// Exit status: 0 healthy, 2 problems, 1 no answer.
     Status(status::Options),
+    /// Examine this director, its peers and the path to each realserver.
+    ///
+    /// Each finding says what is wrong, what clients notice, and the command that corrects it. Exit status: 0 no findings, 2 findings,
+    /// 1 error.
+    Doctor(doctor::Options),
     /// Drain, disable or enable a realserver, set its weight, or set up its network.
     ///
     /// All but `setup` override the file and the checks on all directors of the cluster, also after restarts.
@@ -189,6 +195,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Release { vips: true } => operator::release_vips(),
         Command::Release { vips: false } => operator::release(&socket),
         Command::Status(options) => status::status(&socket, &options),
+        Command::Doctor(options) => doctor::doctor(&socket, options),
         Command::Realserver { command } => realserver::run(&socket, command),
         Command::Node { command } => operator::node(&socket, command),
         Command::Vip { command } => operator::vip(&socket, command),

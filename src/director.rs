@@ -5,6 +5,7 @@
 mod alerts;
 mod cluster;
 mod discovery;
+mod doctor;
 mod health;
 mod overrides;
 mod paths;
@@ -33,7 +34,7 @@ use crate::cluster::{self as cluster_thread, ClusterEvent};
 use crate::config::Config;
 use crate::discovery::{Discovery, Lookup};
 use crate::events::{Cause, Events};
-use crate::health::{HealthTracker, Key};
+use crate::health::{HealthTracker, Key, PathMonitors};
 use crate::kernel::{self, Counters, KernelState};
 use crate::liveness::{Component, IDLE_REPORT_INTERVAL, Liveness, REPORT_INTERVAL};
 use crate::nat::{NatEvent, RulesThread};
@@ -42,7 +43,7 @@ use crate::overview::ProblemStarts;
 use crate::reconcile::Reconciler;
 use crate::routed_vips::RoutedVips;
 use crate::state::Store;
-use crate::status::{ActiveConfig, Status};
+use crate::status::{ActiveConfig, Diagnosis, Status};
 
 pub use cluster::cib::CibSession;
 pub use cluster::handover_timeout;
@@ -79,6 +80,7 @@ enum Wakeup {
     Cluster(Option<NextEvent>),
     Nat(NatEvent),
     Drift,
+    Examined(Option<Diagnosis>),
     Timeout,
     ThreadEnd(&'static str),
     /// Overrides, readiness, routed VIPs or programs need new decisions, with which each round begins.
@@ -97,6 +99,9 @@ pub struct Director {
     overrides: Overrides,
     health: HealthTracker,
     checks: Checks,
+    /// Those that `checks` has.
+    path_monitors: PathMonitors,
+    examination: Option<doctor::Running>,
     reconciler: Reconciler,
     routed_vips: RoutedVips,
     alerts: Alerts,
@@ -151,6 +156,8 @@ impl Director {
             overrides: Overrides::default(),
             health: HealthTracker::default(),
             checks,
+            path_monitors: PathMonitors::new(),
+            examination: None,
             reconciler: Reconciler::new(kernel, nat.rules.clone(), Arc::clone(&store), events.clone())?,
             routed_vips: RoutedVips::default(),
             nat,
@@ -189,7 +196,7 @@ impl Director {
             self.liveness.report(Component::Director);
             match wakeup {
                 Wakeup::Request(request) => {
-                    if let ControlFlow::Break(result) = self.on_request(request).await {
+                    if let ControlFlow::Break(result) = Box::pin(self.on_request(request)).await {
                         return result;
                     }
                 }
@@ -201,6 +208,7 @@ impl Director {
                 Wakeup::Cluster(None) => return Err(self.on_cluster_end()),
                 Wakeup::Nat(event) => event.record(&self.events),
                 Wakeup::Drift => self.reconciler.on_change(&self.config, self.health.decisions()),
+                Wakeup::Examined(diagnosis) => Box::pin(self.finish_examination(diagnosis)).await,
                 Wakeup::Timeout => self.on_timeout(Instant::now()).await,
                 Wakeup::ThreadEnd(name) => return Err(self.on_thread_end(name).await),
                 Wakeup::Update => {}
@@ -221,6 +229,7 @@ impl Director {
             changes = self.checks.changes.recv() => changes.map_or(Wakeup::ThreadEnd("checks"), Wakeup::Health),
             lookup = self.discovery.next() => Wakeup::Lookup(lookup),
             event = cluster::next_event(&mut self.cluster) => Wakeup::Cluster(event),
+            diagnosis = doctor::end(&mut self.examination) => Wakeup::Examined(diagnosis),
             () = recovery_change => Wakeup::Update,
             () = routes_change => Wakeup::Update,
             () = self.vip_programs.next_end() => Wakeup::Update,
@@ -250,6 +259,7 @@ impl Director {
         if self.alerts.next_timeout().is_some_and(|due| due <= now) {
             self.check_alerts(now).await;
         }
+        Box::pin(self.clean_up_examination()).await;
         self.on_health_timeout(now);
         self.reconciler.on_timeout(now, &self.config, self.health.decisions());
     }

@@ -86,6 +86,8 @@ pub struct HealthTracker {
     serving_sets: BTreeMap<Name, ServingSet<Name>>,
     decisions: Decisions,
     services: BTreeMap<Name, ServiceHealth>,
+    /// The realservers whose checks fail here because the owner of a VIP does not reach them through it.
+    pub broken_at_owners: BTreeSet<Endpoint>,
 }
 
 /// The state of a service as a whole.
@@ -123,7 +125,7 @@ impl ServiceHealth {
             _ if spared > 0 => (
                 ServiceState::Panic,
                 format!(
-                    "{spared} of {serving} serving realservers fail, but are kept because none answers through the vip"
+                    "{spared} of {serving} serving realservers fail, but are kept because none passes through the vip"
                 ),
             ),
             _ if held > 0 => (
@@ -270,7 +272,7 @@ impl HealthTracker {
                 continue;
             }
             if service.checks_via_vip() {
-                self.spare(service);
+                self.spare(service, overrides);
             }
             let mut spared = Vec::new();
             let members = service.realservers.iter().map(|realserver| {
@@ -421,12 +423,14 @@ impl HealthTracker {
     #[must_use]
     pub fn connectivity(&self, cluster: Option<&Cluster>) -> (Connectivity, Option<NotReady>) {
         let (mut all, mut up, mut unknown, mut known_monitors) = (0, 0, false, 0);
-        for (key, HealthRecord { health, path, .. }) in &self.records {
+        for (key, HealthRecord { health, path, endpoint, .. }) in &self.records {
             match key {
                 Key::Realserver(..) => {
                     all += 1;
                     // Only the owner may see a broken path, and so would the next one.
-                    up += usize::from(*health == Health::Up || path.is_some());
+                    let is_broken =
+                        path.is_some() || endpoint.is_some_and(|it| self.broken_at_owners.contains(&it));
+                    up += usize::from(*health == Health::Up || is_broken);
                     unknown |= *health == Health::Unknown;
                 }
                 Key::Monitor(..) => known_monitors += usize::from(*health != Health::Unknown),

@@ -7,6 +7,7 @@ mod counters;
 mod expiry;
 #[cfg(test)]
 pub mod fake;
+pub mod host;
 mod ipvs_changes;
 pub mod lease_filter;
 mod linux;
@@ -36,7 +37,10 @@ use tokio::sync::watch;
 use crate::config::Interface;
 use crate::liveness::{Component, Liveness};
 
+pub use conflicts::who_has;
 pub use counters::{Counters, DestinationCounters, ServiceCounters};
+pub use expiry::connections;
+pub use host::Host;
 pub use linux::{ADVERTISED_LIFETIME, Linux, OpenError};
 pub use rtnetlink::{Link, Route};
 pub use state::{
@@ -82,6 +86,11 @@ pub trait Kernel: Send + 'static {
 
     /// How packets of this machine get to these addresses, in the same order.
     fn routes(&mut self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError>;
+
+    /// The settings that lvsd does not manage, also those of these interfaces.
+    fn host(&self, _interfaces: &BTreeSet<&Interface>) -> Host {
+        Host::default()
+    }
 
     /// Looks for other hosts with these addresses, while this machine has them. [`has_changed`](Self::has_changed) finds them.
     fn detect_conflicts(&mut self, vips: BTreeSet<InterfaceAddress>);

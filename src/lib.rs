@@ -12,6 +12,7 @@ mod compatibility;
 pub mod daemon;
 pub mod director;
 pub mod discovery;
+pub mod doctor;
 pub mod events;
 pub mod health;
 pub mod heap;

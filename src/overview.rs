@@ -7,6 +7,7 @@ mod services;
 mod snapshot;
 mod vips;
 
+use crate::doctor;
 use crate::status::{ActiveConfig, Health, Status, summary};
 
 pub(crate) use cluster::ClusterSnapshot;
@@ -27,6 +28,7 @@ pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         health: Health::Ok,
         problems: Vec::new(),
+        findings: Vec::new(),
         config: ActiveConfig {
             error: snapshot.rejected.map(|(_, why)| why.clone()),
             ..snapshot.file.clone()
@@ -39,5 +41,6 @@ pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status,
     };
     let (problems, starts) = problems::find(snapshot, &status, starts);
     let health = problems.first().map_or(Health::Ok, |problem| problem.severity);
-    (Status { health, problems, ..status }, starts)
+    let findings = doctor::findings(snapshot.config, &status, &snapshot.host);
+    (Status { health, problems, findings, ..status }, starts)
 }

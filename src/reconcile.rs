@@ -29,7 +29,8 @@ use crate::events::{Cause, Events, Kind};
 use crate::health::{Decisions, PathMonitors};
 use crate::kernel::announcement_schedule::AnnouncementSchedule;
 use crate::kernel::{
-    self, ADVERTISED_LIFETIME, Counters, Failure, KernelChange, KernelError, KernelState, Routes, Sysctl,
+    self, ADVERTISED_LIFETIME, Counters, Failure, Host, KernelChange, KernelError, KernelState, Routes,
+    Sysctl,
 };
 use crate::liveness::Liveness;
 use crate::nat::{RuleSet, Rules};
@@ -38,6 +39,7 @@ use crate::state::{Found, State, Store, StoreError};
 
 use desired::{Desired, desired, sysctls};
 use expiry::Expiry;
+use path_checks::Hops;
 use paths::{Obstacle, Paths};
 
 pub use apply::ApplyError;
@@ -176,6 +178,19 @@ impl Reconciler {
     #[must_use]
     pub fn has_new_paths(&self) -> bool {
         self.has_moved && !self.state.path_slots.is_empty()
+    }
+
+    /// The settings that lvsd does not manage, for the interfaces that lead to clients and realservers.
+    #[must_use]
+    pub fn host(&self, config: &Config) -> Host {
+        let of_vips = config.vips.iter().map(|vip| &vip.interface);
+        self.kernel.lock().host(&of_vips.chain(&self.paths.egress).collect())
+    }
+
+    /// The interfaces that lead to the realservers that are checked through a VIP.
+    #[must_use]
+    pub fn hops(&self) -> &Hops {
+        &self.paths.hops
     }
 
     /// The counters of the IPVS table.

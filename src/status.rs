@@ -6,6 +6,7 @@ pub mod charts;
 pub mod cluster;
 pub mod explain;
 pub(crate) mod filter;
+mod finding;
 pub mod format;
 mod former_names;
 pub mod history;
@@ -32,6 +33,7 @@ use crate::config::Config;
 use cluster::{Announced, Cluster, Conflict, LeaseState};
 use summary::Traffic;
 
+pub use finding::{Diagnosis, Finding};
 pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -48,6 +50,9 @@ pub struct Status {
     pub health: Health,
     /// The highest severity comes first.
     pub problems: Vec<Problem>,
+    /// What the cheap tests of `lvsd doctor` find. This does not change `health`.
+    #[serde(default)]
+    pub findings: Vec<Finding>,
     pub config: ActiveConfig,
     /// Null on a standalone director.
     #[serde(serialize_with = "former_names::serialize")]
@@ -74,6 +79,7 @@ impl Status {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             health: Health::Ok,
             problems: Vec::new(),
+            findings: Vec::new(),
             config: ActiveConfig::of(config, now),
             cluster: None,
             vips: Vec::new(),
@@ -279,6 +285,12 @@ impl Service {
     /// The realservers of the file.
     pub fn configured(&self) -> impl Iterator<Item = &Realserver> {
         self.realservers.iter().filter(|realserver| realserver.in_file)
+    }
+
+    /// Whether any realserver answers through the VIP.
+    #[must_use]
+    pub fn has_working_path(&self) -> bool {
+        self.realservers.iter().any(|it| it.path.as_ref().is_some_and(|path| path.works))
     }
 
     /// The traffic at all directors.

@@ -36,6 +36,7 @@ mod value;
 mod vip;
 mod warnings;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -101,6 +102,8 @@ pub struct Config {
     pub program_warnings: Vec<String>,
     /// Whether this is [for a witness](Self::for_witness).
     pub is_witness: bool,
+    /// The services that `lvsd doctor` examines now. They have checks through the VIP for all realservers.
+    pub examined: BTreeSet<Name>,
     /// The content of the file.
     pub text: Vec<u8>,
     /// The path of the file.

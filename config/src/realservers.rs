@@ -13,7 +13,6 @@ use crate::name::Name;
 use crate::pool::{RealserverList, RealserverSpec};
 use crate::report::{Problems, Reported};
 use crate::section::{At, Section, Unique, collect_all};
-use crate::service::has_address;
 use crate::value;
 
 /// A realserver of a service.
@@ -312,9 +311,10 @@ impl ServiceContext<'_> {
             (_, _, Some(foreign)) => {
                 (format!("{foreign} is not of the family of {label}"), "use an address of the other family")
             }
-            (Some(Some(_)), Some(address), _) if !has_address(self.ids, *address) => {
-                (format!("{address} is no address of {label}"), "take `address` out, or `via`")
-            }
+            (Some(Some(_)), Some(_), _) => (
+                format!("a check through the vip uses each address of {label}"),
+                "take `address` out, or `via`",
+            ),
             (Some(Some(0)), ..) if port.is_none() => {
                 (format!("{label} takes every port"), "add the `port` that the check connects to")
             }

@@ -3,7 +3,8 @@
 #![expect(unsafe_code, reason = "no safe function creates a link-layer socket address")]
 
 use std::io::{self, Read as _};
-use std::ops::Range;
+use std::net::IpAddr;
+use std::ops::{Range, RangeInclusive};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
 use socket2::{Domain, Protocol, SockAddr, SockAddrStorage, SockFilter, Socket, Type};
@@ -86,6 +87,26 @@ impl PacketListener {
         Self::open(interface, ALL, &packet_type_filter(OUTGOING..OUTGOING + 1))
     }
 
+    /// Listens for TCP and UDP from an address to some ports, before any firewall. It slows down all packets of the interface.
+    #[expect(clippy::cast_sign_loss, reason = "the kernel's headers define the offsets as signed")]
+    pub fn answers(interface: u32, source: IpAddr, ports: RangeInclusive<u16>) -> Result<Self, PacketError> {
+        // The last four bytes of the source, their offset, and that of the port after a header without options.
+        let (ethertype, [.., a, b, c, d], source_at, port_at) = match source {
+            IpAddr::V4(source) => ([0x08, 0x00], source.to_ipv6_mapped().octets(), 12, 22),
+            IpAddr::V6(source) => ([0x86, 0xdd], source.octets(), 20, 42),
+        };
+        let filter = [
+            SockFilter::new(LOAD_WORD, 0, 0, libc::SKF_NET_OFF as u32 + source_at),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 4, u32::from_be_bytes([a, b, c, d])),
+            SockFilter::new(LOAD_HALF, 0, 0, libc::SKF_NET_OFF as u32 + port_at),
+            SockFilter::new(JUMP_IF_AT_LEAST, 0, 2, u32::from(*ports.start())),
+            SockFilter::new(JUMP_IF_AT_LEAST, 1, 0, u32::from(*ports.end()) + 1),
+            SockFilter::new(RETURN, 0, 0, u32::MAX),
+            SockFilter::new(RETURN, 0, 0, 0),
+        ];
+        Self::open(interface, ethertype, &filter)
+    }
+
     fn open(interface: u32, ethertype: [u8; 2], filter: &[SockFilter]) -> Result<Self, PacketError> {
         let failed = |cause| PacketError::Listen { interface, cause };
         let socket = open_socket().map_err(PacketError::Open)?;
@@ -128,6 +149,8 @@ const OTHER_HOST: u32 = 3;
 const OUTGOING: u32 = 4;
 
 // Instructions of classic BPF, `Documentation/networking/filter.rst`.
+const LOAD_WORD: u16 = 0x20;
+const LOAD_HALF: u16 = 0x28;
 const LOAD_BYTE: u16 = 0x30;
 const JUMP_IF_EQUAL: u16 = 0x15;
 const JUMP_IF_AT_LEAST: u16 = 0x35;

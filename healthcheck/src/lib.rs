@@ -15,6 +15,8 @@ pub mod child;
 #[cfg(feature = "io")]
 mod dialer;
 mod expiry;
+#[cfg(feature = "io")]
+pub mod measure;
 mod monitor;
 #[cfg(feature = "io")]
 mod neighbour;

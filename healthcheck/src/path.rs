@@ -73,9 +73,16 @@ impl Slot {
         NonZeroU32::MIN.saturating_add(Self::FIRST_MARK - 1 + u32::from(self.0))
     }
 
-    /// All its ports, in an order that `random` determines. Those of the first 567 slots are above the ports that Linux chooses by default.
-    pub fn ports(self, random: u16) -> impl Iterator<Item = u16> {
+    /// Its ports.
+    #[must_use]
+    pub const fn range(self) -> RangeInclusive<u16> {
         let last = u16::MAX - self.0 * Self::PORTS;
+        last - (Self::PORTS - 1)..=last
+    }
+
+    /// All its ports, in an order that `random` determines. The first slots have the highest ones.
+    pub fn ports(self, random: u16) -> impl Iterator<Item = u16> {
+        let last = *self.range().end();
         (0..Self::PORTS).map(move |index| last - index.wrapping_add(random) % Self::PORTS)
     }
 }

@@ -8,7 +8,7 @@ mod exchange;
 mod exec;
 mod http;
 mod idle;
-mod ping;
+pub(crate) mod ping;
 mod smtp;
 mod tcp;
 mod tls;

@@ -253,7 +253,7 @@ impl fmt::Display for Reason {
             Self::Unchecked => "it serves until its first checks fail",
             Self::Failing => "its checks fail",
             Self::TooFewOthers => "its checks fail; it serves because too few others do",
-            Self::NoPathWorks => "its checks fail; it serves because no other one answers through the vip",
+            Self::NoPathWorks => "its checks fail; it serves because no other one passes through the vip",
             Self::Overridden => "it was taken out of service",
             Self::NoWeight => "its weight is 0",
             Self::Backup => "it is a backup; enough realservers with a better priority serve",

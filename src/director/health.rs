@@ -144,7 +144,7 @@ fn effect(before: Option<&MemberState>, after: Option<&MemberState>) -> &'static
     let serves = |state| matches!(entry(state), Some(TableEntry::Serving { .. }));
     match after {
         Some(MemberState { reason: Reason::NoPathWorks, .. }) => {
-            "kept until another one answers through the vip"
+            "kept until another one passes through the vip"
         }
         Some(MemberState { status: Status::Held, .. }) => "kept, because too few others serve",
         Some(MemberState { entry: TableEntry::Absent, .. }) if serves(before) => "removed",

@@ -1,30 +1,39 @@
 //! Keeps the checks through VIPs up to date, and reports what they find.
 
 use healthcheck::{Health, HealthChange, PathHealth};
+use ipvs::Endpoint;
 
 use super::Director;
+use crate::checks::BrokenPaths;
 use crate::events::{Cause, Kind};
 use crate::health::Key;
 
 impl Director {
     /// Checks what the configuration requires.
     pub(super) async fn watch(&mut self) {
-        let paths = self.reconciler.path_monitors(&self.config);
-        self.checks.watch(&self.config, &self.health, self.reconciler.observed(), &paths).await;
+        self.path_monitors = self.reconciler.path_monitors(&self.config);
+        self.checks.watch(&self.config, &self.health, self.reconciler.observed(), &self.path_monitors).await;
+    }
+
+    pub(super) async fn follow_paths(&mut self) {
+        if self.reconciler.path_monitors(&self.config) != self.path_monitors {
+            self.watch().await;
+        }
     }
 
     /// Follows the addresses and routes of this machine, and what the owners of other VIPs find. Without the VIP, a director cannot test
     /// the gateway of NAT, and a realserver that lacks the VIP may pass its checks on to the owner.
     pub(super) async fn update_paths(&mut self) {
-        if self.reconciler.has_new_paths() {
-            self.watch().await;
+        if self.examination.is_none() && self.reconciler.has_new_paths() {
+            self.follow_paths().await;
         }
         if let Some(member) = &self.cluster {
             let (summaries, kernel) = (member.handle.sync.summaries.others(), self.reconciler.observed());
             let broken = summaries.values().flat_map(|summary| &summary.broken_paths);
-            self.checks.set_broken_at_owners(
-                broken.filter(|(vip, _)| !kernel.is_local(vip.ip())).copied().collect(),
-            );
+            let broken: BrokenPaths = broken.filter(|(vip, _)| !kernel.is_local(vip.ip())).copied().collect();
+            let realservers = broken.iter().filter_map(|(_, it)| Endpoint::new(it.ip(), it.port()).ok());
+            self.health.broken_at_owners = realservers.collect();
+            self.checks.set_broken_at_owners(broken);
         }
     }
 

@@ -131,7 +131,7 @@ impl Director {
     }
 
     /// Compares a configuration with the current state.
-    fn plan(&self, config: &Config, cut: bool, cause: Cause) -> Result<ReloadPlan, Refusal> {
+    pub(super) fn plan(&self, config: &Config, cut: bool, cause: Cause) -> Result<ReloadPlan, Refusal> {
         let observed = self.reconciler.observe(config)?;
         if cause != Cause::Start {
             check_interfaces(config, &self.config, &observed.kernel)?;

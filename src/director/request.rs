@@ -12,6 +12,7 @@ use crate::config::{Config, Report, Source};
 use crate::kernel::KernelError;
 use crate::reconcile::{ApplyError, ReleaseError};
 use crate::state::StoreError;
+use crate::status::Diagnosis;
 
 /// Receives a sentence about the result.
 pub(super) type Reply = oneshot::Sender<Result<String, Refusal>>;
@@ -26,6 +27,11 @@ pub enum Request {
     Plan {
         config: Box<Config>,
         reply: oneshot::Sender<Result<Preview, Refusal>>,
+    },
+    /// Examines this director with one service, or with all.
+    Examine {
+        service: Option<String>,
+        reply: oneshot::Sender<Result<Diagnosis, Refusal>>,
     },
     SetOverride {
         command: OverrideCommand,
@@ -149,6 +155,8 @@ pub enum Refusal {
          `lvsd realserver enable`, or leave out the service: then one override is for all services of a realserver"
     )]
     TooManyOverrides,
+    #[error("no examination: {0}; try again")]
+    Examination(&'static str),
 }
 
 impl Refusal {
@@ -168,6 +176,7 @@ impl Director {
         match request {
             Request::Reload { cut, reply } => drop(reply.send(self.reload(cut).await)),
             Request::Plan { config, reply } => drop(reply.send(self.preview(*config))),
+            Request::Examine { service, reply } => self.examine(service, reply).await,
             Request::SetOverride { command, reply } => self.set_override(command, reply),
             Request::SetStandby { node, standby, reply } if self.is_alone(node.as_deref()) => {
                 drop(reply.send(self.set_standby(standby)));

@@ -69,6 +69,7 @@ impl Director {
             checks,
             suppressed_alerts: self.alerts.suppressed(),
             kernel: reconciler.observed(),
+            host: reconciler.host(config),
             kernel_error: reconciler.error(),
             counters,
             owned: reconciler.state(),

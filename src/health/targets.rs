@@ -80,10 +80,8 @@ fn realserver_target(
 /// Everything that a configuration requires to be checked, with the health known so far.
 #[must_use]
 pub fn targets(config: &Config, health: &HealthTracker, paths: &PathMonitors) -> Vec<(Key, Target)> {
-    let services = config.services.iter().filter(|service| is_checked(service));
-    let realservers = services.flat_map(|service| service.realservers.iter().map(move |it| (service, it)));
     let mut targets: Vec<_> =
-        realservers.filter_map(|(service, it)| realserver_target(service, it, paths)).collect();
+        config.realservers().filter_map(|(service, it)| realserver_target(service, it, paths)).collect();
     let dependencies = config.services.iter().flat_map(|service| &service.depends);
     let dependencies = dependencies.filter_map(|dependency| match dependency {
         Dependency::Ping(address) => Some(*address),

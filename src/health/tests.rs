@@ -155,3 +155,31 @@ fn a_realserver_without_monitor_counts_towards_min_serving() {
     let proven = start + service.policy.release_delay;
     assert_eq!(statuses(&mut health, proven), [Status::Down, Status::Up, Status::Up]);
 }
+
+#[test]
+fn a_realserver_with_a_broken_path_is_removed_only_if_another_one_serves() {
+    let text = service("web", 1, "").replace("\"10.0.0.1\"", "'10.0.0.1', '10.0.0.2'");
+    let config = config(&text.replace("\"tcp\"", "{ type = 'tcp', via = 'vip' }"));
+    let web = &config.services[0];
+    let broken =
+        |is_confirmed| (Health::Down, Some(PathHealth::Broken { vip: [192, 0, 2, 1].into(), is_confirmed }));
+    let (works, dead) = ((Health::Up, Some(PathHealth::Works)), (Health::Down, None));
+    let steps = [
+        ("the other one may fail next", [broken(false), works], [Status::Held, Status::Up]),
+        ("it has answered", [broken(true), works], [Status::Down, Status::Up]),
+        ("a firewall undoes no removal", [broken(true), broken(false)], [Status::Down, Status::Held]),
+        ("it is the last one", [broken(true), dead], [Status::Held, Status::Down]),
+        ("the other one returns", [broken(true), works], [Status::Down, Status::Up]),
+    ];
+    let (mut health, now) = (HealthTracker::default(), Instant::now());
+    for (name, found, expected) in steps {
+        for (realserver, (to, path)) in web.realservers.iter().zip(found) {
+            let change = down(Key::Realserver(web.name.clone(), realserver.name.clone()));
+            let findings = healthcheck::Findings { path, ..change.findings };
+            health.record(&HealthChange { from: Health::Unknown, to, findings, ..change }, now);
+        }
+        health.update(now, &config, &Overrides::default(), None);
+        let states = health.decisions()[&web.name].members.values().map(|member| member.status);
+        assert_eq!(states.collect::<Vec<_>>(), expected, "{name}");
+    }
+}

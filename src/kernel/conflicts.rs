@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use failover::arp::Arp;
@@ -60,11 +61,9 @@ struct Listener {
 }
 
 impl Listener {
-    fn open(interface: &Interface, index: u32, wakeups: &Wakeups) -> Result<Self, PacketError> {
+    fn open(interface: &Interface, index: u32) -> Result<Self, PacketError> {
         let advertisements = PacketListener::advertisements(interface.as_str()).ok();
-        let arp = PacketListener::arp(index)?;
-        advertisements.iter().chain([&arp]).for_each(|socket| wakeups.add(socket));
-        Ok(Self { index, arp, advertisements })
+        Ok(Self { index, arp: PacketListener::arp(index)?, advertisements })
     }
 
     /// The addresses that other hosts claim.
@@ -150,8 +149,15 @@ impl ConflictDetector {
         self.listeners.retain(|name, listener| ports.get(name) == Some(&listener.index));
         for (name, index) in ports {
             if !self.listeners.contains_key(name) {
-                match Listener::open(name, index, wakeups) {
-                    Ok(listener) => drop(self.listeners.insert(name.clone(), listener)),
+                match Listener::open(name, index) {
+                    Ok(listener) => {
+                        listener
+                            .advertisements
+                            .iter()
+                            .chain([&listener.arp])
+                            .for_each(|socket| wakeups.add(socket));
+                        self.listeners.insert(name.clone(), listener);
+                    }
                     Err(error) => tracing::warn!(%error, interface = %name, "conflicts are not noticed"),
                 }
             }
@@ -173,6 +179,26 @@ impl ConflictDetector {
             }
         }
     }
+}
+
+/// Asks for some addresses on an interface now, and returns the other hosts that claim them. This takes at least 300 ms.
+pub fn who_has(
+    interface: &Interface,
+    addresses: &BTreeSet<IpAddr>,
+    state: &KernelState,
+) -> Result<BTreeSet<(IpAddr, Mac)>, PacketError> {
+    let mut claims = BTreeSet::new();
+    let Some(link) = state.links.get(interface).filter(|link| link.carrier) else { return Ok(claims) };
+    let (listener, packets) = (Listener::open(interface, link.index)?, PacketSocket::open()?);
+    let questions: Vec<_> = addresses.iter().filter_map(|it| question(*it, interface, link, state)).collect();
+    // A second question replaces a lost one, and the last round only waits.
+    for burst in questions.chunks(BURST).chain(questions.chunks(BURST)).chain([&[][..]]) {
+        burst.iter().try_for_each(|frame| packets.send(link.index, frame))?;
+        thread::sleep(SPACING);
+        claims.extend(listener.claims().filter(|(address, _)| addresses.contains(address)));
+    }
+    claims.retain(|(_, mac)| state.links.values().all(|link| link.mac != Some(*mac)));
+    Ok(claims)
 }
 
 /// Asks who has an address. `None` for IPv6 on an interface without a link-local address, which the answer needs.

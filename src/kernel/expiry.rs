@@ -46,6 +46,14 @@ pub(super) fn duration(state: &KernelState, buckets: u32) -> Duration {
     (START + PER_BUCKET * buckets + PER_CONNECTION * connections).min(MAX_DURATION)
 }
 
+/// What `select` returns for the connections of IPVS, as far as they are read in time.
+pub fn connections<T>(mut select: impl FnMut(ConnectionEntry<'_>) -> Option<T>) -> impl Iterator<Item = T> {
+    let deadline = Instant::now() + MAX_LISTING;
+    let lines = File::open(CONNECTIONS).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
+    let lines = lines.map_while(Result::ok).take_while(move |_| Instant::now() < deadline);
+    lines.filter_map(move |line| select(ConnectionEntry::parse_bytes(&line)?))
+}
+
 /// The clients and VIPs of established TCP connections, as far as they are found in time.
 pub(super) struct Clients(Vec<(Endpoint, Endpoint)>);
 
@@ -63,10 +71,7 @@ impl Clients {
         if wanted.is_empty() {
             return Self(Vec::new());
         }
-        let deadline = Instant::now() + MAX_LISTING;
-        let lines = File::open(CONNECTIONS).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
-        let client = |line: Vec<u8>| {
-            let entry = ConnectionEntry::parse_bytes(&line)?;
+        let client = |entry: ConnectionEntry<'_>| {
             let (vip, realserver) = (entry.virtual_, entry.destination);
             let forms = [
                 (Some(vip), realserver),
@@ -78,13 +83,7 @@ impl Clients {
             (is_affected && entry.kind == "TCP" && entry.state == "ESTABLISHED")
                 .then_some((entry.source, entry.virtual_))
         };
-        Self(
-            lines
-                .map_while(Result::ok)
-                .take_while(|_| Instant::now() < deadline)
-                .filter_map(client)
-                .collect(),
-        )
+        Self(connections(client).collect())
     }
 
     /// Sends each client a "tickle ACK", as CTDB does. A client that waits for an answer sends nothing, and only the client knows the

@@ -45,7 +45,14 @@ pub struct Fake {
 impl Default for Fake {
     fn default() -> Self {
         let mut world = World::default();
-        let link = Link { index: 2, mac: Some([2, 0, 0, 0, 0, 1]), up: true, carrier: true, loopback: false };
+        let link = Link {
+            index: 2,
+            mac: Some([2, 0, 0, 0, 0, 1]),
+            up: true,
+            carrier: true,
+            loopback: false,
+            mtu: 1500,
+        };
         let eth0 = Interface::new("eth0").expect("a valid name");
         world.actual.links.insert(eth0.clone(), link);
         world.egress = Some(eth0);

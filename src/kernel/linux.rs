@@ -12,6 +12,7 @@ use ipvs::{Connection, Op, ServiceId, Timeouts};
 use super::address::Addresses;
 use super::conflicts::ConflictDetector;
 use super::expiry::{self, Clients};
+use super::host::Host;
 use super::ipvs_changes::{ChangeDetector, Version};
 use super::local_routes::LocalRoutes;
 use super::rtnetlink::{self, Notices, Route};
@@ -389,6 +390,10 @@ impl Kernel for Linux {
     fn wakeups(&self) -> Option<Wakeups> {
         // Changes of routes wait for `next_routes`.
         (self.has_kprobes() && !self.routes_changed).then(|| self.wakeups.clone())
+    }
+
+    fn host(&self, interfaces: &BTreeSet<&Interface>) -> Host {
+        Host::read(interfaces)
     }
 
     fn routes(&mut self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError> {

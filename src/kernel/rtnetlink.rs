@@ -58,6 +58,8 @@ pub struct Link {
     /// Whether it is up and connected.
     pub carrier: bool,
     pub loopback: bool,
+    /// In bytes.
+    pub mtu: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -221,6 +223,7 @@ pub(super) fn parse_link(body: &[u8]) -> io::Result<Option<(Interface, Link)>> {
         up: header.flags.contains(LinkFlags::Up),
         carrier: header.flags.contains(LinkFlags::LowerUp),
         loopback: header.flags.contains(LinkFlags::Loopback),
+        mtu: attribute(attributes, libc::IFLA_MTU, parse_u32)?.unwrap_or_default(),
     };
     Ok(Some((name, link)))
 }
@@ -326,6 +329,25 @@ pub(super) fn route_body(to: IpAddr) -> Vec<u8> {
     bytes(&message)
 }
 
+/// The same for packets from an address of this machine.
+pub(super) fn route_from_body(to: IpAddr, from: IpAddr) -> Vec<u8> {
+    let mut message = RouteMessage::default();
+    let length = IpNet::from(to).prefix_len();
+    message.header.address_family = family(to);
+    (message.header.destination_prefix_length, message.header.source_prefix_length) = (length, length);
+    message.attributes = vec![RouteAttribute::Destination(to.into()), RouteAttribute::Source(from.into())];
+    bytes(&message)
+}
+
+/// The MTU in an `RTM_NEWROUTE` message: that of the route, or one that the kernel has learned.
+pub(super) fn parse_mtu(body: &[u8]) -> Option<u32> {
+    const RTAX_MTU: u16 = 2;
+    let attributes = after(&RouteHeader::parse(body).ok()?, body);
+    attribute(attributes, libc::RTA_METRICS, |metrics| Ok(attribute(metrics, RTAX_MTU, parse_u32)))
+        .ok()??
+        .ok()?
+}
+
 /// The body of an `RTM_GETROUTE` or `RTM_GETRULE` message for all routes or rules of the family of `example`.
 pub(super) fn routes_body(example: IpAddr) -> Vec<u8> {
     bytes(&RouteHeader { address_family: family(example), ..RouteHeader::default() })
@@ -402,7 +424,7 @@ fn after<'a>(header: &impl Emitable, body: &'a [u8]) -> &'a [u8] {
     body.get(header.buffer_len()..).unwrap_or_default()
 }
 
-fn attribute<T>(
+pub(super) fn attribute<T>(
     attributes: &[u8],
     kind: u16,
     parse: impl Fn(&[u8]) -> Result<T, DecodeError>,

@@ -127,6 +127,12 @@ impl KernelState {
         address.is_in(&self.addresses)
     }
 
+    /// The name of the interface with this index.
+    #[must_use]
+    pub fn interface(&self, index: u32) -> Option<&Interface> {
+        self.links.iter().find(|(_, link)| link.index == index).map(|(name, _)| name)
+    }
+
     /// Whether any interface has the address.
     #[must_use]
     pub fn is_local(&self, address: IpAddr) -> bool {

@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use rustc_hash::FxHashMap;
 
 use super::snapshot::Snapshot;
+use crate::doctor;
 use crate::reconcile::paths::Why;
 use crate::status::{Health, Problem, Status, Vip};
 
@@ -73,6 +74,9 @@ pub(super) fn find(
     };
     list.routed_vips(&status.routed_vips, &context);
     list.services(&status.services);
+    if !doctor::doubts_paths(snapshot.config, status, &snapshot.host) {
+        status.services.iter().for_each(|service| list.paths(service));
+    }
     list.components(snapshot);
     list.problems.sort_by_key(|problem| Reverse(problem.severity));
     (list.problems, list.starts)

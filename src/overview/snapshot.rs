@@ -40,6 +40,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) suppressed_alerts: BTreeMap<Name, String>,
 
     pub(crate) kernel: &'a KernelState,
+    pub(crate) host: kernel::Host,
     pub(crate) kernel_error: Option<&'a (Timestamp, String)>,
     pub(crate) counters: &'a kernel::Counters,
     pub(crate) owned: &'a State,

@@ -31,6 +31,8 @@ const ADVISORY_PACE: Pace = Pace {
     rise: NonZeroU32::MIN,
     fall: NonZeroU32::MIN.saturating_add(2),
 };
+/// Checks that nobody has asked for get only slots whose ports the kernel does not choose by default. This also limits their costs.
+const ADVISORY_SLOTS: u16 = 567;
 const ADVISORY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The interface that leads to a realserver, and the source address that the kernel selects there.
@@ -46,14 +48,16 @@ pub(super) struct PathCheck<'a> {
 
 /// All checks that a configuration needs. Those with `via = "vip"` come first.
 pub(super) fn wanted(config: &Config) -> impl Iterator<Item = PathCheck<'_>> {
-    let realservers =
-        || config.services.iter().flat_map(|service| service.realservers.iter().map(move |it| (service, it)));
-    let asked = realservers().flat_map(|(service, realserver)| {
+    let asked = config.realservers().flat_map(|(service, realserver)| {
         let monitors = monitors(service, realserver).iter().filter(|it| it.origin.via == Some(Via::Vip));
         monitors.flat_map(move |monitor| through_each_vip(service, realserver, Monitor::clone(monitor)))
     });
-    let advisory = realservers().filter_map(|(service, realserver)| {
-        Some(through_each_vip(service, realserver, advisory(service, realserver)?))
+    let advisory = config.realservers().filter_map(|(service, realserver)| {
+        Some(through_each_vip(
+            service,
+            realserver,
+            advisory(service, realserver, config.examined.contains(&service.name))?,
+        ))
     });
     asked.chain(advisory.flatten())
 }
@@ -69,32 +73,35 @@ fn through_each_vip<'a>(
             ServiceId::Mark { .. } => (monitor.address?, 0),
         };
         let vip = SocketAddr::new(address, monitor.port.unwrap_or(port));
-        let is_wanted = vip.port() != 0 && monitor.address.is_none_or(|wanted| wanted == address);
-        is_wanted.then(|| PathCheck { service, realserver, monitor: monitor.clone(), vip })
+        (vip.port() != 0).then(|| PathCheck { service, realserver, monitor: monitor.clone(), vip })
     })
 }
 
-/// The monitor that only reports, for a checked realserver by direct routing or tunnel whose monitors have no `via`.
-fn advisory(service: &VirtualService, realserver: &Realserver) -> Option<Monitor> {
+/// The monitor that only reports, for a realserver whose monitors have no `via`. Outside an examination, only checked realservers by direct
+/// routing or tunnel get one, and only if it can use the protocol of the service.
+fn advisory(service: &VirtualService, realserver: &Realserver, is_examined: bool) -> Option<Monitor> {
     let monitors = monitors(service, realserver);
-    let first = monitors.first().filter(|_| monitors.iter().all(|it| it.origin.via.is_none()))?;
-    let check = match (realserver.destination.forward, service.ids.first()?) {
-        (Forward::Route | Forward::Tunnel(_), ServiceId::Address { protocol: Protocol::Tcp, .. }) => {
-            Check::Tcp
-        }
-        (Forward::Route | Forward::Tunnel(_), ServiceId::Address { protocol: Protocol::Udp, endpoint }) => {
-            let mut of_service =
-                monitors.iter().filter(|it| it.port.is_none_or(|port| port == endpoint.port()));
-            of_service.find(|it| it.check.uses_udp() && it.check.can_test_path())?.check.clone()
-        }
-        _ => return None,
+    let is_wanted = match realserver.destination.forward {
+        Forward::Route | Forward::Tunnel(_) => is_examined || !monitors.is_empty(),
+        forward => is_examined && forward == Forward::Masquerade,
     };
-    let pace = Pace {
-        interval: ADVISORY_PACE.interval.max(first.pace.interval),
-        down_interval: ADVISORY_PACE.down_interval.max(first.pace.down_interval),
-        ..ADVISORY_PACE
+    let ServiceId::Address { protocol, endpoint } = service.ids.first()? else { return None };
+    if !is_wanted || monitors.iter().any(|it| it.origin.via.is_some()) {
+        return None;
+    }
+    let mut of_service = monitors.iter().filter(|it| it.port.is_none_or(|port| port == endpoint.port()));
+    let by_udp = of_service.find(|it| it.check.uses_udp() && it.check.can_test_path());
+    let check = match by_udp.filter(|_| *protocol == Protocol::Udp) {
+        Some(monitor) => monitor.check.clone(),
+        None if is_examined || *protocol == Protocol::Tcp => Check::Tcp,
+        None => return None,
     };
-    let timeout = ADVISORY_TIMEOUT.max(first.timeout);
+    let (mut pace, mut timeout) = (ADVISORY_PACE, ADVISORY_TIMEOUT);
+    if let Some(first) = monitors.first() {
+        pace.interval = pace.interval.max(first.pace.interval);
+        pace.down_interval = pace.down_interval.max(first.pace.down_interval);
+        timeout = timeout.max(first.timeout);
+    }
     Some(Monitor { check, address: None, port: None, origin: Origin::default(), timeout, pace })
 }
 
@@ -108,12 +115,14 @@ impl PathCheck<'_> {
         self.vip.is_ipv4() && !self.is_nat()
     }
 
+    /// NAT translates the ports of the service, and keeps all others.
     fn destination(&self) -> Endpoint {
+        let has_port = |id: &ServiceId| match id {
+            ServiceId::Address { endpoint, .. } => endpoint.port() == self.vip.port(),
+            ServiceId::Mark { .. } => true,
+        };
         let endpoint = self.realserver.endpoint;
-        match self.monitor.port {
-            None if self.is_nat() => endpoint,
-            _ => endpoint.any_port(),
-        }
+        if self.is_nat() && self.service.ids.iter().any(has_port) { endpoint } else { endpoint.any_port() }
     }
 
     /// Checks with the same key share a slot. Only TCP can use one port for several VIPs, and NAT makes them equal.
@@ -127,21 +136,25 @@ impl PathCheck<'_> {
     }
 
     fn slot(&self, slots: &PathSlots) -> Option<Slot> {
-        Slot::new(slots.get(&self.key())?.number)
+        Slot::new(slots.get(&self.key()).filter(|slot| slot.free_at.is_none())?.number)
     }
 
     /// The source that the file or the forwarding method determines.
     fn fixed_source(&self) -> Option<IpAddr> {
-        let mut sources =
-            self.monitor.origin.address.into_iter().chain(NAT_SOURCES.into_iter().filter(|_| self.is_nat()));
+        let mut sources = self
+            .monitor
+            .origin
+            .address
+            .into_iter()
+            .chain(NAT_SOURCES.into_iter().filter(|_| self.is_nat() && !self.service.source_nat));
         sources.find(|source| source.is_ipv4() == self.vip.is_ipv4())
     }
 
     /// `None` if this machine cannot test the path: it is the realserver itself, has no address beside its VIPs, or is not the gateway.
     fn source(&self, hops: &Hops, vips: &BTreeSet<IpAddr>, kernel: &KernelState) -> Option<IpAddr> {
         let (interface, selected) = hops.get(&self.realserver.endpoint.address())?;
-        if self.is_nat() {
-            return self.fixed_source().filter(|_| kernel.is_local(self.vip.ip()));
+        if self.is_nat() && !kernel.is_local(self.vip.ip()) {
+            return None;
         }
         let own = kernel.addresses.iter().filter(|own| own.interface == *interface).map(|own| own.net.addr());
         let is_usable = |source: &IpAddr| {
@@ -168,18 +181,30 @@ pub fn assign_slots(config: &Config, former: &PathSlots, now: BootTime) -> PathS
             .iter()
             .any(|&family| ids.contains(&ServiceId::Mark { mark: slot.mark(), family }))
     };
-    let mut free = (0..Slot::COUNT)
-        .filter(|number| !taken.contains(number) && !Slot::new(*number).is_some_and(is_configured));
-    for key in wanted(config).map(|check| check.key()) {
-        if let Some(number) = slots.get(&key).map(|slot| slot.number).or_else(|| free.next()) {
+    let is_free = |number: &u16| !taken.contains(number) && !Slot::new(*number).is_some_and(is_configured);
+    let mut free: BTreeSet<u16> = (0..Slot::COUNT).filter(is_free).collect();
+    for check in wanted(config) {
+        let (key, is_asked) = (check.key(), check.monitor.origin.via.is_some());
+        let is_examined = !is_asked && config.examined.contains(&check.service.name);
+        let number = slots
+            .get(&key)
+            .map(|slot| slot.number)
+            .filter(|it| is_asked || is_examined || *it < ADVISORY_SLOTS);
+        let number = number.or_else(|| match (is_asked, is_examined) {
+            (true, _) => free.pop_first(),
+            // It leaves half of them to other checks.
+            (_, true) => free.last().is_some_and(|last| *last >= Slot::COUNT / 2).then(|| free.pop_last())?,
+            _ => free.first().is_some_and(|first| *first < ADVISORY_SLOTS).then(|| free.pop_first())?,
+        });
+        if let Some(number) = number {
             slots.insert(key, PathSlot { number, free_at: None });
         }
     }
     slots
 }
 
-/// The IPVS services of the checks, and the sources that need a local route. They are the same on all directors, so that a takeover
-/// changes nothing.
+/// The IPVS services of the checks, and the sources that need a local route. They do not depend on who owns a VIP, so that
+/// a takeover changes nothing.
 pub(super) fn requirements(config: &Config, slots: &PathSlots) -> (Table, BTreeSet<IpAddr>) {
     let (mut table, mut sources) = (Table::new(), BTreeSet::new());
     let scheduler = Scheduler::new("rr").unwrap_or_else(|_| Scheduler::none());
@@ -202,6 +227,7 @@ pub fn path_monitors(config: &Config, slots: &PathSlots, hops: &Hops, kernel: &K
     let mut monitors = PathMonitors::new();
     for check in wanted(config) {
         let (source, slot) = check.source(hops, &vips, kernel).zip(check.slot(slots)).unzip();
+        let port = Some(check.vip.port()).filter(|_| check.destination().port() == 0);
         let PathCheck { service, realserver, monitor, vip } = check;
         if slot.is_none() && monitor.origin.via.is_none() {
             continue;
@@ -210,7 +236,7 @@ pub fn path_monitors(config: &Config, slots: &PathSlots, hops: &Hops, kernel: &K
         let path = Some(Box::new(Path { vip, realserver: endpoint, slot }));
         let origin = Origin { address: source, path, ..monitor.origin };
         let key = Key::Realserver(service.name.clone(), realserver.name.clone());
-        monitors.entry(key).or_default().push(Arc::new(Monitor { address: None, origin, ..monitor }));
+        monitors.entry(key).or_default().push(Arc::new(Monitor { address: None, port, origin, ..monitor }));
     }
     monitors
 }

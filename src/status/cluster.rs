@@ -98,6 +98,12 @@ pub struct Node {
     /// What it reports as problems. Empty for this node and for witnesses, and if it cannot be reached.
     #[serde(default)]
     pub problems: Vec<Problem>,
+    /// The version of lvsd there: empty if it is too old to tell. Null whenever `problems` is not known.
+    #[serde(default)]
+    pub version: Option<String>,
+    /// How far its clock is ahead of this one.
+    #[serde(default)]
+    pub clock_offset_seconds: Option<f64>,
 }
 
 /// The synchronisation of connections with another director.

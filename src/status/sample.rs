@@ -8,8 +8,8 @@ use super::cluster::{
 };
 use super::summary::Traffic;
 use super::{
-    ActiveConfig, Awaited, Check, CheckCounters, Health, Histogram, Problem, Realserver, RealserverState,
-    RouteState, RoutedVip, RoutedVipDirector, Service, ServiceState, Snat, Status, Vip,
+    ActiveConfig, Awaited, Check, CheckCounters, Finding, Health, Histogram, Problem, Realserver,
+    RealserverState, RouteState, RoutedVip, RoutedVipDirector, Service, ServiceState, Snat, Status, Vip,
 };
 
 /// The current time in tests.
@@ -128,6 +128,8 @@ fn node(name: &str, role: &str, state: NodeState, silence: Option<f64>, links: &
         sync: None,
         traffic: Traffic::default(),
         problems: Vec::new(),
+        version: None,
+        clock_offset_seconds: None,
     }
 }
 
@@ -289,6 +291,13 @@ pub(crate) fn rich() -> Status {
             ),
             problem(Health::Degraded, "realserver http/litstat2", "no answer within 3s; look at it"),
         ],
+        findings: vec![Finding {
+            code: "backup_only".into(),
+            object: "host".into(),
+            what: "net.ipv4.vs.backup_only is 1".into(),
+            effect: "none is served while a backup daemon of IPVS runs".into(),
+            command: "sysctl -w net.ipv4.vs.backup_only=0".into(),
+        }],
         config: ActiveConfig {
             path: "/etc/lvsd/lvsd.toml".into(),
             sha256: "3f2a91bc".repeat(8),

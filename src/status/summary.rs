@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::ops::Add;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::{VecSkipError, serde_as};
@@ -52,6 +53,13 @@ impl Sum for Traffic {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
+    /// Of lvsd.
+    pub version: String,
+    /// By the clock of the sender.
+    pub generated_at: Option<Timestamp>,
+    /// By the clock of the receiver.
+    #[serde(skip)]
+    pub received_at: Option<Timestamp>,
     /// The worst ones. Those with an unknown severity are left out.
     #[serde_as(as = "VecSkipError<_>")]
     pub problems: Vec<Problem>,
@@ -100,6 +108,9 @@ impl Summary {
         let own = nodes().find(|node| node.name == status.node);
         let services = status.services.iter().map(|it| (it.name.clone(), service(it)));
         Self {
+            version: status.version.clone(),
+            generated_at: Some(status.generated_at),
+            received_at: None,
             problems: status.problems.iter().take(MAX_PROBLEMS).map(problem).collect(),
             not_ready: own.and_then(|node| node.not_ready.as_ref()).map(|why| truncated(why, MAX_TEXT)),
             distrusts: distrusts.collect(),
@@ -115,10 +126,11 @@ impl Summary {
     }
 }
 
-/// Leaves out realservers that are held: the cause may be this director.
+/// Leaves out realservers that are held, and services without any path that works: the cause may be this director.
 fn broken_paths(status: &Status) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
     let services = status.services.iter().filter(|service| {
         serves(&status.vips, service)
+            && service.has_working_path()
             && status.routed_vips.iter().all(|vip| service.vip.as_ref() != Some(&vip.name))
     });
     let realservers =

@@ -7,7 +7,7 @@ use super::cluster::{Cluster, Node};
 use super::explain::{Explanation, Object};
 use super::format::{age, duration, instant, rate, short_digest, truncated};
 use super::wording::Level;
-use super::{Problem, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
+use super::{Diagnosis, Finding, Problem, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
 use crate::events::Event;
 
 /// The number of events in an explanation.
@@ -67,6 +67,10 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
         for problem in problems {
             write_problem(&mut writer, problem, None, now);
         }
+    }
+    if !status.findings.is_empty() {
+        writer.title("findings");
+        status.findings.iter().for_each(|finding| write_finding(&mut writer, finding));
     }
     if let Some(cluster) = &status.cluster {
         writer.title("cluster");
@@ -178,6 +182,36 @@ fn write_problem(writer: &mut StyledWriter, problem: &Problem, explained: Option
     let is_repeated = explained.is_some_and(|object| object.command() == problem.command);
     if !problem.command.is_empty() && !is_repeated {
         writer.line(&[Cell::new(""), Cell::new(""), Cell::new(format!("# {}", problem.command))]);
+    }
+}
+
+/// The output of `lvsd doctor`.
+#[must_use]
+pub fn diagnosis(Diagnosis { findings, skipped }: &Diagnosis, colour: bool) -> String {
+    // A command that is cut off could do harm.
+    let mut writer = StyledWriter { style: Style { colour, width: None }, text: String::new() };
+    writer.line(&[match findings.len() {
+        0 => Cell::coloured(Level::Good, "no findings"),
+        1 => Cell::coloured(Level::Warn, "1 finding"),
+        count => Cell::coloured(Level::Warn, format!("{count} findings")),
+    }]);
+    for finding in findings {
+        writer.text.push('\n');
+        write_finding(&mut writer, finding);
+    }
+    if !skipped.is_empty() {
+        writer.title("not examined");
+        for why in skipped {
+            writer.line(&[Cell::new(""), Cell::new(why)]);
+        }
+    }
+    writer.text
+}
+
+fn write_finding(writer: &mut StyledWriter, Finding { code, object, what, effect, command }: &Finding) {
+    writer.line(&[Cell::new(""), Cell::coloured(Level::Warn, code), Cell::new(object)]);
+    for line in [what.clone(), format!("clients: {effect}"), format!("# {command}")] {
+        writer.line(&[Cell::new(""), Cell::new(""), Cell::new(line)]);
     }
 }
 

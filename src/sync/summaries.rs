@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::NodeId;
+use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -100,6 +101,7 @@ impl Summaries {
             }
             if is_last {
                 let summary = serde_json::from_slice(&bytes).map_err(|_| PeerError::Malformed)?;
+                let summary = Summary { received_at: Some(Timestamp::now()), ..summary };
                 self.others.send_modify(|others| drop(others.insert(peer, Arc::new(summary))));
                 bytes.clear();
             }
@@ -168,7 +170,8 @@ mod tests {
         }
         sender.publish(&status);
         others.wait_for(|others| others.contains_key(&id)).await.unwrap();
-        assert_eq!(*receiver.others()[&id], Summary::of(&status));
+        let summary = &receiver.others()[&id];
+        assert_eq!(**summary, Summary { received_at: summary.received_at, ..Summary::of(&status) });
         listening.abort();
         others.wait_for(BTreeMap::is_empty).await.unwrap();
     }

@@ -20,6 +20,7 @@ mod no_quorum_policy;
 mod notifications;
 mod operator_commands;
 mod overrides;
+mod paths;
 mod planned_failover;
 mod preference;
 pub(crate) mod probe_client;

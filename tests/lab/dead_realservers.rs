@@ -164,7 +164,9 @@ fn a_machine_is_switched_off(forward: Forward) {
     let lost = others.iter_mut().filter_map(|connection| connection.request().err()).count();
     guarantee(lost == 0, || format!("{lost} connections to other realservers were lost"));
     let entries = topology.director.run(["ipvsadm", "-L", "-c", "-n"]);
-    assert!(!entries.contains(&realservers[1].address), "not even a template is left: {entries}");
+    let of_clients = entries.lines().filter(|entry| entry.contains(" 192.168.4."));
+    let left: Vec<_> = of_clients.filter(|entry| entry.contains(&realservers[1].address)).collect();
+    assert!(left.is_empty(), "not even a template is left: {left:?}");
     for (from, server, before) in persistent {
         let now = client.connect_from(&from, &server).unwrap().realserver;
         assert_eq!(now == before, before != "rs2", "{from}: {before}, then {now}");

@@ -21,6 +21,7 @@ mod cluster;
 mod daemon;
 mod dead_realservers;
 mod discovery;
+mod doctor;
 mod drain;
 mod drift;
 mod forwarding;

@@ -391,7 +391,7 @@ fn a_monitor_through_the_vip_needs_an_answer_from_an_address_of_the_service() {
         (web, "type = 'ping'", "cannot go through the vip"),
         (web, "type = 'udp'", "expects no answer"),
         (web, "type = 'tcp', interface = 'eth0'", "IPVS chooses the interface"),
-        (web, "type = 'tcp', address = '192.0.2.2'", "192.0.2.2 is no address of"),
+        (web, "type = 'tcp', address = '192.0.2.2'", "uses each address of"),
         (web, "type = 'tcp', source = 'fd00::1'", "fd00::1 is not of the family"),
         ("address = 'none'", "type = 'tcp', port = 80", "has no address"),
         ("address = '192.0.2.1'\nport = 0\npersistent = '1m'", "type = 'tcp'", "takes every port"),

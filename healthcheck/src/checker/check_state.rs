@@ -24,7 +24,7 @@ pub(super) struct CheckState<K> {
     failures: Option<Failures>,
     /// How it has failed while another realserver answered: the latest time, or at any time since it is down.
     confirmed: Option<Death>,
-    /// Whether it was up, and no other realserver has answered since it began to fail.
+    /// Whether no other realserver has answered since it began to fail.
     is_unconfirmed: bool,
     advice: Advice,
     /// Whether an answer adds to `advice`. Otherwise it replaces it.
@@ -61,7 +61,7 @@ impl<K> CheckState<K> {
         // If a target was up, all its checks were. If it was down, it is not known which of them were.
         if target.initial == Health::Up || self.health() == Health::Unknown {
             self.rise_fall = RiseFall::new(target.initial);
-            self.is_unconfirmed = target.initial == Health::Up;
+            self.is_unconfirmed = target.initial != Health::Down;
         }
         if self.monitor.check.gives_advice() {
             self.advice = self.advice.and(target.advice);

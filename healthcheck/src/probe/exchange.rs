@@ -18,8 +18,10 @@ pub(super) async fn check(attempt: &Attempt<'_>, exchange: &Exchange, tls_config
     match &exchange.tls {
         None => {
             let result = converse(attempt, exchange, &mut connection).await;
-            // The server may wait for another request.
-            let _ = SockRef::from(&connection).shutdown(Shutdown::Write);
+            // The server may wait for another request. But the `TIME_WAIT` state would block one of the few ports of a path.
+            if attempt.origin.through().is_none() {
+                let _ = SockRef::from(&connection).shutdown(Shutdown::Write);
+            }
             dialer::close_later(connection, attempt.close_deadline());
             result
         }

@@ -2,11 +2,11 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::{Attempt, ProbeResult, Result, random};
-use crate::Code;
 use crate::dialer::{self, IcmpSocket};
+use crate::{Code, Origin};
 
 /// The longest IPv4 header and an echo reply.
 const MAX_PACKET: usize = 60 + 24;
@@ -18,25 +18,30 @@ const SEQUENCE: usize = 6;
 pub(super) async fn check(attempt: &Attempt<'_>) -> Result {
     attempt
         .step(Code::L4Timeout, "no answer", async {
-            ping(attempt).await.map_err(|error| ProbeResult::io_error(Code::L4Connection, &error))
+            let time = ping(attempt.address, attempt.origin, 0).await;
+            let time = time.map_err(|error| ProbeResult::io_error(Code::L4Connection, &error))?;
+            Ok(ProbeResult::new(Code::L4Ok, format!("answered after {:.3} ms", time.as_secs_f64() * 1e3)))
         })
         .await
 }
 
-async fn ping(attempt: &Attempt<'_>) -> io::Result<ProbeResult> {
+/// Sends a message of at least `length` bytes, and returns the time until its reply.
+pub(crate) async fn ping(address: SocketAddr, origin: &Origin, length: usize) -> io::Result<Duration> {
     let random = [random(), random()].map(u64::to_ne_bytes);
     let [[high, low, ..], _] = random;
     let identifier = u16::from_be_bytes([high, low]);
-    let IcmpSocket { socket, is_raw } = dialer::icmp(attempt.address, attempt.origin, identifier)?;
-    let echo = Echo::new(attempt.address, is_raw, random);
+    let IcmpSocket { socket, is_raw } = dialer::icmp(address, origin, identifier)?;
+    let echo = Echo::new(address, is_raw, random);
     let start = Instant::now();
-    socket.send(&echo.request).await?;
+    let mut request = echo.request.clone();
+    // Zeros do not change the checksum.
+    request.resize(length.max(request.len()), 0);
+    socket.send(&request).await?;
     let mut buffer = [0; MAX_PACKET];
     loop {
         let length = socket.recv(&mut buffer).await?;
         if buffer.get(..length).is_some_and(|packet| echo.is_answered_by(packet)) {
-            let milliseconds = start.elapsed().as_secs_f64() * 1e3;
-            return Ok(ProbeResult::new(Code::L4Ok, format!("answered after {milliseconds:.3} ms")));
+            return Ok(start.elapsed());
         }
     }
 }
@@ -81,7 +86,7 @@ impl Echo {
         };
         let message = packet.get(header_length..).unwrap_or_default();
         message.starts_with(&[self.reply_type, 0])
-            && message.get(self.compared_from..) == self.request.get(self.compared_from..)
+            && message.get(self.compared_from..self.request.len()) == self.request.get(self.compared_from..)
     }
 }
 

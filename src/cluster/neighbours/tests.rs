@@ -32,7 +32,7 @@ fn set_interfaces(neighbours: &mut Neighbours, interfaces: &[(&str, u32, Mac)]) 
     let links: BTreeMap<_, _> = interfaces
         .iter()
         .map(|&(name, index, mac)| {
-            (on(name), Link { index, mac: Some(mac), up: true, carrier: true, loopback: false })
+            (on(name), Link { index, mac: Some(mac), up: true, carrier: true, loopback: false, mtu: 1500 })
         })
         .collect();
     neighbours.set_interfaces(&links, &links.keys().cloned().collect());

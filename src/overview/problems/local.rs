@@ -59,12 +59,11 @@ impl List<'_> {
                 let command = format!("lvsd explain {object}");
                 self.add(severity, object, what, command, service.since);
             }
-            self.paths(service);
             for it in &service.realservers {
                 if matches!(it.state, RealserverState::Down | RealserverState::Held) {
                     let object = format!("realserver {}/{}", service.name, it.name);
                     let what = format!("{}: {}", it.state.into_str(), it.reason);
-                    let command = match it.broken_path() {
+                    let command = match it.broken_path().filter(|path| path.check.code.starts_with("L4")) {
                         Some(_) => setup(service, it),
                         None => format!("lvsd explain {object}"),
                     };
@@ -75,18 +74,13 @@ impl List<'_> {
     }
 
     /// Realservers that get connections although clients do not reach them.
-    fn paths(&mut self, service: &Service) {
+    pub(super) fn paths(&mut self, service: &Service) {
         let is_up = |it: &&Realserver| matches!(it.state, RealserverState::Up | RealserverState::Failing);
-        let any_works = service.realservers.iter().any(|it| it.path.as_ref().is_some_and(|path| path.works));
-        let cause =
-            if any_works { "" } else { "; as none answers there, this director may drop the answers" };
         for it in service.realservers.iter().filter(is_up) {
             let Some(Path { check, .. }) = it.broken_path() else { continue };
             let object = format!("realserver {}/{}", service.name, it.name);
-            let what = format!(
-                "its checks pass, but its clients get no answer: {} {}{cause}",
-                check.code, check.detail
-            );
+            let what =
+                format!("its checks pass, but its clients get no answer: {} {}", check.code, check.detail);
             self.discover(Kind::BrokenPath, Health::Degraded, object, what, setup(service, it));
         }
     }

@@ -51,6 +51,7 @@ fn checks_depend_on_the_service_and_on_the_addresses_of_the_director() {
         (web(&format!("forward = 'dr'; {via}")), standby, &["http 192.0.2.1 192.0.2.10:80"]),
         (web(&format!("forward = 'dr'; {via}")), &["192.0.2.10/24"], &["http direct"]),
         (web(&format!("forward = 'nat'; {via}")), owner, &["http 198.18.0.1 192.0.2.10:80"]),
+        (web(&format!("forward = 'nat'; source_nat = true; {via}")), owner, &["http 192.0.2.1 192.0.2.10:80"]),
         (web(&format!("forward = 'nat'; {via}")), standby, &["http direct"]),
         (format!("address = 'fd00::10'; port = 80; forward = 'tun'; {via}"), dual, &["http fd00::1 [fd00::10]:80"]),
         (
@@ -66,6 +67,32 @@ fn checks_depend_on_the_service_and_on_the_addresses_of_the_director() {
             "{keys}, {addresses:?}"
         );
     }
+}
+
+#[test]
+fn nat_translates_only_the_port_of_the_service() {
+    let table =
+        [("vip = 'web'; port = 80", 80, 8080), ("vip = 'web'; port = 80", 81, 0), ("fwmark = 1", 80, 8080)];
+    for (keys, port, expected) in table {
+        let address = if keys.contains("fwmark") { "address = '192.0.2.10', " } else { "" };
+        let keys = format!(
+            "{keys}; forward = 'nat'; monitor = {{ type = 'tcp', via = 'vip', {address}port = {port} }}"
+        );
+        let config = config(&[(&keys, "'192.0.2.101:8080'")]);
+        assert_eq!(wanted(&config).next().unwrap().destination().port(), expected, "{keys}");
+        let direct = path_monitors(&config, &PathSlots::new(), &Hops::new(), &KernelState::default());
+        assert_eq!(direct.values().flatten().next().unwrap().port, (expected == 0).then_some(port), "{keys}");
+    }
+}
+
+#[test]
+fn an_examination_leaves_the_first_slots_to_regular_checks() {
+    let mut config =
+        config(&[("vip = 'web'; port = 80; forward = 'nat'; monitor = 'none'", "'192.0.2.101'")]);
+    assert_eq!(assign_slots(&config, &PathSlots::new(), BootTime::now()), PathSlots::new());
+    config.examined.insert(config.services[0].name.clone());
+    let slots = assign_slots(&config, &PathSlots::new(), BootTime::now());
+    assert!(slots.values().map(|slot| slot.number).eq([Slot::COUNT - 1]));
 }
 
 #[test]

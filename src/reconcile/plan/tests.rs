@@ -217,7 +217,7 @@ fn assignment(text: &str) -> InterfaceAddress {
 }
 
 fn with_eth0(mut state: KernelState) -> KernelState {
-    let link = Link { index: 2, mac: None, up: true, carrier: true, loopback: false };
+    let link = Link { index: 2, mac: None, up: true, carrier: true, loopback: false, mtu: 1500 };
     state.links.insert(Interface::new("eth0").unwrap(), link);
     state
 }

@@ -43,11 +43,15 @@ fn without_via_a_realserver_that_lacks_the_vip_is_only_reported() {
     let topology = Topology::new();
     let realservers: [Realserver; 2] = topology.realservers(Forward::Dr);
     let service = |monitor| monitored_service("web", 80, "", monitor, &entries(&realservers));
+    // The default of many distributions is no reason to doubt the result.
+    topology.director.set_sysctl("ipv4/conf/all/rp_filter", "1");
+    for realserver in &realservers {
+        change_vip(realserver, "del");
+    }
     let director = topology.start_director(&service("type = 'http'"));
-    until_paths_work(&director);
-
-    change_vip(&realservers[0], "del");
-    until("there is a problem", || status(&director).health == Health::Degraded);
+    until("there are two problems", || status(&director).problems.len() == 2);
+    change_vip(&realservers[1], "add");
+    until("there is one", || status(&director).problems.len() == 1);
     let problems = status(&director).problems;
     let found: Vec<_> = problems.iter().map(|it| (&*it.object, &*it.command)).collect();
     assert_eq!(found, [("realserver web/rs1", "lvsd realserver setup web rs1")]);
@@ -86,7 +90,7 @@ fn a_firewall_of_the_director_removes_no_realserver() {
         until_realserver(&director, "web", name, RealserverState::Held);
     }
     let reason = until_service(&director, "web", ServiceState::Panic).reason;
-    assert!(reason.contains("none answers through the vip"), "{reason}");
+    assert!(reason.contains("none passes through the vip"), "{reason}");
     until_saved(&director, "true", 3);
     director.stop(Signal::SIGKILL);
     director.start_again();

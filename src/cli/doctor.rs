@@ -1,0 +1,42 @@
+//! `lvsd doctor`.
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Args;
+
+use super::client::converse;
+use crate::api::DoctorQuery;
+use crate::doctor::managers;
+use crate::events::Event;
+use crate::status::format::printable_json;
+use crate::status::{Diagnosis, Status, text};
+
+#[derive(Args)]
+pub(super) struct Options {
+    /// Examine only the realservers of this service.
+    service: Option<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn doctor(socket: &Path, Options { service, json }: Options) -> anyhow::Result<ExitCode> {
+    let query = DoctorQuery { service };
+    let (mut diagnosis, mut status, events): (Diagnosis, Status, Vec<Event>) =
+        converse(socket, async |daemon| {
+            let diagnosis = daemon.get("/v1/doctor", &query).await?;
+            Ok((diagnosis, daemon.get("/v1/status", &()).await?, daemon.get("/v1/events", &()).await?))
+        })?;
+    status.services.retain(|it| query.service.as_ref().is_none_or(|wanted| *wanted == it.name));
+    // The daemon's unit hides other processes from it.
+    diagnosis.findings.extend(managers::findings(&status, &events));
+    let mut out = io::stdout().lock();
+    if json {
+        writeln!(out, "{}", printable_json(&serde_json::to_string(&diagnosis)?))?;
+    } else {
+        write!(out, "{}", text::diagnosis(&diagnosis, super::colour(&io::stdout())))?;
+    }
+    Ok(if diagnosis.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
+}

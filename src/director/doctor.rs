@@ -1,0 +1,108 @@
+//! Provides what an examination of `lvsd doctor` needs in the kernel, and removes it afterwards.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::thread;
+
+use tokio::sync::oneshot;
+
+use super::{Director, Refusal};
+use crate::config::Name;
+use crate::doctor::Examination;
+use crate::events::Cause;
+use crate::status::Diagnosis;
+
+type Reply = oneshot::Sender<Result<Diagnosis, Refusal>>;
+
+/// An examination that runs in a thread of its own.
+pub(super) struct Running {
+    result: oneshot::Receiver<Diagnosis>,
+    reply: Reply,
+    services: BTreeSet<Name>,
+    /// Those that this director had at its start.
+    vips: BTreeSet<IpAddr>,
+}
+
+/// Waits for the end of an examination, and forever without one. `None` if it has failed.
+pub(super) async fn end(running: &mut Option<Running>) -> Option<Diagnosis> {
+    match running {
+        Some(running) => (&mut running.result).await.ok(),
+        None => std::future::pending().await,
+    }
+}
+
+impl Director {
+    /// `service` is `None` for all.
+    pub(super) async fn examine(&mut self, service: Option<String>, reply: Reply) {
+        let all = self.config.services.iter().map(|it| &it.name);
+        let is_wanted = |name: &&Name| service.as_ref().is_none_or(|wanted| wanted == name.as_str());
+        let services: BTreeSet<Name> = all.clone().filter(is_wanted).cloned().collect();
+        let prepared = match service {
+            _ if self.examination.is_some() => Err(Refusal::Examination("another one is running")),
+            Some(name) if services.is_empty() => Err(Refusal::Unknown {
+                what: "service",
+                name,
+                present: all.map(ToString::to_string).collect(),
+            }),
+            _ => self.set_examined(services.clone()).await,
+        };
+        if let Err(refusal) = prepared {
+            return drop(reply.send(Err(refusal)));
+        }
+        self.publish_status().await;
+        let examination = Examination {
+            monitors: self.reconciler.path_monitors(&self.config),
+            hops: self.reconciler.hops().clone(),
+            obstacles: self.reconciler.obstacles().to_vec(),
+            host: self.reconciler.host(&self.config),
+            kernel: Arc::clone(self.reconciler.observed()),
+            status: Arc::clone(&self.status.borrow()),
+            config: self.config.clone(),
+        };
+        let (sender, result) = oneshot::channel();
+        // Without the thread, the sender is dropped, which ends the examination.
+        let run = move || examination.run().map(|diagnosis| sender.send(diagnosis));
+        drop(thread::Builder::new().name("doctor".into()).spawn(run));
+        self.examination = Some(Running { result, reply, services, vips: self.local_vips() });
+    }
+
+    pub(super) async fn finish_examination(&mut self, diagnosis: Option<Diagnosis>) {
+        let Some(Running { reply, services, vips, .. }) = self.examination.take() else { return };
+        let result = if self.config.examined == services && self.local_vips() == vips {
+            diagnosis.ok_or(Refusal::Examination("its thread has failed"))
+        } else {
+            Err(Refusal::Examination("the services have changed meanwhile, or a vip has moved"))
+        };
+        self.clean_up_examination().await;
+        drop(reply.send(result));
+    }
+
+    /// Removes what only an examination has needed. After a failure, the next call tries again.
+    pub(super) async fn clean_up_examination(&mut self) {
+        if self.examination.is_none() && !self.config.examined.is_empty() {
+            match self.set_examined(BTreeSet::new()).await {
+                // Addresses may have changed meanwhile.
+                Ok(()) => self.follow_paths().await,
+                Err(refusal) => tracing::debug!(%refusal, "the checks of an examination are removed later"),
+            }
+        }
+    }
+
+    fn local_vips(&self) -> BTreeSet<IpAddr> {
+        self.config.vip_addresses().filter(|vip| self.reconciler.observed().is_local(*vip)).collect()
+    }
+
+    /// Changes only the kernel. The regular checks stay as they are.
+    async fn set_examined(&mut self, services: BTreeSet<Name>) -> Result<(), Refusal> {
+        let former = std::mem::replace(&mut self.config.examined, services);
+        let result = match self.plan(&self.config, false, Cause::Start) {
+            Ok(plan) => self.reconciler.apply(plan.kernel, Cause::Operator).await.map_err(Refusal::from),
+            Err(refusal) => Err(refusal),
+        };
+        if result.is_err() {
+            self.config.examined = former;
+        }
+        result.map(drop)
+    }
+}

@@ -1,0 +1,129 @@
+//! Finds what keeps clients from being served, beyond the results of checks.
+//!
+//! The status has the [`findings`] that cost nothing. An [`Examination`] also sends packets. [`managers`] looks at other programs.
+
+mod code;
+mod host;
+pub mod managers;
+mod mtu;
+mod network;
+mod paths;
+mod peers;
+mod services;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::fs;
+use std::sync::Arc;
+
+use crate::config::{Config, Name, VirtualService};
+use crate::health::PathMonitors;
+use crate::kernel::{Host, KernelState};
+use crate::reconcile::path_checks::Hops;
+use crate::reconcile::paths::Obstacle;
+use crate::status::{Diagnosis, Finding, Problem, Status};
+
+use code::Code;
+
+pub use services::doubts_paths;
+
+/// What the configuration, the status and the settings of the kernel show. The problems of the status are not among them.
+#[must_use]
+pub fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Finding> {
+    let mut findings = host::findings(config, host);
+    findings.extend(config.services.iter().filter_map(|service| services::scheduler(config, service)));
+    findings.extend(services::unverified_paths(config, status, host));
+    findings.extend(peers::findings(status));
+    findings
+}
+
+/// A director at one moment. Its kernel has what the checks through VIPs need, for the services in [`Config::examined`].
+pub struct Examination {
+    pub config: Config,
+    pub status: Arc<Status>,
+    pub kernel: Arc<KernelState>,
+    pub host: Host,
+    pub obstacles: Vec<Obstacle>,
+    pub hops: Hops,
+    pub monitors: PathMonitors,
+}
+
+impl Examination {
+    /// Blocks for some seconds. `None` if this process cannot open more files.
+    #[must_use]
+    pub fn run(self) -> Option<Diagnosis> {
+        let mut diagnosis = Diagnosis::default();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        runtime.block_on(self.examine_paths(&mut diagnosis));
+        self.examine_addresses(&mut diagnosis);
+        let findings = &mut diagnosis.findings;
+        findings.extend(self.local_clients());
+        findings.extend(self.obstacles());
+        findings.extend(self.asymmetric_routes());
+        findings.extend(host::findings(&self.config, &self.host));
+        findings.extend(self.services().filter_map(|service| services::scheduler(&self.config, service)));
+        findings.extend(peers::findings(&self.status));
+        findings.extend(self.other_files());
+        findings.extend(runtime.block_on(self.heartbeat_links()));
+        findings.extend(self.changed_file());
+        let problems = self.other_problems(findings);
+        findings.extend(problems);
+        Some(diagnosis)
+    }
+
+    fn services(&self) -> impl Iterator<Item = &VirtualService> {
+        self.config.services.iter().filter(|service| self.config.examined.contains(&service.name))
+    }
+
+    fn changed_file(&self) -> Option<Finding> {
+        fs::read(&self.config.path).ok().filter(|text| *text != self.config.text)?;
+        let what = format!("{} differs from what the daemon has loaded", self.config.path.display());
+        Some(Code::FileNotLoaded.finding("file", what, "lvsd reload"))
+    }
+
+    /// The problems of the status that the examination has neither explained nor looked at again.
+    fn other_problems(&self, findings: &[Finding]) -> Vec<Finding> {
+        let mut known: BTreeSet<String> = findings.iter().map(|finding| finding.object.clone()).collect();
+        for service in &self.status.services {
+            let is_examined =
+                Name::new(&service.name).is_some_and(|name| self.config.examined.contains(&name));
+            let mut is_explained = !is_examined;
+            for realserver in &service.realservers {
+                let object = format!("realserver {}/{}", service.name, realserver.name);
+                // An answer that is wrong has taken the path.
+                let is_tested =
+                    realserver.broken_path().is_some_and(|path| path.check.code.starts_with("L4"));
+                if !is_examined || is_tested || known.contains(&object) {
+                    is_explained = true;
+                    known.insert(object);
+                }
+            }
+            known.extend(is_explained.then(|| format!("service {}", service.name)));
+        }
+        // The status shows a conflict for some minutes after its end.
+        let is_conflict = |problem: &Problem| problem.command.starts_with("arping ");
+        let others = self.status.problems.iter().filter(|it| !known.contains(&it.object) && !is_conflict(it));
+        others.map(|it| Code::StatusProblem.finding(&it.object, &it.what, &it.command)).collect()
+    }
+}
+
+/// A word for the shell.
+fn quoted(word: &str) -> Cow<'_, str> {
+    if word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-:".contains(&byte)) {
+        word.into()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''")).into()
+    }
+}
+
+/// The path of the configuration, for the shell.
+fn file(config: &Config) -> String {
+    quoted(&config.path.to_string_lossy()).into_owned()
+}
+
+/// The command for a finding that only a change of the configuration corrects.
+fn edit(config: &Config) -> String {
+    format!("${{EDITOR:-vi}} {} && lvsd reload", file(config))
+}

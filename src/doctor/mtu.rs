@@ -1,0 +1,46 @@
+//! Networks that lose large packets silently.
+
+use std::net::IpAddr;
+
+use healthcheck::measure::answers_ping;
+
+use super::{Examination, quoted};
+use crate::kernel::host::next_hop;
+
+/// Common MTUs, down to the smallest one of IPv6.
+const MTUS: [u32; 3] = [1450, 1400, 1280];
+
+/// A host answers small packets, but no large ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BlackHole {
+    address: IpAddr,
+    /// With which it answers, if there is a usable one.
+    mtu: Option<u32>,
+}
+
+impl BlackHole {
+    /// Tests packets of `size` bytes.
+    pub(super) async fn find(address: IpAddr, size: u32) -> Option<Self> {
+        if !answers_ping(address, 0).await || answers_ping(address, size).await {
+            return None;
+        }
+        for mtu in MTUS.into_iter().filter(|mtu| *mtu < size) {
+            if answers_ping(address, mtu).await {
+                return Some(Self { address, mtu: Some(mtu) });
+            }
+        }
+        Some(Self { address, mtu: None })
+    }
+}
+
+impl Examination {
+    /// The command that limits the packets to this host alone. A smaller MTU of the interface would drop those of clients.
+    pub(super) fn limit_packets(&self, BlackHole { address, mtu }: BlackHole) -> String {
+        let route = mtu.zip(next_hop(address, None)).and_then(|(mtu, hop)| {
+            let via = hop.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();
+            let interface = quoted(self.kernel.interface(hop.interface)?.as_str());
+            Some(format!("ip route replace {address}{via} dev {interface} mtu {mtu}"))
+        });
+        route.unwrap_or_else(|| format!("tracepath {address}"))
+    }
+}

@@ -1,0 +1,122 @@
+//! Other hosts in the networks of this director.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use failover::packet::PacketError;
+use healthcheck::NAT_SOURCES;
+use ipvs::{Forward, ServiceId};
+
+use super::{Code, Examination, edit, quoted};
+use crate::config::Interface;
+use crate::kernel::{ADVERTISED_INTERFACE, connections, error_text, mac_text, who_has};
+use crate::status::{Diagnosis, Finding};
+
+impl Examination {
+    /// Asks who else has the addresses that this director serves.
+    pub(super) fn examine_addresses(&self, diagnosis: &mut Diagnosis) {
+        let ids = self.services().flat_map(|service| &service.ids);
+        let mut served: BTreeSet<IpAddr> = ids.filter_map(|id| Some(address(*id)?.address())).collect();
+        if self.config.examined.len() == self.config.services.len() {
+            served.extend(self.config.vip_addresses());
+        }
+        let mut interfaces: BTreeMap<&Interface, BTreeSet<IpAddr>> = BTreeMap::new();
+        for own in self.kernel.addresses.iter().filter(|own| served.contains(&own.net.addr())) {
+            interfaces.entry(&own.interface).or_default().insert(own.net.addr());
+        }
+        // All directors have the routed VIPs.
+        interfaces.retain(|name, _| name.as_str() != ADVERTISED_INTERFACE);
+        for (interface, addresses) in interfaces {
+            match self.conflicts(interface, &addresses) {
+                Ok(findings) => diagnosis.findings.extend(findings),
+                Err(error) => {
+                    diagnosis.skipped.push(format!("other hosts on {interface}: {}", error_text(&error)))
+                }
+            }
+        }
+        let elsewhere = self.status.vips.iter().filter(|vip| !vip.mine);
+        diagnosis.skipped.extend(
+            elsewhere.map(|vip| format!("other hosts with vip {}: only its owner can tell", vip.name)),
+        );
+    }
+
+    fn conflicts(
+        &self,
+        interface: &Interface,
+        addresses: &BTreeSet<IpAddr>,
+    ) -> Result<Vec<Finding>, PacketError> {
+        let claims = who_has(interface, addresses, &self.kernel)?;
+        if claims.is_empty() {
+            return Ok(Vec::new());
+        }
+        let holders = || {
+            let all =
+                self.config.realservers().filter(|(_, it)| it.destination.forward != Forward::Masquerade);
+            all.filter(|(service, _)| claims.iter().any(|(vip, _)| service.has_address(*vip)))
+        };
+        let known =
+            who_has(interface, &holders().map(|(_, it)| it.endpoint.address()).collect(), &self.kernel)?;
+        let finding = |&(vip, mac): &(IpAddr, [u8; 6])| {
+            let mut holders = holders().filter(|(service, _)| service.has_address(vip));
+            // For IPv6, a realserver answers only if the VIP is on the wrong interface, which no setup corrects.
+            if let Some((service, realserver)) =
+                holders.find(|(_, it)| vip.is_ipv4() && known.contains(&(it.endpoint.address(), mac)))
+            {
+                let object = format!("realserver {}/{}", service.name, realserver.name);
+                let what = format!("it answers ARP for {vip}, which it may have only on lo or a tunnel");
+                return Code::RealserverAnswersArp.finding(
+                    object,
+                    what,
+                    self.setup(service, realserver, None),
+                );
+            }
+            let what = format!("{} uses {vip}, too; remove the address there", mac_text(mac));
+            let command =
+                format!("ip neighbour show dev {} | grep {}", quoted(interface.as_str()), mac_text(mac));
+            Code::AddressConflict.finding(format!("interface {interface}"), what, command)
+        };
+        Ok(claims.iter().map(finding).collect())
+    }
+
+    /// Finds connections by NAT that got no answer, and whose client is a neighbour of the realserver.
+    pub(super) fn local_clients(&self) -> Vec<Finding> {
+        let mut by_nat = BTreeMap::new();
+        for service in self.services().filter(|service| !service.source_nat) {
+            for realserver in
+                service.realservers.iter().filter(|it| it.destination.forward == Forward::Masquerade)
+            {
+                let vips = service.ids.iter().filter_map(|id| address(*id));
+                by_nat.extend(vips.map(|vip| ((vip, realserver.endpoint), &service.name)));
+            }
+        }
+        if by_nat.is_empty() {
+            return Vec::new();
+        }
+        let waiting = connections(|entry| {
+            let (client, realserver) = (entry.source.address(), entry.destination.address());
+            let service = by_nat.get(&(entry.virtual_, entry.destination))?;
+            // The kernel keeps it for 60 s. With an answer, it leaves this state at once.
+            let is_waiting = entry.state == "SYN_RECV" && entry.expires < 59;
+            let mut networks = self.kernel.addresses.iter().map(|own| own.net);
+            let is_client = || !self.kernel.is_local(client) && !NAT_SOURCES.contains(&client);
+            (is_waiting
+                && networks.any(|net| net.contains(&client) && net.contains(&realserver))
+                && is_client())
+            .then_some((*service, client))
+        });
+        let finding = |(service, client)| {
+            let what = format!(
+                "realservers answer {client} directly, as it is in their network; write source_nat = true"
+            );
+            Code::ClientsInRealserverNetwork.finding(format!("service {service}"), what, edit(&self.config))
+        };
+        waiting.collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
+    }
+}
+
+fn address(id: ServiceId) -> Option<ipvs::Endpoint> {
+    match id {
+        ServiceId::Address { endpoint, .. } => Some(endpoint),
+        ServiceId::Mark { .. } => None,
+    }
+}

@@ -1,0 +1,38 @@
+use strum::VariantArray;
+
+use super::*;
+use crate::status::sample::rich;
+
+#[test]
+fn the_reference_lists_all_codes() {
+    let rows =
+        include_str!("../../docs/reference/doctor.md").lines().filter_map(|line| line.strip_prefix("| `"));
+    let documented: BTreeSet<&str> = rows.filter_map(|row| row.split('`').next()).collect();
+    assert_eq!(documented, Code::VARIANTS.iter().map(<&str>::from).collect());
+}
+
+#[test]
+fn a_peer_with_another_version_or_clock_is_found() {
+    let table = [
+        (None, None, &[][..]),
+        (Some("0.1.0"), Some(-1.2), &[]),
+        (Some("0.3.0"), Some(0.0), &["it runs 0.3.0, and this director 0.1.0; finish the upgrade"]),
+        (Some(""), None, &["it runs an earlier release, and this director 0.1.0; finish the upgrade"]),
+        (Some("0.1.0"), Some(-3600.0), &["its clock is 3600 s behind this director's"]),
+    ];
+    for (version, offset, expected) in table {
+        let mut status = rich();
+        let peer = &mut status.cluster.as_mut().unwrap().nodes[1];
+        (peer.version, peer.clock_offset_seconds) = (version.map(Into::into), offset);
+        let found = findings(&Config::default(), &status, &Host::default());
+        assert_eq!(found.iter().map(|finding| &finding.what).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
+fn a_word_with_special_characters_is_quoted() {
+    let table = [("/etc/lvsd.toml", "/etc/lvsd.toml"), ("[::1]:80", "'[::1]:80'"), ("it's", r"'it'\''s'")];
+    for (word, expected) in table {
+        assert_eq!(quoted(word), expected);
+    }
+}

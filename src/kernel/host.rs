@@ -1,0 +1,117 @@
+//! Settings and tables of the kernel that matter to clients, although lvsd does not manage them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::net::IpAddr;
+
+use netlink_packet_core::{NLM_F_DUMP, parse_u32};
+use netlink_sys::protocols::NETLINK_ROUTE;
+use nix::libc;
+
+use super::netlink::Requests;
+use super::rtnetlink::{self, Route, attribute};
+use crate::config::Interface;
+
+/// Below `/proc/sys/net`.
+const SYSCTLS: [&str; 7] = [
+    "ipv4/ip_forward",
+    "ipv6/conf/all/forwarding",
+    "ipv4/vs/backup_only",
+    "ipv4/vs/conn_reuse_mode",
+    "ipv4/vs/conntrack",
+    "netfilter/nf_conntrack_count",
+    "netfilter/nf_conntrack_max",
+];
+const OF_INTERFACES: [&str; 2] = ["rp_filter", "arp_ignore"];
+
+/// What cannot be read is missing.
+#[derive(Clone, Debug, Default)]
+pub struct Host {
+    sysctls: BTreeMap<String, u32>,
+    /// Those whose sysctls it has.
+    pub interfaces: Vec<Interface>,
+    pub neighbours: Vec<NeighbourTable>,
+}
+
+/// All network namespaces share it.
+#[derive(Clone, Copy, Debug)]
+pub struct NeighbourTable {
+    /// `ipv4` or `ipv6`.
+    pub family: &'static str,
+    pub entries: u32,
+    /// `gc_thresh3`
+    pub limit: u32,
+}
+
+impl Host {
+    pub(super) fn read(interfaces: &BTreeSet<&Interface>) -> Self {
+        let names = interfaces.iter().map(|interface| interface.as_str()).chain(["all"]);
+        let of_interfaces = names.flat_map(|name| OF_INTERFACES.map(|it| format!("ipv4/conf/{name}/{it}")));
+        let sysctls = of_interfaces.chain(SYSCTLS.map(str::to_owned)).filter_map(|name| {
+            let value = fs::read_to_string(format!("/proc/sys/net/{name}")).ok()?.trim().parse().ok()?;
+            Some((name, value))
+        });
+        let tables = Requests::open(NETLINK_ROUTE)
+            .and_then(|mut requests| requests.request(libc::RTM_GETNEIGHTBL, NLM_F_DUMP, &[0; 4]));
+        let neighbours = tables.iter().flatten().filter_map(|body| neighbour_table(body));
+        let interfaces = interfaces.iter().copied().cloned().collect();
+        Self { sysctls: sysctls.collect(), interfaces, neighbours: neighbours.collect() }
+    }
+
+    /// `name` is the path below `/proc/sys/net`.
+    #[must_use]
+    pub fn sysctl(&self, name: &str) -> Option<u32> {
+        self.sysctls.get(name).copied()
+    }
+
+    /// The value that applies to an interface: the larger of its own and that of `all`.
+    #[must_use]
+    pub fn of_interface(&self, interface: &Interface, name: &str) -> Option<u32> {
+        [interface.as_str(), "all"]
+            .iter()
+            .filter_map(|it| self.sysctl(&format!("ipv4/conf/{it}/{name}")))
+            .max()
+    }
+}
+
+/// Source: `include/uapi/linux/neighbour.h`. The messages about single interfaces have no limit.
+fn neighbour_table(body: &[u8]) -> Option<NeighbourTable> {
+    const NDTA_THRESH3: u16 = 4;
+    const NDTA_CONFIG: u16 = 5;
+    let (&[family, ..], attributes) = body.split_first_chunk::<4>()?;
+    let entries =
+        attribute(attributes, NDTA_CONFIG, |config| parse_u32(config.get(4..8).unwrap_or_default()));
+    Some(NeighbourTable {
+        family: if i32::from(family) == libc::AF_INET { "ipv4" } else { "ipv6" },
+        entries: entries.ok()??,
+        limit: attribute(attributes, NDTA_THRESH3, parse_u32).ok()??,
+    })
+}
+
+/// How many packets `rp_filter` has dropped since the start of this machine.
+#[must_use]
+pub fn reverse_path_drops() -> Option<u64> {
+    let text = fs::read_to_string("/proc/thread-self/net/netstat").ok()?;
+    let mut lines = text.lines().filter(|line| line.starts_with("TcpExt:")).map(str::split_whitespace);
+    let (_, count) = lines.next()?.zip(lines.next()?).find(|(name, _)| *name == "IPReversePathFilter")?;
+    count.parse().ok()
+}
+
+/// How packets leave this machine.
+#[derive(Clone, Copy, Debug)]
+pub struct NextHop {
+    /// Its index.
+    pub interface: u32,
+    pub gateway: Option<IpAddr>,
+    /// `None` if that of the interface applies.
+    pub mtu: Option<u32>,
+}
+
+/// `None` if they do not leave it.
+#[must_use]
+pub fn next_hop(to: IpAddr, from: Option<IpAddr>) -> Option<NextHop> {
+    let body = from.map_or_else(|| rtnetlink::route_body(to), |from| rtnetlink::route_from_body(to, from));
+    let answer = Requests::open(NETLINK_ROUTE).ok()?.request(libc::RTM_GETROUTE, 0, &body).ok()?.pop()?;
+    let Route::Egress { interface, gateway, .. } = rtnetlink::parse_route(&answer).ok()? else { return None };
+    Some(NextHop { interface, gateway, mtu: rtnetlink::parse_mtu(&answer) })
+}

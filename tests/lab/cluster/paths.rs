@@ -1,0 +1,84 @@
+//! All directors take a realserver out of service that its clients do not reach.
+
+use std::fs;
+
+use lvsd::status::{Health, RealserverState};
+
+use super::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS};
+use crate::director::LVSD;
+use crate::realserver::{Forward, endpoint};
+use crate::responder::Responder;
+use crate::wait::until;
+
+const VIP6: &str = "fd00:71::205";
+const METHODS: [Forward; 6] =
+    [Forward::Dr, Forward::Dr, Forward::Ipip, Forward::Gre, Forward::Gue, Forward::Nat];
+
+#[test]
+fn a_realserver_that_is_not_prepared_leaves_the_service_on_all_directors() {
+    let mut cluster = ThreeDirectors::new();
+    let families = [("four", VIP, "192.168.71."), ("six", VIP6, "fd00:71::")];
+    let service = |(name, vip, network): (&str, &str, &str)| {
+        let entry = |(number, forward): (u8, Forward)| {
+            format!("{{ address = '{network}{number}', {} }}", forward.toml())
+        };
+        let realservers: Vec<_> = (220..).zip(METHODS).map(entry).collect();
+        format!(
+            "[[service]]\nname = '{name}'\naddress = '{vip}'\nport = 81\nscheduler = 'rr'\nrealservers = [{}]\n\
+             monitor = {{ type = 'http', via = 'vip', interval = '2s', timeout = '1s', rise = 1, fall = 2 }}\n",
+            realservers.join(", ")
+        )
+    };
+    let vips = VIPS.replace("/24\"]", &format!("/24\", '{VIP6}/64']"));
+    let file = format!("{CLUSTER}{vips}{}", families.map(service).concat());
+    let mut responders = Vec::new();
+    for (number, node) in (220..).zip(&cluster.realservers) {
+        node.add_address("eth0", &format!("fd00:71::{number}/64"));
+        node.run([
+            "sh",
+            "-c",
+            "ip route replace default via 192.168.71.1; ip route add default via fd00:71::1",
+        ]);
+        responders.push(Responder::start(node, ["[::]:81"]));
+        fs::write(node.directory().join("lvsd.toml"), &file).unwrap();
+    }
+    // Without the VIP, this one passes the checks of the other directors on to the owner.
+    cluster.realservers[1].set_sysctl("ipv4/ip_forward", "1");
+    let setup = |cluster: &ThreeDirectors, realservers: std::ops::Range<usize>, option: &str| {
+        for node in &cluster.realservers[realservers] {
+            let setup = format!("STATE_DIRECTORY=. {LVSD} realserver setup -c lvsd.toml {option}");
+            node.run([
+                "sh",
+                "-c",
+                &format!("cd {} && {setup} four && {setup} six", node.directory().display()),
+            ]);
+        }
+    };
+    let until_serving = |cluster: &ThreeDirectors, count: usize| {
+        until(&format!("{count} realservers serve on all directors"), || {
+            let services: Vec<_> = (0..3).flat_map(|index| cluster.status(index).services).collect();
+            services.iter().flat_map(|service| service.realservers.iter().enumerate()).all(|(index, it)| {
+                let expected = if index < count { RealserverState::Up } else { RealserverState::Down };
+                (it.state, it.in_kernel) == (expected, index < count)
+            })
+        });
+        for (_, vip, _) in families {
+            let mut names = cluster.client.requests(&endpoint(vip, 81), count);
+            names.sort();
+            assert_eq!(names, ["rs1", "rs2", "rs3", "rs4", "rs5", "rs6"][..count]);
+        }
+    };
+    setup(&cluster, 0..1, "--apply");
+    cluster.start_with(&file);
+    cluster.until_owner(0);
+    until_serving(&cluster, 1);
+
+    setup(&cluster, 1..6, "--apply");
+    until_serving(&cluster, 6);
+    until("there are no problems", || (0..3).all(|index| cluster.status(index).health == Health::Ok));
+
+    cluster.run(0, ["vip", "move", "web", "litsha22"]);
+    setup(&cluster, 1..6, "--undo");
+    until_serving(&cluster, 1);
+    assert_eq!(cluster.owners(), [1]);
+}

@@ -1,0 +1,37 @@
+//! Faults of peers.
+
+use nix::sys::signal::Signal;
+
+use super::Shell;
+use crate::cluster::three_directors::{CLUSTER, ThreeDirectors, VIPS, config};
+use crate::wait::until;
+
+#[test]
+fn a_healthy_cluster_has_no_findings_until_a_peer_differs() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    let shells = cluster.nodes.each_ref().map(Shell::new);
+    until("the peers tell their versions and clocks", || {
+        let nodes = cluster.status(0).cluster.unwrap().nodes;
+        nodes[1..].iter().all(|node| node.version.is_some() && node.clock_offset_seconds.is_some())
+    });
+    // Only the owner can test NAT, and find other hosts with the VIP.
+    for (shell, skipped) in shells.iter().zip([0, 2]) {
+        shell.finds(&[]);
+        assert_eq!(shell.diagnosis().skipped.len(), skipped);
+    }
+
+    let shell = &shells[0];
+    shell.add_host("192.168.68.202", &cluster.nodes[1]);
+    assert!(cluster.directors[1].reload(&config(CLUSTER, VIPS).replace("\"rr\"", "'wlc'")).status.success());
+    let difference = shell.run(&shell.finds(&["peer_file"])[0].command).1;
+    assert!(difference.contains("> scheduler = 'wlc'"), "{difference}");
+    assert!(cluster.directors[1].reload(&config(CLUSTER, VIPS)).status.success());
+
+    cluster.nodes[2].run(["ip", "link", "set", "eth1", "mtu", "1300"]);
+    shell.cures("heartbeat_mtu");
+
+    cluster.stop(2, Signal::SIGKILL);
+    shell.finds(&["status_problem"]);
+}

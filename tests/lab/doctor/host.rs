@@ -1,0 +1,109 @@
+//! Faults of the director's file and kernel.
+
+use std::fs;
+use std::net::{TcpStream, UdpSocket};
+use std::time::Duration;
+
+use super::Healthy;
+use crate::cluster::three_directors::drop_packets;
+use crate::realserver::Forward;
+
+#[test]
+fn settings_of_the_file() {
+    let healthy = Healthy::new(Forward::Nat);
+    let Healthy { shell, director, topology, .. } = &healthy;
+    for scheduler in ["dh", "lblc", "lblcr", "fo"] {
+        healthy.reload(&healthy.file(&format!("scheduler = '{scheduler}'")));
+        shell.cures("scheduler_uses_one_realserver");
+    }
+    for (key, code) in [("ip_forward = false", "forwarding_off"), ("conn_reuse_mode = 0", "conn_reuse_mode")]
+    {
+        healthy.reload(&format!("{}[host]\n{key}", healthy.file("")));
+        shell.cures(code);
+    }
+    director.write(&healthy.file("scheduler = 'rr'"));
+    shell.cures("file_not_loaded");
+
+    healthy.reload(&healthy.file("").replace("vip = 'web'", "address = '192.168.71.206'"));
+    shell.cures("address_missing");
+    topology.client.requests("192.168.71.206:80", 2);
+}
+
+#[test]
+fn sysctls() {
+    let healthy = Healthy::new(Forward::Nat);
+    let Healthy { shell, topology, .. } = &healthy;
+    let faults = [
+        ("ipv4/vs/backup_only", "1", "backup_only"),
+        ("ipv4/vs/conn_reuse_mode", "0", "conn_reuse_mode"),
+        ("ipv4/conf/all/arp_ignore", "8", "arp_ignore"),
+    ];
+    for (sysctl, value, code) in faults {
+        topology.director.set_sysctl(sysctl, value);
+        shell.cures(code);
+    }
+
+    // The default route does not lead back to the clients.
+    topology.director.set_sysctl("ipv4/conf/all/rp_filter", "1");
+    shell.finds(&[]);
+    topology.director.run(["ip", "route", "replace", "default", "via", "192.168.73.254"]);
+    let server = "192.168.71.205:80".parse().unwrap();
+    assert!(
+        topology.client.enter(|| TcpStream::connect_timeout(&server, Duration::from_millis(300))).is_err()
+    );
+    shell.cures("rp_filter");
+}
+
+#[test]
+fn rp_filter_on_the_interface_of_realservers() {
+    let healthy = Healthy::new(Forward::Dr);
+    healthy.reload(&healthy.file("").replacen("\"eth0\"", "'eth1'", 1).replace("205/24", "205/32"));
+    healthy.shell.finds(&[]);
+    healthy.topology.director.set_sysctl("ipv4/conf/eth0/rp_filter", "1");
+    healthy.shell.cures("rp_filter");
+}
+
+/// A sysctl of the whole kernel, which gets its former value when this is dropped.
+struct Limit(String, String);
+
+impl Limit {
+    fn set(name: &str, value: usize) -> Self {
+        let path = format!("/proc/sys/net/{name}");
+        let former = fs::read_to_string(&path).unwrap();
+        fs::write(&path, value.to_string()).unwrap();
+        Self(path, former)
+    }
+}
+
+impl Drop for Limit {
+    fn drop(&mut self) {
+        drop(fs::write(&self.0, &self.1));
+    }
+}
+
+#[test]
+fn tables_that_are_nearly_full() {
+    let healthy = Healthy::new(Forward::Nat);
+    let Healthy { shell, topology, .. } = &healthy;
+    // Only the first network namespace can change these limits.
+    let cures = |code| {
+        let command = shell.finds(&[code]).remove(0).command;
+        assert!(shell.command(&command).output().unwrap().status.success(), "{command}");
+        shell.finds(&[]);
+    };
+    drop_packets(&topology.director, "input", "tcp dport 9 ct state new");
+    topology.director.set_sysctl("netfilter/nf_conntrack_udp_timeout", "600");
+    let socket = topology.router.enter(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
+    topology.router.requests("192.168.71.205:80", 1);
+    for port in 1000..2000 {
+        socket.send_to(b"?", ("192.168.71.21", port)).unwrap();
+    }
+    let limit = Limit::set("netfilter/nf_conntrack_max", 1080);
+    cures("conntrack_full");
+    drop(limit);
+
+    // The kernel does not remove permanent entries while the test runs.
+    shell.run("seq -f 'neighbour add 10.9.0.%g lladdr 2:0:0:0:0:1 dev eth0' 250 | ip -batch -");
+    let _limit = Limit::set("ipv4/neigh/default/gc_thresh3", 260);
+    cures("neighbours_full");
+}
