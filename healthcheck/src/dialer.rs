@@ -12,7 +12,7 @@ use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout_at};
 
-use crate::probe::random;
+use crate::random::random;
 use crate::{NAT_SOURCES, Origin, Slot};
 
 /// How long a server may take to close a connection after the conversation.

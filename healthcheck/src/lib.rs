@@ -24,6 +24,8 @@ mod outcome;
 mod path;
 #[cfg(feature = "io")]
 mod probe;
+#[cfg(feature = "io")]
+mod random;
 mod rise_fall;
 #[cfg(feature = "io")]
 mod runner;

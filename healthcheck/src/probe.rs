@@ -15,7 +15,6 @@ mod tls;
 mod udp;
 
 use std::borrow::Cow;
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -156,9 +155,4 @@ impl<'a> Attempt<'a> {
         };
         Outcome { reply: result.reply, ..Outcome::new(result.code, detail, self.start.elapsed()) }
     }
-}
-
-/// A random number. The standard library seeds its hashers randomly.
-pub(crate) fn random() -> u64 {
-    RandomState::new().hash_one(())
 }

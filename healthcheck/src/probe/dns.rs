@@ -7,7 +7,8 @@ use domain::base::wire::ParseError;
 use domain::base::{Message, MessageBuilder, Name, Rtype};
 use domain::rdata::{A, Aaaa};
 
-use super::{Attempt, ProbeResult, Result, random, udp};
+use super::{Attempt, ProbeResult, Result, udp};
+use crate::random::random;
 use crate::{Code, Dns};
 
 /// More than a response can have without EDNS, which is 512 bytes.

@@ -4,8 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::{Attempt, ProbeResult, Result, random};
+use super::{Attempt, ProbeResult, Result};
 use crate::dialer::{self, IcmpSocket};
+use crate::random::random;
 use crate::{Code, Origin};
 
 /// The longest IPv4 header and an echo reply.
