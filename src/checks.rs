@@ -125,7 +125,7 @@ impl Checks {
         paths: &PathMonitors,
     ) {
         *self.prober.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Prober::new(MAX_PROGRAMS));
-        let local: BTreeSet<_> = kernel.addresses.iter().map(|address| address.net.addr()).collect();
+        let local = kernel.own_addresses();
         let mut targets = targets(config, health, paths);
         for (_, target) in &mut targets {
             target.is_local = local.contains(&target.address.ip());

@@ -201,7 +201,7 @@ impl Director {
                     }
                 }
                 Wakeup::Health(changes) => self.on_health_changes(&changes),
-                Wakeup::Lookup(lookup) => self.on_lookup(lookup).await,
+                Wakeup::Lookup(lookup) => Box::pin(self.on_lookup(lookup)).await,
                 Wakeup::Cluster(Some(NextEvent::Cluster(event))) => self.on_cluster_event(event),
                 Wakeup::Cluster(Some(NextEvent::ChecksRenewed)) => self.on_checks_renewed(),
                 Wakeup::Cluster(Some(NextEvent::Override(command))) => self.finish_override(*command),

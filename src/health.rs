@@ -88,6 +88,21 @@ pub struct HealthTracker {
     services: BTreeMap<Name, ServiceHealth>,
     /// The realservers whose checks fail here because the owner of a VIP does not reach them through it.
     pub broken_at_owners: BTreeSet<Endpoint>,
+    /// The addresses of this machine.
+    pub own_addresses: BTreeSet<IpAddr>,
+}
+
+/// The state and the weight that operators, the realserver itself or the file ask for.
+fn wish(
+    service: &VirtualService,
+    realserver: &Realserver,
+    record: Option<&HealthRecord>,
+    overrides: &Overrides,
+) -> (Option<healthcheck::Override>, u32) {
+    let in_force = overrides.get(service, realserver);
+    let advice = record.map(|record| record.advice).unwrap_or_default();
+    let weight = in_force.weight().unwrap_or_else(|| advice.weight(realserver.destination.weight.get()));
+    (in_force.state().or_else(|| advice.as_override()), weight)
 }
 
 /// The state of a service as a whole.
@@ -278,11 +293,7 @@ impl HealthTracker {
             let members = service.realservers.iter().map(|realserver| {
                 let record = self.record_of(service, realserver, now);
                 spared.extend(record.filter(|record| record.is_spared).map(|_| &realserver.name));
-                let in_force = overrides.get(service, realserver);
-                let advice = record.map(|record| record.advice).unwrap_or_default();
-                let overridden = in_force.state().or_else(|| advice.as_override());
-                let weight =
-                    in_force.weight().unwrap_or_else(|| advice.weight(realserver.destination.weight.get()));
+                let (overridden, weight) = wish(service, realserver, record, overrides);
                 let (health, since) =
                     record.map_or((Health::Up, None), |it| (it.effective(), Some(it.since)));
                 let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));

@@ -2,6 +2,7 @@
 
 pub mod address;
 pub mod announcement_schedule;
+mod bpf;
 mod conflicts;
 mod counters;
 mod expiry;

@@ -3,6 +3,7 @@
 //! A [`RuleSet`] lists the rules of a configuration. [`RulesThread`] is the only thread that runs `nft`. Others request
 //! rules through [`Rules`], which never blocks.
 
+mod chain;
 pub mod conntrack;
 #[cfg(test)]
 pub(crate) mod fake;

@@ -5,6 +5,7 @@
 
 mod apply;
 mod assignment;
+mod combined;
 mod conflicts;
 mod describe;
 pub mod desired;
@@ -16,6 +17,7 @@ mod plan;
 mod release;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,6 +39,7 @@ use crate::nat::{RuleSet, Rules};
 use crate::overrides::Overrides;
 use crate::state::{Found, State, Store, StoreError};
 
+use combined::Combined;
 use desired::{Desired, desired, sysctls};
 use expiry::Expiry;
 use path_checks::Hops;
@@ -69,8 +72,10 @@ pub struct Reconciler {
     /// The NAT rules of the configuration. `None` before the first one.
     rules: Option<RuleSet>,
     paths: Paths,
-    /// Whether addresses or routes have changed since [`Self::path_monitors`].
+    /// Whether addresses, routes or `directors` have changed since [`Self::path_monitors`].
     has_moved: bool,
+    /// See [`Self::add_directors`].
+    directors: BTreeSet<IpAddr>,
     observed: Arc<KernelState>,
     /// The services of others.
     foreign: BTreeSet<ServiceId>,
@@ -96,9 +101,16 @@ pub struct Observed {
 impl Observed {
     /// From then on, the kernel thread also watches the sysctls of this configuration.
     pub fn new(kernel: &kernel::Handle, config: &Config, state: &State) -> Result<Self, KernelError> {
-        let paths = Paths::look_up(config, |to| kernel.lock().routes(to))?;
-        let sysctls = sysctls(config, &paths).into_keys().chain(state.sysctls.keys().cloned());
-        let kernel = kernel.lock().observe(&sysctls.collect())?;
+        let observe = |paths: &Paths| {
+            let sysctls = sysctls(config, paths).into_keys().chain(state.sysctls.keys().cloned());
+            kernel.lock().observe(&sysctls.collect())
+        };
+        let mut paths = Paths::look_up(config, |to| kernel.lock().routes(to))?;
+        let mut kernel = observe(&paths)?;
+        paths.combined = Combined::default().next(config, &kernel);
+        if paths.combined.has_ipv4() {
+            kernel = observe(&paths)?;
+        }
         Ok(Self { paths, kernel })
     }
 }
@@ -132,6 +144,7 @@ impl Reconciler {
             rules: None,
             paths: Paths::default(),
             has_moved: false,
+            directors: BTreeSet::new(),
             observed: Arc::default(),
             foreign: BTreeSet::new(),
             missing: BTreeSet::new(),
@@ -162,6 +175,17 @@ impl Reconciler {
         &self.conflicts
     }
 
+    /// The addresses at which this director is a realserver by direct routing.
+    #[must_use]
+    pub fn own_servers(&self) -> &BTreeSet<IpAddr> {
+        &self.paths.combined.servers
+    }
+
+    /// Notes the addresses at which other directors are realservers. They stay so when their daemons end.
+    pub fn add_directors<'a>(&mut self, addresses: impl Iterator<Item = &'a IpAddr>) {
+        addresses.for_each(|address| self.has_moved |= self.directors.insert(*address));
+    }
+
     /// What keeps clients from getting answers.
     #[must_use]
     pub fn obstacles(&self) -> &[Obstacle] {
@@ -171,7 +195,13 @@ impl Reconciler {
     /// The monitors that take the way of the clients, as the addresses and routes of this machine allow it.
     pub fn path_monitors(&mut self, config: &Config) -> PathMonitors {
         self.has_moved = false;
-        path_checks::path_monitors(config, &self.state.path_slots, &self.paths.hops, &self.observed)
+        path_checks::path_monitors(
+            config,
+            &self.state.path_slots,
+            &self.paths.hops,
+            &self.observed,
+            &self.directors,
+        )
     }
 
     /// Whether [`Self::path_monitors`] may return others than before.
@@ -323,7 +353,7 @@ impl Reconciler {
         }
         let paths = Paths::look_up(config, |to| self.kernel.lock().routes(to))?;
         self.has_moved |= paths.hops != self.paths.hops;
-        self.paths = paths;
+        self.paths = Paths { combined: self.paths.combined.next(config, &observed), ..paths };
         let routes = std::mem::take(&mut self.desired.routes);
         self.desired = desired(config, &self.paths, &self.state.path_slots, decisions, routes);
         self.kernel.lock().observe(&self.sysctls(&self.desired))
@@ -457,6 +487,11 @@ impl Reconciler {
         self.report_interfaces(&observed, cause);
         self.report_conflicts(&observed, cause);
         self.expiry.update(&self.desired, &observed);
+        if let Some(rules) = &mut self.rules
+            && rules.set_own_server(plan::own_server(&self.desired, &self.state, &observed).as_ref())
+        {
+            self.request_rules();
+        }
         self.has_moved |= observed.addresses != self.observed.addresses;
         self.observed = observed;
         let is_advertising = !self.desired.routes.advertised.is_empty();

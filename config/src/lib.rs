@@ -194,6 +194,28 @@ impl Config {
         self.services.iter().flat_map(|service| service.realservers.iter().map(move |it| (service, it)))
     }
 
+    /// The director of the cluster that has this address in its `links`.
+    #[must_use]
+    pub fn director_at(&self, address: IpAddr) -> Option<&Node> {
+        let mut nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
+        nodes.find(|node| node.role == Role::Director && node.links.contains(&address))
+    }
+
+    /// Warns about a director that is a realserver by another method than direct routing.
+    fn combined_warning(&self, service: &VirtualService) -> Option<String> {
+        let is_routed = self.routed_vips.iter().any(|vip| vip.has_service(service));
+        let servers =
+            service.servers().filter(|_| !service.ids.is_empty() && !service.source_nat && !is_routed);
+        let mut others = servers.filter(|(_, destination)| destination.forward != ipvs::Forward::Route);
+        let (server, node) =
+            others.find_map(|(it, _)| Some((it.address(), self.director_at(it.address())?)))?;
+        Some(format!(
+            "service {}: {server} is the director {}, which lvsd prepares as a realserver only for forward = \"dr\"; without that, \
+             its clients may hang while another director owns the vip",
+            service.name, node.name
+        ))
+    }
+
     /// Returns what may be unintended although it is valid, as one line each.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
@@ -201,6 +223,7 @@ impl Config {
         if let Some(cluster) = &self.cluster {
             warnings.extend(cluster.warnings());
             warnings.extend(self.vips.iter().filter_map(|vip| vip.warning(&cluster.nodes)));
+            warnings.extend(self.services.iter().filter_map(|service| self.combined_warning(service)));
             warnings.extend(sync::warning(&self.services).filter(|_| self.sync.is_none()));
         }
         let unknown = self.discovered.iter().filter(|(_, servers)| servers.is_empty());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use healthcheck::{Check, Monitor, OnFailure, Policy, Tls, Trust, Via};
-use ipvs::{Endpoint, Family, Flags, Protocol, Service, ServiceId};
+use ipvs::{Destination, Endpoint, Family, Flags, Protocol, Service, ServiceId};
 use toml::de::DeValue;
 
 use crate::forwarding::{Forwarding, Method};
@@ -97,6 +97,17 @@ impl VirtualService {
     /// These are the realservers of the same address family, and all that are reached by a tunnel.
     pub fn realservers_of(&self, id: ServiceId) -> impl Iterator<Item = &Realserver> {
         self.realservers.iter().filter(move |realserver| realserver.serves(id))
+    }
+
+    /// The realservers and the fallback.
+    pub fn servers(&self) -> impl Iterator<Item = (Endpoint, Destination)> {
+        let realservers = self.realservers.iter().map(|it| (it.endpoint, it.destination));
+        realservers.chain(self.fallback.map(|it| (it.endpoint, it.destination)))
+    }
+
+    /// The addresses and ports that clients use.
+    pub fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
+        self.ids.iter().filter_map(|id| id.endpoint())
     }
 
     /// Whether clients use it at this address.

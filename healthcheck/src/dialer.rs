@@ -206,6 +206,8 @@ fn bind(socket: &Socket, origin: &Origin) -> io::Result<()> {
 /// Makes IPVS send the packets of a socket to the realserver of a slot.
 fn bind_to_slot(socket: &Socket, kind: Type, source: SocketAddr, slot: Slot) -> io::Result<()> {
     local("set a firewall mark", socket.set_mark(slot.mark().get()))?;
+    let hops = Slot::HOP_LIMIT.into();
+    if source.is_ipv4() { socket.set_ttl_v4(hops) } else { socket.set_unicast_hops_v6(hops) }?;
     if kind == Type::STREAM {
         // Connections to other VIPs and ports share the port. A reset leaves no `TIME_WAIT` state, which would block it for a minute.
         socket.set_reuse_address(true)?;

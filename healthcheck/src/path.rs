@@ -58,6 +58,8 @@ impl Slot {
     pub const COUNT: u16 = (u16::MAX - 1023) / Self::PORTS;
     /// "lv" in ASCII. No mark has the bits 0x4000 and 0x8000, which kube-proxy uses.
     const FIRST_MARK: u32 = 0x6c76_0000;
+    /// The hop limit of its packets, by which a director that is the realserver tells them from those of clients (RFC 5082).
+    pub const HOP_LIMIT: u8 = u8::MAX;
     /// The marks of all slots.
     pub const MARKS: RangeInclusive<u32> = Self::FIRST_MARK..=Self::FIRST_MARK + Self::COUNT as u32 - 1;
 

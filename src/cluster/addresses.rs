@@ -1,6 +1,7 @@
 //! Keeps the addresses of VIPs on their interfaces while this node owns the VIPs, and at no other time.
 
 mod announcements;
+mod combined;
 mod lease_enforcement;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,8 @@ use crate::kernel::announcement_schedule::AnnouncementSchedule;
 use crate::kernel::lease_filter::Lease;
 use crate::kernel::rtnetlink::{Error, Link};
 use crate::kernel::{InterfaceAddress, KernelState, error_text};
+
+use combined::Combined;
 
 /// How soon the removal of an address is retried. It is short because another node may be waiting for it.
 const REMOVE_RETRY: Duration = Duration::from_millis(20);
@@ -70,6 +73,7 @@ pub(super) struct VipAddresses<I> {
     /// they are too short.
     renewal_interval: Option<Duration>,
     next_renewal: BootTime,
+    combined: Combined,
     outcomes: Vec<Outcome>,
     events: Vec<ClusterEvent>,
 }
@@ -114,6 +118,7 @@ impl<I: Interfaces> VipAddresses<I> {
     pub(super) fn new(
         interfaces: I,
         vips: &[(VipId, Vec<InterfaceAddress>)],
+        realservers: BTreeSet<IpAddr>,
         deadtime: Duration,
     ) -> Result<Self, Error> {
         let has_lifetimes = !interfaces.enforces_leases() && deadtime >= MIN_LIFETIME_DEADTIME;
@@ -130,14 +135,17 @@ impl<I: Interfaces> VipAddresses<I> {
             unenforced: BTreeMap::new(),
             renewal_interval: has_lifetimes.then_some(deadtime / 10),
             next_renewal: BootTime::default(),
+            combined: Combined::default(),
             outcomes: Vec::new(),
             events: Vec::new(),
         };
         this.links = this.interfaces.links()?;
         this.configure(vips);
-        let present = this.interfaces.read()?.addresses;
-        this.resume(&present);
-        for address in this.unowned(present) {
+        this.set_realservers(realservers);
+        let kernel = this.interfaces.read()?;
+        this.combined.follow(&kernel);
+        this.resume(&kernel.addresses);
+        for address in this.unowned(kernel.addresses) {
             this.interfaces.remove(&address)?;
             this.events.push(ClusterEvent::AddressRemoved(address));
         }
@@ -166,6 +174,7 @@ impl<I: Interfaces> VipAddresses<I> {
         }
         for (address, id) in resumed {
             self.held.insert(address, id);
+            self.combined.restrict(id);
             self.announce(id);
         }
         self.repair_enforcement();
@@ -197,6 +206,11 @@ impl<I: Interfaces> VipAddresses<I> {
         self.next_check = Some(BootTime::default());
     }
 
+    /// Takes effect with the next [`update`](Self::update) after [`configure`](Self::configure).
+    pub(super) fn set_realservers(&mut self, realservers: BTreeSet<IpAddr>) {
+        self.combined.realservers = realservers;
+    }
+
     pub(super) fn set_lease(&mut self, id: VipId, lease: Lease) {
         if let Some(vip) = self.vips.get_mut(&id) {
             vip.lease = Some(lease);
@@ -221,6 +235,7 @@ impl<I: Interfaces> VipAddresses<I> {
         let was_acquired = std::mem::replace(&mut vip.state, VipState::Acquired) == VipState::Acquired;
         if !was_acquired {
             vip.announcements = 0;
+            self.combined.restrict(id);
         }
         let mut changed = !was_acquired;
         for address in self.missing(id).cloned().collect::<Vec<_>>() {
@@ -315,6 +330,7 @@ impl<I: Interfaces> VipAddresses<I> {
     pub(super) fn update(&mut self, now: BootTime) -> Result<bool, Error> {
         let links_changed = self.check(now).inspect_err(|_| self.check_by(now + RETRY));
         self.remove_leases(now);
+        self.lift_restrictions(now);
         self.renew_lifetimes(now);
         self.refresh_announcements();
         self.send_announcements();
@@ -348,6 +364,8 @@ impl<I: Interfaces> VipAddresses<I> {
     /// Adds addresses again that another program removed, and removes those that it added.
     fn repair(&mut self, now: BootTime) -> Result<(), Error> {
         let kernel = self.interfaces.read()?;
+        self.combined.follow(&kernel);
+        self.serve();
         self.repair_order(&kernel, now);
         let present = kernel.addresses;
         let is_lost = |(address, id): &(&InterfaceAddress, &VipId)| {
@@ -485,7 +503,8 @@ impl<I: Interfaces> VipAddresses<I> {
         let boot_time = |at: Instant| now + at.saturating_duration_since(instant);
         let renewal = self.renewal_interval.filter(|_| !self.held.is_empty()).map(|_| self.next_renewal);
         let removed = self.removed.values().min().copied();
-        let timeouts = [self.next_check, renewal, removed, self.next_announcement().map(boot_time)];
+        let announcement = self.next_announcement().map(boot_time);
+        let timeouts = [self.next_check, renewal, removed, announcement, self.combined.poll_timeout()];
         timeouts.into_iter().flatten().min()
     }
 

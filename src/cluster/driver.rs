@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::Context;
 use failover::channel::{Channel, Received};
 use failover::cib::Version;
-use failover::core::{Core, Event, LocalStatus, Notice, Output, ProposalError, Recovery};
+use failover::core::{Core, Event, LocalStatus, Notice, Output, ProposalError, Recovery, View, VipView};
 use failover::{BootTime, LinkId, NodeId, NotReady, VipId};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -54,6 +54,8 @@ pub(super) struct Driver {
     /// `None` on a witness.
     takeover: Option<TakeoverThread>,
     takeover_status: takeover::Status,
+    /// The VIPs that the takeover thread believes to be on other nodes.
+    elsewhere: BTreeSet<VipId>,
     handovers: Handovers,
     leases: HeldLeases,
     /// Why the kernel cannot enforce any lease.
@@ -146,6 +148,7 @@ impl Driver {
             links: Links::open(now, plan.port, &plan.own, &plan.peers),
             takeover,
             takeover_status: takeover::Status { announced: resumed, ..takeover::Status::default() },
+            elsewhere: BTreeSet::new(),
             handovers,
             leases,
             lease_filter_error,
@@ -478,6 +481,16 @@ impl Driver {
         }
     }
 
+    fn follow_placement(&mut self, view: &View) {
+        let is_elsewhere =
+            |vip: &&VipView| view.quorate && vip.owner.is_some_and(|it| it != self.plan.settings.me);
+        let elsewhere = view.vips.iter().filter(is_elsewhere).map(|vip| vip.id).collect();
+        if elsewhere != self.elsewhere {
+            self.elsewhere.clone_from(&elsewhere);
+            self.send_to_takeover(takeover::Command::SetElsewhere(elsewhere));
+        }
+    }
+
     fn publish(&mut self) {
         let at = now();
         if at < self.next_report {
@@ -501,6 +514,7 @@ impl Driver {
             storage_error: self.storage.error(),
             left: self.core.has_left(),
         };
+        self.follow_placement(&report.view);
         let steady = Some(report.clone().steady());
         let has_news = steady != self.steady_report;
         self.steady_report = steady;

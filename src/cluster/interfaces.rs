@@ -11,7 +11,7 @@ use failover::packet::{PacketError, PacketSocket};
 
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
-use crate::kernel::lease_filter::{self, Lease, LeaseFilter};
+use crate::kernel::lease_filter::{self, Lease, LeaseFilter, Served};
 use crate::kernel::rtnetlink::{Changes, Error, Link, Notices};
 use crate::kernel::{InterfaceAddress, KernelState};
 
@@ -54,8 +54,14 @@ pub(super) trait Interfaces: AsFd {
     /// Whether another program has removed a filter that enforces leases. [`enforce_lease`](Self::enforce_lease) restores it.
     fn lost_lease_filters(&mut self) -> bool;
 
-    /// Removes the filter that an earlier process left.
+    /// Removes the filter that an earlier process left, unless an address needs it.
     fn remove_lease_filter(&mut self, link: &Link);
+
+    /// See [`LeaseFilter::serve`].
+    fn serve(&mut self, served: Served) -> Result<(), lease_filter::Error>;
+
+    /// See [`LeaseFilter::accept_from_all`].
+    fn accept_from_all(&mut self, address: IpAddr) -> Result<(), lease_filter::Error>;
 }
 
 /// The interfaces of the network namespace in which this was created.
@@ -132,8 +138,16 @@ impl Interfaces for Linux {
 
     fn remove_lease_filter(&mut self, link: &Link) {
         if let Some(filter) = &mut self.lease_filter {
-            filter.detach(link.index);
+            filter.detach_unused(link.index);
         }
+    }
+
+    fn serve(&mut self, served: Served) -> Result<(), lease_filter::Error> {
+        self.lease_filter.as_mut().map_or(Ok(()), |filter| filter.serve(served))
+    }
+
+    fn accept_from_all(&mut self, address: IpAddr) -> Result<(), lease_filter::Error> {
+        self.lease_filter.as_ref().map_or(Ok(()), |filter| filter.accept_from_all(address))
     }
 }
 

@@ -9,7 +9,7 @@ use failover::keys::{self, KeyRing};
 use failover::{NodeId, PlacementReason, Role, VipId};
 use sha2::{Digest, Sha256};
 
-use crate::config::{Config, Name, Server, read_keys};
+use crate::config::{Config, Name, Server, VirtualService, read_keys};
 use crate::kernel::InterfaceAddress;
 use crate::sync;
 
@@ -28,7 +28,7 @@ pub struct Plan {
     pub(super) vips: Vec<(VipId, Vec<InterfaceAddress>)>,
     /// The hosts that every node pings to measure its connectivity.
     pub ping_hosts: Vec<IpAddr>,
-    pub(super) realservers: BTreeSet<Ipv4Addr>,
+    pub(super) realservers: BTreeSet<IpAddr>,
     pub(super) config_digest: u64,
     /// `None` for a witness.
     pub(super) sync: Option<sync::Settings>,
@@ -144,7 +144,7 @@ pub(super) struct TakeoverConfig {
     /// The addresses of the other nodes on all links. One that still has a VIP without a lease does not prevent its takeover, unlike
     /// any other host.
     pub(super) peers: BTreeSet<Ipv4Addr>,
-    pub(super) realservers: BTreeSet<Ipv4Addr>,
+    pub(super) realservers: BTreeSet<IpAddr>,
     pub(super) ping_hosts: Vec<IpAddr>,
     /// A node that is silent for so long is considered dead.
     pub(super) deadtime: Duration,
@@ -184,7 +184,7 @@ impl Plan {
             pings: cluster.ping.is_some() || !cluster.monitors.is_empty(),
             dampen: cluster.ping.as_ref().map_or(cluster.deadtime, |ping| ping.dampen),
         };
-        let realservers = config.services.iter().flat_map(|service| &service.realservers);
+        let servers = config.services.iter().flat_map(VirtualService::servers);
         let links = |id: NodeId| cluster.nodes.get(id.index()).map(|it| it.links.clone()).unwrap_or_default();
         let mut plan = Self {
             cluster: cluster.name.to_string(),
@@ -196,7 +196,7 @@ impl Plan {
             peers: ids.into_iter().filter(|id| *id != me).map(|id| (id, links(id))).collect(),
             vips,
             ping_hosts: cluster.ping.iter().flat_map(|ping| ping.hosts.iter().copied()).collect(),
-            realservers: realservers.filter_map(|realserver| v4(&realserver.endpoint.address())).collect(),
+            realservers: servers.map(|(endpoint, _)| endpoint.address()).collect(),
             config_digest: config_digest(config),
             sync: None,
             adopt: false,
@@ -295,7 +295,7 @@ fn config_digest(config: &Config) -> u64 {
     file ^ start(&Sha256::digest(realservers)) << 32
 }
 
-const fn v4(address: &IpAddr) -> Option<Ipv4Addr> {
+pub(super) const fn v4(address: &IpAddr) -> Option<Ipv4Addr> {
     match address {
         IpAddr::V4(address) => Some(*address),
         IpAddr::V6(_) => None,

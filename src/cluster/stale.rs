@@ -2,6 +2,8 @@
 //!
 //! This reads nothing but the state file, so it also works if, for example, the configuration is invalid.
 
+use std::collections::BTreeSet;
+
 use anyhow::Context;
 use failover::BootTime;
 
@@ -9,7 +11,7 @@ use super::os::now;
 use super::plan::Plan;
 use crate::kernel::address::Addresses;
 use crate::kernel::{InterfaceAddress, error_text, lease_filter};
-use crate::state::{self, Found, Store};
+use crate::state::{self, Found, State, Store};
 
 /// The addresses of VIPs that an earlier process left.
 #[derive(Debug, Default)]
@@ -27,7 +29,10 @@ pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
     let leases = lease_filter::last_leases().unwrap_or_default();
     let is_valid =
         |address: &InterfaceAddress| leases.get(&address.net.addr()).is_some_and(|end| now() < *end);
-    let mut vips = remove(store, is_valid)?;
+    let Some(state) = last_state(store)?.filter(|state| !state.cluster_addresses.is_empty()) else {
+        return Ok(StaleVips::default());
+    };
+    let mut vips = remove(&state, &state.cluster_addresses, is_valid)?;
     vips.expiring.retain(|address| leases.get(&address.net.addr()) != Some(&BootTime::MAX));
     Ok(vips)
 }
@@ -35,23 +40,34 @@ pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
 /// Removes the addresses of VIPs that are not in the configuration any more, and all if this node has become a witness.
 pub(crate) fn release_removed_vips(store: &Store, plan: Option<&Plan>) -> anyhow::Result<()> {
     let plan = plan.filter(|plan| !plan.is_witness());
-    let configured = || plan.iter().flat_map(|plan| &plan.vips).flat_map(|(_, addresses)| addresses);
-    remove(store, |address| configured().any(|other| other.is_same_address(address))).map(drop)
+    let configured = plan.iter().flat_map(|plan| &plan.vips).flat_map(|(_, addresses)| addresses);
+    let configured: BTreeSet<_> = configured.cloned().collect();
+    let Some(state) = last_state(store)?.filter(State::has_objects) else { return Ok(()) };
+    remove(&state, &configured, |address| configured.iter().any(|other| other.is_same_address(address)))
+        .map(drop)
 }
 
-/// Removes as many addresses as possible. Returns the first error.
-fn remove(store: &Store, stays: impl Fn(&InterfaceAddress) -> bool) -> anyhow::Result<StaleVips> {
-    let state = match state::peek(store.directory())? {
-        Found::State(state) if !state.cluster_addresses.is_empty() => state,
-        Found::State(_) | Found::Nothing => return Ok(StaleVips::default()),
+fn last_state(store: &Store) -> anyhow::Result<Option<State>> {
+    Ok(match state::peek(store.directory())? {
+        Found::State(state) => Some(state),
+        Found::Nothing => None,
         Found::Damaged(_) => {
             tracing::warn!("the state file is damaged: an earlier run may have left addresses of vips");
-            return Ok(StaleVips::default());
+            None
         }
-    };
+    })
+}
+
+/// Removes as many addresses as possible, and the filters unless one of `vips` needs them. Returns the first error.
+fn remove(
+    state: &State,
+    vips: &BTreeSet<InterfaceAddress>,
+    stays: impl Fn(&InterfaceAddress) -> bool,
+) -> anyhow::Result<StaleVips> {
     let mut addresses = Addresses::open()?;
-    let present = addresses.list()?;
-    let (kept, expired): (Vec<_>, Vec<_>) = state.of_cluster(&present).partition(|address| stays(address));
+    let kernel = addresses.read()?;
+    let (kept, expired): (Vec<_>, Vec<_>) =
+        state.of_cluster(&kernel.addresses).partition(|address| stays(address));
     let mut result = Ok(());
     let mut removed = Vec::new();
     for address in expired {
@@ -66,7 +82,12 @@ fn remove(store: &Store, stays: impl Fn(&InterfaceAddress) -> bool) -> anyhow::R
         }
     }
     result.context("remove the addresses that an earlier run left")?;
-    if kept.is_empty()
+    // A director that is also a realserver keeps its filters when it stops.
+    let has_filters = !state.cluster_addresses.is_empty() || kernel.on_loopback().next().is_some();
+    let is_realserver = kernel.on_loopback().any(|ip| vips.iter().any(|vip| vip.net.addr() == ip));
+    if has_filters
+        && kept.is_empty()
+        && !is_realserver
         && let Err(error) = lease_filter::remove_all()
     {
         tracing::warn!(error = error_text(&error), "the filters that enforce leases stay");

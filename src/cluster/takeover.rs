@@ -6,7 +6,7 @@ mod tests;
 mod thread;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use ipnet::IpNet;
 use super::addresses::{Outcome, VipAddresses};
 use super::interfaces::{Interfaces, Linux};
 use super::neighbours::{ArpEvent, Neighbours, ProbeResult};
-use super::plan::TakeoverConfig;
+use super::plan::{TakeoverConfig, v4};
 use super::report::{Announced, ClusterEvent};
 use crate::config::Interface;
 use crate::kernel::InterfaceAddress;
@@ -76,7 +76,12 @@ impl<I: Interfaces> Takeover<I> {
     /// Resumes the VIPs whose leases are still valid, and removes the addresses of all others.
     pub(super) fn new(interfaces: I, config: &TakeoverConfig, rules: Rules) -> Result<Self, Error> {
         let mut takeover = Self {
-            addresses: VipAddresses::new(interfaces, &config.vips, config.deadtime)?,
+            addresses: VipAddresses::new(
+                interfaces,
+                &config.vips,
+                config.realservers.clone(),
+                config.deadtime,
+            )?,
             neighbours: Neighbours::default(),
             probes: BTreeMap::new(),
             probe_timeout: Duration::ZERO,
@@ -111,14 +116,12 @@ impl<I: Interfaces> Takeover<I> {
     fn set_config(&mut self, config: &TakeoverConfig) {
         let (min, max) = PROBE_TIMEOUT;
         self.probe_timeout = (config.deadtime / 15).clamp(min, max);
-        let ping_hosts = config.ping_hosts.iter().filter_map(|address| match address {
-            IpAddr::V4(address) => Some(*address),
-            IpAddr::V6(_) => None,
-        });
+        let ping_hosts = config.ping_hosts.iter().filter_map(v4);
         self.neighbours_to_confirm = ping_hosts.chain(config.peers.iter().copied()).collect();
         self.neighbours.set_test_hosts(self.neighbours_to_confirm.clone());
         self.neighbours.set_directors(config.peers.clone());
-        self.neighbours.set_realservers(config.realservers.clone());
+        self.neighbours.set_realservers(config.realservers.iter().filter_map(v4).collect());
+        self.addresses.set_realservers(config.realservers.clone());
         self.listen();
     }
 
@@ -339,6 +342,11 @@ impl<I: Interfaces> Takeover<I> {
             enforcement_error: self.addresses.enforcement_error().cloned(),
             has_untested_link: self.neighbours.has_untested_link(),
         }
+    }
+
+    /// Other nodes own these VIPs.
+    fn set_elsewhere(&mut self, vips: BTreeSet<VipId>) {
+        self.addresses.set_elsewhere(vips);
     }
 
     /// Announces all VIPs of this node again.

@@ -90,7 +90,10 @@ impl Director {
     }
 
     fn local_vips(&self) -> BTreeSet<IpAddr> {
-        self.config.vip_addresses().filter(|vip| self.reconciler.observed().is_local(*vip)).collect()
+        self.config
+            .vip_addresses()
+            .filter(|vip| self.reconciler.observed().owns(&self.config, *vip))
+            .collect()
     }
 
     /// Changes only the kernel. The regular checks stay as they are.

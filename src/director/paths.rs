@@ -24,16 +24,20 @@ impl Director {
     /// Follows the addresses and routes of this machine, and what the owners of other VIPs find. Without the VIP, a director cannot test
     /// the gateway of NAT, and a realserver that lacks the VIP may pass its checks on to the owner.
     pub(super) async fn update_paths(&mut self) {
-        if self.examination.is_none() && self.reconciler.has_new_paths() {
-            self.follow_paths().await;
-        }
         if let Some(member) = &self.cluster {
-            let (summaries, kernel) = (member.handle.sync.summaries.others(), self.reconciler.observed());
+            let summaries = member.handle.sync.summaries.others();
+            self.reconciler.add_directors(summaries.values().flat_map(|summary| &summary.own_servers));
+            let kernel = self.reconciler.observed();
             let broken = summaries.values().flat_map(|summary| &summary.broken_paths);
-            let broken: BrokenPaths = broken.filter(|(vip, _)| !kernel.is_local(vip.ip())).copied().collect();
+            let broken: BrokenPaths =
+                broken.filter(|(vip, _)| !kernel.owns(&self.config, vip.ip())).copied().collect();
             let realservers = broken.iter().filter_map(|(_, it)| Endpoint::new(it.ip(), it.port()).ok());
             self.health.broken_at_owners = realservers.collect();
             self.checks.set_broken_at_owners(broken);
+        }
+        if self.examination.is_none() && self.reconciler.has_new_paths() {
+            self.health.own_addresses = self.reconciler.observed().own_addresses();
+            self.follow_paths().await;
         }
     }
 

@@ -86,6 +86,7 @@ pub fn plan(
         reconcile::services_with_outgoing(config, &state, &observed.kernel)
     };
     health.observe(config, &observed.kernel.table, &outgoing);
+    health.own_addresses = observed.kernel.own_addresses();
     let service_changes = health.update(now, config, &overrides, None);
     let mut routed_vips = current.routed_vips.clone();
     routed_vips.configure(config, &observed.kernel.routes().advertised, state.standby, now);

@@ -28,7 +28,7 @@ impl Director {
         self.problem_starts = starts;
         self.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&counters));
         if let Some(member) = &self.cluster {
-            member.handle.sync.summaries.publish(&status);
+            member.handle.sync.summaries.publish(&status, self.reconciler.own_servers());
         }
         self.status.send_replace(Arc::new(status));
     }
@@ -86,6 +86,7 @@ impl Director {
             routes: &self.routed_vips,
             situations: config.routed_vips.iter().map(|vip| self.situation(vip)).collect(),
             standby: self.is_standby(),
+            is_realserver: !reconciler.own_servers().is_empty(),
             cluster: self.cluster.as_ref().and_then(|member| member.snapshot(now)),
         }
     }

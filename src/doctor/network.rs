@@ -5,18 +5,18 @@ use std::net::IpAddr;
 
 use failover::packet::PacketError;
 use healthcheck::NAT_SOURCES;
-use ipvs::{Forward, ServiceId};
+use ipvs::{Endpoint, Forward};
 
 use super::{Code, Examination, edit, quoted};
-use crate::config::Interface;
+use crate::config::{Interface, VirtualService};
 use crate::kernel::{ADVERTISED_INTERFACE, connections, error_text, mac_text, who_has};
 use crate::status::{Diagnosis, Finding};
 
 impl Examination {
     /// Asks who else has the addresses that this director serves.
     pub(super) fn examine_addresses(&self, diagnosis: &mut Diagnosis) {
-        let ids = self.services().flat_map(|service| &service.ids);
-        let mut served: BTreeSet<IpAddr> = ids.filter_map(|id| Some(address(*id)?.address())).collect();
+        let endpoints = self.services().flat_map(VirtualService::endpoints);
+        let mut served: BTreeSet<IpAddr> = endpoints.map(Endpoint::address).collect();
         if self.config.examined.len() == self.config.services.len() {
             served.extend(self.config.vip_addresses());
         }
@@ -85,8 +85,7 @@ impl Examination {
             for realserver in
                 service.realservers.iter().filter(|it| it.destination.forward == Forward::Masquerade)
             {
-                let vips = service.ids.iter().filter_map(|id| address(*id));
-                by_nat.extend(vips.map(|vip| ((vip, realserver.endpoint), &service.name)));
+                by_nat.extend(service.endpoints().map(|vip| ((vip, realserver.endpoint), &service.name)));
             }
         }
         if by_nat.is_empty() {
@@ -111,12 +110,5 @@ impl Examination {
             Code::ClientsInRealserverNetwork.finding(format!("service {service}"), what, edit(&self.config))
         };
         waiting.collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
-    }
-}
-
-fn address(id: ServiceId) -> Option<ipvs::Endpoint> {
-    match id {
-        ServiceId::Address { endpoint, .. } => Some(endpoint),
-        ServiceId::Mark { .. } => None,
     }
 }

@@ -141,7 +141,7 @@ impl Examination {
             ServiceId::Mark { .. } | ServiceId::Address { protocol: Protocol::Tcp, .. }
         );
         let probe = Probe {
-            address: monitor.address_for(SocketAddr::new(path.address(), realserver.endpoint.port())),
+            address: monitor.address_for(realserver.endpoint.into()),
             monitor: monitor.clone(),
             has_protocol: has_tcp || monitor.check.uses_udp(),
             answers_from: if realserver.destination.forward == Forward::Masquerade {
@@ -162,12 +162,12 @@ impl Examination {
                 "a monitor has via = \"realserver\""
             }
             Some(ServiceId::Address { endpoint, .. }) if endpoint.port() != 0 => {
-                if realserver.destination.forward == Forward::Masquerade
-                    && !self.kernel.is_local(endpoint.address())
-                {
+                if self.kernel.owns(&self.config, endpoint.address()) {
+                    "this director is the realserver, has no address of its own on the way to it, or no free mark"
+                } else if realserver.destination.forward == Forward::Masquerade {
                     "only the director that has its address can test NAT"
                 } else {
-                    "this director is the realserver, has no address of its own on the way to it, or no free mark"
+                    "a director is a realserver, or this one has no source or mark for the test; ask the owner of the vip"
                 }
             }
             _ => "its address or port is unknown; add a monitor with via = \"vip\"",

@@ -73,7 +73,7 @@ fn realserver_target(
     let key = Key::Realserver(service.name.clone(), realserver.name.clone());
     let direct = configured.iter().filter(|monitor| monitor.origin.via != Some(Via::Vip));
     let monitors = direct.chain(paths.get(&key).into_iter().flatten()).cloned().collect();
-    let address = SocketAddr::new(realserver.endpoint.address(), realserver.endpoint.port());
+    let address = SocketAddr::from(realserver.endpoint);
     Some((key, Target { group: Some(Arc::from(&service.name)), ..Target::new(address, monitors) }))
 }
 

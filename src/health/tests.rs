@@ -170,12 +170,20 @@ fn a_realserver_with_a_broken_path_is_removed_only_if_another_one_serves() {
         ("a firewall undoes no removal", [broken(true), broken(false)], [Status::Down, Status::Held]),
         ("it is the last one", [broken(true), dead], [Status::Held, Status::Down]),
         ("the other one returns", [broken(true), works], [Status::Down, Status::Up]),
+        ("it wants no clients", [broken(true), works], [Status::Held, Status::Up]),
+        ("the other one is this machine", [broken(false), (Health::Up, None)], [Status::Down, Status::Up]),
     ];
     let (mut health, now) = (HealthTracker::default(), Instant::now());
     for (name, found, expected) in steps {
+        health.own_addresses.extend(name.ends_with("this machine").then_some(IpAddr::from([10, 0, 0, 2])));
         for (realserver, (to, path)) in web.realservers.iter().zip(found) {
             let change = down(Key::Realserver(web.name.clone(), realserver.name.clone()));
-            let findings = healthcheck::Findings { path, ..change.findings };
+            let says = if name == "it wants no clients" && to == Health::Up { "0%" } else { "" };
+            let findings = healthcheck::Findings {
+                path,
+                advice: Advice::default().after(Reply::parse(says)),
+                ..change.findings
+            };
             health.record(&HealthChange { from: Health::Unknown, to, findings, ..change }, now);
         }
         health.update(now, &config, &Overrides::default(), None);

@@ -4,7 +4,7 @@
 //! The end of a [`Lease`] is an absolute boot time in memory that this process shares with the kernel. So renewing it needs no
 //! system call, and a process that was delayed cannot renew an expired lease by mistake.
 
-mod bpf;
+mod combined;
 mod program;
 mod tc;
 
@@ -21,12 +21,15 @@ use failover::BootTime;
 use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 
 use super::address::Addresses;
+use super::bpf::{Map, MapKind, Program};
 use super::error_text;
 use super::rtnetlink::Link;
 
-use bpf::{Map, MapKind, Program};
-use program::{ARRIVING, LEAVING, RESETS, instructions};
+use combined::{NO_LEASE, NOBODY};
+use program::{Maps, RESETS};
 use tc::{Hook, Tc};
+
+pub use combined::{FOR_OWN_SERVER, Served};
 
 /// The number of slots. Each lease has two: one for its end, and one [`RESETS`] after it.
 const SLOTS: u32 = 1024;
@@ -35,10 +38,14 @@ const SLOTS: u32 = 1024;
 const ADDRESSES: MapKind = MapKind { kind: 1, key_bytes: 16, value_bytes: 4, entries: 16 * SLOTS, flags: 1 };
 /// From a slot to a boot time: an array in shared memory (`BPF_F_MMAPABLE`).
 const LEASES: MapKind = MapKind { kind: 2, key_bytes: 4, value_bytes: 8, entries: SLOTS, flags: 1 << 10 };
+/// See [`Maps::forwarders`]. Each process has its own.
+const FORWARDERS: MapKind = MapKind { value_bytes: 16, ..ADDRESSES };
 /// A directory in the BPF file system, which all network namespaces share. The systemd unit can write to it, but not create it.
 const PINS: &str = "/sys/fs/bpf/lvsd";
 
 const _: () = assert!(SLOTS == 2 * RESETS.unsigned_abs());
+
+type Programs = [(Hook, Program); 2];
 
 /// An operation that failed.
 #[derive(Debug, thiserror::Error)]
@@ -120,9 +127,11 @@ impl Leases {
 #[derive(Debug)]
 pub struct LeaseFilter {
     tc: Tc,
-    programs: [(Hook, Program); 2],
+    programs: Programs,
     addresses: Map<16, 4>,
+    forwarders: Map<16, 16>,
     leases: Leases,
+    served: Served,
     /// The addresses with leases, and the indices of their interfaces.
     leased: BTreeMap<IpAddr, u32>,
     /// The interfaces with filters, by index.
@@ -135,12 +144,18 @@ impl LeaseFilter {
     /// The leases of the previous process in this network namespace stay as they are, if there is a BPF file system.
     pub fn open() -> Result<Self, Error> {
         let (addresses, leases) = open_pinned().or_else(|_| create_pinned())?;
-        let programs = load_programs(&addresses, &leases)?;
+        let (programs, forwarders) = load_programs(&addresses, &leases)?;
+        // The first call of `serve` replaces or removes them. No interface has the index 0.
+        let served = slots(&addresses).unwrap_or_default().into_iter().filter(|(_, slot)| *slot == NO_LEASE);
+        let served =
+            Served { addresses: served.map(|(address, _)| (address, 0)).collect(), ..Served::default() };
         Ok(Self {
             tc: Tc::open().map_err(Error::new("open a netlink socket"))?,
             programs,
             leases: Leases(leases.share(SLOTS).map_err(Error::new("map the memory of a BPF map"))?),
             addresses,
+            forwarders,
+            served,
             leased: BTreeMap::new(),
             interfaces: BTreeMap::new(),
         })
@@ -167,11 +182,11 @@ impl LeaseFilter {
         }
         let inserted = self.addresses.insert(key(address), lease.slot.to_ne_bytes());
         inserted.map_err(Error::new("add an address to the leases"))?;
-        self.leased.insert(address, link.index);
-        if !self.interfaces.contains_key(&link.index) {
-            // Otherwise a later process would believe that the kernel enforces this lease.
-            self.attach(link.index).inspect_err(|_| self.remove(address))?;
+        if self.leased.insert(address, link.index).is_none() {
+            self.set_forwarder(address, NOBODY)?;
         }
+        // Otherwise a later process would believe that the kernel enforces this lease.
+        self.attach(link.index).inspect_err(|_| self.remove(address))?;
         match self.interfaces.get(&link.index) {
             Some([_]) => {
                 let cause = io::Error::other(
@@ -186,12 +201,14 @@ impl LeaseFilter {
     /// Lets traffic for an address pass again, which must not be on an interface any more. Removes the filters of the interface
     /// after its last address.
     pub fn remove(&mut self, address: IpAddr) {
-        // Fails only if it is not in the map.
-        let _ = self.addresses.remove(key(address));
-        if let Some(interface) = self.leased.remove(&address)
-            && !self.leased.values().any(|other| *other == interface)
-        {
-            self.detach(interface);
+        // These fail only if the map is full, or lacks the address.
+        let _ = if self.served.addresses.contains_key(&address) {
+            self.addresses.insert(key(address), NO_LEASE)
+        } else {
+            self.addresses.remove(key(address))
+        };
+        if let Some(interface) = self.leased.remove(&address) {
+            self.detach_unused(interface);
         }
     }
 
@@ -209,8 +226,11 @@ impl LeaseFilter {
         self.interfaces.len() < before
     }
 
-    /// Removes the filters from the interface with this index, also those of an earlier process.
-    pub fn detach(&mut self, interface: u32) {
+    /// Removes the filters from the interface with this index, also those of an earlier process, unless an address needs them.
+    pub fn detach_unused(&mut self, interface: u32) {
+        if self.served.interfaces.contains(&interface) || self.leased.values().any(|it| *it == interface) {
+            return;
+        }
         self.interfaces.remove(&interface);
         if let Err(error) = detach(&mut self.tc, interface) {
             tracing::warn!(error = error_text(&error), "a filter stays on interface {interface}");
@@ -218,6 +238,9 @@ impl LeaseFilter {
     }
 
     fn attach(&mut self, interface: u32) -> Result<(), Error> {
+        if self.interfaces.contains_key(&interface) {
+            return Ok(());
+        }
         let mut attach = || {
             let hooks = self.tc.hooks(interface)?;
             for (hook, program) in self.programs.iter().filter(|(hook, _)| hooks.contains(hook)) {
@@ -258,12 +281,17 @@ fn create_maps() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
     Ok((addresses, Map::create(LEASES).map_err(Error::new(operation))?))
 }
 
-fn load_programs(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> Result<[(Hook, Program); 2], Error> {
-    let load = |direction| {
-        Program::load(&instructions(direction, addresses.as_fd(), leases.as_fd()))
+/// Also returns their map [`FORWARDERS`].
+fn load_programs(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> Result<(Programs, Map<16, 16>), Error> {
+    let forwarders = Map::create(FORWARDERS).map_err(Error::new("create a BPF map"))?;
+    let maps = Maps { addresses: addresses.as_fd(), leases: leases.as_fd(), forwarders: forwarders.as_fd() };
+    let load = |instructions: Vec<_>| {
+        Program::load(&instructions)
             .map_err(Error::new("load a BPF program (this needs Linux 5.8, CAP_BPF and CAP_NET_ADMIN)"))
     };
-    Ok([(Hook::Ingress, load(&ARRIVING)?), (Hook::Egress, load(&LEAVING)?)])
+    let programs =
+        [(Hook::Ingress, load(program::arriving(maps))?), (Hook::Egress, load(program::leaving(maps))?)];
+    Ok((programs, forwarders))
 }
 
 /// Removes the filters and the leases of an earlier process in this network namespace.

@@ -14,7 +14,7 @@ use ipvs::{
 
 use super::rtnetlink::Link;
 use super::sysctl::{Sysctl, Value};
-use crate::config::{Interface, Vip};
+use crate::config::{Config, Interface, Vip};
 
 /// The dummy interface whose addresses a routing daemon advertises. It exists while this director accepts packets for a routed VIP.
 pub const ADVERTISED_INTERFACE: &str = "lvsd-vips";
@@ -133,10 +133,33 @@ impl KernelState {
         self.links.iter().find(|(_, link)| link.index == index).map(|(name, _)| name)
     }
 
+    /// Those of all interfaces.
+    #[must_use]
+    pub fn own_addresses(&self) -> BTreeSet<IpAddr> {
+        self.addresses.iter().map(|own| own.net.addr()).collect()
+    }
+
     /// Whether any interface has the address.
     #[must_use]
     pub fn is_local(&self, address: IpAddr) -> bool {
         self.addresses.iter().any(|own| own.net.addr() == address)
+    }
+
+    /// Whether this director has an address of a service. That of a VIP counts only on its interface: realservers have it on `lo`.
+    #[must_use]
+    pub fn owns(&self, config: &Config, address: IpAddr) -> bool {
+        let vip = config.vips.iter().find(|vip| vip.addresses.iter().any(|net| net.addr() == address));
+        let interface = vip.filter(|_| config.cluster.is_some()).map(|vip| &vip.interface);
+        self.addresses
+            .iter()
+            .any(|own| own.net.addr() == address && interface.is_none_or(|it| *it == own.interface))
+    }
+
+    /// The addresses that were added to the loopback interface.
+    pub fn on_loopback(&self) -> impl Iterator<Item = IpAddr> {
+        let is_there =
+            |own: &&InterfaceAddress| self.links.get(&own.interface).is_some_and(|link| link.loopback);
+        self.addresses.iter().filter(is_there).map(|own| own.net.addr()).filter(|ip| !ip.is_loopback())
     }
 
     /// The addresses of VIPs in networks where a VIP came before the first address of this machine, for example because its network

@@ -73,6 +73,13 @@ pub enum Sysctl {
     /// packets when a realserver answers a check through it.
     #[strum(disabled)]
     AcceptLocal(Interface),
+    /// Whether all interfaces answer ARP only for their own addresses.
+    ArpIgnoreAll,
+    /// Which addresses the ARP requests of all interfaces have as their sender.
+    ArpAnnounceAll,
+    /// Which routes must lead to the source of a packet from an interface.
+    #[strum(disabled)]
+    RpFilter(Interface),
 }
 
 /// The value of a sysctl.
@@ -129,6 +136,9 @@ impl Sysctl {
             Self::SendRedirectsAll => ("net/ipv4/conf/all/send_redirects", Switch),
             Self::PromoteSecondaries(_) => ("net/ipv4/conf/*/promote_secondaries", Switch),
             Self::AcceptLocal(_) => ("net/ipv4/conf/*/accept_local", Switch),
+            Self::ArpIgnoreAll => ("net/ipv4/conf/all/arp_ignore", Switch),
+            Self::ArpAnnounceAll => ("net/ipv4/conf/all/arp_announce", Numbers),
+            Self::RpFilter(_) => ("net/ipv4/conf/*/rp_filter", Numbers),
             Self::PingGroupRange => ("net/ipv4/ping_group_range", Numbers),
             Self::IpvsConntrack => ("net/ipv4/vs/conntrack", Switch),
             Self::SyncThreshold => ("net/ipv4/vs/sync_threshold", Numbers),
@@ -168,7 +178,8 @@ impl Sysctl {
         match self {
             Self::SendRedirects(interface)
             | Self::PromoteSecondaries(interface)
-            | Self::AcceptLocal(interface) => Some(interface),
+            | Self::AcceptLocal(interface)
+            | Self::RpFilter(interface) => Some(interface),
             _ => None,
         }
     }
@@ -193,7 +204,8 @@ impl FromStr for Sysctl {
     fn from_str(text: &str) -> Result<Self, Error> {
         let name = text.strip_prefix("net.ipv4.conf.").and_then(|rest| rest.split('.').next());
         let interface = name.and_then(|name| Interface::new(&name.replace('/', ".")));
-        let of_interface = interface.map(|it| [Self::SendRedirects(it.clone()), Self::AcceptLocal(it)]);
+        let of_interface = interface
+            .map(|it| [Self::SendRedirects, Self::AcceptLocal, Self::RpFilter].map(|new| new(it.clone())));
         let mut known = Self::iter().chain(of_interface.into_iter().flatten());
         known.find(|sysctl| sysctl.to_string() == text).ok_or_else(|| Error::Unknown(text.to_owned()))
     }

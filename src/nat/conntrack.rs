@@ -100,7 +100,7 @@ impl StaleFlows {
         match rule.action {
             Action::Snat(address) => source != address,
             Action::Masquerade => !is_translated,
-            Action::Accept | Action::ClearMark => false,
+            _ => false,
         }
     }
 
@@ -108,7 +108,7 @@ impl StaleFlows {
     fn interfaces(&self) -> BTreeSet<Interface> {
         let interfaces = self.rules.iter().filter_map(|rule| match &rule.matches {
             Match::Traffic(_, traffic) => traffic.out.clone(),
-            Match::Service(_) | Match::Heartbeat(..) | Match::CheckMarks => None,
+            _ => None,
         });
         interfaces.collect()
     }
@@ -123,7 +123,7 @@ impl Match {
                 (destination, port) == (*address, *heartbeat_port) && flow.protocol == Carried::Udp.number()
             }
             // Flows to services are excluded by `StaleFlows::local`, and flows do not show firewall marks.
-            Self::Service(_) | Self::CheckMarks => false,
+            Self::Service(_) | Self::CheckMarks | Self::ForOwnServer(_) | Self::OwnClient(..) => false,
             Self::Traffic(family, traffic) => {
                 let Traffic { out, source: from, destination: to, protocol, ports } = traffic;
                 *family == destination.into()

@@ -19,7 +19,9 @@ use nix::libc;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use strum::VariantArray as _;
 
+use super::chain::Chain;
 use super::conntrack::{self, StaleFlows};
 use super::rules::InstalledRule;
 use crate::kernel::Unused;
@@ -28,9 +30,6 @@ use crate::kernel::netlink::{DATAGRAM, datagram, messages};
 /// No other program uses this table, and lvsd uses no other table.
 const FAMILY: &str = "inet";
 const TABLE: &str = "lvsd";
-/// The first chain that gives a flow a source decides, so this one precedes those at `srcnat` (100). For arriving packets, it
-/// precedes IPVS (98).
-const PRIORITY: i32 = 90;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two checks whether `nft` has ended. It usually runs for about ten times as long.
@@ -171,13 +170,12 @@ pub(super) fn script(rules: &[InstalledRule]) -> String {
         return script;
     }
     let _ = writeln!(script, "table {FAMILY} {TABLE} {{");
-    let (input, output): (Vec<_>, Vec<_>) = rules.iter().partition(|rule| rule.is_for_input());
-    let chains = [("filter", "input", input), ("nat", "postrouting", output)];
-    for (kind, hook, rules) in chains.into_iter().filter(|(.., rules)| !rules.is_empty()) {
-        let _ = writeln!(
-            script,
-            "\tchain {hook} {{\n\t\ttype {kind} hook {hook} priority {PRIORITY}; policy accept;"
-        );
+    for &chain in Chain::VARIANTS {
+        let rules: Vec<_> = rules.iter().filter(|rule| rule.chain() == chain).collect();
+        if rules.is_empty() {
+            continue;
+        }
+        let _ = writeln!(script, "\tchain {} {{\n\t\ttype {}; policy accept;", chain.name(), chain.hook());
         for InstalledRule { tag, text } in rules {
             let _ = match tag.as_str() {
                 "" => writeln!(script, "\t\t{text}"),

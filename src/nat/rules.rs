@@ -2,24 +2,28 @@
 //!
 //! To add a kind of rule, extend [`Match`] or [`Action`], and [`RuleSet::new`].
 
+mod own_server;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 
 use failover::VipId;
 use healthcheck::Slot;
 use ipnet::IpNet;
-use ipvs::{Family, ServiceId};
+use ipvs::{Endpoint, Family, Protocol, ServiceId};
 use sha2::{Digest, Sha256};
 
+use super::chain::Chain;
 use crate::config::{Config, Traffic, Vip, VirtualService, port_text};
-
-const CHECKS: &str = "checks";
+use crate::kernel::lease_filter::FOR_OWN_SERVER;
 
 /// A rule. The first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The part of the configuration that requires it: `vip web`, `service http`, `host`, `cluster` or `checks`.
+    /// The part of the configuration that requires it: `vip web`, `service http`, `host`, `cluster` or `checks`. Those of
+    /// this machine's own server have the name of their chain.
     pub owner: String,
     pub matches: Match,
     pub action: Action,
@@ -35,6 +39,10 @@ pub enum Match {
     Heartbeat(IpAddr, u16),
     /// All arriving packets with a firewall mark of checks through VIPs. IPVS would take them for checks.
     CheckMarks,
+    /// All packets for the server of this machine, or those with a firewall mark.
+    ForOwnServer(Option<NonZeroU32>),
+    /// All packets of this machine to a service whose VIP is also their source. No other realserver could answer them.
+    OwnClient(Protocol, Endpoint),
 }
 
 /// What a rule does with the source address of a packet.
@@ -47,6 +55,10 @@ pub enum Action {
     Accept,
     /// Keeps it, and clears the firewall mark.
     ClearMark,
+    /// Keeps it, and makes the packet one [for the server of this machine](Match::ForOwnServer).
+    ToOwnServer,
+    /// Keeps it, and inverts the first bits of a destination of this family.
+    Invert(Family),
 }
 
 impl Rule {
@@ -80,12 +92,20 @@ impl fmt::Display for Rule {
             Match::Service(id) => write!(f, "clients of {id}")?,
             Match::Heartbeat(to, port) => write!(f, "heartbeats to {to} port {port}")?,
             Match::CheckMarks => f.write_str("arriving packets with the mark of a check")?,
+            Match::ForOwnServer(None) => f.write_str("packets for this realserver")?,
+            Match::ForOwnServer(Some(mark)) => write!(f, "packets for this realserver with the mark {mark}")?,
+            Match::OwnClient(protocol, endpoint) => {
+                write!(f, "clients of {} {endpoint} on this machine", protocol.name())?
+            }
         }
         match self.action {
             Action::Snat(address) => write!(f, ", source {address}"),
             Action::Masquerade => f.write_str(", masqueraded"),
             Action::Accept => f.write_str(", source unchanged"),
             Action::ClearMark => f.write_str(", mark cleared"),
+            Action::ToOwnServer => f.write_str(", for this realserver"),
+            Action::Invert(Family::V4) => f.write_str(", past IPVS (IPv4)"),
+            Action::Invert(Family::V6) => f.write_str(", past IPVS (IPv6)"),
         }
     }
 }
@@ -110,6 +130,19 @@ impl Match {
                 format!("{} daddr {to} udp dport {port}", ip_keyword(Family::from(*to)))
             }
             Self::CheckMarks => format!("meta mark {:#x}-{:#x}", Slot::MARKS.start(), Slot::MARKS.end()),
+            // IPVS finds the connection of an ICMP message by its content.
+            Self::ForOwnServer(None) => {
+                format!("meta priority {} meta l4proto {{ tcp, udp, sctp }}", priority())
+            }
+            Self::ForOwnServer(Some(mark)) => format!("meta priority {} meta mark {mark}", priority()),
+            Self::OwnClient(protocol, endpoint) => {
+                let (ip, vip, protocol) =
+                    (ip_keyword(endpoint.family()), endpoint.address(), protocol.name());
+                match endpoint.port() {
+                    0 => format!("{ip} saddr {vip} {ip} daddr {vip} meta l4proto {protocol}"),
+                    port => format!("{ip} saddr {vip} {ip} daddr {vip} {protocol} dport {port}"),
+                }
+            }
         }
     }
 }
@@ -138,8 +171,15 @@ impl Action {
             Self::Masquerade => "masquerade".to_owned(),
             Self::Accept => "accept".to_owned(),
             Self::ClearMark => "meta mark set 0".to_owned(),
+            Self::ToOwnServer => format!("meta priority set {}", priority()),
+            Self::Invert(Family::V4) => "ip daddr set ip daddr ^ 255.255.255.255".to_owned(),
+            Self::Invert(Family::V6) => "ip6 daddr set ip6 daddr ^ ffff:ffff::".to_owned(),
         }
     }
+}
+
+fn priority() -> String {
+    format!("{:x}:{:x}", FOR_OWN_SERVER >> 16, FOR_OWN_SERVER & 0xffff)
 }
 
 /// The family to which the addresses or the protocol restrict the traffic.
@@ -166,6 +206,7 @@ fn nfproto(family: Family) -> &'static str {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSet {
     checks: Option<Rule>,
+    own_server: Vec<Rule>,
     /// Exempt heartbeats from the rules of VIPs and of the host.
     heartbeats: Vec<Rule>,
     services: Vec<Rule>,
@@ -181,16 +222,28 @@ impl RuleSet {
         let vips = config.vips.iter().filter(|vip| !vip.snat.is_empty());
         Self {
             checks: config.services.iter().any(VirtualService::checks_via_vip).then(|| Rule {
-                owner: CHECKS.to_owned(),
+                owner: Chain::Checks.owner().to_owned(),
                 matches: Match::CheckMarks,
                 action: Action::ClearMark,
             }),
+            own_server: Vec::new(),
             heartbeats: heartbeat_rules(config),
             services: service_rules(config),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),
         }
+    }
+
+    /// Sets the services of this machine's own server; `None` if it is no realserver. Returns whether the rules change.
+    pub fn set_own_server(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
+        let rules = services.map(own_server::rules).unwrap_or_default();
+        std::mem::replace(&mut self.own_server, rules) != self.own_server
+    }
+
+    #[must_use]
+    pub const fn has_own_server(&self) -> bool {
+        !self.own_server.is_empty()
     }
 
     /// The rules of a node that has these VIPs, in the order of the table.
@@ -201,6 +254,7 @@ impl RuleSet {
         let heartbeats = self.heartbeats.iter().filter(|_| !broad.is_empty());
         self.checks
             .iter()
+            .chain(&self.own_server)
             .chain(heartbeats)
             .chain(&self.services)
             .chain(broad.iter().copied())
@@ -222,13 +276,13 @@ impl RuleSet {
         vips.map(|(vip, _)| *vip).collect()
     }
 
-    /// Whether this node has rules even without any VIP of a cluster.
+    /// Whether the file asks for rules that this node has even without any VIP of a cluster.
     #[must_use]
     pub fn has_permanent_rules(&self) -> bool {
-        !self.rules(&BTreeSet::new()).is_empty()
+        self.rules(&BTreeSet::new()).len() > self.own_server.len()
     }
 
-    /// Whether no node ever has a rule.
+    /// Whether the file asks for no rule on any node.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.checks.is_none() && self.services.is_empty() && self.vips.is_empty() && self.host.is_empty()
@@ -309,9 +363,8 @@ impl From<&Rule> for InstalledRule {
 }
 
 impl InstalledRule {
-    /// Whether it is for arriving packets. All others are for those that leave.
-    pub(super) fn is_for_input(&self) -> bool {
-        self.owner() == Some(CHECKS)
+    pub(super) fn chain(&self) -> Chain {
+        Chain::of(self.owner())
     }
 
     fn owner(&self) -> Option<&str> {

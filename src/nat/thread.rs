@@ -252,7 +252,7 @@ impl<'a, T: Table> Worker<'a, T> {
 fn sources(rules: &[Rule]) -> impl Iterator<Item = IpAddr> {
     rules.iter().filter_map(|rule| match rule.action {
         Action::Snat(address) => Some(address),
-        Action::Masquerade | Action::Accept | Action::ClearMark => None,
+        _ => None,
     })
 }
 

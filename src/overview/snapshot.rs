@@ -57,6 +57,8 @@ pub(crate) struct Snapshot<'a> {
     /// For each routed VIP of `config`.
     pub(crate) situations: Vec<Situation>,
     pub(crate) standby: bool,
+    /// Whether this director is a realserver, too.
+    pub(crate) is_realserver: bool,
     pub(crate) cluster: Option<ClusterSnapshot<'a>>,
 }
 

@@ -116,7 +116,14 @@ impl Reconciler {
     pub(super) async fn install_rules(&self, rules: &RuleSet) -> Result<(), String> {
         let is_needed = self.rules.iter().chain([rules]).any(RuleSet::has_permanent_rules);
         let revision = self.nat.configure(rules.clone());
-        if is_needed { self.nat.installed(revision).await } else { Ok(()) }
+        if is_needed {
+            return self.nat.installed(revision).await;
+        }
+        if rules.has_own_server() {
+            // The file does not ask for these, so their failure is only a problem of the status.
+            drop(self.nat.installed(revision).await);
+        }
+        Ok(())
     }
 
     /// Requests the rules of the active configuration again, or without one those that the last run left.

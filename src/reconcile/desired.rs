@@ -28,6 +28,11 @@ const SYNC_REFRESH_PERIOD: &str = "10";
 /// connection from this port to the same realserver for two minutes, even to one that is gone.
 const REUSE_AFTER_FIN: u32 = 3;
 
+/// The `arp_announce` with which no request has a VIP as its sender.
+const ANNOUNCE_BEST_ADDRESS: u32 = 2;
+/// The `rp_filter` that accepts a source with any route.
+const LOOSE_FILTER: u32 = 2;
+
 /// All groups. This is also systemd's default.
 const PING_GROUP_RANGE: &str = "0 2147483647";
 
@@ -38,6 +43,8 @@ pub struct Desired {
     pub addresses: BTreeSet<InterfaceAddress>,
     /// The addresses of the cluster's VIPs, which only the cluster thread adds.
     pub cluster_addresses: BTreeSet<InterfaceAddress>,
+    /// The services of which this director is a realserver.
+    pub(super) own_services: BTreeSet<ServiceId>,
     pub sysctls: BTreeMap<Sysctl, Value>,
     pub hash_weights: HashWeights,
     /// The realservers that are down and do not serve, by service.
@@ -113,6 +120,8 @@ pub fn desired(
         addresses
             .extend(vip.addresses.iter().map(|&net| InterfaceAddress { interface: interface.clone(), net }));
     }
+    desired.addresses.extend(paths.combined.addresses.iter().cloned());
+    desired.own_services.clone_from(&paths.combined.services);
     desired.sysctls = sysctls(config, paths);
     desired
 }
@@ -134,6 +143,12 @@ impl Desired {
         ids.into_iter().filter_map(|id| self.assignments.get(id)).for_each(|part| digest.update(part));
         let [a, b, c, d, ..]: [u8; 32] = digest.finalize().into();
         u32::from_be_bytes([a, b, c, d])
+    }
+
+    /// Whether this is an address of the cluster's VIPs that this director has as a realserver.
+    pub(super) fn is_for_own_server(&self, address: &InterfaceAddress) -> bool {
+        let mut vips = self.cluster_addresses.iter();
+        vips.any(|vip| vip.net.addr() == address.net.addr() && vip.interface != address.interface)
     }
 
     /// All routes that lvsd needs.
@@ -302,6 +317,13 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
         sysctls.insert(Sysctl::SendRedirectsAll, false.into());
     }
     sysctls.extend(paths.accept_local.iter().map(|it| (Sysctl::AcceptLocal(it.clone()), true.into())));
+    if paths.combined.has_ipv4() {
+        sysctls.insert(Sysctl::ArpIgnoreAll, true.into());
+        sysctls.insert(Sysctl::ArpAnnounceAll, ANNOUNCE_BEST_ADDRESS.into());
+        // The route to the VIP leads to `lo`, so a strict filter would drop the answers to checks through it.
+        let loose = paths.accept_local.union(&paths.combined.other_interfaces);
+        sysctls.extend(loose.map(|it| (Sysctl::RpFilter(it.clone()), LOOSE_FILTER.into())));
+    }
     let forwarding = || config.services.iter().filter(|service| !service.ids.is_empty());
     if forwarding().next().is_some() {
         // With 1, each deletion would end the connections of realservers that may return, and of those that `mh` needs in another order.

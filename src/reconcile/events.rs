@@ -29,6 +29,7 @@ impl Reconciler {
             }
             // The others are restored when the last drain ends.
             KernelChange::Sysctl(sysctl, _) if !self.desired.sysctls.contains_key(sysctl) => None,
+            KernelChange::RemoveAddress(address) if self.desired.is_for_own_server(address) => None,
             change => Some(change.clone()),
         };
         let differences = differences(&changes.iter().filter_map(drift).collect::<Vec<_>>(), observed);
@@ -94,7 +95,7 @@ impl Reconciler {
         let new = self.conflicts.update(&observed.conflicts, Timestamp::now());
         let vips = self.desired.addresses.iter().filter(|vip| new.contains_key(&vip.net.addr()));
         vips.for_each(|vip| self.announcements.start(Instant::now(), vip.clone()));
-        let consequence = if self.desired.addresses.is_empty() { "" } else { "; announced again" };
+        let consequence = if self.desired.cluster_addresses.is_empty() { "; announced again" } else { "" };
         let describe = |(address, mac): (IpAddr, [u8; 6])| {
             (address.to_string(), format!("{} uses this address, too{consequence}", mac_text(mac)))
         };

@@ -125,7 +125,8 @@ impl PathCheck<'_> {
         if self.is_nat() && self.service.ids.iter().any(has_port) { endpoint } else { endpoint.any_port() }
     }
 
-    /// Checks with the same key share a slot. Only TCP can use one port for several VIPs, and NAT makes them equal.
+    /// Checks with the same key share a slot. Only TCP can use one port for several VIPs. With NAT it cannot: the realserver would
+    /// see the same addresses and ports for all.
     fn key(&self) -> String {
         let (destination, forward) = (self.destination(), self.realserver.destination.forward);
         if self.is_nat() || self.monitor.check.uses_udp() {
@@ -139,6 +140,13 @@ impl PathCheck<'_> {
         Slot::new(slots.get(&self.key()).filter(|slot| slot.free_at.is_none())?.number)
     }
 
+    /// Whether only the owner of the VIP can test the path. It is the gateway for NAT. If it is also the realserver, it schedules the
+    /// checks of others again, so that they reach any realserver.
+    fn needs_owner(&self, config: &Config, directors: &BTreeSet<IpAddr>) -> bool {
+        let address = self.realserver.endpoint.address();
+        self.is_nat() || directors.contains(&address) || config.director_at(address).is_some()
+    }
+
     /// The source that the file or the forwarding method determines.
     fn fixed_source(&self) -> Option<IpAddr> {
         let mut sources = self
@@ -150,12 +158,9 @@ impl PathCheck<'_> {
         sources.find(|source| source.is_ipv4() == self.vip.is_ipv4())
     }
 
-    /// `None` if this machine cannot test the path: it is the realserver itself, has no address beside its VIPs, or is not the gateway.
+    /// `None` if this machine is the realserver itself, or has no address beside its VIPs.
     fn source(&self, hops: &Hops, vips: &BTreeSet<IpAddr>, kernel: &KernelState) -> Option<IpAddr> {
         let (interface, selected) = hops.get(&self.realserver.endpoint.address())?;
-        if self.is_nat() && !kernel.is_local(self.vip.ip()) {
-            return None;
-        }
         let own = kernel.addresses.iter().filter(|own| own.interface == *interface).map(|own| own.net.addr());
         let is_usable = |source: &IpAddr| {
             source.is_ipv4() == self.vip.is_ipv4()
@@ -220,20 +225,27 @@ pub(super) fn requirements(config: &Config, slots: &PathSlots) -> (Table, BTreeS
     (table, sources)
 }
 
-/// The monitors of the checks, as this machine can run them now.
+/// The monitors of the checks, as this machine can run them now. `directors` are addresses of other directors beside their `links`.
 #[must_use]
-pub fn path_monitors(config: &Config, slots: &PathSlots, hops: &Hops, kernel: &KernelState) -> PathMonitors {
+pub fn path_monitors(
+    config: &Config,
+    slots: &PathSlots,
+    hops: &Hops,
+    kernel: &KernelState,
+    directors: &BTreeSet<IpAddr>,
+) -> PathMonitors {
     let vips = config.vip_addresses().collect();
     let mut monitors = PathMonitors::new();
     for check in wanted(config) {
-        let (source, slot) = check.source(hops, &vips, kernel).zip(check.slot(slots)).unzip();
+        let is_possible = !check.needs_owner(config, directors) || kernel.owns(config, check.vip.ip());
+        let source = check.source(hops, &vips, kernel).filter(|_| is_possible);
+        let (source, slot) = source.zip(check.slot(slots)).unzip();
         let port = Some(check.vip.port()).filter(|_| check.destination().port() == 0);
         let PathCheck { service, realserver, monitor, vip } = check;
         if slot.is_none() && monitor.origin.via.is_none() {
             continue;
         }
-        let endpoint = SocketAddr::new(realserver.endpoint.address(), realserver.endpoint.port());
-        let path = Some(Box::new(Path { vip, realserver: endpoint, slot }));
+        let path = Some(Box::new(Path { vip, realserver: realserver.endpoint.into(), slot }));
         let origin = Origin { address: source, path, ..monitor.origin };
         let key = Key::Realserver(service.name.clone(), realserver.name.clone());
         monitors.entry(key).or_default().push(Arc::new(Monitor { address: None, port, origin, ..monitor }));

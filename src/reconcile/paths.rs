@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
-use ipvs::{Forward, ServiceId};
+use ipvs::{Endpoint, Forward};
 
+use super::combined::Combined;
 use super::path_checks::{self, Hops};
 use crate::config::{Config, Interface, Name, Realserver, VirtualService};
 use crate::health::monitors;
@@ -23,6 +24,8 @@ pub struct Paths {
     pub(super) hops: Hops,
     /// The interfaces on which their answers arrive from an address of this machine.
     pub(super) accept_local: BTreeSet<Interface>,
+    /// [`look_up`](Self::look_up) leaves it empty, since an address of IPv6 gets its route late.
+    pub(super) combined: Combined,
 }
 
 /// Why clients get no answer from a service, although its configuration is valid and its checks may pass.
@@ -135,9 +138,5 @@ fn uses_own_address(service: &VirtualService, realserver: &Realserver) -> bool {
 
 /// The addresses of a service, each once.
 fn addresses(service: &VirtualService) -> impl Iterator<Item = IpAddr> {
-    let address = |id: &ServiceId| match id {
-        ServiceId::Address { endpoint, .. } => Some(endpoint.address()),
-        ServiceId::Mark { .. } => None,
-    };
-    service.ids.iter().filter_map(address).collect::<BTreeSet<_>>().into_iter()
+    service.endpoints().map(Endpoint::address).collect::<BTreeSet<_>>().into_iter()
 }

@@ -12,7 +12,9 @@ use std::time::Duration;
 use std::{iter, mem};
 
 use failover::BootTime;
-use ipvs::{Destination, Endpoint, Op, ServiceEntry, ServiceId, Table, Weight, plan as table_difference};
+use ipvs::{
+    Destination, Endpoint, Forward, Op, ServiceEntry, ServiceId, Table, Weight, plan as table_difference,
+};
 
 use super::desired::{Desired, ServiceInfo, members};
 use super::paths::Paths;
@@ -48,11 +50,18 @@ pub struct Plan {
 impl Plan {
     /// `state` is what lvsd owns now.
     #[must_use]
-    pub fn new(desired: Desired, observed: Observed, mut state: State, rules: RuleSet, cut: bool) -> Self {
+    pub fn new(
+        desired: Desired,
+        observed: Observed,
+        mut state: State,
+        mut rules: RuleSet,
+        cut: bool,
+    ) -> Self {
         let Observed { paths, kernel: before } = observed;
         let now = BootTime::now();
         retarget(&mut state, &desired, &before, now, cut);
         claim(&mut state, &desired, &before);
+        rules.set_own_server(own_server(&desired, &state, &before).as_ref());
         let changes = changes(&desired, &state, &before, now);
         let later = outgoing(&desired, &state, &before);
         let later =
@@ -70,6 +79,42 @@ impl Plan {
         };
         if self.changes.is_empty() { later } else { format!("{}, {later}", summary(&self.changes)) }
     }
+}
+
+/// The services of this director's own server, also those in which it drains. `None` unless it is a realserver.
+pub(super) fn own_server(
+    desired: &Desired,
+    state: &State,
+    observed: &KernelState,
+) -> Option<BTreeSet<ServiceId>> {
+    if desired.own_services.is_empty() && !state.addresses.iter().any(|it| desired.is_for_own_server(it)) {
+        return None;
+    }
+    let leaves = |(id, owned): &(&ServiceId, &OwnedService)| {
+        let members = desired.services.get(id).map(|info| &info.members);
+        let mut left =
+            owned.realservers.iter().filter(|it| members.is_none_or(|members| !members.contains(it)));
+        members != Some(&owned.realservers) && left.any(|it| is_own_server(desired, observed, **id, *it))
+    };
+    Some(
+        state
+            .services
+            .iter()
+            .filter(leaves)
+            .map(|(id, _)| *id)
+            .chain(desired.own_services.iter().copied())
+            .collect(),
+    )
+}
+
+/// Whether other directors may forward packets to this machine for a destination of its table.
+fn is_own_server(desired: &Desired, observed: &KernelState, id: ServiceId, realserver: Endpoint) -> bool {
+    let destination = observed.table.get(&id).and_then(|service| service.destinations.get(&realserver));
+    let has_vip = |vip: &InterfaceAddress| id.endpoint().is_none_or(|it| it.address() == vip.net.addr());
+    destination.is_some_and(|destination| destination.forward == Forward::Route)
+        && desired.cluster_addresses.iter().any(has_vip)
+        && !(is_path_check(id) || realserver.address().is_loopback())
+        && observed.is_local(realserver.address())
 }
 
 /// The services of `config` in which realservers serve that are not in it.
@@ -204,6 +249,7 @@ pub(super) fn changes(
     // Without the first address of a network, the kernel gives the next one its place. So that comes last.
     let is_first = |address: &InterfaceAddress| !observed.secondary.contains(address);
     let mut removed: Vec<_> = removed_addresses(desired, state, observed).into_iter().collect();
+    removed.retain(|address| !(is_draining && desired.is_for_own_server(address)));
     removed.sort_by_key(is_first);
     let mut moved: Vec<_> = misplaced_addresses(desired, state, observed).into_iter().collect();
     moved.sort_by_key(is_first);
@@ -333,7 +379,7 @@ fn target_table<'a>(
         for (realserver, destination) in &present.destinations {
             let weight = if is_outgoing(desired, state, *id, *realserver) {
                 destination.weight
-            } else if is_draining(owned, *realserver, observed, *id, now) {
+            } else if is_draining(desired, owned, *realserver, observed, *id, now) {
                 Weight::QUIESCED
             } else {
                 continue;
@@ -348,6 +394,7 @@ fn target_table<'a>(
 
 /// A realserver that leaves is quiesced first. Its drain ends with its last connection or with the timeout.
 fn is_draining(
+    desired: &Desired,
     owned: &OwnedService,
     realserver: Endpoint,
     observed: &KernelState,
@@ -358,7 +405,9 @@ fn is_draining(
     let present = observed.table.get(&id).and_then(|service| service.destinations.get(&realserver));
     let is_quiesced = present.is_some_and(|destination| destination.weight == Weight::QUIESCED);
     let has_connections = observed.connections.contains_key(&(id, realserver));
-    end.since(now) > Duration::ZERO && (has_connections || !is_quiesced)
+    // Only the owner of the VIP knows all connections, and it may not have the new file yet.
+    let is_used = has_connections || is_own_server(desired, observed, id, realserver);
+    end.since(now) > Duration::ZERO && (is_used || !is_quiesced)
 }
 
 /// Takes ownership of the addresses and sysctls that are about to be changed.

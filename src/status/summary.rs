@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Sum;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::Add;
 use std::sync::Arc;
 
@@ -72,6 +72,9 @@ pub struct Summary {
     /// The addresses of its own VIPs, each with a realserver that does not answer there.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub broken_paths: BTreeSet<(SocketAddr, SocketAddr)>,
+    /// The addresses at which it is a realserver by direct routing.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub own_servers: BTreeSet<IpAddr>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -116,6 +119,7 @@ impl Summary {
             distrusts: distrusts.collect(),
             services: services.filter(|(_, summary)| *summary != ServiceSummary::default()).collect(),
             broken_paths: broken_paths(status).collect(),
+            own_servers: BTreeSet::new(),
         }
     }
 

@@ -1,7 +1,8 @@
 //! Exchanges summaries of the directors' status, also if connections are not synchronised.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,11 +33,12 @@ pub struct Summaries {
 }
 
 impl Summaries {
-    /// Sends a summary of this director's status to the others.
-    pub fn publish(&self, status: &Status) {
+    /// Sends a summary of this director's status to the others, with [`Summary::own_servers`].
+    pub fn publish(&self, status: &Status, own_servers: &BTreeSet<IpAddr>) {
         // Without a receiver, this saves the work.
         if self.own.receiver_count() > 0
-            && let Ok(summary) = serde_json::to_vec(&Summary::of(status))
+            && let Ok(summary) =
+                serde_json::to_vec(&Summary { own_servers: own_servers.clone(), ..Summary::of(status) })
         {
             self.own.send_replace(summary.into());
         }
@@ -168,7 +170,7 @@ mod tests {
         while sender.own.receiver_count() == 0 {
             sleep(Duration::from_millis(10)).await;
         }
-        sender.publish(&status);
+        sender.publish(&status, &BTreeSet::new());
         others.wait_for(|others| others.contains_key(&id)).await.unwrap();
         let summary = &receiver.others()[&id];
         assert_eq!(**summary, Summary { received_at: summary.received_at, ..Summary::of(&status) });

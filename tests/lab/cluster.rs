@@ -8,6 +8,7 @@ mod cib_conflicts;
 mod cib_editing;
 mod cib_replication;
 mod clock;
+mod combined;
 mod connectivity;
 mod daemon_crash;
 mod failures;

@@ -411,3 +411,22 @@ fn risky_settings_cause_warnings() {
         }
     }
 }
+
+#[test]
+fn a_director_that_is_a_realserver_needs_direct_routing() {
+    let table = [
+        ("forward = 'dr'", "192.0.2.22", false),
+        ("forward = 'tun'", "192.0.2.22", true),
+        ("forward = 'nat'", "192.0.2.22", true),
+        ("forward = 'nat'\nsource_nat = true", "192.0.2.22", false),
+        // The witness.
+        ("forward = 'tun'", "192.0.2.23", false),
+    ];
+    for (keys, address, warns) in table {
+        let service = format!(
+            "[[service]]\nname = 's'\naddress = '192.0.2.205'\nport = 80\nmonitor = 'tcp'\nrealservers = ['{address}']\n{keys}"
+        );
+        let warnings = parse(&format!("{}\n{service}", file(NODES))).unwrap().warnings();
+        assert_eq!(warnings.iter().any(|it| it.contains("is the director b")), warns, "{keys}: {warnings:?}");
+    }
+}

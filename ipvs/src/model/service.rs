@@ -101,6 +101,12 @@ impl Endpoint {
     }
 }
 
+impl From<Endpoint> for SocketAddr {
+    fn from(endpoint: Endpoint) -> Self {
+        Self::new(endpoint.address(), endpoint.port())
+    }
+}
+
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         SocketAddr::new(self.address, self.port).fmt(f)
@@ -136,6 +142,15 @@ impl ServiceId {
         match self {
             Self::Address { endpoint, .. } => endpoint.family(),
             Self::Mark { family, .. } => family,
+        }
+    }
+
+    /// The address and port that clients use. `None` for a firewall mark.
+    #[must_use]
+    pub const fn endpoint(self) -> Option<Endpoint> {
+        match self {
+            Self::Address { endpoint, .. } => Some(endpoint),
+            Self::Mark { .. } => None,
         }
     }
 }

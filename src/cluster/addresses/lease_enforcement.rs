@@ -76,6 +76,7 @@ impl<I: Interfaces> VipAddresses<I> {
         for (address, lease) in self.leased() {
             self.enforce(&address, lease);
         }
+        self.serve();
     }
 
     /// The addresses of acquired VIPs that are on this node, with their leases.
@@ -92,9 +93,7 @@ impl<I: Interfaces> VipAddresses<I> {
             }
         }
         for interface in self.interfaces() {
-            if let Some(link) = self.links.get(&interface)
-                && !self.held.keys().any(|held| held.interface == interface)
-            {
+            if let Some(link) = self.links.get(&interface) {
                 self.interfaces.remove_lease_filter(link);
             }
         }

@@ -21,7 +21,7 @@ fn vip(id: VipId, nets: &[&str]) -> (VipId, Vec<InterfaceAddress>) {
 /// A node that has acquired some of `vips` and has no more events.
 fn owner(vips: &[(VipId, Vec<InterfaceAddress>)], acquired: &[VipId]) -> (Fake, VipAddresses<Fake>) {
     let fake = Fake::default();
-    let mut addresses = VipAddresses::new(fake.clone(), vips, DEADTIME).unwrap();
+    let mut addresses = VipAddresses::new(fake.clone(), vips, BTreeSet::new(), DEADTIME).unwrap();
     for id in acquired {
         addresses.set_lease(*id, lease(BootTime::MAX));
         addresses.acquire(*id, at(0));
@@ -153,7 +153,7 @@ fn two_vips_never_resume_the_same_lease() {
     let (fake, before) = owner(&[vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"])], &[WEB]);
     drop(before);
     let after = [vip(WEB, &["192.0.2.1/24"]), vip(MAIL, &["192.0.2.2/24"])];
-    let addresses = VipAddresses::new(fake.clone(), &after, DEADTIME).unwrap();
+    let addresses = VipAddresses::new(fake.clone(), &after, BTreeSet::new(), DEADTIME).unwrap();
     assert_eq!(addresses.acquired().collect::<Vec<_>>(), [WEB]);
     assert_eq!(fake.state().addresses, [on_eth0("192.0.2.1/24")].into());
 }
@@ -162,7 +162,7 @@ fn two_vips_never_resume_the_same_lease() {
 fn without_enforced_leases_addresses_expire_before_the_lease() {
     let (fake, vips) = (Fake::default(), [vip(WEB, &["192.0.2.1/24", "2001:db8::1/64"])]);
     fake.state().failing = [Call::EnforceLease].into();
-    let mut addresses = VipAddresses::new(fake.clone(), &vips, DEADTIME).unwrap();
+    let mut addresses = VipAddresses::new(fake.clone(), &vips, BTreeSet::new(), DEADTIME).unwrap();
     let lease = lease(now() + Duration::from_secs(1000));
     addresses.set_lease(WEB, lease);
     addresses.acquire(WEB, at(0));
@@ -199,11 +199,23 @@ fn addresses_have_no_lifetime_if_leases_are_enforced_or_short() {
     for (deadtime, failing) in [(DEADTIME, vec![]), (Duration::from_secs(4), vec![Call::EnforceLease])] {
         let (fake, vips) = (Fake::default(), [vip(WEB, &["192.0.2.1/24"])]);
         fake.state().failing = failing.into_iter().collect();
-        let mut addresses = VipAddresses::new(fake.clone(), &vips, deadtime).unwrap();
+        let mut addresses = VipAddresses::new(fake.clone(), &vips, BTreeSet::new(), deadtime).unwrap();
         addresses.set_lease(WEB, lease(now() + Duration::from_secs(1000)));
         addresses.acquire(WEB, at(0));
         run(&mut addresses, 1, 2000);
         assert_eq!(fake.state().lifetimes.values().collect::<Vec<_>>(), [&FOREVER], "{deadtime:?}");
         assert_eq!(fake.state().writes, 1, "{deadtime:?}");
     }
+}
+
+#[test]
+fn a_former_owner_serves_all_hosts_only_after_the_vip_has_been_elsewhere_for_a_while() {
+    let (fake, mut addresses) = owner(&[vip(WEB, &["192.0.2.1/24"])], &[WEB]);
+    addresses.release(WEB, at(1));
+    run(&mut addresses, 1, 10_000);
+    addresses.set_elsewhere([WEB].into());
+    run(&mut addresses, 10_000, 13_999);
+    assert!(fake.state().unrestricted.is_empty());
+    run(&mut addresses, 13_999, 20_000);
+    assert_eq!(fake.state().unrestricted, [IpAddr::from([192, 0, 2, 1])]);
 }

@@ -13,7 +13,7 @@ use nix::sys::eventfd::EventFd;
 
 use super::Interfaces;
 use crate::config::Interface;
-use crate::kernel::lease_filter::{self, Lease, Leases};
+use crate::kernel::lease_filter::{self, Lease, Leases, Served};
 use crate::kernel::rtnetlink::{Changes, Error, Link, Operation};
 use crate::kernel::{InterfaceAddress, KernelState};
 
@@ -48,6 +48,8 @@ pub(in crate::cluster) struct State {
     pub(in crate::cluster) sent: Vec<Vec<u8>>,
     /// The addresses for which the kernel drops traffic without a valid lease.
     pub(in crate::cluster) leased: BTreeMap<IpAddr, Lease>,
+    /// The arguments of [`Interfaces::accept_from_all`].
+    pub(in crate::cluster) unrestricted: Vec<IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -168,6 +170,15 @@ impl Interfaces for Fake {
     }
 
     fn remove_lease_filter(&mut self, _: &Link) {}
+
+    fn serve(&mut self, _: Served) -> Result<(), lease_filter::Error> {
+        Ok(())
+    }
+
+    fn accept_from_all(&mut self, address: IpAddr) -> Result<(), lease_filter::Error> {
+        self.state().unrestricted.push(address);
+        Ok(())
+    }
 }
 
 impl AsFd for Fake {

@@ -1,6 +1,6 @@
 //! Runs a [`Takeover`] in its own thread, since the kernel can delay changes of addresses for seconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::AsFd;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::thread::{self, JoinHandle};
@@ -42,6 +42,7 @@ pub(in crate::cluster) enum Command {
     Release(VipId),
     Probe(VipId),
     AnnounceAll,
+    SetElsewhere(BTreeSet<VipId>),
 }
 
 #[derive(Debug)]
@@ -170,6 +171,7 @@ impl Worker {
                 Ok(Command::Release(vip)) => self.takeover.release(vip, now()),
                 Ok(Command::Probe(vip)) => self.takeover.probe(vip, now()),
                 Ok(Command::AnnounceAll) => self.takeover.announce_all(),
+                Ok(Command::SetElsewhere(vips)) => self.takeover.set_elsewhere(vips),
                 Err(TryRecvError::Empty) => return true,
                 Err(TryRecvError::Disconnected) => return false,
             }

@@ -1,60 +1,65 @@
 //! The two eBPF programs that drop traffic for an address after its lease has expired.
 //!
 //! `tc` runs one program for packets that arrive on an interface and one for packets that leave it. Both find the address that
-//! the packet is for, or from, and look it up in two maps:
+//! the packet is for, or from, and look it up in [`Maps`].
 //!
-//! - `addresses`: from an IPv6 address to a slot. An IPv4 address `a.b.c.d` is stored as `::ffff:a.b.c.d`.
-//! - `leases`: from a slot to the boot time, in nanoseconds, at which the lease expires. Another slot, [`RESETS`] after it, has the
-//!   time until which this machine sends no TCP resets from the address.
+//! | packet                  | arriving: dropped for    | leaving: dropped for     |
+//! |-------------------------|--------------------------|--------------------------|
+//! | ARP                     | its target address       | its sender address       |
+//! | IPv4, IPv6              | its destination          | its source               |
+//! | neighbour solicitation  | the address it looks for | its source               |
+//! | neighbour advertisement | the address it announces | the address it announces |
 //!
-//! | packet                 | arriving: dropped for     | leaving: dropped for      |
-//! |------------------------|---------------------------|---------------------------|
-//! | ARP                    | its target address        | its sender address        |
-//! | IPv4, IPv6             | its destination           | its source                |
-//! | neighbour solicitation | the address it looks for  | its source                |
-//! | neighbour advertisement| its destination           | the address it announces  |
-//!
-//! All other packets pass, and so do those for addresses that are not in the map. Resets of realservers are forwarded, and pass as well.
+//! All other packets pass, and so do those for addresses that are not in the maps. Resets of realservers are forwarded, and pass as well.
+//! For an address of which this machine is a [realserver](super::combined), the second row has exceptions.
 
-use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::os::fd::BorrowedFd;
 
-/// One instruction, `struct bpf_insn` in the kernel's `include/uapi/linux/bpf.h`.
-#[repr(C)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Instruction {
-    code: u8,
-    /// The destination in the low four bits, the source in the high ones.
-    registers: u8,
-    /// Of a memory access, in bytes. Of a jump: the instruction to continue with, until [`instructions`] makes it relative.
-    offset: i16,
-    immediate: i32,
+use healthcheck::Slot;
+
+use super::combined::{ANYONE, FOR_OWN_SERVER};
+use crate::kernel::bpf::assembly::{
+    Instruction, Line, add, and, assemble, call, copy, exit, jump, jump_if_different, jump_if_equal,
+    jump_if_less, jump_if_same, jump_unless_equal, load_map, load_u8, load_u32, load_u64, set, store_u32,
+    store_u64, write_u32, write_u64,
+};
+
+/// An IPv4 address `a.b.c.d` is stored as `::ffff:a.b.c.d`.
+#[derive(Clone, Copy)]
+pub(super) struct Maps<'a> {
+    /// From an address to a slot.
+    pub(super) addresses: BorrowedFd<'a>,
+    /// From a slot to the boot time, in nanoseconds, at which the lease expires. Another slot, [`RESETS`] after it, has the time until
+    /// which this machine sends no TCP resets from the address.
+    pub(super) leases: BorrowedFd<'a>,
+    /// From an address to a MAC address and the index of an interface, in eight bytes each.
+    pub(super) forwarders: BorrowedFd<'a>,
 }
-
-/// Where the two programs differ. Offsets count from the start of the Ethernet header.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Direction {
-    arp: i32,
-    ipv4: i32,
-    ipv6: i32,
-    /// The type of the `ICMPv6` message whose target counts instead of the IPv6 header.
-    neighbour_discovery: i32,
-    /// Where to continue if the lease is valid.
-    valid: i16,
-}
-
-pub(super) const ARRIVING: Direction =
-    Direction { arp: 38, ipv4: 30, ipv6: 38, neighbour_discovery: 135, valid: PASS };
-pub(super) const LEAVING: Direction =
-    Direction { arp: 28, ipv4: 26, ipv6: 22, neighbour_discovery: 136, valid: RESET };
 
 /// The distance between the two slots of an address.
 pub(super) const RESETS: i32 = 512;
 
+/// Where a packet has the address that counts. Offsets count from the start of the Ethernet header.
+struct Offsets {
+    arp: i32,
+    ipv4: i32,
+    ipv6: i32,
+    solicitation: i32,
+}
+
+const ARRIVING: Offsets = Offsets { arp: 38, ipv4: 30, ipv6: 38, solicitation: TARGET };
+const LEAVING: Offsets = Offsets { arp: 28, ipv4: 26, ipv6: 22, solicitation: 22 };
+
+const SOURCE_MAC: i32 = 6;
+const IPV4_HOP_LIMIT: i32 = 22;
+const IPV6_HOP_LIMIT: i32 = 21;
 /// Offset of the IPv6 header's field "next header".
 const NEXT_HEADER: i32 = 20;
 /// Offset of the target address in a neighbour solicitation or advertisement.
 const TARGET: i32 = 62;
 const ICMPV6: i32 = 58;
+const SOLICITATION: i32 = 135;
+const ADVERTISEMENT: i32 = 136;
 
 const TCP: i32 = 6;
 /// The flag in a TCP header.
@@ -65,11 +70,17 @@ const IPV6_TCP: [i32; 2] = [NEXT_HEADER, 67];
 
 /// Offsets in `struct __sk_buff`, the packet as a program sees it.
 const PROTOCOL: i16 = 16;
+const PRIORITY: i16 = 32;
 /// 0 if this machine has created the packet.
 const INGRESS_INTERFACE: i16 = 36;
+const INTERFACE: i16 = 40;
 const ARP: i32 = 0x0806_u16.to_be() as i32;
 const IPV4: i32 = 0x0800_u16.to_be() as i32;
 const IPV6: i32 = 0x86dd_u16.to_be() as i32;
+
+/// Places in the stack: 16 bytes for the address, and 40 for anything.
+const KEY: i16 = -16;
+const BUFFER: i16 = -56;
 
 /// The packet is dropped.
 const TC_ACT_SHOT: i32 = 2;
@@ -80,206 +91,204 @@ const MAP_LOOKUP_ELEM: i32 = 1;
 const SKB_LOAD_BYTES: i32 = 26;
 const KTIME_GET_BOOT_NS: i32 = 125;
 
-/// Where the jumps of [`instructions`] lead.
-const ADDRESS_OF_IPV6: i16 = 25;
-const LOAD: i16 = 28;
-const DROP: i16 = 46;
-const PASS: i16 = 48;
-const RESET: i16 = 50;
-const FLAGS: i16 = 58;
-
-/// The instructions of a program. `addresses` and `leases` are its maps.
-///
-/// Register 10 points to the end of the stack. The key for `addresses` is in the last 16 bytes of the stack.
-pub(super) fn instructions(
-    direction: &Direction,
-    addresses: BorrowedFd<'_>,
-    leases: BorrowedFd<'_>,
-) -> Vec<Instruction> {
-    let Direction { arp, ipv4, ipv6, neighbour_discovery, valid } = *direction;
-    let [addresses, addresses_end] = load_map(1, addresses.as_raw_fd());
-    let [leases, leases_end] = load_map(1, leases.as_raw_fd());
-    #[rustfmt::skip]
-    let mut program = vec![
-        /*  0 */ copy(6, 1),                                    // r6: the packet
-        /*  1 */ store_u64(10, -16, 0),                         // The key begins as ::ffff:0.0.0.0.
-        /*  2 */ store_u32(10, -8, i32::from_ne_bytes([0, 0, 0xff, 0xff])),
-        /*  3 */ copy(3, 10),
-        /*  4 */ add(3, -4),                                    // r3: where the address is stored
-        /*  5 */ set(4, 4),                                     // r4: its length
-        /*  6 */ load_u32(7, 6, PROTOCOL),
-        /*  7 */ set(2, arp),                                   // r2: its offset in the packet
-        /*  8 */ jump_if_equal(7, ARP, LOAD),
-        /*  9 */ set(2, ipv4),
-        /* 10 */ jump_if_equal(7, IPV4, LOAD),
-        /* 11 */ jump_unless_equal(7, IPV6, PASS),
-
-        /* 12 */ copy(1, 6),                                    // Is it neighbour discovery?
-        /* 13 */ set(2, NEXT_HEADER),
-        /* 14 */ copy(3, 10),
-        /* 15 */ add(3, -56),
-        /* 16 */ set(4, 35),                                    // from that field to the ICMPv6 type
-        /* 17 */ call(SKB_LOAD_BYTES),
-        /* 18 */ set(2, ipv6),
-        /* 19 */ jump_unless_equal(0, 0, ADDRESS_OF_IPV6),      // The packet is too short for it.
-        /* 20 */ load_u8(0, 10, -56),
-        /* 21 */ jump_unless_equal(0, ICMPV6, ADDRESS_OF_IPV6),
-        /* 22 */ load_u8(0, 10, -22),
-        /* 23 */ jump_unless_equal(0, neighbour_discovery, ADDRESS_OF_IPV6),
-        /* 24 */ set(2, TARGET),
-        /* 25 */ copy(3, 10),                                   // ADDRESS_OF_IPV6
-        /* 26 */ add(3, -16),
-        /* 27 */ set(4, 16),
-
-        /* 28 */ copy(1, 6),                                    // LOAD
-        /* 29 */ call(SKB_LOAD_BYTES),
-        /* 30 */ jump_unless_equal(0, 0, PASS),
-        /* 31 */ addresses,
-        /* 32 */ addresses_end,
-        /* 33 */ copy(2, 10),
-        /* 34 */ add(2, -16),
-        /* 35 */ call(MAP_LOOKUP_ELEM),
-        /* 36 */ jump_if_equal(0, 0, PASS),
-        /* 37 */ load_u32(8, 0, 0),                             // r8: the slot
-        /* 38 */ leases,
-        /* 39 */ leases_end,
-        /* 40 */ copy(2, 0),                                    // The slot is the key.
-        /* 41 */ call(MAP_LOOKUP_ELEM),
-        /* 42 */ jump_if_equal(0, 0, PASS),
-        /* 43 */ load_u64(7, 0, 0),                             // r7: when the lease expires
-        /* 44 */ call(KTIME_GET_BOOT_NS),
-        /* 45 */ jump_if_less(0, 7, valid),
-        /* 46 */ set(0, TC_ACT_SHOT),                           // DROP
-        /* 47 */ exit(),
-        /* 48 */ set(0, TC_ACT_UNSPEC),                         // PASS
-        /* 49 */ exit(),
-    ];
-    if valid == RESET {
-        program.extend(reset_instructions([leases, leases_end]));
-    }
-    for (next, instruction) in (1..).zip(&mut program) {
-        if matches!(instruction.code, JUMP_IF_EQUAL | JUMP_UNLESS_EQUAL | JUMP_IF_LESS) {
-            instruction.offset -= next;
-        }
-    }
-    program
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum To {
+    Discovery,
+    Ipv6,
+    Load,
+    Ended,
+    Learn,
+    Packet,
+    Hops,
+    Serve,
+    Valid,
+    Flags,
+    Drop,
+    Pass,
 }
 
-/// The instructions at [`RESET`], for a packet of a VIP that this node owns.
+type Lines = Vec<Line<To>>;
+
+pub(super) fn arriving(maps: Maps<'_>) -> Vec<Instruction> {
+    assemble(&[address(&ARRIVING), lease(maps, To::Pass), forwarded(), verdicts()].concat())
+}
+
+pub(super) fn leaving(maps: Maps<'_>) -> Vec<Instruction> {
+    let answers = vec![jump_if_equal(9, 0, To::Pass), jump(To::Drop)];
+    assemble(&[address(&LEAVING), lease(maps, To::Valid), answers, resets(maps), verdicts()].concat())
+}
+
+/// Stores the address at [`KEY`]. Afterwards, r6 has the packet, and r9 [`ARP`], [`SOLICITATION`], [`ADVERTISEMENT`] or 0.
 #[rustfmt::skip]
-fn reset_instructions([leases, leases_end]: [Instruction; 2]) -> [Instruction; 39] {
+fn address(offsets: &Offsets) -> Lines {
+    let ipv4 = [
+        copy(6, 1),
+        write_u64(10, KEY, 0),
+        write_u32(10, KEY + 8, i32::from_ne_bytes([0, 0, 0xff, 0xff])),
+        copy(3, 10),
+        add(3, (KEY + 12).into()),                  // r3: where the address is stored
+        set(4, 4),                                  // r4: its length
+        load_u32(7, 6, PROTOCOL),
+        set(9, ARP),
+        set(2, offsets.arp),                        // r2: its offset in the packet
+        jump_if_equal(7, ARP, To::Load),
+        set(9, 0),
+        set(2, offsets.ipv4),
+        jump_if_equal(7, IPV4, To::Load),
+        jump_unless_equal(7, IPV6, To::Pass),
+        set(2, NEXT_HEADER),
+    ];
+    let ipv6 = [
+        set(2, offsets.ipv6),
+        jump_unless_equal(0, 0, To::Ipv6),          // The packet is too short for neighbour discovery.
+        load_u8(0, 10, BUFFER),
+        jump_unless_equal(0, ICMPV6, To::Ipv6),
+        load_u8(0, 10, BUFFER + 34),
+        jump_if_equal(0, ADVERTISEMENT, To::Discovery),
+        jump_unless_equal(0, SOLICITATION, To::Ipv6),
+        Line::Label(To::Discovery),
+        copy(9, 0),
+        set(2, TARGET),
+        jump_if_equal(9, ADVERTISEMENT, To::Ipv6),
+        set(2, offsets.solicitation),
+        Line::Label(To::Ipv6),
+        copy(3, 10),
+        add(3, KEY.into()),
+        set(4, 16),
+        Line::Label(To::Load),
+        copy(1, 6),
+        call(SKB_LOAD_BYTES),
+        jump_unless_equal(0, 0, To::Pass),
+    ];
+    // From the next header to the type of `ICMPv6`.
+    [&ipv4[..], &read(35), &ipv6].concat()
+}
+
+/// Jumps to `valid` with the slot in r8 if the lease is valid. Otherwise continues with the entry of [`Maps::forwarders`] in r0.
+#[rustfmt::skip]
+fn lease(maps: Maps<'_>, valid: To) -> Lines {
     [
-        /* 50 */ load_u32(1, 6, INGRESS_INTERFACE),         // RESET
-        /* 51 */ jump_unless_equal(1, 0, PASS),
-        /* 52 */ load_u32(7, 6, PROTOCOL),
-        /* 53 */ set(2, IPV4_TCP[0]),
-        /* 54 */ set(9, IPV4_TCP[1]),
-        /* 55 */ jump_if_equal(7, IPV4, FLAGS),
-        /* 56 */ set(2, IPV6_TCP[0]),
-        /* 57 */ set(9, IPV6_TCP[1]),
-        /* 58 */ copy(1, 6),                                // FLAGS
-        /* 59 */ copy(3, 10),
-        /* 60 */ add(3, -56),
-        /* 61 */ set(4, 1),
-        /* 62 */ call(SKB_LOAD_BYTES),
-        /* 63 */ jump_unless_equal(0, 0, PASS),
-        /* 64 */ load_u8(0, 10, -56),
-        /* 65 */ jump_unless_equal(0, TCP, PASS),
-        /* 66 */ copy(1, 6),
-        /* 67 */ copy(2, 9),
-        /* 68 */ copy(3, 10),
-        /* 69 */ add(3, -56),
-        /* 70 */ set(4, 1),
-        /* 71 */ call(SKB_LOAD_BYTES),
-        /* 72 */ jump_unless_equal(0, 0, PASS),
-        /* 73 */ load_u8(0, 10, -56),
-        /* 74 */ and(0, RST),
-        /* 75 */ jump_if_equal(0, 0, PASS),
-        /* 76 */ add(8, RESETS),
-        /* 77 */ store_register(10, -56, 8),
-        /* 78 */ leases,
-        /* 79 */ leases_end,
-        /* 80 */ copy(2, 10),
-        /* 81 */ add(2, -56),
-        /* 82 */ call(MAP_LOOKUP_ELEM),
-        /* 83 */ jump_if_equal(0, 0, PASS),
-        /* 84 */ load_u64(7, 0, 0),                         // r7: until when resets are dropped
-        /* 85 */ call(KTIME_GET_BOOT_NS),
-        /* 86 */ jump_if_less(0, 7, DROP),
-        /* 87 */ set(0, TC_ACT_UNSPEC),
-        /* 88 */ exit(),]
+        &look_up(maps.addresses, KEY)[..],
+        &[jump_if_equal(0, 0, To::Pass), load_u32(8, 0, 0), store_u32(10, BUFFER, 8)],
+        &look_up(maps.leases, BUFFER),
+        &[
+            jump_if_equal(0, 0, To::Ended),
+            load_u64(7, 0, 0),
+            call(KTIME_GET_BOOT_NS),
+            jump_if_less(0, 7, valid),
+            Line::Label(To::Ended),
+        ],
+        &look_up(maps.forwarders, KEY),
+        &[jump_if_equal(0, 0, To::Drop)],
+    ].concat()
 }
 
-const JUMP_IF_EQUAL: u8 = 0x15;
-const JUMP_UNLESS_EQUAL: u8 = 0x55;
-const JUMP_IF_LESS: u8 = 0xad;
+/// Hands checks and what the owner of the VIP forwards to the server of this machine. Learns from announcements who the owner is.
+#[rustfmt::skip]
+fn forwarded() -> Lines {
+    [
+        &[copy(8, 0), write_u64(10, BUFFER, 0), set(2, SOURCE_MAC)][..],
+        &read(6),
+        &[
+            load_u64(7, 10, BUFFER),                // r7: the sender of the packet
+            jump_if_equal(9, 0, To::Packet),
+            jump_if_equal(9, ADVERTISEMENT, To::Learn),
+            jump_unless_equal(9, ARP, To::Drop),
+            set(2, LEAVING.arp),
+        ],
+        &read(4),
+        &[
+            load_u32(0, 10, BUFFER),
+            load_u32(1, 10, KEY + 12),
+            jump_if_different(0, 1, To::Drop),      // In an announcement, the VIP is both sender and target.
+            Line::Label(To::Learn),
+            load_u64(0, 8, 0),
+            jump_if_equal(0, ANYONE, To::Drop),
+            store_u64(8, 0, 7),
+            jump(To::Drop),
 
-const fn instruction(code: u8, to: u8, from: u8, offset: i16, immediate: i32) -> Instruction {
-    Instruction { code, registers: to | from << 4, offset, immediate }
+            Line::Label(To::Packet),
+            load_u32(0, 6, INTERFACE),
+            load_u64(1, 8, 8),
+            jump_if_different(0, 1, To::Serve),     // No neighbour has learnt the VIP from this interface.
+            load_u64(0, 8, 0),
+            jump_if_equal(0, ANYONE, To::Serve),
+            jump_if_same(0, 7, To::Serve),
+            load_u32(0, 6, PROTOCOL),
+            set(2, IPV4_HOP_LIMIT),
+            jump_if_equal(0, IPV4, To::Hops),
+            set(2, IPV6_HOP_LIMIT),
+            Line::Label(To::Hops),
+        ],
+        &read(1),
+        &[
+            load_u8(0, 10, BUFFER),
+            set(1, i32::from(Slot::HOP_LIMIT) - 1), // IPVS counts as a hop.
+            jump_if_less(0, 1, To::Drop),
+            Line::Label(To::Serve),
+            set(0, FOR_OWN_SERVER),
+            store_u32(6, PRIORITY, 0),
+            jump(To::Pass),
+        ],
+    ].concat()
 }
 
-const fn copy(to: u8, from: u8) -> Instruction {
-    instruction(0xbf, to, from, 0, 0)
+/// Drops a reset that this machine sends from a VIP that it has just acquired.
+#[rustfmt::skip]
+fn resets(maps: Maps<'_>) -> Lines {
+    [
+        &[
+            Line::Label(To::Valid),
+            load_u32(1, 6, INGRESS_INTERFACE),
+            jump_unless_equal(1, 0, To::Pass),
+            load_u32(7, 6, PROTOCOL),
+            set(2, IPV4_TCP[0]),
+            set(9, IPV4_TCP[1]),
+            jump_if_equal(7, IPV4, To::Flags),
+            set(2, IPV6_TCP[0]),
+            set(9, IPV6_TCP[1]),
+            Line::Label(To::Flags),
+        ][..],
+        &read(1),
+        &[jump_unless_equal(0, 0, To::Pass), load_u8(0, 10, BUFFER), jump_unless_equal(0, TCP, To::Pass), copy(2, 9)],
+        &read(1),
+        &[
+            jump_unless_equal(0, 0, To::Pass),
+            load_u8(0, 10, BUFFER),
+            and(0, RST),
+            jump_if_equal(0, 0, To::Pass),
+            add(8, RESETS),
+            store_u32(10, BUFFER, 8),
+        ],
+        &look_up(maps.leases, BUFFER),
+        &[
+            jump_if_equal(0, 0, To::Pass),
+            load_u64(7, 0, 0),
+            call(KTIME_GET_BOOT_NS),
+            jump_if_less(0, 7, To::Drop),
+            jump(To::Pass),
+        ],
+    ].concat()
 }
 
-const fn set(to: u8, value: i32) -> Instruction {
-    instruction(0xb7, to, 0, 0, value)
+fn verdicts() -> Lines {
+    vec![
+        Line::Label(To::Drop),
+        set(0, TC_ACT_SHOT),
+        exit(),
+        Line::Label(To::Pass),
+        set(0, TC_ACT_UNSPEC),
+        exit(),
+    ]
 }
 
-const fn add(to: u8, value: i32) -> Instruction {
-    instruction(0x07, to, 0, 0, value)
+/// Copies bytes from the offset in r2 to [`BUFFER`]. Afterwards, r0 is 0 unless the packet is too short.
+fn read(bytes: i32) -> [Line<To>; 5] {
+    [copy(1, 6), copy(3, 10), add(3, BUFFER.into()), set(4, bytes), call(SKB_LOAD_BYTES)]
 }
 
-const fn and(to: u8, value: i32) -> Instruction {
-    instruction(0x57, to, 0, 0, value)
-}
-
-const fn store_register(to: u8, offset: i16, from: u8) -> Instruction {
-    instruction(0x63, to, from, offset, 0)
-}
-
-const fn load_u8(to: u8, from: u8, offset: i16) -> Instruction {
-    instruction(0x71, to, from, offset, 0)
-}
-
-const fn load_u32(to: u8, from: u8, offset: i16) -> Instruction {
-    instruction(0x61, to, from, offset, 0)
-}
-
-const fn load_u64(to: u8, from: u8, offset: i16) -> Instruction {
-    instruction(0x79, to, from, offset, 0)
-}
-
-const fn store_u32(to: u8, offset: i16, value: i32) -> Instruction {
-    instruction(0x62, to, 0, offset, value)
-}
-
-const fn store_u64(to: u8, offset: i16, value: i32) -> Instruction {
-    instruction(0x7a, to, 0, offset, value)
-}
-
-/// Loads the address of a map, which takes two instructions. The source register 1 marks a file descriptor.
-const fn load_map(to: u8, map: RawFd) -> [Instruction; 2] {
-    [instruction(0x18, to, 1, 0, map), instruction(0, 0, 0, 0, 0)]
-}
-
-const fn jump_if_equal(register: u8, value: i32, next: i16) -> Instruction {
-    instruction(JUMP_IF_EQUAL, register, 0, next, value)
-}
-
-const fn jump_unless_equal(register: u8, value: i32, next: i16) -> Instruction {
-    instruction(JUMP_UNLESS_EQUAL, register, 0, next, value)
-}
-
-/// Compares two registers as unsigned numbers.
-const fn jump_if_less(register: u8, other: u8, next: i16) -> Instruction {
-    instruction(JUMP_IF_LESS, register, other, next, 0)
-}
-
-const fn call(helper: i32) -> Instruction {
-    instruction(0x85, 0, 0, 0, helper)
-}
-
-const fn exit() -> Instruction {
-    instruction(0x95, 0, 0, 0, 0)
+/// Afterwards, r0 points to the value for the key at this place of the stack, or is 0.
+fn look_up(map: BorrowedFd<'_>, key: i16) -> [Line<To>; 5] {
+    let [first, second] = load_map(1, map);
+    [first, second, copy(2, 10), add(2, key.into()), call(MAP_LOOKUP_ELEM)]
 }

@@ -10,7 +10,7 @@ use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::super::netlink::{Requests, malformed};
-use super::bpf::Program;
+use crate::kernel::bpf::Program;
 
 /// The filters of an interface run in the order of their priorities, from 1 on.
 const PRIORITY: u32 = 1;

@@ -10,7 +10,7 @@ use super::neighbour::{Neighbour, OUR_MAC};
 use super::{enter_new_network, eventually, interface};
 use crate::kernel::address::Addresses;
 use crate::kernel::error_text;
-use crate::kernel::lease_filter::{self, Lease, LeaseFilter};
+use crate::kernel::lease_filter::{self, Lease, LeaseFilter, Served};
 use crate::kernel::rtnetlink::Link;
 
 const LEASED: [&str; 2] = ["192.168.71.205", "2001:db8::205"];
@@ -124,6 +124,26 @@ fn traffic_for_an_address_passes_until_its_lease_expires() {
 
     lease_filter::remove_all().unwrap();
     machine.assert_passes(true);
+}
+
+#[test]
+#[ignore = "needs the lab's kernel"]
+fn a_former_owner_that_is_a_realserver_answers_checks_but_no_clients() {
+    let mut machine = Machine::new();
+    let (index, addresses) = (machine.link.index, LEASED.map(|address| address.parse().unwrap()));
+    let served =
+        Served { addresses: addresses.map(|address| (address, index)).into(), interfaces: [index].into() };
+    machine.filter.serve(served).unwrap();
+    assert!(LEASED.iter().all(|address| machine.is_found(address)));
+    machine.lease.set_end(BootTime::default());
+    for address in addresses {
+        let text = address.to_string();
+        machine.neighbour.ip(&format!("neigh replace {address} lladdr {OUR_MAC} dev wire nud permanent"));
+        assert!(!machine.is_answered(&text), "{address}: a client");
+        assert!(machine.is_answered(&format!("-t 254 {address}")), "{address}: a check");
+        machine.filter.accept_from_all(address).unwrap();
+        assert!(machine.is_answered(&text), "{address}: a client, later");
+    }
 }
 
 #[test]

@@ -90,8 +90,21 @@ impl List<'_> {
             self.add(Health::Degraded, "kernel".to_owned(), what.clone(), SHOW_LOG, *since);
         }
         if let Some((since, error)) = &snapshot.nat_error {
-            let what = format!("packets may leave with a wrong source: {error}");
+            let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
+            let what = format!("packets may {effect}leave with a wrong source: {error}");
             self.add(Health::Degraded, "rules".to_owned(), what, SHOW_LOG, *since);
+        }
+        if snapshot.is_realserver
+            && snapshot.cluster.as_ref().is_some_and(|it| it.report.enforcement_error.is_some())
+        {
+            let what = "without enforced leases, packets for this realserver may go in circles".to_owned();
+            self.discover(
+                Kind::Enforcement,
+                Health::Degraded,
+                format!("node {}", snapshot.node),
+                what,
+                SHOW_LOG,
+            );
         }
         if let Some((since, _)) = snapshot.rejected {
             let what = "the changed file was refused; the previous configuration is still active".to_owned();

@@ -27,7 +27,11 @@ fn checks(config: &Config, addresses: &[&str]) -> Vec<String> {
         (Some(source), Some((vip, _))) => format!("{} {source} {vip}", monitor.check.name()),
         _ => format!("{} direct", monitor.check.name()),
     };
-    path_monitors(config, &slots, &hops, &kernel).into_values().flatten().map(describe).collect()
+    path_monitors(config, &slots, &hops, &kernel, &BTreeSet::new())
+        .into_values()
+        .flatten()
+        .map(describe)
+        .collect()
 }
 
 #[test]
@@ -80,7 +84,13 @@ fn nat_translates_only_the_port_of_the_service() {
         );
         let config = config(&[(&keys, "'192.0.2.101:8080'")]);
         assert_eq!(wanted(&config).next().unwrap().destination().port(), expected, "{keys}");
-        let direct = path_monitors(&config, &PathSlots::new(), &Hops::new(), &KernelState::default());
+        let direct = path_monitors(
+            &config,
+            &PathSlots::new(),
+            &Hops::new(),
+            &KernelState::default(),
+            &BTreeSet::new(),
+        );
         assert_eq!(direct.values().flatten().next().unwrap().port, (expected == 0).then_some(port), "{keys}");
     }
 }

@@ -48,9 +48,9 @@ impl Machine {
         self.addresses.iter().any(|address| address.ip == ip)
     }
 
-    /// With a VIP on `lo`, a director would keep packets for the owner. A default route to a VIP would cut it off from its clients.
+    /// The daemon prepares a director for direct routing. A default route to a VIP would cut it off from its clients.
     pub(super) fn check_is_no_director(&self, config: &Config, needs: &Needs) -> anyhow::Result<()> {
-        const REMEDY: &str = "run --apply only on realservers that are not directors";
+        const REMEDY: &str = "run --apply only on realservers that are not directors: the daemon prepares these for forward = \"dr\"";
         if needs.is_empty() {
             return Ok(());
         }

@@ -157,10 +157,7 @@ impl<'a> Servers<'a> {
     }
 
     fn vips(&self) -> anyhow::Result<Vec<IpAddr>> {
-        let in_file = self.service.ids.iter().filter_map(|id| match id {
-            ServiceId::Address { endpoint, .. } => Some(endpoint.address()),
-            ServiceId::Mark { .. } => None,
-        });
+        let in_file = self.service.endpoints().map(Endpoint::address);
         let vips: Vec<_> = in_file.chain(self.options.vips.iter().copied()).collect();
         ensure!(
             !vips.is_empty(),

@@ -2,6 +2,9 @@
 
 #![expect(unsafe_code, reason = "libraries for eBPF only load ELF files, which a C compiler has to create")]
 
+pub(super) mod assembly;
+
+use std::cell::Cell;
 use std::ffi::{CStr, CString};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
@@ -12,7 +15,7 @@ use std::sync::atomic::AtomicU64;
 use nix::libc;
 use nix::sys::mman::{MapFlags, ProtFlags, mmap};
 
-use super::program::Instruction;
+use assembly::Instruction;
 
 /// A command, as the kernel's `include/uapi/linux/bpf.h` numbers it.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +29,7 @@ enum Command {
     ProgLoad = 5,
     ObjPin = 6,
     ObjGet = 7,
+    ProgTestRun = 10,
     ObjGetInfoByFd = 15,
 }
 
@@ -184,6 +188,33 @@ impl Program {
         Ok(Self { fd, id })
     }
 
+    /// Runs it once for an Ethernet frame, and returns its result.
+    pub(super) fn run(&self, frame: &[u8]) -> io::Result<i32> {
+        #[repr(C)]
+        struct Attributes {
+            program: u32,
+            result: Cell<i32>,
+            bytes: u32,
+            bytes_out: Cell<u32>,
+            frame: u64,
+            frame_out: u64,
+            repetitions: u32,
+            duration: Cell<u32>,
+        }
+        let attributes = Attributes {
+            program: self.number(),
+            result: Cell::new(0),
+            bytes: frame.len().try_into().map_err(io::Error::other)?,
+            bytes_out: Cell::new(0),
+            frame: address(frame.as_ptr()),
+            frame_out: 0,
+            repetitions: 1,
+            duration: Cell::new(0),
+        };
+        call(Command::ProgTestRun, &attributes)?;
+        Ok(attributes.result.get())
+    }
+
     pub(super) fn number(&self) -> u32 {
         number(self.fd.as_fd())
     }
@@ -207,7 +238,7 @@ fn open<T>(command: Command, attributes: &T) -> io::Result<OwnedFd> {
 
 /// `attributes` must be the part of `union bpf_attr` that the command uses, up to a field after which all are zero.
 fn call<T>(command: Command, attributes: &T) -> io::Result<i32> {
-    // SAFETY: the kernel copies the attributes. All pointers in them are to memory that lives longer than this call, and that has
+    // SAFETY: the kernel copies the attributes, and writes only to cells in them. All pointers in them are to memory that lives longer than this call, and that has
     // the length which the attributes or the kind of the map say.
     let result = unsafe { libc::syscall(libc::SYS_bpf, command as i32, attributes, size_of::<T>()) };
     match i32::try_from(result) {

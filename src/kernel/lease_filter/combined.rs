@@ -1,0 +1,74 @@
+//! The addresses of which this machine is a realserver, too.
+//!
+//! Without a lease, the filter lets their packets leave, and gives those that arrive the priority [`FOR_OWN_SERVER`]. ARP and neighbour
+//! discovery are dropped as for all addresses.
+//!
+//! After the end of a lease, neighbours still send packets to this machine. Its server would reset the connections of all others. So
+//! the filter then accepts only packets of the host that has last announced the address, and the checks of all directors.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use super::{Error, LeaseFilter, SLOTS, key};
+
+/// The priority of packets that IPVS must not schedule. In contrast to firewall marks, nobody else sets it for arriving packets.
+pub const FOR_OWN_SERVER: i32 = i32::from_be_bytes(*b"lvsd");
+
+/// In place of the MAC address of the host that may forward packets.
+pub(super) const ANYONE: i32 = 0;
+pub(super) const NOBODY: i32 = -1;
+
+/// The slot of an address without a lease.
+pub(super) const NO_LEASE: [u8; 4] = SLOTS.to_ne_bytes();
+
+/// Where this machine is a realserver. Interfaces are indices.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Served {
+    /// Each with the interface of its VIP.
+    pub addresses: BTreeMap<IpAddr, u32>,
+    /// Those on which their packets arrive.
+    pub interfaces: BTreeSet<u32>,
+}
+
+impl LeaseFilter {
+    /// Replaces the addresses that this machine serves without a lease.
+    pub fn serve(&mut self, served: Served) -> Result<(), Error> {
+        let former = std::mem::replace(&mut self.served, served.clone());
+        for address in former.addresses.keys().filter(|it| !served.addresses.contains_key(it)) {
+            // These fail only if it is not in the map.
+            let _ = self.forwarders.remove(key(*address));
+            if !self.leased.contains_key(address) {
+                let _ = self.addresses.remove(key(*address));
+            }
+        }
+        former.interfaces.into_iter().for_each(|interface| self.detach_unused(interface));
+        let new =
+            served.addresses.iter().filter(|(address, index)| former.addresses.get(address) != Some(index));
+        let mut results = Vec::new();
+        for (&address, _) in new {
+            if self.leased.contains_key(&address) {
+                results.push(self.set_forwarder(address, NOBODY));
+            } else {
+                results.push(self.accept_from_all(address));
+                self.remove(address);
+            }
+        }
+        results.extend(served.interfaces.into_iter().map(|interface| self.attach(interface)));
+        results.into_iter().collect()
+    }
+
+    /// Accepts packets for a served address from all hosts, until its next lease. This machine may have missed announcements.
+    pub fn accept_from_all(&self, address: IpAddr) -> Result<(), Error> {
+        self.set_forwarder(address, ANYONE)
+    }
+
+    /// Does nothing unless the address is served.
+    pub(super) fn set_forwarder(&self, address: IpAddr, forwarder: i32) -> Result<(), Error> {
+        let Some(&interface) = self.served.addresses.get(&address) else { return Ok(()) };
+        let mut value = [0; 16];
+        value.copy_from_slice([forwarder.into(), interface.into()].map(i64::to_ne_bytes).as_flattened());
+        self.forwarders
+            .insert(key(address), value)
+            .map_err(Error::new("add an address of a realserver to the filter"))
+    }
+}

@@ -1,0 +1,52 @@
+//! The chains of the table.
+
+use strum::VariantArray;
+
+/// In the order of the table. The owner of a rule determines its chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+pub(super) enum Chain {
+    Checks,
+    InputBeforeIpvs,
+    InputAfterIpvs,
+    OutputBeforeIpvs,
+    OutputAfterIpvs,
+    Nat,
+}
+
+impl Chain {
+    pub(super) fn of(owner: Option<&str>) -> Self {
+        Self::VARIANTS.iter().copied().find(|chain| Some(chain.owner()) == owner).unwrap_or(Self::Nat)
+    }
+
+    /// The owner of all its rules. Those of [`Self::Nat`] have various ones.
+    pub(super) const fn owner(self) -> &'static str {
+        match self {
+            Self::Checks => "checks",
+            chain => chain.name(),
+        }
+    }
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Checks => "input",
+            Self::InputBeforeIpvs => "input_before_ipvs",
+            Self::InputAfterIpvs => "input_after_ipvs",
+            Self::OutputBeforeIpvs => "output_before_ipvs",
+            Self::OutputAfterIpvs => "output_after_ipvs",
+            Self::Nat => "postrouting",
+        }
+    }
+
+    /// IPVS schedules at the priorities 99 (input) and -98 (output), and translates answers one step earlier. The first chain that gives a
+    /// flow a source decides, so [`Self::Nat`] precedes those at `srcnat` (100).
+    pub(super) const fn hook(self) -> &'static str {
+        match self {
+            Self::Checks => "filter hook input priority 90",
+            Self::InputBeforeIpvs => "filter hook input priority 97",
+            Self::InputAfterIpvs => "filter hook input priority 100",
+            Self::OutputBeforeIpvs => "filter hook output priority -99",
+            Self::OutputAfterIpvs => "filter hook output priority -97",
+            Self::Nat => "nat hook postrouting priority 90",
+        }
+    }
+}
