@@ -5,6 +5,7 @@ mod cib;
 mod client;
 mod compare;
 mod doctor;
+mod drill;
 mod events;
 mod explain;
 mod import;

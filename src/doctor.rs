@@ -1,6 +1,6 @@
 //! Finds what keeps clients from being served, beyond the results of checks.
 //!
-//! The status has the [`findings`] that cost nothing. An [`Examination`] also sends packets. [`managers`] looks at other programs.
+//! The status has the [`findings`] that need no packets. An [`Examination`] also sends packets. [`managers`] looks at other programs.
 
 mod code;
 mod host;
@@ -37,6 +37,29 @@ pub fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Finding> {
     findings.extend(services::unverified_paths(config, status, host));
     findings.extend(peers::findings(status));
     findings
+}
+
+/// Whether clients of a VIP may lose connections because of a finding, while the VIP moves.
+#[must_use]
+pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
+    let Ok(code) = finding.code.parse::<Code>() else { return true };
+    let (kind, name) = finding.object.split_once(' ').unwrap_or_default();
+    let is_concerned = match kind {
+        "vip" => name == vip,
+        // The cluster moves nothing to a node that is not ready.
+        "file" | "source" | "link" | "node" => code != Code::StatusProblem,
+        "service" | "realserver" => {
+            let (name, realserver) = name.split_once('/').unwrap_or((name, ""));
+            let Some(service) = status.services.iter().find(|it| it.name == name) else { return true };
+            // One that answers ARP gets clients without any weight.
+            let is_idle = code != Code::RealserverAnswersArp
+                && service.realservers.iter().any(|it| it.name == realserver && it.effective_weight == 0);
+            let is_degraded = kind == "service" && code == Code::StatusProblem && service.serving > 0;
+            service.vip.as_ref().is_none_or(|it| it == vip) && !is_idle && !is_degraded
+        }
+        _ => true,
+    };
+    is_concerned && !code.is_harmless_in_move()
 }
 
 /// A director at one moment. Its kernel has what the checks through VIPs need, for the services in [`Config::examined`].
@@ -92,7 +115,7 @@ impl Examination {
             let mut is_explained = !is_examined;
             for realserver in &service.realservers {
                 let object = format!("realserver {}/{}", service.name, realserver.name);
-                // An answer that is wrong has taken the path.
+                // The examination accepts any answer, so it does not explain a wrong one.
                 let is_tested =
                     realserver.broken_path().is_some_and(|path| path.check.code.starts_with("L4"));
                 if !is_examined || is_tested || known.contains(&object) {

@@ -9,6 +9,7 @@ mod expiry;
 #[cfg(test)]
 pub mod fake;
 pub mod host;
+mod injector;
 mod ipvs_changes;
 pub mod lease_filter;
 mod linux;
@@ -38,10 +39,11 @@ use tokio::sync::watch;
 use crate::config::Interface;
 use crate::liveness::{Component, Liveness};
 
-pub use conflicts::who_has;
+pub use conflicts::{question, who_has};
 pub use counters::{Counters, DestinationCounters, ServiceCounters};
 pub use expiry::connections;
 pub use host::Host;
+pub use injector::Injector;
 pub use linux::{ADVERTISED_LIFETIME, Linux, OpenError};
 pub use rtnetlink::{Link, Route};
 pub use state::{

@@ -13,6 +13,8 @@ pub mod daemon;
 pub mod director;
 pub mod discovery;
 pub mod doctor;
+#[cfg(feature = "cli")]
+mod drill;
 pub mod events;
 pub mod health;
 pub mod heap;

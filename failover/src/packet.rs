@@ -107,6 +107,38 @@ impl PacketListener {
         Self::open(interface, ethertype, &filter)
     }
 
+    /// Listens on an interface, in both directions and before any filter, for ARP and `ICMPv6`. It slows down all its packets.
+    pub fn resolution(interface: u32) -> Result<Self, PacketError> {
+        let filter = [
+            SockFilter::new(LOAD_HALF, 0, 0, ETHERTYPE),
+            SockFilter::new(JUMP_IF_EQUAL, 4, 0, u16::from_be_bytes(ARP).into()),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 2, IPV6),
+            SockFilter::new(LOAD_BYTE, 0, 0, NEXT_HEADER),
+            SockFilter::new(JUMP_IF_EQUAL, 1, 0, libc::IPPROTO_ICMPV6.unsigned_abs()),
+            SockFilter::new(RETURN, 0, 0, 0),
+            SockFilter::new(RETURN, 0, 0, u32::MAX),
+        ];
+        Self::open(interface, ALL, &filter)
+    }
+
+    /// Listens on all interfaces, before any filter, for TCP segments that acknowledge this number or are resets. It slows down all
+    /// packets.
+    pub fn segments(is_ipv4: bool, acknowledgment: u32) -> Result<Self, PacketError> {
+        // The offset of the header of TCP in an Ethernet frame without options.
+        let (tcp, reset) = (if is_ipv4 { 34 } else { 54 }, 4);
+        let filter = [
+            SockFilter::new(LOAD_WORD, 0, 0, tcp + 8),
+            SockFilter::new(JUMP_IF_EQUAL, 5, 0, acknowledgment),
+            SockFilter::new(LOAD_BYTE, 0, 0, if is_ipv4 { 23 } else { NEXT_HEADER }),
+            SockFilter::new(JUMP_IF_EQUAL, 0, 2, libc::IPPROTO_TCP.unsigned_abs()),
+            SockFilter::new(LOAD_BYTE, 0, 0, tcp + 13),
+            SockFilter::new(JUMP_IF_ANY, 1, 0, reset),
+            SockFilter::new(RETURN, 0, 0, 0),
+            SockFilter::new(RETURN, 0, 0, u32::MAX),
+        ];
+        Self::open(0, ALL, &filter)
+    }
+
     fn open(interface: u32, ethertype: [u8; 2], filter: &[SockFilter]) -> Result<Self, PacketError> {
         let failed = |cause| PacketError::Listen { interface, cause };
         let socket = open_socket().map_err(PacketError::Open)?;
@@ -140,6 +172,10 @@ impl AsRawFd for PacketListener {
 }
 
 const ARP: [u8; 2] = [0x08, 0x06];
+const IPV6: u32 = 0x86dd;
+// Offsets in an Ethernet frame.
+const ETHERTYPE: u32 = 12;
+const NEXT_HEADER: u32 = 20;
 /// `ETH_P_ALL`. Only a socket with this protocol receives the frames that this host sends.
 const ALL: [u8; 2] = [0, 3];
 
@@ -154,6 +190,7 @@ const LOAD_HALF: u16 = 0x28;
 const LOAD_BYTE: u16 = 0x30;
 const JUMP_IF_EQUAL: u16 = 0x15;
 const JUMP_IF_AT_LEAST: u16 = 0x35;
+const JUMP_IF_ANY: u16 = 0x45;
 const RETURN: u16 = 0x06;
 #[expect(clippy::cast_sign_loss, reason = "the kernel's headers define the offsets as signed")]
 const PACKET_TYPE: u32 = (libc::SKF_AD_OFF + libc::SKF_AD_PKTTYPE) as u32;

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::client::converse;
+use super::client::{Daemon, converse};
 use crate::api::DoctorQuery;
 use crate::doctor::managers;
 use crate::events::Event;
@@ -23,15 +23,7 @@ pub(super) struct Options {
 }
 
 pub(super) fn doctor(socket: &Path, Options { service, json }: Options) -> anyhow::Result<ExitCode> {
-    let query = DoctorQuery { service };
-    let (mut diagnosis, mut status, events): (Diagnosis, Status, Vec<Event>) =
-        converse(socket, async |daemon| {
-            let diagnosis = daemon.get("/v1/doctor", &query).await?;
-            Ok((diagnosis, daemon.get("/v1/status", &()).await?, daemon.get("/v1/events", &()).await?))
-        })?;
-    status.services.retain(|it| query.service.as_ref().is_none_or(|wanted| *wanted == it.name));
-    // The daemon's unit hides other processes from it.
-    diagnosis.findings.extend(managers::findings(&status, &events));
+    let (diagnosis, _) = converse(socket, async |daemon| examine(daemon, service).await)?;
     let mut out = io::stdout().lock();
     if json {
         writeln!(out, "{}", printable_json(&serde_json::to_string(&diagnosis)?))?;
@@ -39,4 +31,16 @@ pub(super) fn doctor(socket: &Path, Options { service, json }: Options) -> anyho
         write!(out, "{}", text::diagnosis(&diagnosis, super::colour(&io::stdout())))?;
     }
     Ok(if diagnosis.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
+}
+
+/// `service` is `None` for all. Also returns the status afterwards.
+pub(super) async fn examine(daemon: &Daemon, service: Option<String>) -> anyhow::Result<(Diagnosis, Status)> {
+    let query = DoctorQuery { service };
+    let mut diagnosis: Diagnosis = daemon.get("/v1/doctor", &query).await?;
+    let mut status: Status = daemon.get("/v1/status", &()).await?;
+    let events: Vec<Event> = daemon.get("/v1/events", &()).await?;
+    status.services.retain(|it| query.service.as_ref().is_none_or(|wanted| *wanted == it.name));
+    // The daemon's unit hides other processes from it.
+    diagnosis.findings.extend(managers::findings(&status, &events));
+    Ok((diagnosis, status))
 }

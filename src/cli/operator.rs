@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::client::{self, converse};
-use super::explain;
+use super::{drill, explain};
 use crate::api::{
     CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, ReloadQuery, Reply, VipQuery,
 };
@@ -52,6 +52,10 @@ pub(super) enum VipCommand {
         /// The name of the VIP.
         vip: String,
     },
+    /// Move a VIP away and back while a client connects, and report the gap and the lost connections.
+    ///
+    /// The exit status is 2 if a connection was lost.
+    Drill(drill::Options),
     /// Keep a VIP on its node, even while lvsd is stopped there.
     ///
     /// If that node fails, no other node takes over the VIP.
@@ -94,6 +98,7 @@ pub(super) fn vip(socket: &Path, command: VipCommand) -> anyhow::Result<ExitCode
         VipCommand::Release { vip } => post(socket, "/v1/vip/release", &VipQuery { vip }),
         VipCommand::Unmanage { vip } => post(socket, "/v1/vip/unmanage", &VipQuery { vip }),
         VipCommand::Manage { vip, force } => post(socket, "/v1/vip/manage", &ManageQuery { vip, force }),
+        VipCommand::Drill(options) => drill::drill(socket, &options),
         VipCommand::Explain(options) => explain::vips(socket, options),
     }
 }

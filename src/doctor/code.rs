@@ -1,11 +1,11 @@
 //! The kinds of findings. `docs/reference/doctor.md` documents them. A name never changes.
 
-use strum::{EnumMessage, IntoStaticStr, VariantArray};
+use strum::{EnumMessage, EnumString, IntoStaticStr, VariantArray};
 
 use crate::status::Finding;
 
 /// The message is what clients notice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumMessage, IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumMessage, EnumString, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case")]
 pub(super) enum Code {
     #[strum(message = "those that get this realserver hang while they connect")]
@@ -81,6 +81,23 @@ pub(super) enum Code {
 }
 
 impl Code {
+    /// Whether connections that work now also do after a move of their VIP, and new ones succeed.
+    pub(super) const fn is_harmless_in_move(self) -> bool {
+        matches!(
+            self,
+            Self::ClientsInRealserverNetwork
+                | Self::TunnelMss
+                | Self::TunnelMtu
+                | Self::AnswersDropped
+                | Self::PathsUnverified
+                | Self::SchedulerUsesOneRealserver
+                | Self::ConnReuseMode
+                | Self::PeerVersion
+                | Self::PeerClock
+                | Self::FileNotLoaded
+        )
+    }
+
     pub(super) fn finding(
         self,
         object: impl Into<String>,

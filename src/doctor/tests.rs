@@ -36,3 +36,31 @@ fn a_word_with_special_characters_is_quoted() {
         assert_eq!(quoted(word), expected);
     }
 }
+
+#[test]
+fn only_findings_that_concern_the_move_of_a_vip_predict_a_loss() {
+    let mut status = rich();
+    let service = &mut status.services[0];
+    (service.name, service.vip, service.serving) = ("http".into(), Some("web".into()), 1);
+    for (realserver, (name, weight)) in service.realservers.iter_mut().zip([("busy", 1), ("idle", 0)]) {
+        (realserver.name, realserver.effective_weight) = (name.into(), weight);
+    }
+    let table = [
+        (Code::RealserverLacksVip, "realserver http/busy", "web", true),
+        (Code::RealserverLacksVip, "realserver http/busy", "mail", false),
+        (Code::RealserverLacksVip, "realserver http/idle", "web", false),
+        (Code::RealserverAnswersArp, "realserver http/idle", "web", true),
+        (Code::StatusProblem, "service http", "web", false),
+        (Code::StatusProblem, "vip mail", "web", false),
+        (Code::StatusProblem, "link 1 to litsha22", "web", false),
+        (Code::PeerFile, "node litsha22", "web", true),
+        (Code::PeerClock, "node litsha22", "web", false),
+    ];
+    for (code, object, vip, expected) in table {
+        assert_eq!(
+            predicts_loss(&code.finding(object, "", ""), &status, vip),
+            expected,
+            "{code:?} {object} {vip}"
+        );
+    }
+}

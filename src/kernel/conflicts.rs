@@ -202,7 +202,8 @@ pub fn who_has(
 }
 
 /// Asks who has an address. `None` for IPv6 on an interface without a link-local address, which the answer needs.
-fn question(address: IpAddr, interface: &Interface, link: &Link, state: &KernelState) -> Option<Vec<u8>> {
+#[must_use]
+pub fn question(address: IpAddr, interface: &Interface, link: &Link, state: &KernelState) -> Option<Vec<u8>> {
     let address = match address {
         IpAddr::V4(address) => return Some(Arp::probe(link.mac?, address).broadcast()),
         IpAddr::V6(address) => address,

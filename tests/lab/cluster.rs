@@ -11,6 +11,7 @@ mod clock;
 mod combined;
 mod connectivity;
 mod daemon_crash;
+mod drill;
 mod failures;
 mod flood;
 mod full_disks;

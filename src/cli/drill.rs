@@ -1,0 +1,254 @@
+//! `lvsd vip drill`.
+
+use std::fmt;
+use std::io::{self, Write};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use failover::cib::Cib;
+use ipnet::IpNet;
+use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::client::{Daemon, TIMEOUT, converse, within};
+use super::doctor::examine;
+use crate::api::{Committed, Form, FormQuery, MoveQuery, Reply, VipQuery};
+use crate::config::Interface;
+use crate::doctor::predicts_loss;
+use crate::drill::{Drill, Losses, Target, forecast};
+use crate::status::cluster::{Node, SyncState};
+use crate::status::format::{printable, printable_json};
+use crate::status::{Diagnosis, Status, Vip, text};
+
+/// The daemon answers a move within about 15 s.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Args)]
+pub(super) struct Options {
+    /// The name of the VIP.
+    vip: String,
+    /// The owner in between; by default the best other node.
+    #[arg(value_name = "NODE", id = "which")]
+    node: Option<String>,
+    /// What the client connects to; by default the first TCP service of the VIP.
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    to: Option<SocketAddr>,
+    /// Move the VIP even if clients will probably lose connections.
+    #[arg(long)]
+    force: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Serialize)]
+struct Report {
+    vip: String,
+    server: SocketAddr,
+    moves: [Move; 2],
+}
+
+#[derive(Serialize)]
+struct Move {
+    from: String,
+    to: String,
+    #[serde(flatten)]
+    losses: Losses,
+}
+
+pub(super) fn drill(socket: &Path, options: &Options) -> anyhow::Result<ExitCode> {
+    let report = converse(socket, async |daemon| run(daemon, options).await)?;
+    if options.json {
+        writeln!(io::stdout(), "{}", printable_json(&serde_json::to_string(&report)?))?;
+    } else {
+        write!(io::stdout(), "{report}")?;
+    }
+    Ok(if report.is_lossless() { ExitCode::SUCCESS } else { ExitCode::from(2) })
+}
+
+async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
+    let name = &options.vip;
+    let mut status: Status = daemon.get("/v1/status", &()).await?;
+    // Mistakes need no examination.
+    prepare(&status, options)?;
+    if !options.force {
+        let diagnosis;
+        (diagnosis, status) = examine(daemon, None).await?;
+        if let Some(why) = predict_loss(daemon, diagnosis, &status, options).await? {
+            bail!("vip {name} was not moved, because {why}; correct this, or add --force");
+        }
+    }
+    let (vip, home, target) = prepare(&status, options)?;
+    // From now on, the drill has to undo what it has changed. That takes some seconds.
+    let _ignored = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+    let mut drill = Drill::start(&target).await.with_context(|| format!("vip {name} was not moved"))?;
+
+    let moves = async {
+        let (other, away) = move_vip(daemon, &mut drill, name, options.node.as_deref()).await?;
+        let (_, back) = move_vip(daemon, &mut drill, name, Some(home)).await?;
+        let away = Move { from: home.to_owned(), to: other.clone(), losses: away };
+        anyhow::Ok([away, Move { from: other, to: home.to_owned(), losses: back }])
+    };
+    let moves = moves.await;
+    if moves.is_err() {
+        // The VIP may have moved nevertheless, and would stay there.
+        let query = MoveQuery { vip: name.clone(), node: Some(home.to_owned()) };
+        drop(command(daemon, "/v1/vip/move", &query).await);
+    }
+    if let Err(error) = restore(daemon, vip).await {
+        let undo = vip
+            .moved_to
+            .as_ref()
+            .map_or_else(|| format!("release {name}"), |node| format!("move {name} {node}"));
+        eprintln!("the drill could not undo its moves; run `lvsd vip {undo}` on any node");
+        return Err(moves.err().unwrap_or(error));
+    }
+    Ok(Report { vip: name.clone(), server: target.server, moves: moves? })
+}
+
+/// Ends the moves of the drill, and keeps that of an operator.
+async fn restore(daemon: &Daemon, before: &Vip) -> anyhow::Result<()> {
+    let vip = before.name.clone();
+    match before.moved_to.clone() {
+        node @ Some(_) => command(daemon, "/v1/vip/move", &MoveQuery { vip, node }).await,
+        None => command(daemon, "/v1/vip/release", &VipQuery { vip }).await,
+    }
+}
+
+/// Returns the VIP, its owner, and what the client connects to.
+fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<(&'a Vip, &'a str, Target)> {
+    let name = &options.vip;
+    let cluster =
+        status.cluster.as_ref().context("this director has no [cluster], so its vips cannot move")?;
+    let is_witness = cluster.nodes.iter().any(|node| node.name == status.node && node.role == "witness");
+    ensure!(!is_witness, "a witness knows no services; run the drill on a director");
+    let vip = find(status, name)?;
+    let explain = format!("see `lvsd vip explain {name}`");
+    let owner = vip.owner.as_deref().with_context(|| format!("vip {name} has no owner; {explain}"))?;
+    let is_resting = vip.awaits.is_none() && vip.moved_to.as_ref().is_none_or(|node| node == owner);
+    ensure!(is_resting, "vip {name} is about to leave {owner}; {explain}");
+    let is_owner = options.node.as_ref().is_some_and(|node| node.eq_ignore_ascii_case(owner));
+    ensure!(!is_owner, "vip {name} is on {owner} already; name another director, or none");
+
+    let own: Vec<IpAddr> = addresses(vip).collect();
+    let services = status.services.iter().filter(|service| service.protocol == "tcp");
+    let mut servers =
+        services.flat_map(|it| it.address.split(", ")).filter_map(|it| it.parse::<SocketAddr>().ok());
+    let server = options.to.or_else(|| servers.find(|it| it.port() != 0 && own.contains(&it.ip())));
+    let server = server.with_context(|| {
+        format!(
+            "vip {name} has no TCP service with a port; add --to ADDRESS:PORT of something that listens there"
+        )
+    })?;
+    let known = vip.addresses.join(", ");
+    ensure!(
+        own.contains(&server.ip()),
+        "--to: {} is no address of vip {name}, which has {known}",
+        server.ip()
+    );
+    let interface = Interface::new(&vip.interface).context("the daemon names an invalid interface")?;
+    let vips = status.vips.iter().flat_map(addresses).collect();
+    Ok((vip, owner, Target { server, interface, is_owner: vip.mine, vips }))
+}
+
+fn find<'a>(status: &'a Status, name: &str) -> anyhow::Result<&'a Vip> {
+    status.vips.iter().find(|vip| vip.name == name).with_context(|| {
+        let names: Vec<_> = status.vips.iter().map(|vip| vip.name.as_str()).collect();
+        let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        format!("there is no vip {name:?} with one owner; the file has: {names}")
+    })
+}
+
+fn addresses(vip: &Vip) -> impl Iterator<Item = IpAddr> {
+    vip.addresses.iter().filter_map(|it| it.parse::<IpNet>().ok()).map(|net| net.addr())
+}
+
+/// Why clients would lose connections. Prints the findings that say so.
+async fn predict_loss(
+    daemon: &Daemon,
+    mut diagnosis: Diagnosis,
+    status: &Status,
+    options: &Options,
+) -> anyhow::Result<Option<String>> {
+    diagnosis.findings.retain(|finding| predicts_loss(finding, status, &options.vip));
+    diagnosis.skipped.clear();
+    if !diagnosis.findings.is_empty() {
+        eprintln!("{}", text::diagnosis(&diagnosis, super::colour(&io::stderr())));
+        return Ok(Some("clients would probably lose connections".to_owned()));
+    }
+    let owner = find(status, &options.vip)?.owner.as_ref();
+    let is_involved = |node: &&Node| {
+        let is_next = options
+            .node
+            .as_ref()
+            .map_or_else(|| node.state.is_heard(), |it| it.eq_ignore_ascii_case(&node.name));
+        node.role == "director" && node.name != status.node && (is_next || owner == Some(&node.name))
+    };
+    let is_synced = |node: &Node| {
+        node.sync
+            .as_ref()
+            .is_some_and(|sync| [sync.sent.state, sync.received.state] == [SyncState::Complete; 2])
+    };
+    let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
+    if let Some(node) = nodes.filter(is_involved).find(|node| !is_synced(node)) {
+        return Ok(Some(format!("connections are not synchronised with {}, so they would break", node.name)));
+    }
+    let document: Committed = daemon.get("/v1/cib", &FormQuery { form: Form::Toml }).await?;
+    let config = super::load(Path::new(&status.config.path))?;
+    Ok(forecast::obstacle(&config, &Cib::read(document.text.as_bytes())?, &options.vip))
+}
+
+/// Returns the new owner, and what the move has cost.
+async fn move_vip(
+    daemon: &Daemon,
+    drill: &mut Drill,
+    vip: &str,
+    node: Option<&str>,
+) -> anyhow::Result<(String, Losses)> {
+    let query = MoveQuery { vip: vip.to_owned(), node: node.map(str::to_owned) };
+    let moved = async {
+        command(daemon, "/v1/vip/move", &query).await?;
+        let status = within(TIMEOUT, daemon.get("/v1/status", &())).await?;
+        find(&status, vip)?.moved_to.clone().context("another command has released the vip")
+    };
+    let (owner, losses) = drill.measure(moved).await?;
+    Ok((owner?, losses))
+}
+
+async fn command(daemon: &Daemon, path: &str, query: &impl Serialize) -> anyhow::Result<()> {
+    let reply: Reply = within(COMMAND_TIMEOUT, daemon.post(path, query, Vec::new())).await?;
+    if reply.done { Ok(()) } else { bail!(reply.message) }
+}
+
+impl Report {
+    fn is_lossless(&self) -> bool {
+        !self.moves.iter().any(|it| it.losses.is_any())
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verdict = if self.is_lossless() { "no connection was lost" } else { "connections were LOST" };
+        writeln!(f, "vip {} at {}: {verdict}", self.vip, self.server)?;
+        for Move { from, to, losses: Losses { gap_seconds, open, open_lost, new, new_lost } } in &self.moves {
+            writeln!(
+                f,
+                "  {} to {}: gap of {:.0} ms; lost {open_lost} of {open} open and {new_lost} of {new} new connections",
+                printable(from),
+                printable(to),
+                gap_seconds * 1000.0
+            )?;
+        }
+        if self.moves.iter().any(|it| it.losses.open == 0 && it.losses.new > it.losses.new_lost) {
+            writeln!(
+                f,
+                "  the server closes idle connections too soon to tell whether they survive; try another one with --to"
+            )?;
+        }
+        Ok(())
+    }
+}

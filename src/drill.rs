@@ -1,0 +1,121 @@
+//! A client of a VIP that runs on a director, and measures what a move costs.
+//!
+//! The sockets of a director do not take the way of clients: its own IPVS would send their packets straight to a realserver. So this
+//! client has a small TCP of its own, and sends its frames to whoever has last announced the VIP.
+
+mod client;
+pub(crate) mod forecast;
+mod wire;
+
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail};
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+use crate::config::Interface;
+use crate::kernel::random;
+
+use client::Client;
+use wire::Wire;
+
+pub(crate) use client::Losses;
+
+/// The time between two packets on open connections, and so the resolution of a gap.
+const TICK: Duration = Duration::from_millis(2);
+/// How long the client goes on after a move, at least.
+const AFTERMATH: Duration = Duration::from_secs(1);
+
+/// What the client connects to.
+pub(crate) struct Target {
+    /// An address of the VIP, with the port of a TCP service.
+    pub(crate) server: SocketAddr,
+    pub(crate) interface: Interface,
+    /// Whether this director owns the VIP at the start.
+    pub(crate) is_owner: bool,
+    /// The addresses of all VIPs. None is suitable as the client's.
+    pub(crate) vips: Vec<IpAddr>,
+}
+
+pub(crate) struct Drill {
+    client: Client,
+    wire: Wire,
+    ticks: Interval,
+}
+
+impl Drill {
+    /// Fails unless all connections of a first round succeed.
+    pub(crate) async fn start(target: &Target) -> anyhow::Result<Self> {
+        let sequence = u32::from_ne_bytes(random().context("read random numbers")?);
+        let (wire, server) = (Wire::open(target, sequence)?, target.server);
+        let client = Client::new(sequence, Instant::now());
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut drill = Self { client, wire, ticks };
+        let losses = drill.settle().await?;
+        let Losses { open, open_lost, new, new_lost, .. } = losses;
+        if losses.is_any() {
+            let (lost, all, source) = (open_lost + new_lost, open + new, drill.wire.source());
+            bail!(
+                "{lost} of {all} connections from {source} to {server} fail even without a move; `lvsd doctor` tests each realserver, and \
+                 the firewalls must accept this source"
+            );
+        }
+        Ok(drill)
+    }
+
+    /// Uses the service during `action`, and afterwards until each connection has answered or is lost. The action always runs to its end.
+    pub(crate) async fn measure<T>(
+        &mut self,
+        action: impl Future<Output = T>,
+    ) -> anyhow::Result<(T, Losses)> {
+        let mut action = pin!(action);
+        let result = loop {
+            tokio::select! {
+                result = &mut action => break result,
+                _ = self.ticks.tick() => if let Err(error) = self.step() {
+                    action.await;
+                    return Err(error);
+                },
+            }
+        };
+        Ok((result, self.settle().await?))
+    }
+
+    /// Returns the losses since the last call.
+    async fn settle(&mut self) -> anyhow::Result<Losses> {
+        self.client.verify_from(Instant::now() + AFTERMATH);
+        loop {
+            self.ticks.tick().await;
+            self.step()?;
+            if let Some(losses) = self.client.take_losses(Instant::now()) {
+                return Ok(losses);
+            }
+        }
+    }
+
+    fn step(&mut self) -> anyhow::Result<()> {
+        let now = Instant::now();
+        for answer in self.wire.receive()? {
+            self.client.receive(now, answer);
+        }
+        if self.client.wants_connection(now) {
+            self.client.connect(now, self.wire.reserve_port()?);
+        }
+        self.client.tick(now);
+        self.flush()
+    }
+
+    fn flush(&mut self) -> anyhow::Result<()> {
+        self.client.take_segments().into_iter().try_for_each(|segment| self.wire.send(segment))
+    }
+}
+
+impl Drop for Drill {
+    fn drop(&mut self) {
+        self.client.close_all();
+        // The servers close what is left after their timeouts.
+        drop(self.flush());
+    }
+}

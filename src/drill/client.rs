@@ -1,0 +1,242 @@
+//! The connections of a drill. Nothing here does I/O or reads a clock.
+//!
+//! The client sends no data, so that it suits every protocol. It tests a connection by a keep-alive, which the kernel of the realserver
+//! acknowledges (RFC 9293, 3.8.4).
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+/// How many connections stay open. From 10 on, sshd refuses other clients.
+const OPEN: usize = 8;
+/// The time between two new connections.
+const NEW_INTERVAL: Duration = Duration::from_millis(20);
+/// The time until a new connection repeats a packet.
+const REPEAT: Duration = Duration::from_millis(200);
+/// A connection is lost if others are answered for so long. A new owner sends no resets for 3 s.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// All are lost if none is answered for so long.
+const OUTAGE: Duration = Duration::from_secs(5);
+
+/// What a connection counts as in [`Losses`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Open,
+    New,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flag {
+    Syn,
+    Ack,
+    Fin,
+    Reset,
+    /// One byte that the server has acknowledged before. Without a byte, Linux answers only twice a second.
+    KeepAlive,
+}
+
+/// A TCP segment in either direction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Segment {
+    /// That of the client.
+    pub(super) port: u16,
+    pub(super) flag: Flag,
+    pub(super) sequence: u32,
+    pub(super) acknowledgment: u32,
+    /// The bytes of data that the server sends.
+    pub(super) length: u32,
+}
+
+/// What a move has cost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub(crate) struct Losses {
+    /// The longest time without any answer.
+    pub(crate) gap_seconds: f64,
+    /// The connections from before, without those that the server has closed.
+    pub(crate) open: usize,
+    pub(crate) open_lost: usize,
+    /// The connections that began meanwhile.
+    pub(crate) new: usize,
+    pub(crate) new_lost: usize,
+}
+
+impl Losses {
+    pub(crate) const fn is_any(&self) -> bool {
+        self.open_lost + self.new_lost > 0
+    }
+}
+
+struct Connection {
+    /// `None` if it began too late to count.
+    kind: Option<Kind>,
+    /// Otherwise it is closed after its first keep-alive.
+    stays: bool,
+    /// The next byte of the server. `None` until it has answered.
+    expected: Option<u32>,
+    /// When it began or was last answered.
+    heard: Instant,
+    sent: Instant,
+}
+
+pub(super) struct Client {
+    /// The first byte of each connection.
+    sequence: u32,
+    /// By port.
+    connections: BTreeMap<u16, Connection>,
+    next_new: Instant,
+    /// When any connection was last answered.
+    heard: Instant,
+    /// The end of the last long gap, which counts against no connection.
+    resumed: Instant,
+    /// From then on, new connections do not count, and all others have to answer once more.
+    end: Option<Instant>,
+    losses: Losses,
+    segments: Vec<Segment>,
+}
+
+impl Client {
+    pub(super) fn new(sequence: u32, now: Instant) -> Self {
+        Self {
+            sequence,
+            connections: BTreeMap::new(),
+            next_new: now,
+            heard: now,
+            resumed: now,
+            end: None,
+            losses: Losses::default(),
+            segments: Vec::new(),
+        }
+    }
+
+    pub(super) fn wants_connection(&self, now: Instant) -> bool {
+        self.next_new <= now
+    }
+
+    pub(super) fn connect(&mut self, now: Instant, port: u16) {
+        let kind = self.end.is_none_or(|end| now < end).then_some(Kind::New);
+        let stays = self.ports(|it| it.stays).len() < OPEN;
+        self.losses.new += usize::from(kind.is_some());
+        self.next_new = now + NEW_INTERVAL;
+        self.connections.insert(port, Connection { kind, stays, expected: None, heard: now, sent: now });
+        self.send(now, port);
+    }
+
+    pub(super) fn receive(&mut self, now: Instant, segment: Segment) {
+        let Segment { port, flag, sequence, acknowledgment, length } = segment;
+        let Some(connection) = self.connections.get_mut(&port) else { return };
+        let is_related =
+            acknowledgment == self.sequence || flag == Flag::Reset && Some(sequence) == connection.expected;
+        match (flag, connection.expected) {
+            _ if !is_related => return,
+            (Flag::Reset, _) => return self.lose(port),
+            (Flag::Syn, None) => {
+                (connection.expected, connection.heard) = (Some(sequence.wrapping_add(1)), now);
+                self.push(port, Flag::Ack);
+                self.send(now, port);
+            }
+            (Flag::Syn, Some(_)) | (_, None) => return,
+            (_, Some(expected)) => {
+                connection.heard = now;
+                if sequence == expected {
+                    connection.expected = Some(expected.wrapping_add(length));
+                }
+                // Servers close idle connections.
+                if flag == Flag::Fin || !connection.stays {
+                    self.losses.open -= usize::from(connection.kind == Some(Kind::Open));
+                    self.close(port);
+                }
+            }
+        }
+        self.record_gap(now);
+    }
+
+    /// Tests one open connection, repeats packets, and gives up on connections.
+    pub(super) fn tick(&mut self, now: Instant) {
+        let is_outage = now - self.heard > OUTAGE;
+        let is_lost = |it: &Connection| {
+            is_outage || self.heard.saturating_duration_since(it.heard.max(self.resumed)) > TIMEOUT
+        };
+        for port in self.ports(is_lost) {
+            self.lose(port);
+        }
+        let is_established = |it: &Connection| it.stays && it.expected.is_some();
+        let established = self.connections.iter().filter(|(_, it)| is_established(it));
+        let next = established.min_by_key(|(_, it)| it.sent).map(|(port, _)| *port);
+        for port in self.ports(|it| !is_established(it) && now - it.sent >= REPEAT).into_iter().chain(next) {
+            self.send(now, port);
+        }
+    }
+
+    pub(super) const fn verify_from(&mut self, end: Instant) {
+        self.end = Some(end);
+    }
+
+    /// Ends a measurement once the fate of all connections is known, and begins the next one.
+    pub(super) fn take_losses(&mut self, now: Instant) -> Option<Losses> {
+        let end = self.end.filter(|end| *end <= now)?;
+        if self.connections.values().any(|it| it.kind.is_some() && (!it.stays || it.heard < end)) {
+            return None;
+        }
+        self.record_gap(now);
+        self.end = None;
+        for connection in self.connections.values_mut() {
+            connection.kind = (connection.stays && connection.expected.is_some()).then_some(Kind::Open);
+        }
+        let open = self.ports(|it| it.kind.is_some()).len();
+        Some(std::mem::replace(&mut self.losses, Losses { open, ..Losses::default() }))
+    }
+
+    pub(super) fn take_segments(&mut self) -> Vec<Segment> {
+        std::mem::take(&mut self.segments)
+    }
+
+    pub(super) fn close_all(&mut self) {
+        for port in self.ports(|_| true) {
+            self.close(port);
+        }
+    }
+
+    fn record_gap(&mut self, now: Instant) {
+        let gap = now - std::mem::replace(&mut self.heard, now);
+        if gap > TIMEOUT / 2 {
+            self.resumed = now;
+        }
+        self.losses.gap_seconds = self.losses.gap_seconds.max(gap.as_secs_f64());
+    }
+
+    fn ports(&self, matches: impl Fn(&Connection) -> bool) -> Vec<u16> {
+        self.connections.iter().filter(|(_, it)| matches(it)).map(|(port, _)| *port).collect()
+    }
+
+    fn lose(&mut self, port: u16) {
+        match self.connections.get(&port).and_then(|it| it.kind) {
+            Some(Kind::Open) => self.losses.open_lost += 1,
+            Some(Kind::New) => self.losses.new_lost += 1,
+            None => {}
+        }
+        self.close(port);
+    }
+
+    fn close(&mut self, port: u16) {
+        self.push(port, Flag::Reset);
+        self.connections.remove(&port);
+    }
+
+    /// Sends what the server has to answer.
+    fn send(&mut self, now: Instant, port: u16) {
+        let Some(connection) = self.connections.get_mut(&port) else { return };
+        connection.sent = now;
+        let flag = if connection.expected.is_some() { Flag::KeepAlive } else { Flag::Syn };
+        self.push(port, flag);
+    }
+
+    fn push(&mut self, port: u16, flag: Flag) {
+        let acknowledgment = self.connections.get(&port).and_then(|it| it.expected).unwrap_or_default();
+        let sequence = self.sequence.wrapping_sub(matches!(flag, Flag::Syn | Flag::KeepAlive).into());
+        self.segments.push(Segment { port, flag, sequence, acknowledgment, length: 0 });
+    }
+}

@@ -1,0 +1,222 @@
+//! Sends and receives the segments of a drill, as a host in the network of the VIP would.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+
+use anyhow::Context;
+use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TransportSlice};
+use failover::arp::Arp;
+use failover::neighbour_discovery::parse_advertisement;
+use failover::packet::{PacketListener, PacketSocket};
+use ipnet::IpNet;
+use socket2::{Domain, SockFilter, Socket, Type};
+
+use super::Target;
+use super::client::{Flag, Segment};
+use crate::config::Interface;
+use crate::kernel::address::Addresses;
+use crate::kernel::sysctl::{Sysctl, Sysctls};
+use crate::kernel::{Injector, InterfaceAddress, question, random};
+
+type Mac = [u8; 6];
+
+/// Below those that the kernel chooses. No port is used twice, because IPVS remembers it.
+const PORTS: RangeInclusive<u16> = 16_384..=32_767;
+/// How many frames are read at once, so that a flood does not stop the drill.
+const BATCH: usize = 4096;
+const HOP_LIMIT: u8 = 64;
+const WINDOW: u16 = u16::MAX;
+/// `ret #0` in classic BPF.
+const DROP_ALL: SockFilter = SockFilter::new(0x06, 0, 0, 0);
+
+pub(super) struct Wire {
+    server: SocketAddr,
+    /// That of the source.
+    network: IpNet,
+    source: IpAddr,
+    index: u32,
+    mac: Mac,
+    /// Who has last announced the VIP.
+    owner: Option<Mac>,
+    /// Asks for it.
+    question: Vec<u8>,
+    sender: PacketSocket,
+    injector: Injector,
+    announcements: PacketListener,
+    segments: PacketListener,
+    unused_ports: Box<dyn Iterator<Item = u16>>,
+    /// They keep the kernel from resetting the connections of their ports.
+    ports: BTreeMap<u16, Socket>,
+    _accept_local: Option<AcceptLocal>,
+}
+
+impl Wire {
+    /// `sequence` is what all answers acknowledge.
+    pub(super) fn open(target: &Target, sequence: u32) -> anyhow::Result<Self> {
+        let Target { server, ref interface, is_owner, ref vips } = *target;
+        let kernel = Addresses::open()?.read()?;
+        let link = kernel.links.get(interface);
+        let (link, mac) = link
+            .and_then(|link| Some((link, link.mac?)))
+            .with_context(|| format!("{interface} is no Ethernet interface"))?;
+        let is_usable = |own: &&InterfaceAddress| {
+            let ip = own.net.addr();
+            let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+            own.interface == *interface
+                && ip.is_ipv4() == server.is_ipv4()
+                && !is_link_local
+                && !vips.contains(&ip)
+        };
+        let source =
+            kernel.addresses.iter().filter(is_usable).min_by_key(|own| !own.net.contains(&server.ip()));
+        let source = source.with_context(|| {
+            format!(
+                "{interface} has no address beside the vips from which a client could reach {server}; add one"
+            )
+        })?;
+        let question = question(server.ip(), interface, link, &kernel);
+        let first = u16::from_ne_bytes(random()?).into();
+        let rights = "start the client of the drill, which needs root and Linux 5.8";
+        Ok(Self {
+            server,
+            network: source.net,
+            source: source.net.addr(),
+            index: link.index,
+            mac,
+            owner: is_owner.then_some(mac),
+            question: question.with_context(|| format!("{interface} has no link-local address; add one"))?,
+            sender: PacketSocket::open().context(rights)?,
+            injector: Injector::open(link.index).context(rights)?,
+            announcements: PacketListener::resolution(link.index).context(rights)?,
+            segments: PacketListener::segments(server.is_ipv4(), sequence).context(rights)?,
+            unused_ports: Box::new(PORTS.cycle().skip(first).take(PORTS.len())),
+            ports: BTreeMap::new(),
+            _accept_local: if server.is_ipv4() { AcceptLocal::set(interface)? } else { None },
+        })
+    }
+
+    pub(super) const fn source(&self) -> IpAddr {
+        self.source
+    }
+
+    /// The port is free again after a reset is sent from it.
+    pub(super) fn reserve_port(&mut self) -> anyhow::Result<u16> {
+        let socket =
+            Socket::new(Domain::for_address(self.server), Type::STREAM, None).context("open a socket")?;
+        socket.attach_filter(&[DROP_ALL])?;
+        let port =
+            self.unused_ports.find(|port| socket.bind(&SocketAddr::new(self.source, *port).into()).is_ok());
+        let port = port.with_context(|| format!("{} has no free port in {PORTS:?}", self.source))?;
+        socket.listen(0)?;
+        self.ports.insert(port, socket);
+        Ok(port)
+    }
+
+    pub(super) fn send(&mut self, segment: Segment) -> anyhow::Result<()> {
+        // A full queue loses the frame, as in any network.
+        match self.owner {
+            Some(owner) if owner == self.mac => {
+                self.injector.inject(&self.frame(owner, segment)?).context("send a frame to this machine")?
+            }
+            Some(owner) => drop(self.sender.send(self.index, &self.frame(owner, segment)?)),
+            None => drop(self.sender.send(self.index, &self.question)),
+        }
+        if segment.flag == Flag::Reset {
+            self.ports.remove(&segment.port);
+        }
+        Ok(())
+    }
+
+    fn frame(&self, to: Mac, segment: Segment) -> anyhow::Result<Vec<u8>> {
+        let ethernet = PacketBuilder::ethernet2(self.mac, to);
+        let ip = match (self.source, self.server.ip()) {
+            (IpAddr::V4(from), IpAddr::V4(to)) => ethernet.ipv4(from.octets(), to.octets(), HOP_LIMIT),
+            (IpAddr::V6(from), IpAddr::V6(to)) => ethernet.ipv6(from.octets(), to.octets(), HOP_LIMIT),
+            (from, to) => anyhow::bail!("{from} cannot reach {to}"),
+        };
+        let tcp = ip.tcp(segment.port, self.server.port(), segment.sequence, WINDOW);
+        let (tcp, data): (_, &[u8]) = match segment.flag {
+            Flag::Syn => (tcp.syn(), &[]),
+            Flag::Reset => (tcp.rst(), &[]),
+            Flag::KeepAlive => (tcp.ack(segment.acknowledgment), &[0]),
+            Flag::Ack | Flag::Fin => (tcp.ack(segment.acknowledgment), &[]),
+        };
+        let mut frame = Vec::new();
+        tcp.write(&mut frame, data)?;
+        Ok(frame)
+    }
+
+    /// Returns the segments that have arrived, and follows announcements.
+    pub(super) fn receive(&mut self) -> anyhow::Result<Vec<Segment>> {
+        let claims = read(&self.announcements, claim)?.into_iter();
+        self.owner =
+            claims.rev().find(|(address, _)| *address == self.server.ip()).map(|(_, mac)| mac).or(self.owner);
+        // With NAT, a neighbour answers from its own address, and the owner sees answers before it translates them.
+        let is_owner = self.owner == Some(self.mac);
+        let segments = read(&self.segments, segment)?.into_iter();
+        Ok(segments
+            .filter(|(source, _)| is_owner || *source == self.server.ip() || self.network.contains(source))
+            .map(|(_, it)| it)
+            .collect())
+    }
+}
+
+fn read<T>(listener: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> anyhow::Result<Vec<T>> {
+    let (mut buffer, mut parsed) = (vec![0; 1 << 16], Vec::new());
+    for _ in 0..BATCH {
+        let Some(length) = listener.receive(&mut buffer).context("receive a frame")? else { break };
+        parsed.extend(buffer.get(..length).and_then(parse));
+    }
+    Ok(parsed)
+}
+
+/// The address that a host announces, or uses for ARP.
+fn claim(frame: &[u8]) -> Option<(IpAddr, Mac)> {
+    match SlicedPacket::from_ethernet(frame).ok().and_then(|packet| packet.transport) {
+        Some(TransportSlice::Icmpv6(icmp)) => {
+            parse_advertisement(icmp.slice()).map(|(ip, mac)| (ip.into(), mac))
+        }
+        _ => Arp::parse(frame).map(|arp| (arp.sender.into(), arp.sender_mac)),
+    }
+}
+
+/// Also returns its source.
+fn segment(frame: &[u8]) -> Option<(IpAddr, Segment)> {
+    let packet = SlicedPacket::from_ethernet(frame).ok()?;
+    let TransportSlice::Tcp(tcp) = packet.transport? else { return None };
+    let source = match packet.net? {
+        NetSlice::Ipv4(ip) => ip.header().source_addr().into(),
+        NetSlice::Ipv6(ip) => ip.header().source_addr().into(),
+        NetSlice::Arp(_) => return None,
+    };
+    let flags = [(tcp.rst(), Flag::Reset), (tcp.syn(), Flag::Syn), (tcp.fin(), Flag::Fin)];
+    let segment = Segment {
+        port: tcp.destination_port(),
+        flag: flags.iter().find(|(is_set, _)| *is_set).map_or(Flag::Ack, |(_, flag)| *flag),
+        sequence: tcp.sequence_number(),
+        acknowledgment: tcp.acknowledgment_number(),
+        length: tcp.payload().len().try_into().ok()?,
+    };
+    Some((source, segment))
+}
+
+/// Makes the kernel accept the client's frames, which have an address of this machine as their source.
+struct AcceptLocal(Sysctl);
+
+impl AcceptLocal {
+    /// `None` if it is set already.
+    fn set(interface: &Interface) -> anyhow::Result<Option<Self>> {
+        let sysctl = Sysctl::AcceptLocal(interface.clone());
+        let before = Sysctls::default().write(&sysctl, &true.into())?;
+        Ok((before == false.into()).then(|| Self(sysctl)))
+    }
+}
+
+impl Drop for AcceptLocal {
+    fn drop(&mut self) {
+        if let Err(error) = Sysctls::default().write(&self.0, &false.into()) {
+            eprintln!("{error}");
+        }
+    }
+}

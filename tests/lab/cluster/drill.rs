@@ -1,0 +1,111 @@
+//! `lvsd vip drill`.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::combined::Combined;
+use super::three_directors::{
+    CLUSTER, NAMES, ThreeDirectors, VIPS, accept_all, config, drop_packets, without_third,
+};
+use crate::guarantee::guarantee;
+use crate::network::Node;
+use crate::wait::until;
+
+/// Runs a drill on a director. Returns the exit status and the two moves.
+#[track_caller]
+fn drill(cluster: &ThreeDirectors, index: usize, arguments: &str) -> (i32, [Value; 2]) {
+    let output =
+        cluster.directors[index].lvsd(format!("vip drill web --json {arguments}").split_whitespace());
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    (output.status.code().unwrap(), [0, 1].map(|index| report["moves"][index].clone()))
+}
+
+#[track_caller]
+fn guarantee_lossless((status, moves): (i32, [Value; 2]), nodes: [usize; 2]) {
+    guarantee(status == 0, || format!("{moves:?}"));
+    for (it, [from, to]) in moves.iter().zip([nodes, [nodes[1], nodes[0]]]) {
+        assert_eq!([&it["from"], &it["to"]], [NAMES[from], NAMES[to]]);
+        assert!(it["open"] == 8 && it["new"].as_u64() > Some(0), "{it}");
+    }
+}
+
+#[track_caller]
+fn assert_refused(cluster: &ThreeDirectors, arguments: &str, reason: &str) {
+    let moves = cluster.status(0).vips[0].moves_total;
+    let output = cluster.directors[0].lvsd(format!("vip drill {arguments}").split_whitespace());
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
+    assert!(cluster.has_vip(0) && cluster.status(0).vips[0].moves_total == moves);
+}
+
+#[test]
+fn a_drill_moves_a_vip_away_and_back_and_leaves_nothing() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    // On the former owner, the next one, and a third one.
+    for index in 0..3 {
+        guarantee_lossless(drill(&cluster, index, "litsha22"), [0, 1]);
+        assert_eq!(cluster.nodes[index].namespace().sysctl("ipv4/conf/eth0/accept_local").unwrap(), "0");
+        until("the move has ended", || cluster.status(0).vips[0].moved_to.is_none());
+    }
+    let has_connections = |node: &Node| node.run(["cat", "/proc/net/tcp"]).contains(" 01 0");
+    until("the servers have no connections left", || !cluster.realservers.iter().any(has_connections));
+
+    cluster.run(0, ["vip", "move", "web", "litsha23"]);
+    until("the third director owns the VIP", || cluster.status(2).vips[0].mine);
+    guarantee_lossless(drill(&cluster, 2, ""), [2, 0]);
+    assert_eq!(cluster.status(2).vips[0].moved_to.as_deref(), Some("litsha23"));
+}
+
+#[test]
+fn a_drill_runs_on_directors_that_are_realservers() {
+    let pair = Combined::start(&without_third(), 2, 2);
+    for (index, server) in [(0, "192.168.71.205:80"), (1, "[fd00:71::205]:80")] {
+        guarantee_lossless(drill(&pair.cluster, index, &format!("--to {server}")), [0, 1]);
+    }
+}
+
+#[test]
+fn a_drill_reports_what_clients_lose() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_with(&(config(CLUSTER, VIPS) + "[sync]\nenabled = false\n"));
+    cluster.until_settled();
+    assert_refused(&cluster, "web", "not synchronised");
+
+    // The announcements of the next owner are late.
+    let delay = Duration::from_millis(150);
+    cluster.nodes[1].eth(0).delay(delay);
+    let mut client = cluster.client.connect("192.168.71.205:80").unwrap();
+    let (status, [away, back]) = drill(&cluster, 0, "litsha22 --force");
+    assert_eq!(
+        (status, away["open_lost"].as_u64(), back["open_lost"].as_u64()),
+        (2, Some(8), Some(8)),
+        "{away} {back}"
+    );
+    assert!(away["gap_seconds"].as_f64().unwrap() >= delay.as_secs_f64(), "{away}");
+    assert!(cluster.has_vip(0) && client.request().is_ok());
+}
+
+#[test]
+fn a_drill_that_would_hurt_moves_nothing() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    for (arguments, reason) in [
+        ("mail", "the file has: web"),
+        ("web litsha21", "on litsha21 already"),
+        ("web nobody", "litsha22"),
+        ("web --to 192.168.71.1:80", "no address of vip web"),
+        ("web --to 192.168.71.205:9", "even without a move"),
+    ] {
+        assert_refused(&cluster, arguments, reason);
+    }
+    drop_packets(&cluster.realservers[0], "input", "tcp sport 16384-32767");
+    assert_refused(&cluster, "web", "even without a move");
+    accept_all(&cluster.realservers[0]);
+
+    cluster.realservers[0].run(["ip", "route", "replace", "default", "via", "192.168.71.1"]);
+    assert_refused(&cluster, "web", "nat_bypass");
+}
