@@ -90,14 +90,15 @@ impl Drill {
             self.ticks.tick().await;
             self.step()?;
             if let Some(losses) = self.client.take_losses(Instant::now()) {
-                return Ok(losses);
+                // Before the next gap begins.
+                return self.flush().map(|()| losses);
             }
         }
     }
 
     fn step(&mut self) -> anyhow::Result<()> {
         let now = Instant::now();
-        for answer in self.wire.receive()? {
+        for answer in self.wire.receive(now)? {
             self.client.receive(now, answer);
         }
         if self.client.wants_connection(now) {

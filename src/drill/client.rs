@@ -95,6 +95,8 @@ pub(super) struct Client {
     /// From then on, new connections do not count, and all others have to answer once more.
     end: Option<Instant>,
     losses: Losses,
+    /// The ports that were closed during this measurement.
+    closed: Vec<u16>,
     segments: Vec<Segment>,
 }
 
@@ -108,6 +110,7 @@ impl Client {
             resumed: now,
             end: None,
             losses: Losses::default(),
+            closed: Vec::new(),
             segments: Vec::new(),
         }
     }
@@ -183,6 +186,10 @@ impl Client {
         }
         self.record_gap(now);
         self.end = None;
+        // A reset that fell into the gap has left its connection open on the server.
+        for port in std::mem::take(&mut self.closed) {
+            self.push(port, Flag::Reset);
+        }
         for connection in self.connections.values_mut() {
             connection.kind = (connection.stays && connection.expected.is_some()).then_some(Kind::Open);
         }
@@ -224,6 +231,7 @@ impl Client {
     fn close(&mut self, port: u16) {
         self.push(port, Flag::Reset);
         self.connections.remove(&port);
+        self.closed.push(port);
     }
 
     /// Sends what the server has to answer.

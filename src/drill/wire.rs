@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TransportSlice};
@@ -25,6 +26,8 @@ type Mac = [u8; 6];
 const PORTS: RangeInclusive<u16> = 16_384..=32_767;
 /// How many frames are read at once, so that a flood does not stop the drill.
 const BATCH: usize = 4096;
+/// Longer than an answer takes in a local network.
+const IN_FLIGHT: Duration = Duration::from_millis(100);
 const HOP_LIMIT: u8 = 64;
 const WINDOW: u16 = u16::MAX;
 /// `ret #0` in classic BPF.
@@ -39,7 +42,9 @@ pub(super) struct Wire {
     mac: Mac,
     /// Who has last announced the VIP.
     owner: Option<Mac>,
-    /// Asks for it.
+    /// Who had done so before, and until when.
+    former: Option<(Mac, Instant)>,
+    /// Asks for the owner.
     question: Vec<u8>,
     sender: PacketSocket,
     injector: Injector,
@@ -85,6 +90,7 @@ impl Wire {
             index: link.index,
             mac,
             owner: is_owner.then_some(mac),
+            former: None,
             question: question.with_context(|| format!("{interface} has no link-local address; add one"))?,
             sender: PacketSocket::open().context(rights)?,
             injector: Injector::open(link.index).context(rights)?,
@@ -148,17 +154,23 @@ impl Wire {
     }
 
     /// Returns the segments that have arrived, and follows announcements.
-    pub(super) fn receive(&mut self) -> anyhow::Result<Vec<Segment>> {
+    pub(super) fn receive(&mut self, now: Instant) -> anyhow::Result<Vec<Segment>> {
         let claims = read(&self.announcements, claim)?.into_iter();
-        self.owner =
-            claims.rev().find(|(address, _)| *address == self.server.ip()).map(|(_, mac)| mac).or(self.owner);
-        // With NAT, a neighbour answers from its own address, and the owner sees answers before it translates them.
+        if let Some((_, owner)) = claims.rev().find(|(address, _)| *address == self.server.ip())
+            && let Some(former) = self.owner.replace(owner).filter(|former| *former != owner)
+        {
+            self.former = Some((former, now));
+        }
         let is_owner = self.owner == Some(self.mac);
-        let segments = read(&self.segments, segment)?.into_iter();
-        Ok(segments
-            .filter(|(source, _)| is_owner || *source == self.server.ip() || self.network.contains(source))
-            .map(|(_, it)| it)
-            .collect())
+        // A former owner that is a realserver takes the last frames of this client for forwarded ones, since they come from the owner.
+        let misled =
+            self.former.filter(|(_, since)| is_owner && now < *since + IN_FLIGHT).map(|(mac, _)| mac);
+        let counts = |(mac, source, segment): &(Mac, IpAddr, Segment)| {
+            // With NAT, a neighbour answers from its own address, and the owner sees answers before it translates them.
+            let is_for_client = is_owner || *source == self.server.ip() || self.network.contains(source);
+            is_for_client && !(misled == Some(*mac) && matches!(segment.flag, Flag::Syn | Flag::Reset))
+        };
+        Ok(read(&self.segments, segment)?.into_iter().filter(counts).map(|(.., it)| it).collect())
     }
 }
 
@@ -181,8 +193,8 @@ fn claim(frame: &[u8]) -> Option<(IpAddr, Mac)> {
     }
 }
 
-/// Also returns its source.
-fn segment(frame: &[u8]) -> Option<(IpAddr, Segment)> {
+/// Also returns its sender.
+fn segment(frame: &[u8]) -> Option<(Mac, IpAddr, Segment)> {
     let packet = SlicedPacket::from_ethernet(frame).ok()?;
     let TransportSlice::Tcp(tcp) = packet.transport? else { return None };
     let source = match packet.net? {
@@ -198,7 +210,7 @@ fn segment(frame: &[u8]) -> Option<(IpAddr, Segment)> {
         acknowledgment: tcp.acknowledgment_number(),
         length: tcp.payload().len().try_into().ok()?,
     };
-    Some((source, segment))
+    Some((*frame.get(6..)?.first_chunk()?, source, segment))
 }
 
 /// Makes the kernel accept the client's frames, which have an address of this machine as their source.

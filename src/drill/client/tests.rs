@@ -64,3 +64,15 @@ fn a_connection_that_the_server_closes_proves_nothing() {
     let losses = measure(|_, port| Some(if port < 3 { Flag::Fin } else { Flag::Ack }));
     assert_eq!((losses.open, losses.is_any()), (OPEN - 3, false));
 }
+
+#[test]
+fn resets_are_repeated_after_a_measurement() {
+    let now = Instant::now();
+    let mut client = Client::new(1, now);
+    client.connect(now, 80);
+    client.close_all();
+    client.take_segments();
+    client.verify_from(now);
+    assert!(client.take_losses(now).is_some());
+    assert!(matches!(client.take_segments()[..], [Segment { port: 80, flag: Flag::Reset, sequence: 1, .. }]));
+}
