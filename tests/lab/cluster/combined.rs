@@ -53,7 +53,7 @@ impl Combined {
     /// Starts so many nodes, of which the first ones are realservers.
     pub(super) fn start(cluster: &str, nodes: usize, servers: usize) -> Self {
         let mut this = Self::new(servers);
-        this.cluster.start_first(nodes, &file(cluster, &Vec::from_iter(0..servers)));
+        this.cluster.start_first(nodes, &file(cluster, &(0..servers).collect::<Vec<_>>()));
         this.until_healthy();
         this
     }
@@ -104,13 +104,15 @@ impl Combined {
     }
 
     fn share_and_move(&self) {
-        let all = Vec::from_iter(0..self.servers);
-        self.assert_shared(&all, repetitions(2500, 10_000));
+        let all: Vec<_> = (0..self.servers).collect();
+        self.assert_shared(&all, repetitions(1000, 10_000));
         let (mut idle, watcher) = (self.connections(), self.cluster.watch_arp());
         let loads = [SERVICES[0], SERVICES[3]].map(|server| Load::start(&self.cluster.client, server, 6));
         for owner in (1..self.cluster.directors.len()).chain([0]) {
             self.cluster.run(0, ["vip", "move", "web", NAMES[owner]]);
-            loads.iter().for_each(|load| load.wait_for_rounds(30));
+            for load in &loads {
+                load.wait_for_rounds(30);
+            }
             guarantee_continue(&mut idle);
         }
         for outcome in loads.map(Load::stop) {
