@@ -46,7 +46,7 @@ pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     let (kind, name) = finding.object.split_once(' ').unwrap_or_default();
     let is_concerned = match kind {
         "vip" => name == vip,
-        // The cluster moves nothing to a node that is not ready.
+        // These problems do not affect a move. The drill checks the synchronisation of the nodes itself.
         "file" | "source" | "link" | "node" => code != Code::StatusProblem,
         "service" | "realserver" => {
             let (name, realserver) = name.split_once('/').unwrap_or((name, ""));

@@ -35,14 +35,14 @@ const DROP_ALL: SockFilter = SockFilter::new(0x06, 0, 0, 0);
 
 pub(super) struct Wire {
     server: SocketAddr,
-    /// That of the source.
+    /// The network of `source`.
     network: IpNet,
     source: IpAddr,
     index: u32,
     mac: Mac,
     /// Who has last announced the VIP.
     owner: Option<Mac>,
-    /// Who had done so before, and until when.
+    /// The owner before, and when it was replaced.
     former: Option<(Mac, Instant)>,
     /// Asks for the owner.
     question: Vec<u8>,
