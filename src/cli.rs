@@ -70,7 +70,13 @@ enum Command {
         adopt: bool,
     },
     /// Validate a configuration file without changing anything.
-    Check(File),
+    Check {
+        #[command(flatten)]
+        file: File,
+        /// Print the configuration as lvsd understands it, with all defaults.
+        #[arg(long)]
+        print: bool,
+    },
     /// Print what `run` or `reload` would change in this kernel now.
     ///
     /// Exit status: 0 no changes, 2 changes, 1 error.
@@ -190,7 +196,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Run { config, adopt } => {
             run::run(&config, &Options { socket, adopt: adopt || run::should_adopt(), node, xml: XML })
         }
-        Command::Check(File { path }) => Ok(check::check(&path)),
+        Command::Check { file: File { path }, print } => Ok(check::check(&path, print)),
         Command::Plan(File { path }) => plan::plan(&socket, &path, node.as_deref()),
         Command::Reload { now } => operator::reload(&socket, now),
         Command::Release { vips: true } => operator::release_vips(),

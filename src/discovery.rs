@@ -1,13 +1,10 @@
 //! Finds realservers in DNS or in files, and follows changes.
 
+pub mod list;
 mod srv;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fs::File;
-use std::io::Read;
-use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,7 +16,6 @@ use crate::config::{Discovered, Server, Source, names};
 /// How often a host name is looked up. The system's resolver does not tell how long an answer is valid.
 const HOST_INTERVAL: Duration = Duration::from_secs(10);
 const FILE_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 /// How often an unchanged result is reported, so that its receiver can try again to use it.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
@@ -34,7 +30,7 @@ fn look_up(source: &Source) -> (Result<Vec<Server>, String>, Duration) {
             let servers = |addresses: Vec<_>| addresses.into_iter().map(|it| Server::new(it, None)).collect();
             (names::addresses(name).map(servers).map_err(|error| error.to_string()), HOST_INTERVAL)
         }
-        Source::File(path) => (read(path).and_then(|text| parse(&text)), FILE_INTERVAL),
+        Source::File(path) => (list::read(path).map_err(|error| error.to_string()), FILE_INTERVAL),
         Source::Srv(name) => match srv::look_up(name) {
             Ok((servers, valid)) => (Ok(servers), valid.clamp(FILE_INTERVAL, HOST_INTERVAL)),
             Err(error) => (Err(format!("{error:#}")), HOST_INTERVAL),
@@ -46,32 +42,6 @@ fn look_up(source: &Source) -> (Result<Vec<Server>, String>, Duration) {
         if servers.is_empty() { Err("it has no realservers".to_owned()) } else { Ok(servers) }
     });
     (distinct, interval)
-}
-
-fn read(path: &Path) -> Result<String, String> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text));
-    match read {
-        Ok(length) if length as u64 > MAX_FILE_BYTES => Err("it has more than 1 MiB".to_owned()),
-        Ok(_) => Ok(text),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-/// Parses a realserver in each line: `192.0.2.10`, `192.0.2.10:80` or `[2001:db8::10]:80`. Comments begin with `#`.
-fn parse(text: &str) -> Result<Vec<Server>, String> {
-    let mut servers = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let line = line.split('#').next().unwrap_or_default().trim();
-        if line.is_empty() {
-            continue;
-        }
-        let with_port =
-            || line.parse().map(|address: SocketAddr| Server::new(address.ip(), Some(address.port())));
-        let server = line.parse().map(|address| Server::new(address, None)).or_else(|_| with_port());
-        servers.push(server.map_err(|_| format!("line {number} is not an address: {line:?}"))?);
-    }
-    Ok(servers)
 }
 
 /// Looks up several sources at the same time.

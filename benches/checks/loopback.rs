@@ -115,6 +115,7 @@ fn targets(port: u16) -> Vec<(Key, Target)> {
         statuses: Statuses::default(),
         body: None,
         max_body: 64 * 1024,
+        redirects: 0,
     };
     let monitor = Arc::new(Monitor {
         check: Check::Http(Box::new(http)),

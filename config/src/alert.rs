@@ -29,6 +29,7 @@ const ALERT: Schema = Schema {
         "on",
         "run",
         "args",
+        "append_every",
         "user",
         "webhook",
         "mail",
@@ -59,7 +60,8 @@ const DOWNTIME: Schema = Schema {
 };
 
 /// The keys that belong to one way of notifying, and that way.
-const DETAILS: [(&str, &str); 4] = [("args", "run"), ("user", "run"), ("from", "mail"), ("smtp", "mail")];
+const DETAILS: [(&str, &str); 5] =
+    [("args", "run"), ("append_every", "run"), ("user", "run"), ("from", "mail"), ("smtp", "mail")];
 
 /// The events that an alert reports by default, unless it is only for some services.
 const DEFAULT_EVENTS: [Kind; 18] = [
@@ -107,6 +109,8 @@ pub struct Alert {
     pub up_after: Duration,
     /// Whether the end of an outage is reported although the outage was not.
     pub always_up: bool,
+    /// Whether a program gets `-l` with [`Alert::every`].
+    pub append_every: bool,
 }
 
 /// The event that an alert reports.
@@ -218,6 +222,7 @@ fn alert(
     let period = section.optional("period", period);
     let up_after = section.optional("up_after", value::duration);
     let always_up = section.optional("always_up", value::boolean);
+    let append_every = section.optional("append_every", value::boolean);
     let (on, every, compare) = (on?, every?, compare?);
     if let Some(at) = compare.filter(|at| at.value == Compare::Nothing && every.is_none()) {
         let what = "without `every`, an alert that compares nothing would be sent once and never again";
@@ -234,6 +239,7 @@ fn alert(
         period: period?.unwrap_or_default(),
         up_after: up_after?.unwrap_or_default(),
         always_up: always_up?.unwrap_or_default(),
+        append_every: append_every?.unwrap_or(true),
     })
 }
 
@@ -373,6 +379,10 @@ fn after(section: &Section<'_>) -> Result<After, Reported> {
 fn simple_after(value: &DeValue<'_>) -> Result<After, Fault> {
     match value {
         DeValue::Integer(_) => value::integer(1..=u32::MAX)(value).map(After::Failures),
+        DeValue::String(text) if text.parse::<u32>().is_ok() => Err(Fault::new(
+            format!("{} is neither a number nor a time", quoted(text)),
+            format!("write after = {text} for so many failed checks, or after = \"{text}s\" for seconds"),
+        )),
         DeValue::String(_) => value::duration(value).map(After::Time),
         other => Err(Fault::new(wrong_type("a number or a time", other), AFTER.help)),
     }

@@ -5,7 +5,7 @@ use toml::de::DeValue;
 
 use crate::files::Directory;
 use crate::report::{Reported, quoted};
-use crate::section::Section;
+use crate::section::{At, Section};
 use crate::value::{self, Fault};
 
 /// Reads the keys `user` and `password_file`.
@@ -17,11 +17,14 @@ pub(crate) fn credentials(
                                  path begins where this file is";
     let user = section.optional_at("user", user);
     let password = section.optional_at("password_file", |value| {
-        directory.secret(value::text(value, PASSWORD_HELP)?, PASSWORD_HELP)
+        let file = value::text(value, PASSWORD_HELP)?;
+        Ok((directory.secret(file, PASSWORD_HELP)?, directory.path(file)))
     });
     match (user?, password?) {
         (None, None) => Ok(None),
-        (Some(user), Some(password)) => Ok(Some(Credentials { user: user.value, password: password.value })),
+        (Some(user), Some(At { value: (password, file), .. })) => {
+            Ok(Some(Credentials { user: user.value, password, file }))
+        }
         (Some(user), None) => {
             section.not_misspelt("password_file")?;
             let help = "add password_file = \"password\"";

@@ -13,6 +13,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::report::quoted;
+use crate::text;
 use crate::value::Fault;
 
 /// The bytes that are read of a file with certificates or a password. Such files are smaller.
@@ -31,13 +32,12 @@ impl Directory<'_> {
             let what = format!("{} is open to others than its owner", quoted(text));
             return Err(Fault::new(what, format!("chmod 600 {}", quoted(text))));
         }
-        let mut line = content(&path, text, help)?;
-        for end in [b'\n', b'\r'] {
-            line.pop_if(|last| *last == end);
-        }
-        match String::from_utf8(line) {
-            Ok(line) if line.is_empty() => Err(Fault::new(format!("{} is empty", quoted(text)), help)),
-            Ok(line) if !line.contains(char::is_control) => Ok(line),
+        let bytes = content(&path, text, help)?;
+        let content = text::decode(&bytes);
+        let line = content.strip_suffix('\n').unwrap_or(&content);
+        match line.strip_suffix('\r').unwrap_or(line) {
+            "" => Err(Fault::new(format!("{} is empty", quoted(text)), help)),
+            line if !line.contains(|it: char| it.is_control() || text::is_raw(it)) => Ok(line.to_owned()),
             _ => Err(Fault::new(format!("{} is not one line of text", quoted(text)), help)),
         }
     }
@@ -97,5 +97,10 @@ fn content(path: &Path, text: &str, help: &'static str) -> Result<Vec<u8>, Fault
 /// user. Other users can only read their own files, since nobody else may have access.
 pub fn read_keys(path: &Path, role: Role) -> Result<KeyRing, ReadError> {
     let owner = if geteuid().is_root() && role == Role::Director { 0 } else { fs::metadata(path)?.uid() };
-    keys::read(path, owner)
+    let bytes = keys::read(path, owner)?;
+    let text = text::decode(&bytes);
+    if text.lines().any(|line| !line.trim_start().starts_with('#') && line.contains(text::is_raw)) {
+        return Err(ReadError::Encoding);
+    }
+    Ok(KeyRing::parse(&text)?)
 }

@@ -32,6 +32,7 @@ mod status_page;
 mod sync;
 #[cfg(test)]
 mod tests;
+pub mod text;
 mod value;
 mod vip;
 mod warnings;
@@ -128,7 +129,7 @@ impl Config {
     }
 
     fn parse_with(path: &Path, bytes: &[u8], known: &Discovered) -> Result<Self, Report> {
-        let text = source::text(path, bytes)?;
+        let text = &*text::decode(bytes);
         let problems = Problems::default();
         let config =
             source::document(text, &problems).and_then(|file| Self::read(path, &file, known, &problems));

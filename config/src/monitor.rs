@@ -67,7 +67,7 @@ const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// The keys and the types that have them.
-const KEYS: [(&str, &[Kind]); 37] = [
+const KEYS: [(&str, &[Kind]); 38] = [
     ("type", ALL),
     ("address", CHECKS),
     ("port", WITH_PORT),
@@ -91,6 +91,7 @@ const KEYS: [(&str, &[Kind]); 37] = [
     ("matches", WITH_ANSWER),
     ("digest", WITH_HTTP),
     ("max_body", WITH_HTTP),
+    ("redirects", WITH_HTTP),
     ("version", WITH_HTTP),
     ("ca", WITH_TLS),
     ("sni", WITH_TLS),

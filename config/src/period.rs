@@ -42,6 +42,25 @@ impl Period {
     }
 }
 
+/// With numbers instead of names.
+impl fmt::Display for Period {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let range = |Range { first, last }: &Range| {
+            if first == last { first.to_string() } else { format!("{first}-{last}") }
+        };
+        let scale = |(scale, ranges): &(Scale, Vec<Range>)| {
+            let [name, _] = SCALES.iter().find(|grammar| grammar.scale == *scale)?.names;
+            Some(format!("{name} {{{}}}", ranges.iter().map(range).collect::<Vec<_>>().join(" ")))
+        };
+        let alternative =
+            |scales: &Alternative| scales.iter().filter_map(scale).collect::<Vec<_>>().join(" ");
+        match self.alternatives.as_slice() {
+            [] => f.write_str("none"),
+            all => f.write_str(&all.iter().map(alternative).collect::<Vec<_>>().join(", ")),
+        }
+    }
+}
+
 impl Default for Period {
     fn default() -> Self {
         Self { alternatives: vec![Alternative::new()] }

@@ -157,6 +157,10 @@ pub(crate) fn fallback(
     };
     let problems = section.problems;
     let spec = match value.get_ref() {
+        DeValue::String(text) if value::host(text).is_some() => {
+            let help = "write its address: a fallback must not depend on DNS";
+            return Err(problems.add(value.span().into(), "a fallback needs an address", help));
+        }
         DeValue::String(_) => RealserverSpec::from_text(value, problems)?,
         DeValue::Table(table) => {
             let section = Section::new(&FALLBACK, value.span().into(), table, problems);

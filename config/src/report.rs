@@ -180,6 +180,14 @@ impl Report {
         self.count
     }
 
+    /// Returns each problem with its remedy, after the number of its line. That of the whole file is 0.
+    #[must_use]
+    pub fn by_line(&self) -> Vec<(usize, String)> {
+        let source = Source::new(&self.text);
+        let line = |problem: &Problem| problem.span.map_or(0, |span| source.position(span.start).0);
+        self.problems.iter().map(|it| (line(it), format!("{}; {}", it.what, it.help))).collect()
+    }
+
     /// Formats the report for a terminal. Without colour, this is the same as [`fmt::Display`].
     #[must_use]
     pub fn render(&self, colour: bool) -> impl fmt::Display {

@@ -55,6 +55,34 @@ pub(crate) struct Schema {
     pub(crate) keys: &'static [&'static str],
 }
 
+/// Keys, and what people write in their place: settings of keepalived and ldirectord, or keys of a table within.
+const EQUIVALENTS: [(&str, &[&str]); 10] = [
+    ("scheduler", &["lb_algo", "lvs_sched"]),
+    ("forward", &["lb_kind", "lvs_method"]),
+    ("persistent", &["persistence_timeout"]),
+    ("address", &["virtual", "virtual_server"]),
+    ("realservers", &["real"]),
+    ("fallback", &["sorry_server"]),
+    ("min_serving", &["quorum"]),
+    ("on_failure", &["quiescent", "inhibit_on_failure"]),
+    ("prefer", &["priority"]),
+    (
+        "monitor",
+        &[
+            "interval",
+            "timeout",
+            "path",
+            "status",
+            "checktype",
+            "checkinterval",
+            "checktimeout",
+            "delay_loop",
+            "request",
+            "receive",
+        ],
+    ),
+];
+
 /// A table of the file. Its unknown keys are reported.
 pub(crate) struct Section<'a> {
     pub(crate) schema: &'static Schema,
@@ -85,6 +113,16 @@ impl<'a> Section<'a> {
     fn report_unknown(&mut self, key: &str, span: Span) {
         let Schema { title, keys, .. } = self.schema;
         let what = format!("{title} has no key {}", quoted(key));
+        let is_equivalent = |(own, others): &&(&str, &[&str])| keys.contains(own) && others.contains(&key);
+        if let Some((meant, _)) = EQUIVALENTS.iter().find(is_equivalent) {
+            let help = match *meant {
+                "monitor" => "it belongs to a monitor, such as monitor = { type = \"http\", path = \"/\", interval = \"5s\" }".to_owned(),
+                _ => format!("lvsd has `{meant}` for this; `lvsd import` converts whole files"),
+            };
+            let reported = self.problems.add(span, what, help);
+            self.misspelt.push((meant, reported));
+            return;
+        }
         match self.problems.nearest(key, keys.iter().copied()) {
             Some(meant) => {
                 let reported = self.problems.add(span, what, did_you_mean(meant));

@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Check, Monitor, OnFailure, Policy, Tls, Trust, Via};
+use healthcheck::{Check, MinServing, Monitor, OnFailure, Policy, Tls, Trust, Via};
 use ipvs::{Destination, Endpoint, Family, Flags, Protocol, Service, ServiceId};
 use toml::de::DeValue;
 
@@ -158,6 +158,17 @@ impl VirtualService {
             let scheduler = &self.definition.scheduler;
             warnings.push(format!(
                 "new clients of a quiesced realserver are refused; add the flag \"{scheduler}-fallback\" to give them another"
+            ));
+        }
+        let count = self.realservers.len();
+        if let MinServing::Count(minimum) = self.policy.min_serving
+            && minimum as usize > count
+            && !self.is_discovered
+        {
+            let percent =
+                if minimum <= 100 { format!("; did you mean \"{minimum}%\"?") } else { String::new() };
+            warnings.push(format!(
+                "min_serving = {minimum} is more than its {count} realservers, so checks can remove none of them{percent}"
             ));
         }
         if let Some(endpoint) = self.one_packet_obstacle {

@@ -2,11 +2,14 @@
 
 use std::fs::File;
 use std::io::{ErrorKind, Read};
+use std::ops::Range;
 use std::path::Path;
 
-use toml::de::{DeTable, Error};
+use toml::Spanned;
+use toml::de::{DeTable, DeValue, Error};
 
 use crate::report::{Problems, Report, Reported, Span, quoted};
+use crate::text::is_raw;
 
 /// The maximum size of the file in bytes. A hundred thousand realservers take less.
 pub const MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -38,21 +41,17 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Report> {
     Err(problems.into_report(path, String::new()))
 }
 
-/// Reports the first byte that is not UTF-8.
-pub(crate) fn text<'a>(path: &Path, bytes: &'a [u8]) -> Result<&'a str, Report> {
-    std::str::from_utf8(bytes).map_err(|error| {
-        let problems = Problems::default();
-        let start = error.valid_up_to();
-        // The report shows a replacement character for each invalid byte.
-        let span = Span { start, end: start + char::REPLACEMENT_CHARACTER.len_utf8() };
-        problems.add(span, "this is not UTF-8", "save the file as UTF-8, or is it the right one?");
-        problems.into_report(path, String::from_utf8_lossy(bytes).into_owned())
-    })
-}
-
 /// Parses TOML. Duplicate keys are reported, but the rest of the file is still checked.
 pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable<'a>, Reported> {
-    let first = match DeTable::parse(text) {
+    let parsed = DeTable::parse(text);
+    if let Some(span) = first_raw_byte(text, parsed.as_ref().ok().map(Spanned::get_ref)) {
+        return Err(problems.add(
+            span,
+            "this is not UTF-8",
+            "save the file as UTF-8, or is it the right one?",
+        ));
+    }
+    let first = match parsed {
         Ok(file) => return Ok(file.into_inner()),
         Err(error) => error,
     };
@@ -79,6 +78,32 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
     readable.map(|()| file.into_inner())
 }
 
+/// Finds a byte that is not UTF-8. Comments may have some, but only a `file` that could be parsed tells where they are.
+fn first_raw_byte(text: &str, file: Option<&DeTable<'_>>) -> Option<Span> {
+    let within = |span: Range<usize>| {
+        let (start, found) = text.get(span.clone())?.match_indices(is_raw).next()?;
+        Some(Span { start: span.start + start, end: span.start + start + found.len() })
+    };
+    let first = within(0..text.len())?;
+    let Some(file) = file else {
+        let line = text.get(..first.start)?.rsplit('\n').next()?;
+        return (!line.contains('#')).then_some(first);
+    };
+    let mut strings: Vec<_> = file.keys().map(Spanned::span).collect();
+    let mut values: Vec<_> = file.values().collect();
+    while let Some(value) = values.pop() {
+        match value.get_ref() {
+            DeValue::Array(array) => values.extend(array.iter()),
+            DeValue::Table(table) => {
+                strings.extend(table.keys().map(Spanned::span));
+                values.extend(table.values());
+            }
+            _ => strings.push(value.span()),
+        }
+    }
+    strings.into_iter().filter_map(within).min()
+}
+
 /// The message of [`toml`]'s parser.
 const DUPLICATE: &str = "duplicate key";
 
@@ -97,21 +122,42 @@ fn syntax(text: &str, error: &Error, problems: &Problems) -> Reported {
         let what = format!("the key {key} is here a second time");
         return problems.add(span.into(), what, "take one of the two out");
     }
-    match bare_word(text, span.start) {
-        Some(word) => {
-            let help = format!("is it text? then it stands in quotes: {}", quoted(word));
-            problems.add(span.into(), error.message(), help)
-        }
-        None => problems.add(span.into(), error.message(), GRAMMAR),
+    let (before, rest) = text.split_at_checked(span.start).unwrap_or_default();
+    let line = [before.rsplit('\n').next(), rest.lines().next()].map(Option::unwrap_or_default).concat();
+    // The text of a value can have them as well.
+    let mut outside = line.split(['"', '\'']).step_by(2);
+    let lookalike = |part: &str| LOOKALIKES.iter().find(|(characters, ..)| part.contains(*characters));
+    if let Some((_, what, help)) = outside.find_map(lookalike).filter(|_| !line.contains('#')) {
+        return problems.add(span.into(), *what, *help);
     }
+    let Some((span, word)) = bare_word(before, rest) else {
+        return problems.add(span.into(), error.message(), GRAMMAR);
+    };
+    let help = match word.to_lowercase().as_str() {
+        "true" | "yes" | "on" => "write true".to_owned(),
+        "false" | "no" | "off" => "write false".to_owned(),
+        _ => format!("is it text? then it stands in quotes: {}", quoted(&word)),
+    };
+    problems.add(span, format!("{} is not a value", quoted(&word)), help)
 }
 
-/// Returns the word at `start` if it is the value of a key or in a list.
-fn bare_word(text: &str, start: usize) -> Option<&str> {
-    let (before, rest) = text.split_at_checked(start)?;
-    let is_value = before.trim_end().ends_with(['=', ',', '[']);
-    let end = rest.find(|c: char| c.is_whitespace() || ",]}#\"'".contains(c)).unwrap_or(rest.len());
-    let word = rest.get(..end)?;
+/// What web pages and word processors put in place of ASCII: the characters, the problem and the remedy.
+const LOOKALIKES: [(&[char], &str, &str); 2] = [
+    (
+        &['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}'],
+        "this line has typographic quotes",
+        "replace them by \"",
+    ),
+    (&['\u{a0}', '\u{202f}'], "this line has a no-break space", "replace it by an ordinary blank"),
+];
+
+/// Returns the word between `before` and `rest` if it is the value of a key or in a list.
+fn bare_word(before: &str, rest: &str) -> Option<(Span, String)> {
+    let ends = |c: char| c.is_whitespace() || "=,[]{}#\"'".contains(c);
+    let (head, tail) = (before.rsplit(ends).next()?, rest.split(ends).next()?);
+    let span = Span { start: before.len() - head.len(), end: before.len() + tail.len() };
+    let is_value = before.get(..span.start)?.trim_end().ends_with(['=', ',', '[']);
+    let word = [head, tail].concat();
     let is_number = word.bytes().all(|byte| byte.is_ascii_digit());
-    (is_value && !is_number && word.starts_with(char::is_alphanumeric)).then_some(word)
+    (is_value && !is_number && word.starts_with(char::is_alphanumeric)).then_some((span, word))
 }

@@ -63,7 +63,10 @@ fn listen(value: &DeValue<'_>) -> Result<SocketAddr, Fault> {
                         \"[::1]:8694\"; host names are not looked up";
     let text = value::text(value, HELP)?;
     if let Ok(address) = text.parse::<IpAddr>() {
-        let example = SocketAddr::new(address, 8694);
+        // The port can look like the last part of an IPv6 address.
+        let bracketed =
+            text.rsplit_once(':').and_then(|(host, port)| format!("[{host}]:{port}").parse().ok());
+        let example = bracketed.unwrap_or_else(|| SocketAddr::new(address, 8694));
         return Err(Fault::new(format!("{address} has no port"), format!("write \"{example}\"")));
     }
     match text.parse::<SocketAddr>() {

@@ -316,6 +316,7 @@ fn a_minimal_alert_has_the_defaults() {
         period: super::Period::default(),
         up_after: Duration::ZERO,
         always_up: false,
+        append_every: true,
     };
     assert_eq!(alert, expected);
 }

@@ -233,8 +233,9 @@ pub enum ReadError {
 }
 
 /// Reads a file of keys. It has to belong to the user `owner`, and no other user may have access to it.
+/// Returns its bytes.
 #[cfg(feature = "io")]
-pub fn read(path: &std::path::Path, owner: u32) -> Result<KeyRing, ReadError> {
+pub fn read(path: &std::path::Path, owner: u32) -> Result<Vec<u8>, ReadError> {
     use std::io::Read as _;
     use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 
@@ -257,8 +258,7 @@ pub fn read(path: &std::path::Path, owner: u32) -> Result<KeyRing, ReadError> {
     if file.take(MAX_SIZE + 1).read_to_end(&mut bytes)? as u64 > MAX_SIZE {
         return Err(ReadError::Size);
     }
-    let text = String::from_utf8(bytes).map_err(|_| ReadError::Encoding)?;
-    Ok(KeyRing::parse(&text)?)
+    Ok(bytes)
 }
 
 /// An HMAC with its key.

@@ -4,7 +4,6 @@
 //! alternative.
 
 mod cib;
-mod document;
 mod draft;
 mod heartbeat;
 mod hosts;

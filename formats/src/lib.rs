@@ -1,5 +1,7 @@
-//! The formats of other programs. Only the command line uses them; the daemon builds without this crate.
+//! The formats of other programs, and writers of `lvsd.toml`. Only the command line uses them; the daemon builds without this crate.
 
+mod document;
 pub mod import;
 pub mod ipvsadm;
+pub mod print;
 pub mod xml;

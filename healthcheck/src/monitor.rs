@@ -194,7 +194,7 @@ pub struct Exchange {
     pub answer: Expected,
 }
 
-/// An HTTP request and the expected response (RFC 9110, RFC 9112). Redirections are not followed.
+/// An HTTP request and the expected response (RFC 9110, RFC 9112).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Http {
     /// Present for HTTPS.
@@ -217,6 +217,8 @@ pub struct Http {
     pub body: Option<Expected>,
     /// How many bytes of the body are read. The expected text must be among them.
     pub max_body: usize,
+    /// How many redirections are followed. All requests go to the realserver, whichever host they name.
+    pub redirects: u32,
 }
 
 /// The version of HTTP.
@@ -235,6 +237,8 @@ pub struct Credentials {
     pub user: String,
     /// The password. It is not part of the debug output.
     pub password: String,
+    /// The file that has the password.
+    pub file: PathBuf,
 }
 
 impl fmt::Debug for Credentials {
@@ -343,8 +347,26 @@ pub struct Dns {
     pub name: String,
     /// The record type: its number and its name.
     pub record: (u16, &'static str),
-    /// The address that the response must have in an A or AAAA record. `None`: any response without an error passes.
-    pub address: Option<IpAddr>,
+    /// What a record of the response must have. `None`: any response without an error passes.
+    pub expect: Option<Rdata>,
+}
+
+/// The data of a DNS record.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Rdata {
+    /// Of the types A and AAAA.
+    Address(IpAddr),
+    /// Of the type PTR. Case and a final dot do not matter.
+    Name(String),
+}
+
+impl fmt::Display for Rdata {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(address) => address.fmt(f),
+            Self::Name(name) => name.fmt(f),
+        }
+    }
 }
 
 /// An SMTP greeting (RFC 5321).

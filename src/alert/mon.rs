@@ -1,6 +1,6 @@
 //! Calls alert programs like mon does, so that those written for mon work unchanged.
 //!
-//! Source: `call_alert` in mon 1.3.6. In addition, programs get `-l`, as mon's manual says.
+//! Source: `call_alert` in mon 1.3.6. In addition, programs can get `-l`, as mon's manual says.
 
 use jiff::Timestamp;
 
@@ -20,7 +20,7 @@ pub(super) fn arguments(alert: &Alert, message: &Message, configured: &[String])
         ["-s", &message.service, "-g", &message.group, "-h", truncate(&realservers), "-t", &at]
             .map(str::to_owned)
             .into();
-    if let Some(every) = alert.every {
+    if let Some(every) = alert.every.filter(|_| alert.append_every) {
         arguments.extend(["-l".to_owned(), every.as_secs().to_string()]);
     }
     if message.is_recovery() {

@@ -35,6 +35,7 @@ fn alert() -> Alert {
         period: Period::default(),
         up_after: Duration::ZERO,
         always_up: false,
+        append_every: true,
     }
 }
 

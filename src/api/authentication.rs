@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use super::status::{ALIVE, READY};
 
 /// Requires basic authentication (RFC 7617) for everything except health probes.
-pub(super) fn require(router: Router, Credentials { user, password }: &Credentials) -> Router {
+pub(super) fn require(router: Router, Credentials { user, password, .. }: &Credentials) -> Router {
     let expected = digest(&BASE64_STANDARD.encode(format!("{user}:{password}")));
     router.layer(middleware::from_fn(move |request: Request, next: Next| async move {
         let is_probe = [ALIVE, READY].contains(&request.uri().path());

@@ -8,22 +8,32 @@ use std::process::ExitCode;
 use failover::keys::ReadError;
 
 use crate::cluster::not_enforced_text;
-use crate::config::{Cluster, Config, Realserver, Role, read_keys};
+use crate::config::{Cluster, Config, Realserver, Role, Source, read_keys};
 use crate::daemon;
+use crate::discovery::list;
 use crate::kernel::address::Addresses;
 use crate::kernel::{error_text, lease_filter, missing_interface, rtnetlink};
 use crate::nat::{RuleSet, nft};
 use crate::reconcile::paths::Paths;
 
-/// Prints a summary and warnings, or the problems of the file. Does not change the system.
+/// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
 #[must_use]
-pub(super) fn check(path: &Path) -> ExitCode {
+pub(super) fn check(path: &Path, print: bool) -> ExitCode {
     match super::load_discovered(path) {
         Ok(config) => {
+            let text = if print {
+                formats::print::print(&config)
+            } else {
+                format!("{}: {}\n", path.display(), summary(&config))
+            };
             // Nobody reads an error if standard output is closed.
-            let _ = writeln!(io::stdout(), "{}: {}", path.display(), summary(&config));
+            let _ = io::stdout().write_all(text.as_bytes());
             print_warnings(path, &config);
-            if config.cluster.as_ref().is_some_and(refuses_keys) {
+            let lists: Vec<String> = config.discovered.keys().filter_map(list_problem).collect();
+            for problem in &lists {
+                let _ = writeln!(io::stderr(), "{problem}");
+            }
+            if !lists.is_empty() || config.cluster.as_ref().is_some_and(refuses_keys) {
                 ExitCode::FAILURE
             } else {
                 ExitCode::SUCCESS
@@ -34,6 +44,25 @@ pub(super) fn check(path: &Path) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Why a file with realservers cannot be used now. The daemon may still know those of an earlier version.
+fn list_problem(source: &Source) -> Option<String> {
+    const LINES: &str =
+        "write 192.0.2.10, 192.0.2.10:80 or [2001:db8::10]:80 in each line; comments begin with #";
+    let Source::File(path) = source else { return None };
+    let file = path.display();
+    Some(match list::read(path).err()? {
+        list::Error::Line(number, line) => {
+            format!("{file}:{number}: {line:?} is not an address\n    help: {LINES}")
+        }
+        list::Error::Io(cause) => {
+            format!(
+                "{file}: cannot read the file: {cause}\n    help: correct `file` in `realservers`, or create it"
+            )
+        }
+        other => format!("{file}: {other}\n    help: {LINES}"),
+    })
 }
 
 fn print_warnings(path: &Path, config: &Config) {

@@ -15,6 +15,7 @@ use crate::api::{Committed, Form, FormQuery, ReplaceQuery, Replaced};
 use crate::cib::diff::diff;
 use crate::cib::lint::{Severity, lint};
 use crate::cib::{Source, Xml, match_declaration, read};
+use crate::config::text;
 use crate::status::format::printable;
 
 pub const XML: Xml = Xml {
@@ -176,7 +177,11 @@ fn read_file(file: &Path) -> anyhow::Result<Vec<u8>> {
         File::open(file).and_then(|file| file.take(max).read_to_end(&mut bytes))
     };
     read.with_context(|| format!("read {}", display_name(file)))?;
-    Ok(bytes)
+    if bytes.len() > MAX_FILE_BYTES {
+        // Without its byte-order mark, a file that was cut could fit.
+        return Ok(bytes);
+    }
+    Ok(text::readable(&text::decode(&bytes)).into_bytes())
 }
 
 fn display_name(file: &Path) -> String {

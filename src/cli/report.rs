@@ -20,6 +20,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::{DEFAULT_CONFIG, client};
+use crate::config::text;
 use crate::daemon;
 use crate::nat::nft;
 use redact::Secrets;
@@ -175,8 +176,8 @@ fn collect(lvsd: &[&OsStr], socket: &Path, config: &Path) -> anyhow::Result<Vec<
 
 /// The configuration without secrets, and the secrets.
 fn configuration(path: &Path) -> (Entry, Secrets) {
-    let (text, secrets) = match fs::read_to_string(path) {
-        Ok(text) => match redact::config(&text) {
+    let (text, secrets) = match fs::read(path) {
+        Ok(bytes) => match redact::config(&text::readable(&text::decode(&bytes))) {
             Some((text, secrets)) => (Ok(text), secrets),
             None => (Err("left out, because it is not valid TOML; see check.txt".into()), Secrets::default()),
         },

@@ -2,6 +2,10 @@ use std::fs;
 
 use super::*;
 
+fn parse(text: &str) -> Result<Vec<Server>, String> {
+    list::parse(text).map_err(|error| error.to_string())
+}
+
 #[test]
 fn a_file_has_a_realserver_in_each_line() {
     let text = "# web\n192.0.2.10\n\n 192.0.2.11:8080 # new\n2001:db8::1\r\n[2001:db8::1]:80\n";
@@ -35,8 +39,9 @@ fn a_lookup_returns_sorted_realservers_or_an_error_for_each_source() {
     let table = [
         (file("list", b"192.0.2.11\n192.0.2.10\n192.0.2.11\n"), servers(&["192.0.2.10", "192.0.2.11"])),
         (file("empty", b"# nothing\n"), Err("it has no realservers")),
-        (file("binary", b"\xff"), Err("stream did not contain valid UTF-8")),
-        (file("long", "#\n".repeat(1024 * 1024).as_bytes()), Err("it has more than 1 MiB")),
+        (file("binary", b"\xff"), Err("line 1 is not an address: \"\u{ff}\"")),
+        (file("mark", b"\xef\xbb\xbf192.0.2.10 # caf\xe9\r\n"), servers(&["192.0.2.10"])),
+        (file("long", "#\n".repeat(5 * 1024 * 1024).as_bytes()), Err("it has more than 8 MiB")),
         (Source::File(directory.path().into()), Err("Is a directory (os error 21)")),
         (Source::File(directory.path().join("absent")), Err("No such file or directory (os error 2)")),
         (Source::Host("127.0.0.1".to_owned()), servers(&["127.0.0.1"])),

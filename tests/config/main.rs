@@ -4,7 +4,9 @@
 //! `tests/config/good`. `UPDATE=1 cargo test --test config` writes them again after an intended change.
 
 mod mutation;
+mod print;
 mod programs;
+mod saved;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

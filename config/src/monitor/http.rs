@@ -18,6 +18,9 @@ const VERSIONS: [(&str, HttpVersion); 2] = [("1.0", HttpVersion::Http10), ("1.1"
 
 const STATUS_HELP: &str = "write status = 200, status = \"200-399\", or status = [200, \"300-399\"]";
 
+/// As many as browsers follow (Fetch standard, section 4.4).
+const MAX_REDIRECTS: u32 = 20;
+
 const DEFAULT_MAX_BODY: usize = 64 * 1024;
 const LARGEST_MAX_BODY: u32 = 1024 * 1024;
 
@@ -48,6 +51,11 @@ pub(super) fn http(
         Ok(body.or(section.optional("digest", digest)?))
     });
     let max_body = section.optional("max_body", size);
+    let redirects = section.optional_at("redirects", value::integer(0..=MAX_REDIRECTS))?;
+    if let Some(at) = redirects.filter(|at| at.value > 0 && section.raw_text("via") == Some("vip")) {
+        let what = "a check through the VIP cannot follow redirections";
+        return Err(section.problems.add(at.span, what, "take it out, and write the final `path`"));
+    }
     let (method, body) = (method?, body?);
     // A digest is that of the whole body.
     let default_max_body = match body {
@@ -73,13 +81,15 @@ pub(super) fn http(
         statuses: statuses?,
         body,
         max_body: max_body?.unwrap_or(default_max_body),
+        redirects: redirects.map_or(0, |at| at.value),
     })
 }
 
 fn digest(value: &DeValue<'_>) -> Result<Expected, Fault> {
-    const HELP: &str = "write the 32 hexadecimal digits that `curl URL | md5sum` prints";
-    let bytes = hexadecimal(value)?.try_into();
-    bytes.map(Expected::Digest).map_err(|_| Fault::new("this is not an MD5 digest", HELP))
+    const HELP: &str =
+        "write the 32 hexadecimal digits that `curl URL | md5sum` prints, without the dash after them";
+    let bytes = hexadecimal(value).ok().and_then(|bytes| bytes.try_into().ok());
+    bytes.map(Expected::Digest).ok_or_else(|| Fault::new("this is not an MD5 digest", HELP))
 }
 
 fn is_token(text: &str) -> bool {

@@ -1,16 +1,17 @@
 //! Monitors of the types `udp`, `dns`, `smtp`, `exec` and `agent`, and those that send bytes over TCP or TLS.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::slice;
 
-use healthcheck::{Agent, Dns, Exchange, Exec, Hosts, Smtp, Tls, Udp, User, WeightSource, child};
+use healthcheck::{Agent, Dns, Exchange, Exec, Hosts, Rdata, Smtp, Tls, Udp, User, WeightSource, child};
 use toml::de::DeValue;
 
 use super::answer::{RegexCache, expected};
 use crate::files::Directory;
 use crate::program::{Program, Runnable, check_loaded_files, named_user};
 use crate::report::{Reported, quoted};
-use crate::section::{Section, collect_all, read};
+use crate::section::{At, Section, collect_all, read};
 use crate::value::{self, Fault};
 
 /// The maximum payload of a UDP datagram over IPv4, in bytes.
@@ -19,8 +20,8 @@ const MAX_PAYLOAD: usize = 65_507;
 /// The types of records and their numbers.
 ///
 /// Source: IANA, Domain Name System (DNS) Parameters.
-const RECORDS: [(&str, u16); 7] =
-    [("A", 1), ("NS", 2), ("CNAME", 5), ("SOA", 6), ("MX", 15), ("TXT", 16), ("AAAA", 28)];
+const RECORDS: [(&str, u16); 8] =
+    [("A", 1), ("NS", 2), ("CNAME", 5), ("SOA", 6), ("PTR", 12), ("MX", 15), ("TXT", 16), ("AAAA", 28)];
 
 pub(super) fn udp(section: &Section<'_>, regexes: &RegexCache) -> Result<Udp, Reported> {
     let payload = payload(section);
@@ -90,19 +91,39 @@ pub(super) fn hexadecimal(value: &DeValue<'_>) -> Result<Vec<u8>, Fault> {
 }
 
 pub(super) fn dns(section: &Section<'_>) -> Result<Dns, Reported> {
-    let name = section.required("name", "write monitor = { type = \"dns\", name = \"example.com\" }", domain);
     let records = RECORDS.map(|(name, number)| (name, (number, name)));
     let record = section.optional("record", value::word(&records));
-    let expect = section.optional_at("expect", value::address);
+    let is_pointer = section.raw_text("record") == Some("PTR");
+    let name =
+        section.required("name", "write monitor = { type = \"dns\", name = \"example.com\" }", |value| {
+            match value::address(value) {
+                Ok(address) if is_pointer => Ok(reverse_name(address)),
+                _ => domain(value),
+            }
+        });
+    let expect = section.optional_at("expect", |value| {
+        if is_pointer { domain(value).map(Rdata::Name) } else { value::address(value).map(Rdata::Address) }
+    });
     let (record, expect) = (record?.unwrap_or((1, "A")), expect?);
-    if let Some(at) = expect
-        && record.1 != (if at.value.is_ipv4() { "A" } else { "AAAA" })
+    if let Some(At { value: Rdata::Address(address), span }) = expect
+        && record.1 != (if address.is_ipv4() { "A" } else { "AAAA" })
     {
-        let what = format!("no {} record holds {}", record.1, at.value);
+        let what = format!("no {} record holds {address}", record.1);
         let help = "an A record holds an IPv4 address, an AAAA record an IPv6 address";
-        return Err(section.problems.add(at.span, what, help));
+        return Err(section.problems.add(span, what, help));
     }
-    Ok(Dns { name: name?, record, address: expect.map(|at| at.value) })
+    Ok(Dns { name: name?, record, expect: expect.map(|at| at.value) })
+}
+
+/// The name of the PTR record of an address (RFC 1035, section 3.5; RFC 3596, section 2.5).
+fn reverse_name(address: IpAddr) -> String {
+    let (labels, zone): (Vec<String>, _) = match address {
+        IpAddr::V4(address) => (address.octets().iter().rev().map(u8::to_string).collect(), "in-addr"),
+        IpAddr::V6(address) => {
+            (format!("{:032x}", address.to_bits()).chars().rev().map(String::from).collect(), "ip6")
+        }
+    };
+    format!("{}.{zone}.arpa", labels.join("."))
 }
 
 /// Reads a domain name; `.` is the root.
@@ -207,4 +228,14 @@ fn variable(name: &str, value: &str) -> Result<(), Fault> {
         return Err(Fault::new(format!("{} cannot be set", quoted(name)), help));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn addresses_have_reverse_names() {
+        let name = |address: &str| super::reverse_name(address.parse().unwrap());
+        assert_eq!(name("192.0.2.1"), "1.2.0.192.in-addr.arpa");
+        assert_eq!(name("2001:db8::1a"), format!("a.1.{}8.b.d.0.1.0.0.2.ip6.arpa", "0.".repeat(22)));
+    }
 }

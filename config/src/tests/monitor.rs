@@ -51,6 +51,7 @@ const HTTP: Http = Http {
     statuses: Statuses(Vec::new()),
     body: None,
     max_body: 64 * 1024,
+    redirects: 0,
 };
 
 #[test]
@@ -75,7 +76,7 @@ fn a_minimal_monitor_has_the_defaults() {
         ("'ping'", Check::Ping),
         (
             "{ type = 'dns', name = 'a.b' }",
-            Check::Dns(Dns { name: "a.b".into(), record: (1, "A"), address: None }),
+            Check::Dns(Dns { name: "a.b".into(), record: (1, "A"), expect: None }),
         ),
         ("'smtp'", Check::Smtp(Smtp { hello: "lvsd".into() })),
         ("'idle'", Check::Idle),
@@ -122,7 +123,7 @@ fn default_intervals_depend_on_the_others() {
 #[test]
 fn every_key_of_a_monitor_sets_its_field() {
     let config = every_key();
-    let [http, https, dns, mail] = config.services.as_slice() else { panic!("{config:?}") };
+    let [http, https, dns, mail, _] = config.services.as_slice() else { panic!("{config:?}") };
     let expected = Http {
         version: HttpVersion::Http10,
         method: "OPTIONS".into(),
@@ -173,7 +174,7 @@ fn every_key_of_a_monitor_sets_its_field() {
     let checks: Vec<Check> = dns.monitors.iter().map(|monitor| monitor.check.clone()).collect();
     let query = |name: &str, record, address: Option<&str>| {
         let address = address.map(|text| text.parse::<IpAddr>().unwrap());
-        Check::Dns(Dns { name: name.to_owned(), record, address })
+        Check::Dns(Dns { name: name.to_owned(), record, expect: address.map(healthcheck::Rdata::Address) })
     };
     let udp = |payload: &[u8], reply| Check::Udp(Udp { payload: payload.to_vec(), reply });
     let pong = Expected::Matches(Arc::new(regex::bytes::Regex::new("pong").unwrap()));

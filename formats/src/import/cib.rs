@@ -3,9 +3,9 @@
 use failover::cib::{Constraint, Resource};
 use failover::{NoQuorumPolicy, Role, Score};
 
-use super::document::{Keys, Value};
 use super::draft::{Draft, Vip};
 use super::source::{Error, Location, Source};
+use crate::document::{Keys, Value};
 use crate::xml;
 
 pub(super) fn read(sources: &[Source], draft: &mut Draft) -> Result<(), Error> {

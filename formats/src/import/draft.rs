@@ -9,14 +9,12 @@ use std::path::Path;
 
 use config::{Name, check_program};
 use ipnet::IpNet;
-use ipvs::{
-    Destination, Encapsulation, Endpoint, Family, Forward, GreChecksum, GueChecksum, Netmask, Protocol,
-    ServiceId, Thresholds, Weight,
-};
+use ipvs::{Destination, Endpoint, Family, Forward, Protocol, ServiceId, Thresholds, Weight};
 
-use super::document::{Comment, Keys, Section, Value};
 use super::monitor::Monitor;
 use super::source::{Location, Note, Source};
+use crate::document::ipvs_keys::{forwarding, scheduling};
+use crate::document::{Comment, Keys, Section, Value};
 
 /// What the readers of all formats produce.
 #[derive(Clone, Debug, Default)]
@@ -444,24 +442,6 @@ fn vip_section(vip: &Vip) -> Section {
     section
 }
 
-fn scheduling(keys: &mut Keys, settings: &ipvs::Service) {
-    keys.set("scheduler", settings.scheduler.as_str());
-    let flags = settings.flag_names();
-    if !flags.is_empty() {
-        keys.set("flags", flags.into_iter().collect::<Value>());
-    }
-    if let Some(persistence) = &settings.persistence {
-        keys.set("persistent", format!("{}s", persistence.timeout.as_seconds()));
-        keys.set_if_some("engine", persistence.engine.as_ref().map(ipvs::EngineName::as_str));
-        match settings.netmask {
-            Netmask::Host => {}
-            Netmask::V4(mask) => keys.set("netmask", mask.to_string()),
-            Netmask::V6(prefix) => keys.set("netmask", u32::from(prefix)),
-        }
-    }
-    keys.set_if_some("one_packet", settings.one_packet.then_some(true));
-}
-
 /// The settings that most realservers of a service share. The others have their own.
 struct Common<'a> {
     forward: Forward,
@@ -517,36 +497,6 @@ fn realserver(realserver: &Realserver, port: Option<u16>, common: &Common<'_>) -
     keys.set_if_some("port", port.map(u32::from));
     keys.extend(&others);
     Value::Table(keys)
-}
-
-fn forwarding(keys: &mut Keys, forward: Forward) {
-    let method = match forward {
-        Forward::Masquerade => "nat",
-        Forward::Tunnel(_) => "tun",
-        Forward::Route | Forward::Local | Forward::Bypass => "dr",
-    };
-    keys.set("forward", method);
-    let mut tunnel = Keys::default();
-    match forward {
-        Forward::Tunnel(Encapsulation::Gue { port, checksum }) => {
-            tunnel.set("type", "gue");
-            tunnel.set("port", u32::from(port.get()));
-            tunnel.set_if_some(
-                "checksum",
-                match checksum {
-                    GueChecksum::None => None,
-                    GueChecksum::Full => Some("full"),
-                    GueChecksum::Remote => Some("remote"),
-                },
-            );
-        }
-        Forward::Tunnel(Encapsulation::Gre { checksum }) => {
-            tunnel.set("type", "gre");
-            tunnel.set_if_some("checksum", (checksum == GreChecksum::Full).then_some("full"));
-        }
-        _ => return,
-    }
-    keys.set("tunnel", Value::Table(tunnel));
 }
 
 fn fallback(endpoint: Endpoint, forward: Forward, service: &Service, common: &Common<'_>) -> Value {

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use nix::ifaddrs::getifaddrs;
 
-use super::document::{Keys, Value};
 use super::draft::{Draft, Node, Vip};
 use super::hosts::Hosts;
 use super::ldirectord;
 use super::mail::MailSettings;
 use super::source::{Error, Location, Source};
+use crate::document::{Keys, Value};
 
 /// Resources that only one node may use at a time.
 const STORAGE: [&str; 6] = ["drbd", "Filesystem", "LVM", "Raid1", "ServeRAID", "ICP"];

@@ -2,9 +2,9 @@
 
 use lettre::Address;
 
-use super::document::{Section, Value};
 use super::draft::Draft;
 use super::source::Location;
+use crate::document::{Section, Value};
 
 /// How another program sends mail.
 #[derive(Clone, Copy, Debug, Default)]

@@ -8,12 +8,12 @@ use std::path::Path;
 use config::check_program;
 use ipvs::{Destination, Endpoint, Forward, Scheduler};
 
-use super::document::{Keys, Section, Value};
 use super::draft::{Draft, Realserver, Service};
 use super::hosts::Hosts;
 use super::ipvsadm;
 use super::monitor::{Monitor, Pace, duration};
 use super::source::{Location, Source};
+use crate::document::{Keys, Section, Value};
 
 use syntax::{File, Period, Setting, Watched};
 

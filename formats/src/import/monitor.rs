@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use regex::bytes::Regex;
 
-use super::document::{Keys, Value};
+use crate::document::{Keys, Value};
 
 /// The longest values that `lvsd.toml` accepts.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,15 +1,16 @@
-//! Sends a DNS query over UDP and examines the response.
+//! Sends a DNS query over UDP, or over TCP if the response does not fit, and examines the response.
 
 use std::net::IpAddr;
 
 use domain::base::iana::Rcode;
 use domain::base::wire::ParseError;
 use domain::base::{Message, MessageBuilder, Name, Rtype};
-use domain::rdata::{A, Aaaa};
+use domain::rdata::{A, Aaaa, Ptr};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Attempt, ProbeResult, Result, udp};
 use crate::random::random;
-use crate::{Code, Dns};
+use crate::{Code, Dns, Rdata};
 
 /// More than a response can have without EDNS, which is 512 bytes.
 const MAX_RESPONSE: usize = 4096;
@@ -24,12 +25,29 @@ pub(super) async fn check(attempt: &Attempt<'_>, dns: &Dns) -> Result {
             let mut response = Vec::with_capacity(MAX_RESPONSE);
             loop {
                 udp::receive(&socket, &mut response).await?;
-                if let Some(result) = examine(dns, &query, &response) {
-                    return result;
+                let is_truncated = Message::from_octets(&response).is_ok_and(|it| it.header().tc());
+                match examine(dns, &query, &response) {
+                    Some(Err(_)) if is_truncated => return over_tcp(attempt, dns, &query).await,
+                    Some(result) => return result,
+                    None => {}
                 }
             }
         })
         .await
+}
+
+/// Each message follows its length (RFC 1035, section 4.2.2).
+async fn over_tcp(attempt: &Attempt<'_>, dns: &Dns, query: &Message<Vec<u8>>) -> Result {
+    let mut connection = attempt.connect_to_send().await?;
+    let response = async {
+        let length = u16::try_from(query.as_slice().len()).unwrap_or(u16::MAX);
+        connection.write_all(&[&length.to_be_bytes(), query.as_slice()].concat()).await?;
+        let mut response = vec![0; connection.read_u16().await?.into()];
+        connection.read_exact(&mut response).await.map(|_| response)
+    };
+    let response = response.await.map_err(|error| ProbeResult::io_error(Code::L7Response, &error))?;
+    examine(dns, query, &response)
+        .unwrap_or_else(|| Err(ProbeResult::new(Code::L7Response, "answer to another question")))
 }
 
 fn query(dns: &Dns, id: u16) -> Option<Message<Vec<u8>>> {
@@ -58,10 +76,10 @@ fn examine(dns: &Dns, query: &Message<Vec<u8>>, response: &[u8]) -> Option<Resul
     } else if !response.is_answer(query) {
         Err(ProbeResult::new(Code::L7Response, "answer to another question"))
     } else {
-        match (records(&response, Rtype::from_int(dns.record.0), dns.address), dns.address) {
+        match (records(&response, Rtype::from_int(dns.record.0), dns.expect.as_ref()), &dns.expect) {
             (Err(error), _) => Err(ProbeResult::new(Code::L7Response, format!("malformed answer: {error}"))),
-            (Ok(Records { has_address: false, .. }), Some(address)) => {
-                Err(ProbeResult::new(Code::L7Status, format!("answer has no {address}")))
+            (Ok(Records { has_expected: false, .. }), Some(expected)) => {
+                Err(ProbeResult::new(Code::L7Status, format!("answer has no {expected}")))
             }
             (Ok(Records { count, .. }), _) => {
                 Ok(ProbeResult::new(Code::L7Ok, format!("{count} {} records", dns.record.1)))
@@ -74,24 +92,27 @@ fn examine(dns: &Dns, query: &Message<Vec<u8>>, response: &[u8]) -> Option<Resul
 struct Records {
     /// How many records have the requested type.
     count: usize,
-    /// Whether the expected address is among them.
-    has_address: bool,
+    /// Whether the expected one is among them.
+    has_expected: bool,
 }
 
 fn records(
     response: &Message<&[u8]>,
     record_type: Rtype,
-    address: Option<IpAddr>,
+    expected: Option<&Rdata>,
 ) -> Result<Records, ParseError> {
     let mut records = Records::default();
     for record in response.answer()? {
         let record = record?;
         records.count += usize::from(record.rtype() == record_type);
-        records.has_address |= match address {
-            Some(IpAddr::V4(address)) => {
+        records.has_expected |= match expected {
+            Some(Rdata::Name(name)) => record.to_record::<Ptr<_>>()?.is_some_and(|record| {
+                record.data().ptrdname().to_string().eq_ignore_ascii_case(name.trim_end_matches('.'))
+            }),
+            Some(&Rdata::Address(IpAddr::V4(address))) => {
                 record.to_record::<A>()?.is_some_and(|record| record.data().addr() == address)
             }
-            Some(IpAddr::V6(address)) => {
+            Some(&Rdata::Address(IpAddr::V6(address))) => {
                 record.to_record::<Aaaa>()?.is_some_and(|record| record.data().addr() == address)
             }
             None => false,
@@ -107,8 +128,11 @@ mod tests {
     use super::*;
 
     fn example() -> (Dns, Message<Vec<u8>>) {
-        let dns =
-            Dns { name: "www.example".to_owned(), record: (1, "A"), address: Some([192, 0, 2, 1].into()) };
+        let dns = Dns {
+            name: "www.example".to_owned(),
+            record: (1, "A"),
+            expect: Some(Rdata::Address([192, 0, 2, 1].into())),
+        };
         let query = query(&dns, 7).unwrap();
         (dns, query)
     }

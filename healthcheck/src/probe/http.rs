@@ -1,9 +1,12 @@
 //! Sends an HTTP request and examines the response.
 
+mod redirection;
 mod request;
 mod response;
 mod search;
 
+use std::borrow::Cow;
+use std::net::SocketAddr;
 use std::{io, mem};
 
 use http::StatusCode;
@@ -19,7 +22,32 @@ use crate::{Code, Http, dialer};
 const HEAD_READ: usize = 1024;
 const BODY_READ: usize = 16 * 1024;
 
+/// A response that is no failure.
+enum Answer {
+    Final(ProbeResult),
+    /// With the value of the header `Location`.
+    Redirection(Vec<u8>),
+}
+
 pub(super) async fn check(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsConfigs) -> Result {
+    let (mut request, mut address) = (Cow::Borrowed(http), attempt.address);
+    for _ in 0..=http.redirects {
+        let location = match fetch(&Attempt { address, ..*attempt }, &request, tls_configs).await? {
+            Answer::Final(result) => return Ok(result),
+            // The way of the clients works. It has few source ports, and leads to one port only.
+            Answer::Redirection(_) if attempt.origin.through().is_some() => {
+                return Ok(ProbeResult::new(Code::L7Ok, "redirection"));
+            }
+            Answer::Redirection(location) => location,
+        };
+        let (next, port) = redirection::follow(&request, address, &location)
+            .map_err(|reason| ProbeResult::new(Code::L7Response, reason))?;
+        (request, address) = (Cow::Owned(next), SocketAddr::new(address.ip(), port));
+    }
+    Err(ProbeResult::new(Code::L7Status, format!("more than {} redirections", http.redirects)))
+}
+
+async fn fetch(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsConfigs) -> Result<Answer> {
     let request = request::serialize(http, attempt.address).map_err(|reason| {
         ProbeResult::new(Code::L7Response, format!("the request cannot be sent: {reason}"))
     })?;
@@ -52,7 +80,7 @@ async fn exchange(
     http: &Http,
     request: &[u8],
     stream: impl AsyncRead + AsyncWrite + Unpin,
-) -> Result {
+) -> Result<Answer> {
     let mut response = ResponseReader { stream, received: Vec::new(), parsed: 0 };
     let head = attempt.step(Code::L7Timeout, "no answer", async {
         response.stream.write_all(request).await.map_err(|error| connection_error(&error))?;
@@ -61,6 +89,9 @@ async fn exchange(
         response.read_head().await
     });
     let mut head = head.await?;
+    if let Some(location) = head.location.take().filter(|_| http.redirects > 0) {
+        return Ok(Answer::Redirection(location));
+    }
     if !http.statuses.contain(head.status.as_u16()) {
         return Err(ProbeResult::new(Code::L7Status, format!("status {}", describe(head.status))));
     }
@@ -69,7 +100,7 @@ async fn exchange(
     }
     let search = Search::new(http.body.as_ref(), http.max_body);
     attempt.step(Code::L7Timeout, "no complete body", response.read_body(&mut head, search)).await?;
-    Ok(ProbeResult::new(Code::L7Ok, describe(head.status)))
+    Ok(Answer::Final(ProbeResult::new(Code::L7Ok, describe(head.status))))
 }
 
 struct ResponseReader<S> {

@@ -2,7 +2,9 @@
 
 use std::net::IpAddr;
 
-use healthcheck::{Check, Code, Dns};
+use healthcheck::{Check, Code, Dns, Rdata};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 use crate::server::answer;
 
@@ -123,7 +125,8 @@ async fn a_response_must_match_the_query_and_have_no_error() {
         ),
     ];
     for (name, record, address, answers, code, detail) in cases {
-        let check = Check::Dns(Dns { name: "www.example".to_owned(), record, address });
+        let check =
+            Check::Dns(Dns { name: "www.example".to_owned(), record, expect: address.map(Rdata::Address) });
         let outcome = crate::check(answer(answers).await, check, code).await;
         assert_eq!((outcome.code, outcome.detail.as_str()), (code, detail), "{name}");
     }
@@ -139,15 +142,53 @@ async fn a_compression_loop_in_a_name_is_malformed() {
         vec![answer]
     })
     .await;
-    let check = Check::Dns(Dns { name: "www.example".to_owned(), record: A, address: None });
+    let check = Check::Dns(Dns { name: "www.example".to_owned(), record: A, expect: None });
     assert_eq!(crate::check(target, check, Code::L7Response).await.code, Code::L7Response);
 }
 
 #[tokio::test]
 async fn an_invalid_name_is_not_looked_up() {
     let name = format!("{}.example", "x".repeat(64));
-    let check = Check::Dns(Dns { name, record: A, address: None });
+    let check = Check::Dns(Dns { name, record: A, expect: None });
     let outcome = crate::check(crate::closed_port(), check, Code::L7Response).await;
     assert_eq!(outcome.code, Code::L7Response);
     assert!(outcome.detail.starts_with("cannot ask for the name"), "{}", outcome.detail);
+}
+
+#[tokio::test]
+async fn a_pointer_must_have_the_expected_name() {
+    let server = answer(|query| vec![reply(query, 0, &[(12, b"\x06Router\x07example\x00")])]).await;
+    for (name, code) in [("router.example.", Code::L7Ok), ("switch.example", Code::L7Status)] {
+        let expect = Some(Rdata::Name(name.to_owned()));
+        let check =
+            Check::Dns(Dns { name: "1.2.0.192.in-addr.arpa".to_owned(), record: (12, "PTR"), expect });
+        assert_eq!(crate::check(server, check, code).await.code, code, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_truncated_response_is_requested_again_over_tcp() {
+    let truncated = |query: &[u8]| {
+        let mut answer = reply(query, 0, &[]);
+        answer[2] |= 0x02;
+        vec![answer]
+    };
+    // Another test can have the port for TCP.
+    let (server, listener) = loop {
+        let server = answer(truncated).await;
+        if let Ok(listener) = TcpListener::bind(server).await {
+            break (server, listener);
+        }
+    };
+    tokio::spawn(async move {
+        let (mut connection, _) = listener.accept().await.unwrap();
+        let mut query = vec![0; connection.read_u16().await.unwrap().into()];
+        connection.read_exact(&mut query).await.unwrap();
+        let response = valid_response(&query);
+        connection.write_u16(response.len().try_into().unwrap()).await.unwrap();
+        connection.write_all(&response).await.unwrap();
+    });
+    let expect = Some(Rdata::Address([192, 0, 2, 1].into()));
+    let check = Check::Dns(Dns { name: "www.example".to_owned(), record: A, expect });
+    assert_eq!(crate::check(server, check, Code::L7Ok).await.code, Code::L7Ok);
 }

@@ -49,7 +49,7 @@ proptest! {
         let streams =
             [http(None), http(Some(tls())), Check::Tls(tls()), smtp, exchange(None), exchange(Some(tls()))];
         let udp = Check::Udp(Udp { payload: Vec::new(), reply: Some(contains("no such thing")) });
-        let dns = Check::Dns(Dns { name: "www.example".to_owned(), record: (1, "A"), address: None });
+        let dns = Check::Dns(Dns { name: "www.example".to_owned(), record: (1, "A"), expect: None });
         Runtime::new().unwrap().block_on(async {
             let datagram = sent.clone();
             let datagrams = answer(move |_| vec![datagram.clone()]).await;

@@ -25,6 +25,7 @@ pub(crate) fn http() -> Http {
         statuses: Statuses::default(),
         body: None,
         max_body: 64 * 1024,
+        redirects: 0,
     }
 }
 
@@ -277,6 +278,7 @@ async fn the_request_follows_the_settings() {
                 host: Some("www.example".to_owned()),
                 headers: vec![header("X-A", "1"), header("User-Agent", "me"), header("X-A", "2")],
                 credentials: Some(Credentials {
+                    file: "password".into(),
                     user: "Aladdin".to_owned(),
                     password: "open sesame".to_owned(),
                 }),
@@ -339,4 +341,50 @@ async fn https_checks_the_certificate_and_the_response() {
         let outcome = crate::check(target, check, code).await;
         assert_eq!((outcome.code, outcome.detail.as_str()), (code, detail), "{name}");
     }
+}
+
+#[tokio::test]
+async fn redirections_are_followed_at_the_same_server() {
+    let other = serve(&[Read, Write("HTTP/1.1 200 OK\r\n\r\nready")]).await.port();
+    let server = accept("127.0.0.1:0", move |mut connection| async move {
+        let mut request = vec![0; 1024];
+        let length = connection.read(&mut request).await.unwrap();
+        let request = String::from_utf8_lossy(&request[..length]);
+        let moved = |to: &str| format!("HTTP/1.1 302 Found\r\nLocation: {to}\r\n\r\n");
+        let response = match request.split(' ').nth(1).unwrap() {
+            "/a/relative" => moved("../named#top"),
+            "/named" => moved("http://www.example/final?x=1"),
+            "/final?x=1" if request.contains("Host: www.example\r\n") => {
+                "HTTP/1.1 200 OK\r\n\r\nready".to_owned()
+            }
+            "/port" => moved(&format!("http://www.example:{other}/")),
+            "/loop" => moved("/loop"),
+            "/ftp" => moved("ftp://www.example/"),
+            "/broken" => moved("/missing"),
+            _ => "HTTP/1.1 404 Not Found\r\n\r\n".to_owned(),
+        };
+        connection.write_all(response.as_bytes()).await.unwrap();
+    })
+    .await;
+    let table = [
+        ("/a/relative", 2, Code::L7Ok, "200 OK"),
+        ("/a/relative", 1, Code::L7Status, "more than 1 redirections"),
+        ("/a/relative", 0, Code::L7Status, "body has no \"ready\""),
+        ("/port", 1, Code::L7Ok, "200 OK"),
+        ("/loop", 7, Code::L7Status, "more than 7 redirections"),
+        ("/ftp", 7, Code::L7Response, "cannot follow the redirection to \"ftp://www.example/\""),
+        ("/broken", 7, Code::L7Status, "status 404 Not Found"),
+    ];
+    for (path, redirects, code, detail) in table {
+        let body = Some(Expected::Contains(b"ready".to_vec()));
+        let check = Check::Http(Box::new(Http { path: path.to_owned(), redirects, body, ..http() }));
+        let outcome = crate::check(server, check, code).await;
+        assert_eq!((outcome.code, outcome.detail.as_str()), (code, detail), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn headers_that_clients_accept_are_valid() {
+    const RESPONSE: &str = "HTTP/1.1 200 OK\r\nX-Note: a\r\n b\r\nContent-Length : 0\r\n\r\n";
+    run(&[("folded, and a blank before the colon", &[Read, Write(RESPONSE)], Code::L7Ok, "200 OK")]).await;
 }

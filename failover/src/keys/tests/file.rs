@@ -1,33 +1,31 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
-use crate::keys::{Key, ReadError, read};
+use crate::keys::{ReadError, read};
 
 const GOOD: &str = "auth 1\n1 sha256 secret\n";
 
-/// Reads a file with this content and mode, and returns the numbers of its keys.
-fn keys_of(content: &[u8], mode: u32) -> Result<Vec<u8>, String> {
+/// Reads a file with this content and mode, and returns its length.
+fn length_of(content: &[u8], mode: u32) -> Result<usize, String> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("authkeys");
     fs::write(&path, content).unwrap();
     fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
     let owner = fs::metadata(&path).unwrap().uid();
-    read(&path, owner)
-        .map(|ring| ring.keys().iter().map(Key::number).collect())
-        .map_err(|error| error.to_string())
+    read(&path, owner).map(|bytes| bytes.len()).map_err(|error| error.to_string())
 }
 
 #[test]
 fn a_key_file_with_access_for_others_is_rejected() {
     for mode in [0o600, 0o400, 0o700] {
-        assert_eq!(keys_of(GOOD.as_bytes(), mode), Ok(vec![1]), "{mode:o}");
+        assert_eq!(length_of(GOOD.as_bytes(), mode), Ok(GOOD.len()), "{mode:o}");
     }
     for bit in 0..6 {
         let mode = 0o600 | 1 << bit;
         let expected = format!(
             "its mode is {mode:04o}, so users other than its owner can access it; run `chmod 600` on it"
         );
-        assert_eq!(keys_of(GOOD.as_bytes(), mode), Err(expected));
+        assert_eq!(length_of(GOOD.as_bytes(), mode), Err(expected));
     }
 }
 
@@ -40,16 +38,12 @@ fn a_key_file_of_another_user_is_rejected() {
 }
 
 #[test]
-fn only_a_small_regular_text_file_is_accepted() {
+fn only_a_small_regular_file_is_accepted() {
     let full = [GOOD.as_bytes(), &vec![b'#'; 64 * 1024 - GOOD.len()]].concat();
-    assert_eq!(keys_of(&full, 0o600), Ok(vec![1]));
+    assert_eq!(length_of(&full, 0o600), Ok(full.len()));
     let long = [&full[..], b"#"].concat();
     let expected = "it is larger than 64 KiB, so it does not contain keys; name another file";
-    assert_eq!(keys_of(&long, 0o600), Err(expected.to_owned()));
-
-    let expected = "it is not UTF-8; write the secrets as text, for example in base64";
-    assert_eq!(keys_of(b"auth 1\n1 sha256 \xff", 0o600), Err(expected.to_owned()));
-    assert!(keys_of(b"auth 1", 0o600).unwrap_err().starts_with("line 1: there is no key 1"));
+    assert_eq!(length_of(&long, 0o600), Err(expected.to_owned()));
 
     let directory = tempfile::tempdir().unwrap();
     let owner = fs::metadata(directory.path()).unwrap().uid();

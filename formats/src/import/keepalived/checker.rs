@@ -3,7 +3,7 @@
 use ipvs::Endpoint;
 
 use super::syntax::{Directive, seconds};
-use crate::import::document::Value;
+use crate::document::Value;
 use crate::import::draft::Draft;
 use crate::import::hosts::Hosts;
 use crate::import::monitor::{Monitor, Pace};

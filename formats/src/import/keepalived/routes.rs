@@ -1,7 +1,7 @@
 //! `virtual_routes` and `virtual_rules` become commands in `on_acquire` and `on_release` of the VIP.
 
 use super::syntax::Directive;
-use crate::import::document::Keys;
+use crate::document::Keys;
 use crate::import::draft::Draft;
 
 /// Adds the programs to the `keys` of a VIP, which has these instances.

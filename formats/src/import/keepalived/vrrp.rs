@@ -9,7 +9,7 @@ use nix::unistd::User;
 use super::Director;
 use super::routes;
 use super::syntax::{Directive, seconds};
-use crate::import::document::{Keys, Value};
+use crate::document::{Keys, Value};
 use crate::import::draft::{Draft, Vip};
 use crate::import::hosts::Hosts;
 use crate::import::monitor::{Monitor, Pace, duration};

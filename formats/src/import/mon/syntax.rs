@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::import::document::{Keys, Value};
+use crate::document::{Keys, Value};
 use crate::import::monitor::{duration, from_seconds};
 use crate::import::source::{Location, Source};
 

@@ -29,7 +29,7 @@ pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, Str
         Some(host) => Cow::from(host),
         None => authority(address, if http.tls.is_some() { 443 } else { 80 }).into(),
     };
-    let credentials = http.credentials.as_ref().map(|Credentials { user, password }| {
+    let credentials = http.credentials.as_ref().map(|Credentials { user, password, .. }| {
         format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
     });
     let defaults = [
@@ -61,7 +61,7 @@ fn is_token(text: &str) -> bool {
 }
 
 /// Formats an address for the Host header, which omits the scheme's default port.
-fn authority(address: SocketAddr, default_port: u16) -> String {
+pub(super) fn authority(address: SocketAddr, default_port: u16) -> String {
     match address {
         _ if address.port() != default_port => address.to_string(),
         SocketAddr::V4(address) => address.ip().to_string(),

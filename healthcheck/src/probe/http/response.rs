@@ -11,6 +11,9 @@ const MAX_HEADERS: usize = 100;
 /// The longest line before a chunk. The line is parsed again after each read, so this limits the work per byte.
 const MAX_CHUNK_LINE: usize = 1024;
 
+/// The statuses that clients follow (RFC 9110, section 15.4).
+const REDIRECTIONS: [u16; 5] = [301, 302, 303, 307, 308];
+
 /// Why a response is invalid.
 #[derive(Debug, Error)]
 pub(super) enum ParseError {
@@ -33,6 +36,8 @@ pub(super) struct Head {
     pub(super) body: Body,
     /// Whether the server sends events while the connection lasts (HTML standard, section 9.2, "Server-sent events").
     pub(super) is_event_stream: bool,
+    /// The target of a redirection.
+    pub(super) location: Option<Vec<u8>>,
 }
 
 impl Head {
@@ -40,8 +45,11 @@ impl Head {
     pub(super) fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, ParseError> {
         let mut headers = [const { MaybeUninit::uninit() }; MAX_HEADERS];
         let mut response = Response::new(&mut []);
-        let parsed =
-            ParserConfig::default().parse_response_with_uninit_headers(&mut response, bytes, &mut headers);
+        // Clients accept these headers (RFC 9112, sections 5.1 and 5.2).
+        let parsed = ParserConfig::default()
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .parse_response_with_uninit_headers(&mut response, bytes, &mut headers);
         let length = match parsed {
             Ok(Status::Complete(length)) => length,
             Ok(Status::Partial) if bytes.len() < MAX_HEAD => return Ok(None),
@@ -58,7 +66,10 @@ impl Head {
         };
         let is_event_stream = values(response.headers, "content-type")
             .any(|value| value.to_ascii_lowercase().starts_with(b"text/event-stream"));
-        Ok(Some((Self { status, body, is_event_stream }, length)))
+        let location =
+            values(response.headers, "location").next().filter(|_| REDIRECTIONS.contains(&status.as_u16()));
+        let location = location.map(|value| value.trim_ascii().to_vec());
+        Ok(Some((Self { status, body, is_event_stream, location }, length)))
     }
 
     /// Whether the final response is still to come.

@@ -1,12 +1,19 @@
 //! Writes TOML that people can read.
 
+pub(crate) mod ipvs_keys;
+
 use std::fmt::{self, Display, Formatter};
+use std::path::Path;
+use std::time::Duration;
+
+use failover::Score;
+use failover::cib::Time;
 
 /// The longest line. Longer lists have a line for each element.
 const MAX_WIDTH: usize = 110;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Value {
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Value {
     Text(String),
     Number(i64),
     Boolean(bool),
@@ -32,6 +39,42 @@ impl From<u32> for Value {
     }
 }
 
+impl From<u16> for Value {
+    fn from(number: u16) -> Self {
+        Self::Number(number.into())
+    }
+}
+
+impl From<Duration> for Value {
+    fn from(time: Duration) -> Self {
+        // Seconds are the unit of most other programs.
+        let is_short = time.subsec_nanos() == 0 && time.as_secs() < 3600;
+        Self::Text(if is_short { format!("{}s", time.as_secs()) } else { Time(time).to_string() })
+    }
+}
+
+impl From<Score> for Value {
+    fn from(score: Score) -> Self {
+        match score {
+            Score::INFINITY => "always".into(),
+            Score::NEG_INFINITY => "never".into(),
+            score => Self::Number(score.get().into()),
+        }
+    }
+}
+
+impl From<&Path> for Value {
+    fn from(path: &Path) -> Self {
+        Self::Text(path.display().to_string())
+    }
+}
+
+impl From<Keys> for Value {
+    fn from(keys: Keys) -> Self {
+        Self::Table(keys)
+    }
+}
+
 impl From<bool> for Value {
     fn from(boolean: bool) -> Self {
         Self::Boolean(boolean)
@@ -41,6 +84,13 @@ impl From<bool> for Value {
 impl<V: Into<Self>> FromIterator<V> for Value {
     fn from_iter<I: IntoIterator<Item = V>>(values: I) -> Self {
         Self::List(values.into_iter().map(Into::into).collect())
+    }
+}
+
+impl Value {
+    /// A list of strings.
+    pub(crate) fn texts(items: impl IntoIterator<Item = impl ToString>) -> Self {
+        items.into_iter().map(|item| item.to_string()).collect()
     }
 }
 
@@ -58,6 +108,7 @@ impl Display for Value {
                 }
                 f.write_str("]")
             }
+            Self::Table(keys) if keys.is_empty() => f.write_str("{}"),
             Self::Table(keys) => {
                 f.write_str("{")?;
                 for (index, (key, value)) in keys.0.iter().enumerate() {
@@ -99,16 +150,63 @@ impl Display for Key<'_> {
 }
 
 /// Keys with values, in the order in which they were set.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Keys(Vec<(String, Value)>);
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Keys(Vec<(String, Value)>);
+
+impl<K: AsRef<str>, V: Into<Value>> FromIterator<(K, V)> for Keys {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
+        let mut keys = Self::default();
+        for (key, value) in pairs {
+            keys.set(key.as_ref(), value);
+        }
+        keys
+    }
+}
 
 impl Keys {
-    pub(super) fn set(&mut self, key: &str, value: impl Into<Value>) {
-        self.0.push((key.to_owned(), value.into()));
+    /// Adds a key, or replaces its value.
+    pub(crate) fn set(&mut self, key: &str, value: impl Into<Value>) {
+        match self.0.iter_mut().find(|(known, _)| known == key) {
+            Some((_, old)) => *old = value.into(),
+            None => self.0.push((key.to_owned(), value.into())),
+        }
+    }
+
+    #[must_use]
+    pub(crate) fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
+        self.set(key, value);
+        self
+    }
+
+    #[must_use]
+    pub(crate) fn with_some(mut self, key: &str, value: Option<impl Into<Value>>) -> Self {
+        self.set_if_some(key, value);
+        self
+    }
+
+    /// Sets what a monitor sends, as text if that is possible.
+    #[must_use]
+    pub(crate) fn with_payload(self, bytes: &[u8]) -> Self {
+        match str::from_utf8(bytes) {
+            Ok("") => self,
+            Ok(text) if !text.contains('\0') => self.with("send", text),
+            _ => self.with(
+                "send_hex",
+                bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" "),
+            ),
+        }
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&Value> {
+        self.iter().find(|(known, _)| *known == key).map(|(_, value)| value)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
+        self.0.iter().map(|(key, value)| (key.as_str(), value))
     }
 
     /// Sets a key unless it has the default value.
-    pub(super) fn set_unless_default<V: Into<Value> + PartialEq>(
+    pub(crate) fn set_unless_default<V: Into<Value> + PartialEq>(
         &mut self,
         key: &str,
         value: V,
@@ -120,37 +218,43 @@ impl Keys {
     }
 
     /// Sets a key if there is a value.
-    pub(super) fn set_if_some(&mut self, key: &str, value: Option<impl Into<Value>>) {
+    pub(crate) fn set_if_some(&mut self, key: &str, value: Option<impl Into<Value>>) {
         if let Some(value) = value {
             self.set(key, value);
         }
     }
 
-    pub(super) fn extend(&mut self, other: &Self) {
-        self.0.extend_from_slice(&other.0);
+    pub(crate) fn extend(&mut self, other: &Self) {
+        for (key, value) in other.iter() {
+            self.set(key, value.clone());
+        }
     }
 
-    pub(super) fn has(&self, key: &str) -> bool {
-        self.0.iter().any(|(known, _)| known == key)
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.get(key).is_some()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
 /// A table with a header, such as `[cluster]` or `[[service]]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Section {
-    pub(super) header: &'static str,
+pub(crate) struct Section {
+    pub(crate) header: &'static str,
     /// Lines above the header.
-    pub(super) comments: Vec<String>,
-    pub(super) keys: Keys,
+    pub(crate) comments: Vec<String>,
+    pub(crate) keys: Keys,
 }
 
 impl Section {
-    pub(super) fn new(header: &'static str, comments: &[String]) -> Self {
+    pub(crate) fn new(header: &'static str, comments: &[String]) -> Self {
         Self { header, comments: comments.to_owned(), keys: Keys::default() }
+    }
+
+    pub(crate) fn of(header: &'static str, keys: Keys) -> Self {
+        Self { header, comments: Vec::new(), keys }
     }
 }
 
@@ -183,7 +287,7 @@ fn has_several_tables(values: &[Value]) -> bool {
 }
 
 /// A comment in lines of bounded length.
-pub(super) struct Comment<'a>(pub(super) &'a str);
+pub(crate) struct Comment<'a>(pub(crate) &'a str);
 
 impl Display for Comment<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

@@ -1,0 +1,97 @@
+//! The text of the files that people write, in the encodings in which editors save them.
+//!
+//! A byte that is not UTF-8 becomes a character of a private use area. So a comment can have any encoding, and a value can get its
+//! bytes back.
+
+use std::borrow::Cow;
+
+/// The character for the byte 0. Only those from 0x80 on are used.
+const RAW_BYTES: u32 = 0x10_FF00;
+
+/// Reads UTF-8 or UTF-16 without the byte-order mark. Lines end as [`str::lines`] expects.
+#[must_use]
+pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
+    let text = match bytes {
+        [0xFF, 0xFE, rest @ ..] => from_utf16(rest, u16::from_le_bytes).into(),
+        [0xFE, 0xFF, rest @ ..] => from_utf16(rest, u16::from_be_bytes).into(),
+        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => from_bytes(rest),
+    };
+    if text.contains('\r') && !text.contains('\n') { text.replace('\r', "\n").into() } else { text }
+}
+
+fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
+    let units = bytes.chunks(2).map(|pair| pair.try_into().map_or(0xFFFD, unit));
+    char::decode_utf16(units).map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+}
+
+/// Reads UTF-8, and keeps all other bytes.
+#[must_use]
+pub fn from_bytes(bytes: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = str::from_utf8(bytes) {
+        return text.into();
+    }
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().filter_map(|byte| char::from_u32(RAW_BYTES + u32::from(*byte))));
+    }
+    text.into()
+}
+
+fn raw_byte(character: char) -> Option<u8> {
+    u8::try_from(u32::from(character).checked_sub(RAW_BYTES)?).ok().filter(|byte| !byte.is_ascii())
+}
+
+/// Whether a character stands for a byte that is not UTF-8.
+#[must_use]
+pub fn is_raw(character: char) -> bool {
+    raw_byte(character).is_some()
+}
+
+/// The inverse of [`from_bytes`].
+#[must_use]
+pub fn to_bytes(text: &str) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(text.len());
+    for character in text.chars() {
+        match raw_byte(character) {
+            Some(byte) => bytes.push(byte),
+            None => bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
+        }
+    }
+    bytes
+}
+
+/// The text for people. Bytes that are not UTF-8 count as Latin-1, the most frequent other encoding.
+#[must_use]
+pub fn readable(text: &str) -> String {
+    text.chars().map(|character| raw_byte(character).map_or(character, char::from)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_encodings_have_the_same_text() {
+        let text = "pr\u{ea}t\n\u{1f600}\n";
+        let marked = format!("\u{feff}{text}");
+        let files = [
+            text.as_bytes().to_vec(),
+            marked.as_bytes().to_vec(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            text.replace('\n', "\r").into_bytes(),
+        ];
+        for file in files {
+            assert_eq!(decode(&file), text, "{file:x?}");
+        }
+    }
+
+    #[test]
+    fn other_bytes_are_kept() {
+        let bytes = b"Pr\xeat \xc3\xa9 \xff";
+        let text = decode(bytes);
+        assert_eq!(to_bytes(&text), bytes);
+        assert_eq!(readable(&text), "Pr\u{ea}t \u{e9} \u{ff}");
+    }
+}

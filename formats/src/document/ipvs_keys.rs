@@ -1,0 +1,60 @@
+//! The settings of IPVS as keys of `lvsd.toml`.
+
+use ipvs::{Encapsulation, Forward, GreChecksum, GueChecksum, Netmask, Timeouts};
+
+use super::{Keys, Value};
+
+pub(crate) fn scheduling(keys: &mut Keys, settings: &ipvs::Service) {
+    keys.set("scheduler", settings.scheduler.as_str());
+    let flags = settings.flag_names();
+    if !flags.is_empty() {
+        keys.set("flags", flags.into_iter().collect::<Value>());
+    }
+    if let Some(persistence) = &settings.persistence {
+        keys.set("persistent", format!("{}s", persistence.timeout.as_seconds()));
+        keys.set_if_some("engine", persistence.engine.as_ref().map(ipvs::EngineName::as_str));
+        match settings.netmask {
+            Netmask::Host => {}
+            Netmask::V4(mask) => keys.set("netmask", mask.to_string()),
+            Netmask::V6(prefix) => keys.set("netmask", u32::from(prefix)),
+        }
+    }
+    keys.set_if_some("one_packet", settings.one_packet.then_some(true));
+}
+
+pub(crate) fn forwarding(keys: &mut Keys, forward: Forward) {
+    let method = match forward {
+        Forward::Masquerade => "nat",
+        Forward::Tunnel(_) => "tun",
+        Forward::Route | Forward::Local | Forward::Bypass => "dr",
+    };
+    keys.set("forward", method);
+    let mut tunnel = Keys::default();
+    match forward {
+        Forward::Tunnel(Encapsulation::Gue { port, checksum }) => {
+            tunnel.set("type", "gue");
+            tunnel.set("port", u32::from(port.get()));
+            tunnel.set_if_some(
+                "checksum",
+                match checksum {
+                    GueChecksum::None => None,
+                    GueChecksum::Full => Some("full"),
+                    GueChecksum::Remote => Some("remote"),
+                },
+            );
+        }
+        Forward::Tunnel(Encapsulation::Gre { checksum }) => {
+            tunnel.set("type", "gre");
+            tunnel.set_if_some("checksum", (checksum == GreChecksum::Full).then_some("full"));
+        }
+        _ => return,
+    }
+    keys.set("tunnel", Value::Table(tunnel));
+}
+
+/// Sets the keys of `[host]`. A timeout of 0 stays as the kernel has it.
+pub(crate) fn timeouts(keys: &mut Keys, Timeouts { tcp, tcp_fin, udp }: Timeouts) {
+    for (key, seconds) in [("tcp_timeout", tcp), ("tcp_fin_timeout", tcp_fin), ("udp_timeout", udp)] {
+        keys.set_if_some(key, (seconds != 0).then(|| format!("{seconds}s")));
+    }
+}

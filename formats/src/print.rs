@@ -1,0 +1,310 @@
+//! Writes a configuration as `lvsd.toml`, with all defaults. Each service has its own list of realservers.
+
+mod monitor;
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use config::{
+    Action, After, Alert, Cluster, Compare, Config, Dependency, Fallback, Host, Name, Program, Realserver,
+    Role, RoutedVip, Snat, StatusPage, TieBreak, Traffic, Vip, VipProgram, VirtualService, port_text,
+};
+use healthcheck::{MinServing, OnFailure};
+use ipvs::{Family, Forward, ServiceId};
+
+use crate::document::ipvs_keys::{forwarding, scheduling, timeouts};
+use crate::document::{Keys, Section, Value};
+use monitor::{credentials, monitors};
+
+#[must_use]
+pub fn print(config: &Config) -> String {
+    let is_cluster = config.cluster.is_some();
+    let tables = config.cluster.iter().map(|it| ("[cluster]", cluster(it)));
+    let tables = tables
+        .chain(config.vips.iter().map(|it| ("[[vip]]", vip(it, is_cluster))))
+        .chain(config.routed_vips.iter().map(|it| ("[[vip]]", routed_vip(it))))
+        .chain(config.services.iter().map(|it| ("[[service]]", service(it, config))))
+        .chain(config.alerts.iter().map(|it| ("[[alert]]", alert(it))))
+        .chain(config.downtime_log.as_deref().map(|log| ("[downtime]", Keys::default().with("log", log))))
+        .chain([("[host]", host(&config.host))])
+        .chain(is_cluster.then(|| ("[sync]", Keys::default().with("enabled", config.syncs_connections()))))
+        .chain(config.status.iter().map(|it| ("[status]", status(it))));
+    let mut text = String::new();
+    for (header, keys) in tables.filter(|(_, keys)| !keys.is_empty()) {
+        // Writing to a string does not fail.
+        let _ = writeln!(text, "{}", Section::of(header, keys));
+    }
+    text.pop();
+    text
+}
+
+// The patterns name all fields, so that the compiler reports a new one.
+
+fn cluster(cluster: &Cluster) -> Keys {
+    let Cluster {
+        name,
+        nodes,
+        port,
+        keys,
+        keepalive,
+        warntime,
+        deadtime,
+        initdead,
+        policy,
+        tie_break,
+        ping,
+        monitors: own,
+    } = cluster;
+    let nodes = nodes.iter().map(|node| {
+        named(&node.name).with("links", Value::texts(&node.links)).with("role", Role::name(node.role))
+    });
+    let ping = ping.as_ref().map(|config::Ping { hosts, dampen, multiplier }| {
+        Keys::default()
+            .with("hosts", Value::texts(hosts))
+            .with("dampen", *dampen)
+            .with("multiplier", *multiplier)
+    });
+    named(name)
+        .with("nodes", nodes.collect::<Value>())
+        .with("port", *port)
+        .with("keys", keys.as_path())
+        .with("keepalive", *keepalive)
+        .with("warntime", *warntime)
+        .with("deadtime", *deadtime)
+        .with("initdead", *initdead)
+        .with("no_quorum_policy", policy.name())
+        .with_some("tie_break", tie_break.map(|TieBreak::Ping| "ping"))
+        .with_some("ping", ping)
+        .with_some("monitor", (!own.is_empty()).then(|| monitors(own)))
+}
+
+fn named(name: &Name) -> Keys {
+    Keys::default().with("name", name.as_str())
+}
+
+fn list(values: impl IntoIterator<Item = impl Into<Value>>) -> Option<Value> {
+    let mut values = values.into_iter().peekable();
+    values.peek().is_some().then(|| values.collect())
+}
+
+fn vip(vip: &Vip, is_cluster: bool) -> Keys {
+    let Vip {
+        name,
+        addresses,
+        interface,
+        prefer,
+        stickiness,
+        migration_threshold,
+        failure_timeout,
+        preempt_delay,
+        snat,
+        on_acquire,
+        on_release,
+    } = vip;
+    // Without `to`, a rule has an address of each family.
+    let snat = snat.iter().map(|Snat { traffic, to }| {
+        self::traffic(traffic).with_some("to", to.first().filter(|_| to.len() == 1).map(ToString::to_string))
+    });
+    let keys = named(name)
+        .with("addresses", Value::texts(addresses))
+        .with("interface", interface.as_str())
+        .with_some("snat", list(snat));
+    if !is_cluster {
+        return keys;
+    }
+    let hook =
+        |VipProgram { program, timeout }: &VipProgram| self::program(program).with("timeout", *timeout);
+    let prefer: Keys = prefer.iter().map(|(node, score)| (node.as_str(), *score)).collect();
+    keys.with("prefer", prefer)
+        .with("stickiness", *stickiness)
+        .with("preempt_delay", *preempt_delay)
+        .with("migration_threshold", *migration_threshold)
+        .with("failure_timeout", *failure_timeout)
+        .with_some("on_acquire", on_acquire.as_ref().map(hook))
+        .with_some("on_release", on_release.as_ref().map(hook))
+}
+
+fn routed_vip(RoutedVip { name, addresses, withdraw_delay }: &RoutedVip) -> Keys {
+    named(name)
+        .with("routed", true)
+        .with("addresses", Value::texts(addresses))
+        .with("withdraw_delay", *withdraw_delay)
+}
+
+fn traffic(Traffic { out, source, destination, protocol, ports }: &Traffic) -> Keys {
+    let port = |range: &std::ops::RangeInclusive<u16>| {
+        if range.start() == range.end() { Value::from(*range.start()) } else { port_text(range).into() }
+    };
+    Keys::default()
+        .with_some("out", out.as_ref().map(config::Interface::as_str))
+        .with_some("source", source.map(|it| it.to_string()))
+        .with_some("destination", destination.map(|it| it.to_string()))
+        .with_some("protocol", protocol.map(config::Carried::name))
+        .with_some("port", list(ports.iter().map(port)))
+}
+
+fn program(Program { path, arguments, user }: &Program) -> Keys {
+    Keys::default()
+        .with("run", path.as_path())
+        .with("args", Value::texts(arguments))
+        .with_some("user", user.as_ref().map(|user| user.name.as_str()))
+}
+
+fn service(service: &VirtualService, config: &Config) -> Keys {
+    let VirtualService {
+        name,
+        ids,
+        definition,
+        realservers,
+        drain_timeout,
+        monitors: common,
+        policy,
+        fallback,
+        depends,
+        source_nat,
+        group: _,
+        is_discovered: _,
+        one_packet_obstacle: _,
+    } = service;
+    let mut keys = named(name);
+    keys.extend(&address(ids, config));
+    if !ids.is_empty() {
+        scheduling(&mut keys, definition);
+        keys.set("flags", Value::texts(definition.flag_names()));
+        keys.set("source_nat", *source_nat);
+    }
+    let expiry = |time: Option<Duration>| time.map_or_else(|| "never".into(), Value::from);
+    let min_serving = match policy.min_serving {
+        MinServing::Count(count) => Value::from(count),
+        MinServing::Percent(percent) => format!("{percent}%").into(),
+    };
+    let depends = depends.iter().map(|dependency| match dependency {
+        Dependency::Service(name) => name.to_string(),
+        Dependency::Ping(address) => format!("ping {address}"),
+    });
+    keys.with("drain_timeout", *drain_timeout)
+        .with("monitor", monitors(common))
+        .with("on_failure", if policy.on_failure == OnFailure::Quiesce { "quiesce" } else { "remove" })
+        .with("expire_after", expiry(policy.expiry.removed))
+        .with("expire_quiesced_after", expiry(policy.expiry.quiesced))
+        .with("min_serving", min_serving)
+        .with_some("slow_start", policy.slow_start)
+        .with_some("fallback", fallback.map(self::fallback))
+        .with_some("depends", list(depends))
+        .with("realservers", realservers.iter().map(|it| realserver(it, !ids.is_empty())).collect::<Value>())
+}
+
+fn address(ids: &[ServiceId], config: &Config) -> Keys {
+    let keys = Keys::default();
+    match ids {
+        [] => keys.with("address", "none"),
+        [ServiceId::Mark { mark, family }, ..] => keys
+            .with("fwmark", mark.get())
+            .with("family", if *family == Family::V6 { "ipv6" } else { "ipv4" }),
+        [ServiceId::Address { protocol, endpoint }, others @ ..] => {
+            let address = endpoint.address();
+            let owned = config.vips.iter().filter(|vip| vip.addresses.iter().any(|it| it.addr() == address));
+            let routed = config.routed_vips.iter().filter(|vip| vip.addresses.contains(&address));
+            let mut vips = owned.map(|vip| &vip.name).chain(routed.map(|vip| &vip.name));
+            let keys = match vips.next().filter(|_| !others.is_empty()) {
+                Some(vip) => keys.with("vip", vip.as_str()),
+                None => keys.with("address", address.to_string()),
+            };
+            keys.with("port", endpoint.port()).with("protocol", protocol.name())
+        }
+    }
+}
+
+fn realserver(realserver: &Realserver, is_in_table: bool) -> Keys {
+    let Realserver { name, endpoint, destination, monitors: own, priority: _ } = realserver;
+    // The default name can have colons, which `name` cannot. It has the port if the table has one.
+    let (written, address) = (Name::new(name.as_str()), endpoint.address().to_string());
+    let has_port = if written.is_some() { endpoint.port() != 0 } else { name.as_str() != address };
+    let mut keys = Keys::default()
+        .with_some("name", written.map(|name| name.to_string()))
+        .with("address", address)
+        .with_some("port", has_port.then_some(endpoint.port()))
+        .with("weight", destination.weight.get());
+    if is_in_table {
+        forwarding(&mut keys, destination.forward);
+        keys.set("upper_threshold", destination.thresholds.upper());
+        keys.set("lower_threshold", destination.thresholds.lower());
+    }
+    keys.with_some("monitor", own.as_deref().map(monitors))
+}
+
+fn fallback(Fallback { endpoint, destination }: Fallback) -> Keys {
+    let mut keys = Keys::default()
+        .with("address", endpoint.address().to_string())
+        .with_some("port", Some(endpoint.port()).filter(|port| *port != 0));
+    let is_local =
+        endpoint.address().is_loopback() && matches!(destination.forward, Forward::Route | Forward::Local);
+    if !is_local {
+        forwarding(&mut keys, destination.forward);
+    }
+    keys
+}
+
+fn alert(alert: &Alert) -> Keys {
+    let Alert {
+        on,
+        action,
+        services,
+        after,
+        every,
+        compare,
+        limit,
+        period,
+        up_after,
+        always_up,
+        append_every,
+    } = alert;
+    let mut keys = Keys::default().with("on", on.iter().map(|occasion| occasion.name()).collect::<Value>());
+    keys.extend(&match action {
+        Action::Program(run) => program(run).with("append_every", *append_every),
+        Action::Webhook(url) => Keys::default().with("webhook", url.as_str()),
+        Action::Mail(config::Mail { to, from, server }) => Keys::default()
+            .with("mail", Value::texts(to))
+            .with_some("from", from.as_ref().map(ToString::to_string))
+            .with("smtp", server.as_str()),
+    });
+    let after = match *after {
+        After::Failures(count) => Value::from(count),
+        After::Time(time) => time.into(),
+        After::FailuresWithin(count, time) => {
+            Keys::default().with("count", count).with("within", time).into()
+        }
+    };
+    let compare = match compare {
+        Compare::Summary => "summary",
+        Compare::Detail => "detail",
+        Compare::Nothing => "nothing",
+    };
+    keys.with_some("services", services.as_ref().map(Value::texts))
+        .with("after", after)
+        .with_some("every", *every)
+        .with("compare", compare)
+        .with_some("limit", limit.map(std::num::NonZeroU32::get))
+        .with("period", period.to_string())
+        .with("up_after", *up_after)
+        .with("always_up", *always_up)
+}
+
+/// The defaults of these keys depend on the services and on the kernel.
+fn host(Host { ip_forward, send_redirects, masquerade, conn_reuse_mode, timeouts: times }: &Host) -> Keys {
+    let mut keys = Keys::default()
+        .with_some("ip_forward", *ip_forward)
+        .with_some("send_redirects", *send_redirects)
+        .with_some("masquerade", list(masquerade.iter().map(traffic)))
+        .with_some("conn_reuse_mode", *conn_reuse_mode);
+    timeouts(&mut keys, *times);
+    keys
+}
+
+fn status(StatusPage { listen, certificate, credentials: access }: &StatusPage) -> Keys {
+    let keys = Keys::default()
+        .with("listen", listen.to_string())
+        .with_some("certificate", certificate.as_ref().map(|files| files.certificate.as_path()))
+        .with_some("key", certificate.as_ref().map(|files| files.key.as_path()));
+    credentials(keys, access.as_ref())
+}

@@ -1,0 +1,52 @@
+//! Files with a realserver in each line.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::net::SocketAddr;
+use std::path::Path;
+
+use crate::config::{Server, text};
+
+/// A hundred thousand IPv6 addresses with ports take less.
+const MAX_BYTES: u64 = 8 * 1024 * 1024;
+
+/// How much of a line an error shows.
+const MAX_SHOWN: usize = 80;
+
+/// Why a file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("it has more than 8 MiB")]
+    TooLarge,
+    #[error("it has no realservers")]
+    Empty,
+    #[error("line {0} is not an address: {1:?}")]
+    Line(usize, String),
+}
+
+pub fn read(path: &Path) -> Result<Vec<Server>, Error> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
+        return Err(Error::TooLarge);
+    }
+    parse(&text::decode(&bytes))
+}
+
+/// Parses a realserver in each line: `192.0.2.10`, `192.0.2.10:80` or `[2001:db8::10]:80`. Comments begin with `#`.
+pub(super) fn parse(text: &str) -> Result<Vec<Server>, Error> {
+    let mut servers = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let line = line.split('#').next().unwrap_or_default().trim();
+        if line.is_empty() {
+            continue;
+        }
+        let with_port =
+            || line.parse().map(|address: SocketAddr| Server::new(address.ip(), Some(address.port())));
+        let server = line.parse().map(|address| Server::new(address, None)).or_else(|_| with_port());
+        let shown = || text::readable(line).chars().take(MAX_SHOWN).collect();
+        servers.push(server.map_err(|_| Error::Line(number, shown()))?);
+    }
+    if servers.is_empty() { Err(Error::Empty) } else { Ok(servers) }
+}

@@ -1,0 +1,56 @@
+//! `lvsd check --print`.
+
+use std::path::Path;
+use std::process::Command;
+
+use lvsd::config::Config;
+
+use super::{root, toml_files};
+
+fn print(file: &Path) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_lvsd")).args(["check", "--print"]).arg(file).output();
+    let output = output.expect("lvsd runs");
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).expect("UTF-8")
+}
+
+/// Removes what tells only how a file was written.
+fn meaning(mut config: Config) -> Config {
+    for service in &mut config.services {
+        service.group = service.name.clone();
+        service.is_discovered = false;
+        service.one_packet_obstacle = None;
+    }
+    let sync = Some(config.syncs_connections());
+    Config { sync, text: Vec::new(), discovered: [].into(), program_warnings: Vec::new(), ..config }
+}
+
+#[test]
+fn the_output_means_the_same_as_the_file() {
+    for path in
+        ["tests/config/good", "configs"].iter().flat_map(|directory| toml_files(&root().join(directory)))
+    {
+        let config = Config::load(&path).unwrap();
+        if !config.discovered.is_empty() {
+            continue;
+        }
+        let text = print(&path);
+        let printed = Config::parse(&path, text.as_bytes()).unwrap_or_else(|report| panic!("{report}"));
+        assert_eq!(formats::print::print(&printed), text, "{}", path.display());
+        // The output also has the variables that lvsd adds for programs.
+        if text.contains("MON_GROUP") {
+            continue;
+        }
+        let (printed, config) = (format!("{:#?}", meaning(printed)), format!("{:#?}", meaning(config)));
+        let difference = printed.lines().zip(config.lines()).find(|(a, b)| a != b);
+        assert_eq!(difference, None, "{}:\n{text}", path.display());
+    }
+}
+
+#[test]
+fn the_output_has_the_defaults() {
+    let text = print(&root().join("tests/config/good/checks-only.toml"));
+    for default in ["timeout = \"3s\"", "rise = 2, fall = 3", "= \"remove\"", "weight = 1"] {
+        assert!(text.contains(default), "{default}: {text}");
+    }
+}

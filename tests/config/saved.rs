@@ -1,0 +1,85 @@
+//! Files as people save and type them.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+const SERVICE: &str =
+    "[[service]]\nname = \"web\"\naddress = \"192.0.2.1\"\nport = 80\nforward = \"nat\"\nmonitor = \"tcp\"\n";
+
+/// Runs `lvsd check` on the first file. Returns whether it is valid, and all output.
+fn check(files: &[(&str, &[u8])]) -> (bool, String) {
+    let directory = tempfile::tempdir().expect("a directory");
+    for (name, bytes) in files {
+        let path = directory.path().join(name);
+        fs::write(&path, bytes).expect("a writable file");
+        fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("an own file");
+    }
+    let output = super::check(directory.path(), "f");
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+/// The text with a byte-order mark in UTF-8 and UTF-16, and after a comment in Latin-1.
+fn encodings(text: &str) -> [Vec<u8>; 3] {
+    let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    [marked.into_bytes(), utf16, [b"# caf\xe9\n", text.as_bytes()].concat()]
+}
+
+#[test]
+fn all_files_can_have_any_encoding() {
+    let node =
+        |number| format!("{{ name = \"n{number}\", links = [\"10.0.0.{number}\", \"10.1.0.{number}\"] }}");
+    let cluster = format!("[cluster]\nname = \"c\"\nnodes = [{}]\n", [1, 2, 3].map(node).join(", "));
+    let config = encodings(&format!("{cluster}{SERVICE}realservers = [{{ file = \"list\" }}]\n"));
+    let list = encodings("192.0.2.10\n192.0.2.11\n");
+    let keys = encodings("auth 1\n1 sha256 0123456789abcdef0123456789abcdef\n");
+    for ((config, list), keys) in config.iter().zip(&list).zip(&keys) {
+        let result = check(&[("f", config), ("list", list), ("authkeys", keys)]);
+        assert_eq!(result, (true, "f: 1 service, 2 realservers\n".to_owned()));
+    }
+    let (is_valid, output) =
+        check(&[("f", &config[0]), ("list", &list[0]), ("authkeys", b"auth 1\n1 sha256 \xff")]);
+    assert!(!is_valid && output.contains("it is not UTF-8"), "{output}");
+}
+
+#[test]
+fn a_list_that_cannot_be_used_is_an_error_with_its_reason() {
+    let config = format!("{SERVICE}realservers = [{{ file = \"list\" }}]\n");
+    let table: [(&str, &[u8], &str); 3] = [
+        ("list", b"192.0.2.10\n192.0.2.2211\n", "list:2: \"192.0.2.2211\" is not an address\n    help: "),
+        ("list", b"# none\n", "list: it has no realservers\n    help: "),
+        ("other", b"", "list: cannot read the file: No such file or directory"),
+    ];
+    for (name, list, message) in table {
+        let (is_valid, output) = check(&[("f", config.as_bytes()), (name, list)]);
+        assert!(!is_valid && output.contains(message), "{output}");
+    }
+}
+
+#[test]
+fn messages_name_the_cause_of_usual_mistakes() {
+    let table = [
+        ("fallback = 192.0.2.30", "then it stands in quotes: \"192.0.2.30\""),
+        ("source_nat = True", "help: write true"),
+        ("source_nat = off", "help: write false"),
+        ("scheduler = \u{201c}rr\u{201d}", "typographic quotes"),
+        ("scheduler =\u{a0}\"rr\"", "no-break space"),
+        ("fallback = \"web9\"", "a fallback needs an address"),
+        ("lb_algo = \"rr\"", "lvsd has `scheduler` for this"),
+        ("interval = \"1s\"", "it belongs to a monitor"),
+        ("[[alert]]\nmail = \"a@example.com\"\nafter = \"3\"", "write after = 3 for so many failed checks"),
+        ("[status]\nlisten = \"::1:8694\"", "write \"[::1]:8694\""),
+        (
+            "[[pool]]\nname = \"p\"\nrealservers = [\"192.0.2.220-225\"]",
+            "\"192.0.2.220-225\" is not an address",
+        ),
+        ("[[pool]]\nname = \"p\"\nrealservers = [\"192.0.2.22O\"]", "\"192.0.2.22O\" is not an address"),
+        ("min_serving = 50", "checks can remove none of them; did you mean \"50%\"?"),
+    ];
+    for (line, message) in table {
+        let config = format!("{SERVICE}realservers = [\"192.0.2.10\", \"192.0.2.11\"]\n{line}\n");
+        let (is_valid, output) = check(&[("f", config.as_bytes())]);
+        assert!(output.contains(message), "{line}: {output}");
+        assert_eq!(is_valid, line.starts_with("min_serving"), "{output}");
+    }
+}
