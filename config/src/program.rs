@@ -2,11 +2,14 @@
 
 mod access;
 
+use std::cell::RefCell;
+use std::collections::hash_map::Entry;
 use std::path::{Path, PathBuf};
 
 use healthcheck::User;
 use healthcheck::child::{LAUNCHERS, can_change_user};
 use nix::unistd::{self, geteuid};
+use rustc_hash::FxHashMap;
 
 use crate::files::{Directory, mode};
 use crate::names;
@@ -73,7 +76,7 @@ fn find_user(name: &str) -> nix::Result<Option<User>> {
 }
 
 /// A program that can be run.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Runnable {
     path: PathBuf,
     /// As in [`Program`].
@@ -89,6 +92,27 @@ impl Runnable {
             problems.warn(at.span, warning);
         }
         (path, user)
+    }
+}
+
+/// The programs of a file that can be run, by their text and named user. Thousands of monitors can have the same one, and each check
+/// takes many system calls.
+#[derive(Default)]
+pub(crate) struct ProgramCache(RefCell<FxHashMap<(String, Option<User>), Runnable>>);
+
+impl ProgramCache {
+    /// As [`Directory::program`].
+    pub(crate) fn get(
+        &self,
+        directory: Directory<'_>,
+        text: &str,
+        named: Option<&User>,
+        help: &'static str,
+    ) -> Result<Runnable, Fault> {
+        match self.0.borrow_mut().entry((text.to_owned(), named.cloned())) {
+            Entry::Occupied(known) => Ok(known.get().clone()),
+            Entry::Vacant(new) => Ok(new.insert(directory.program(text, named, help)?).clone()),
+        }
     }
 }
 

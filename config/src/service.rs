@@ -162,13 +162,13 @@ impl VirtualService {
         }
         let count = self.realservers.len();
         if let MinServing::Count(minimum) = self.policy.min_serving
-            && minimum as usize > count
+            && minimum as usize >= count.max(2)
             && !self.is_discovered
         {
             let percent =
                 if minimum <= 100 { format!("; did you mean \"{minimum}%\"?") } else { String::new() };
             warnings.push(format!(
-                "min_serving = {minimum} is more than its {count} realservers, so checks can remove none of them{percent}"
+                "min_serving = {minimum} is not below the number of its realservers, {count}, so checks can remove none of them{percent}"
             ));
         }
         if let Some(endpoint) = self.one_packet_obstacle {

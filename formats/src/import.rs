@@ -1,19 +1,24 @@
 //! Converts the configurations of other programs to `lvsd.toml`.
 //!
-//! The reader of each format adds what lvsd supports to a draft, which becomes the file. The rest becomes notes with the place and an
-//! alternative.
+//! Each file becomes a tree of directives, which remember whether they were read. The reader of its format adds what lvsd supports to a
+//! draft, which becomes the file. Whatever it has not read becomes a note with the place and an alternative.
 
 mod cib;
+mod directive;
 mod draft;
 mod heartbeat;
-mod hosts;
 mod ipvsadm;
 mod keepalived;
 mod ldirectord;
+mod machine;
 mod mail;
 mod mon;
 mod monitor;
+mod pattern;
+mod programs;
 mod source;
+mod unread;
+mod words;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -22,7 +27,7 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 
 use draft::{Draft, Node};
-use hosts::Hosts;
+use machine::Machine;
 use source::Source;
 
 pub use source::{Error, Note};
@@ -35,7 +40,7 @@ pub enum Format {
     Keepalived,
     /// `ha.cf`, `haresources` and `authkeys`, and `ldirectord.cf`.
     Heartbeat,
-    /// `cib.xml` of Heartbeat 2 or Pacemaker.
+    /// `cib.xml` of Heartbeat 2 or Pacemaker, and `ldirectord.cf`.
     Cib,
     /// `mon.cf`, and the output of `ipvsadm -Sn`.
     Mon,
@@ -79,42 +84,43 @@ pub fn convert_text(format: Format, name: &str, text: &str, options: Options) ->
 
 fn convert_sources(format: Format, sources: &[Source], options: Options) -> Result<Converted, Error> {
     let Options { nodes, witnesses, ping_hosts, hosts, offline } = options;
-    let node = |is_witness| move |(name, links)| Node { name, links, is_witness };
+    let node =
+        |is_witness| move |(name, links): (String, _)| Node { name: name.to_lowercase(), links, is_witness };
     let mut draft = Draft {
         nodes: nodes.into_iter().map(node(false)).chain(witnesses.into_iter().map(node(true))).collect(),
         ping_hosts,
         ..Draft::default()
     };
-    let hosts = Hosts::new(hosts, offline);
+    let machine = Machine::new(hosts, offline);
     match format {
-        Format::Ipvsadm => ipvsadm::read(sources, &hosts, &mut draft),
-        Format::Ldirectord => ldirectord::read(sources, &hosts, &mut draft),
-        Format::Keepalived => keepalived::read(sources, &hosts, &mut draft)?,
-        Format::Heartbeat => heartbeat::read(sources, &hosts, &mut draft)?,
-        Format::Cib => cib::read(sources, &mut draft)?,
-        Format::Mon => mon::read(sources, &hosts, &mut draft),
+        Format::Ipvsadm => ipvsadm::read(sources, &machine, &mut draft)?,
+        Format::Ldirectord => ldirectord::read(sources, &machine, &mut draft),
+        Format::Keepalived => keepalived::read(sources, &machine, &mut draft)?,
+        Format::Heartbeat => heartbeat::read(sources, &machine, &mut draft)?,
+        Format::Cib => cib::read(sources, &machine, &mut draft)?,
+        Format::Mon => mon::read(sources, &machine, &mut draft)?,
     }
-    if let Some(first) = sources.first() {
-        if draft.services.is_empty() && draft.vips.is_empty() {
-            return Err(match draft.notes.into_iter().next() {
-                Some(Note { at, setting, advice }) => Error {
-                    at,
-                    what: format!("nothing can be imported. {setting}: {advice}"),
-                    help: "correct the file, or add --host NAME=ADDRESS for names without address",
-                },
-                None => Error {
-                    at: first.at(0),
-                    what: "there is neither a service nor an address to import".to_owned(),
-                    help: "name a file of this format; `lvsd import --help` lists the formats",
-                },
-            });
-        }
-        draft.finish(first);
+    let first = sources.first().map_or_else(|| Source::new("", "").at(0), |source| source.at(0));
+    if draft.is_empty() {
+        let help = match format {
+            _ if draft.notes.is_empty() => {
+                "name a file of this format; `lvsd import --help` lists the formats"
+            }
+            Format::Ipvsadm => ipvsadm::RUN_IT,
+            _ => "the lines above tell why; correct a copy of the file, and import that",
+        };
+        let error = Error::new(&first, "there is neither a service nor an address to import", help);
+        return Err(Error { notes: sorted(draft.notes), ..error });
     }
+    draft.finish(&first);
     let names: Vec<String> = sources.iter().map(|source| source.at(0).to_string()).collect();
     let title = format!("Imported from {} by lvsd {}.", names.join(", "), env!("CARGO_PKG_VERSION"));
-    let mut notes = std::mem::take(&mut draft.notes);
+    let (text, notes) = draft.render(&title, &first);
+    Ok(Converted { text, notes: sorted(notes) })
+}
+
+fn sorted(mut notes: Vec<Note>) -> Vec<Note> {
     notes.sort();
     notes.dedup();
-    Ok(Converted { text: draft.render(&title), notes })
+    notes
 }

@@ -2,6 +2,7 @@
 
 mod parse;
 mod read;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -11,6 +12,7 @@ use failover::{Role, Score};
 
 pub use parse::Error;
 pub use read::read;
+pub(crate) use read::{Address, Loss, Salvaged, salvage};
 
 /// The start of the id of a `rsc_location` with the preferences of a VIP, as `haresources2cib.py` writes it.
 const PREFER: &str = "rsc_location_";

@@ -1,15 +1,13 @@
 //! `lvsd import`: converts the configurations of other programs.
 
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
 use clap::Args;
-use formats::import::{self, Converted, Format};
-
-use crate::config::Config;
+use formats::import::{self, Converted, Format, Note};
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -73,16 +71,15 @@ pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
         hosts: host.into_iter().collect(),
         offline: false,
     };
-    let Converted { text, notes } = import::convert(format, &files, options)?;
+    let Converted { text, notes } =
+        import::convert(format, &files, options).inspect_err(|error| print(error.notes()))?;
     io::stdout().lock().write_all(text.as_bytes())?;
-    let mut stderr = io::stderr().lock();
-    for note in &notes {
-        writeln!(stderr, "{note}")?;
-    }
-    // The settings can contradict each other in a way that only the other program accepts.
-    let report = Config::parse(Path::new(super::DEFAULT_CONFIG), text.as_bytes()).err();
-    if let Some(report) = &report {
-        writeln!(stderr, "the result has problems:\n{}", report.render(super::colour(&stderr)))?;
-    }
-    Ok(if notes.is_empty() && report.is_none() { ExitCode::SUCCESS } else { ExitCode::from(2) })
+    print(&notes);
+    Ok(if notes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
+}
+
+fn print(notes: &[Note]) {
+    let mut stderr = BufWriter::new(io::stderr().lock());
+    // Nobody reads an error if standard error is closed.
+    let _ = notes.iter().try_for_each(|note| writeln!(stderr, "{note}"));
 }

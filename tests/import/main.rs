@@ -5,6 +5,8 @@
 
 #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
+mod directives;
+mod kinds;
 mod mutation;
 mod samples;
 
@@ -83,7 +85,7 @@ fn unusable_files_have_a_clear_error() {
     let directory = tempfile::tempdir().unwrap();
     let write = |name: &str, content: &[u8]| fs::write(directory.path().join(name), content).unwrap();
     write("binary", b"\x7fELF\0\x01");
-    write("large", &b"virtual_server 192.0.2.1 80 {\n".repeat(350_000));
+    write("large", &b"virtual_server 192.0.2.1 80 {\n".repeat(1_200_000));
     write("empty", b"\n");
     write("truncated.conf", b"virtual_server 192.0.2.1 80 {\n  real_server 10.0.0.1 80 {\n");
     write("endless.conf", b"include endless.conf\n");
@@ -98,7 +100,7 @@ fn unusable_files_have_a_clear_error() {
     let mut cases: Vec<(&str, &str, &str)> = Vec::new();
     for format in formats {
         cases.push((format, "binary", "binary: this is not a text file"));
-        cases.push((format, "large", "large: the file is larger than 8 MiB"));
+        cases.push((format, "large", "large: the file is larger than 32 MiB"));
         cases.push((format, "missing", "missing: cannot read the file: No such file or directory"));
         cases.push((format, "empty", "empty"));
     }

@@ -1,5 +1,8 @@
 //! lvsd replaces keepalived and ldirectord, and they replace lvsd.
 
+mod comparison;
+mod servers;
+
 use std::{
     collections::BTreeSet,
     fs,
@@ -176,13 +179,17 @@ fn keepalived_and_lvsd_create_the_same_table() {
         let expected = table_of_lvsd(&node, &config);
         // With `alpha`, realservers are only added when their checks pass.
         let text = text.replace("\n  alpha\n", "\n");
-        fs::write(node.directory().join("sample.conf"), text).unwrap();
+        fs::write(node.directory().join("sample.conf"), &text).unwrap();
         let mut keepalived = start_keepalived(&node, "sample.conf", &["--check"]);
         // Its checks fail after a while, and it removes the realservers.
         until(&format!("the table of {} is {expected:#?}", sample.display()), || table(&node) == expected);
+        // keepalived ignores a checker whose program is missing. The import notes that it has written another monitor.
+        if !text.contains("MISC_CHECK") {
+            comparison::until_same(&node, &config);
+            compared += 1;
+        }
         keepalived.signal(Signal::SIGTERM);
         keepalived.wait();
-        compared += 1;
     }
     assert!(compared >= 10, "{compared} samples");
 }

@@ -9,7 +9,7 @@ use toml::de::DeValue;
 
 use super::answer::{RegexCache, expected};
 use crate::files::Directory;
-use crate::program::{Program, Runnable, check_loaded_files, named_user};
+use crate::program::{Program, ProgramCache, Runnable, check_loaded_files, named_user};
 use crate::report::{Reported, quoted};
 use crate::section::{At, Section, collect_all, read};
 use crate::value::{self, Fault};
@@ -160,9 +160,13 @@ const WEIGHT_SOURCES: [(&str, WeightSource); 2] =
 const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command = [\"mon.d/http.monitor\", \"-p\", \
                             \"80\"]; a relative path begins where this file is";
 
-pub(super) fn exec(section: &Section<'_>, directory: Directory<'_>) -> Result<Exec, Reported> {
+pub(super) fn exec(
+    section: &Section<'_>,
+    directory: Directory<'_>,
+    programs: &ProgramCache,
+) -> Result<Exec, Reported> {
     let named = named_user(section);
-    let command = command(section, directory, named.as_ref().ok().and_then(Option::as_ref));
+    let command = command(section, directory, programs, named.as_ref().ok().and_then(Option::as_ref));
     let append_host = section.optional("append_host", hosts);
     let environment =
         section.pairs("environment", "write environment = { NAME = \"value\" }", |name, value| {
@@ -200,6 +204,7 @@ fn hosts(value: &DeValue<'_>) -> Result<Hosts, Fault> {
 fn command(
     section: &Section<'_>,
     directory: Directory<'_>,
+    programs: &ProgramCache,
     user: Option<&User>,
 ) -> Result<Program, Reported> {
     let problems = section.problems;
@@ -214,7 +219,7 @@ fn command(
         return Err(problems.add(value.span().into(), "no program is named", COMMAND_HELP));
     };
     let program = read(problems, program, |value| {
-        directory.program(value::text(value, COMMAND_HELP)?, user, COMMAND_HELP)
+        programs.get(directory, value::text(value, COMMAND_HELP)?, user, COMMAND_HELP)
     });
     let arguments = arguments.iter().map(|value| Ok(read(problems, value, value::argument)?.value));
     let arguments = collect_all(arguments);

@@ -1,100 +1,178 @@
 //! `cib.xml` of Heartbeat 2 and Pacemaker.
 
-use failover::cib::{Constraint, Resource};
+use std::collections::HashMap;
+use std::time::Duration;
+
+use config::text;
+use failover::cib::{Cib, Colocation, Constraint, Order, Resource};
 use failover::{NoQuorumPolicy, Role, Score};
 
-use super::draft::{Draft, Vip};
+use super::draft::{Address, Draft, Group};
+use super::ldirectord::{self, is_ldirectord};
+use super::machine::Machine;
 use super::source::{Error, Location, Source};
-use crate::document::{Keys, Value};
-use crate::xml;
+use crate::xml::{self, Loss, Salvaged};
 
-pub(super) fn read(sources: &[Source], draft: &mut Draft) -> Result<(), Error> {
-    for source in sources {
-        let at = source.at(0);
-        let imported = xml::read(source.text.as_bytes()).map_err(|error| Error {
-            at: at.clone(),
-            what: error.to_string(),
-            help: "save it with `cibadmin -Q`",
-        })?;
-        for note in imported.notes {
-            let (setting, advice) = note.split_once(": ").unwrap_or((&note, "lvsd does not support it"));
-            draft.note(&at, setting, advice);
-        }
-        let declared = imported.cib.declaration;
-        if declared.vips.is_empty() {
-            let help = "is it the file of the cluster that moves addresses?";
-            return Err(Error {
-                at,
-                what: "there is no resource with an address in this file".to_owned(),
-                help,
-            });
-        }
-        let missing: Vec<&str> = declared
-            .nodes
-            .iter()
-            .map(|(name, _)| name.as_str())
-            .filter(|name| !draft.nodes.iter().any(|node| node.name.eq_ignore_ascii_case(name)))
-            .collect();
-        if !missing.is_empty() {
-            return Err(Error {
-                at,
-                what: format!("the file does not have the addresses of {}", missing.join(", ")),
-                help: "add --node NAME=ADDRESS for each node",
-            });
-        }
-        for (name, role) in &declared.nodes {
-            let node = draft.nodes.iter_mut().find(|node| node.name.eq_ignore_ascii_case(name));
-            if let Some(node) = node.filter(|_| *role == Role::Witness) {
-                node.is_witness = true;
-            }
-        }
-        if declared.policy != NoQuorumPolicy::Stop {
-            draft.cluster.set("no_quorum_policy", declared.policy.name());
-        }
-        draft.vips.extend(declared.vips.into_iter().map(vip));
-        for (id, constraint) in imported.cib.constraints {
-            note_constraint(draft, &at, &id, &constraint);
-        }
+pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
+    let (services, files): (Vec<&Source>, Vec<&Source>) = sources
+        .iter()
+        .partition(|source| is_ldirectord(source) && !source.text.trim_start().starts_with('<'));
+    for source in files {
+        let text = text::readable(&source.text);
+        let help = "import the complete output of `cibadmin -Q`";
+        let salvaged = xml::salvage(text.as_bytes())
+            .map_err(|error| Error::new(&source.at(0), error.to_string(), help))?;
+        let line_ends = text.match_indices('\n').map(|(offset, _)| offset).collect();
+        File { source, line_ends, salvaged, machine }.read(draft)?;
     }
+    ldirectord::read(services, machine, draft);
     Ok(())
 }
 
-fn vip(resource: Resource) -> Vip {
-    let mut keys = Keys::default();
-    if !resource.prefer.is_empty() {
-        let mut prefer = Keys::default();
-        for (node, preference) in &resource.prefer {
-            prefer.set(&node.to_lowercase(), score(*preference));
+struct File<'a> {
+    source: &'a Source,
+    line_ends: Vec<usize>,
+    salvaged: Salvaged,
+    machine: &'a Machine,
+}
+
+impl File<'_> {
+    fn at(&self, offset: usize) -> Location {
+        self.source.at(self.line_ends.partition_point(|end| *end < offset) + 1)
+    }
+
+    fn place(&self, id: &str) -> Location {
+        self.salvaged.places.get(id).map_or_else(|| self.source.at(0), |offset| self.at(*offset))
+    }
+
+    fn read(&self, draft: &mut Draft) -> Result<(), Error> {
+        let Salvaged { cib, losses, .. } = &self.salvaged;
+        for Loss { offset, setting, advice } in losses {
+            draft.note(&self.at(*offset), setting, advice);
         }
-        keys.set("prefer", Value::Table(prefer));
+        if cib.declaration.vips.is_empty() {
+            return Ok(());
+        }
+        self.nodes(draft)?;
+        if cib.declaration.policy != NoQuorumPolicy::Stop {
+            draft.cluster.set("no_quorum_policy", cib.declaration.policy.name());
+        }
+        let mut groups: Vec<Group> = cib.declaration.vips.iter().map(|vip| self.group(vip, draft)).collect();
+        for (vip, node) in &cib.moves {
+            let advice = format!("left out: when lvsd runs, `lvsd vip move {vip} {node}` does the same");
+            draft.note(&self.place(&format!("cli-prefer-{vip}")), format!("move of {vip}"), advice);
+        }
+        colocate(&mut groups, cib);
+        for (id, constraint) in &cib.constraints {
+            if let Constraint::Colocation(Colocation { vip: a, with: b, .. })
+            | Constraint::Order(Order { first: a, then: b }) = constraint
+                && a == b
+            {
+                draft.excuse(id, "The addresses of a group are one VIP");
+                continue;
+            }
+            let advice = format!(
+                "it belongs into the cluster document: when lvsd runs, give `lvsd cib set` a {}",
+                table(id, constraint)
+            );
+            draft.note(&self.place(id), format!("constraint {id}"), advice);
+        }
+        draft.add_groups(&self.source.at(0).to_string(), groups);
+        Ok(())
     }
-    if resource.stickiness != Score::default() {
-        keys.set("stickiness", score(resource.stickiness));
+
+    fn nodes(&self, draft: &mut Draft) -> Result<(), Error> {
+        let Cib { declaration, standby, .. } = &self.salvaged.cib;
+        let missing: Vec<&str> = declaration
+            .nodes
+            .iter()
+            .map(|(name, _)| name.as_str())
+            .filter(|name| !draft.has_node(name))
+            .collect();
+        if !missing.is_empty() {
+            let what = format!("the file does not have the addresses of {}", missing.join(", "));
+            return Err(Error::new(&self.source.at(0), what, "add --node NAME=ADDRESS for each node"));
+        }
+        for node in &mut draft.nodes {
+            node.is_witness |= declaration
+                .nodes
+                .iter()
+                .any(|(name, role)| *role == Role::Witness && name.eq_ignore_ascii_case(&node.name));
+        }
+        for name in standby {
+            let advice = format!(
+                "left out: when lvsd runs, `lvsd node standby {}` does the same",
+                name.to_lowercase()
+            );
+            draft.note(&self.place(name), format!("standby of {name}"), advice);
+        }
+        Ok(())
     }
-    Vip {
-        name: resource.name,
-        comments: Vec::new(),
-        addresses: resource.addresses.iter().filter_map(|address| address.parse().ok()).collect(),
-        interface: resource.interface,
-        keys,
+
+    fn group(&self, vip: &Resource, draft: &mut Draft) -> Group {
+        let address = |written: &xml::Address| {
+            let (net, interface, advice) =
+                self.machine.locate(written.ip, written.prefix, written.interface.as_deref());
+            let at = self.at(written.offset);
+            if let Some(advice) = advice {
+                draft.note(&at, format!("ip {}", written.ip), advice);
+            }
+            Address { at, net, interface }
+        };
+        let addresses = self.salvaged.addresses.get(&vip.name).into_iter().flatten().map(address).collect();
+        let mut group = Group::new(&self.place(&vip.name), &vip.name, addresses);
+        for node in draft.directors() {
+            let score =
+                vip.prefer.iter().find(|(name, _)| name.eq_ignore_ascii_case(&node)).map(|(_, score)| *score);
+            let default = if self.salvaged.is_symmetric { Score::default() } else { Score::NEG_INFINITY };
+            group.prefer.push((node, score.unwrap_or(default)));
+        }
+        for name in vip.prefer.keys().filter(|name| !draft.has_node(name)).collect::<Vec<_>>() {
+            draft.note(&group.at, format!("score of {name}"), "left out: there is no such node");
+        }
+        group.keys.set_unless_default("stickiness", vip.stickiness, &Score::default());
+        group.keys.set_unless_default("migration_threshold", vip.migration_threshold, &3);
+        group.keys.set_unless_default("failure_timeout", vip.failure_timeout, &Duration::from_secs(600));
+        group
     }
 }
 
-fn score(score: Score) -> Value {
-    match score {
-        Score::INFINITY => "always".into(),
-        Score::NEG_INFINITY => "never".into(),
-        score => Value::Number(score.get().into()),
+/// Gives VIPs that must be together the sums of their scores, as Pacemaker does. So they are together even without the constraints.
+fn colocate(groups: &mut [Group], cib: &Cib) {
+    // For each VIP, the name that stands for all those with it.
+    let mut sets: HashMap<&str, &str> =
+        cib.declaration.vips.iter().map(|vip| (&*vip.name, &*vip.name)).collect();
+    for constraint in cib.constraints.values() {
+        if let Constraint::Colocation(Colocation { vip, with, score: Score::INFINITY }) = constraint
+            && let Some((&old, &new)) = sets.get(&**vip).zip(sets.get(&**with))
+        {
+            for set in sets.values_mut().filter(|set| **set == old) {
+                *set = new;
+            }
+        }
+    }
+    let mut members: HashMap<_, Vec<(&mut Group, &Resource)>> = HashMap::new();
+    for (group, vip) in groups.iter_mut().zip(&cib.declaration.vips) {
+        members.entry(sets.get(&*vip.name)).or_default().push((group, vip));
+    }
+    for members in members.into_values().filter(|members| members.len() > 1) {
+        let scores: Vec<_> = members.iter().flat_map(|(group, _)| group.prefer.clone()).collect();
+        let stickiness: Score = members.iter().map(|(_, vip)| vip.stickiness).sum();
+        for (group, _) in members {
+            group.is_colocated = true;
+            group.keys.set_unless_default("stickiness", stickiness, &Score::default());
+            for (node, score) in &mut group.prefer {
+                *score = scores.iter().filter(|(other, _)| other == node).map(|(_, score)| *score).sum();
+            }
+        }
     }
 }
 
-/// Constraints are in the cluster's document, not in the file.
-fn note_constraint(draft: &mut Draft, at: &Location, id: &str, constraint: &Constraint) {
-    let kind = match constraint {
-        Constraint::Location(_) => "rsc_location",
-        Constraint::Colocation(_) => "rsc_colocation",
-        Constraint::Order(_) => "rsc_order",
-    };
-    let advice = "this rule belongs into the cluster document: run `lvsd cib replace --xml` with this file when lvsd runs";
-    draft.note(at, format!("{kind} {id}"), advice);
+/// The table of a constraint in one line.
+fn table(id: &str, constraint: &Constraint) -> String {
+    let document =
+        Cib { constraints: [(id.to_owned(), constraint.clone())].into(), ..Cib::default() }.to_string();
+    let mut lines =
+        document.lines().skip_while(|line| !line.starts_with("[[")).filter(|line| !line.is_empty());
+    format!("{} with {}", lines.next().unwrap_or_default(), lines.collect::<Vec<_>>().join(", "))
 }

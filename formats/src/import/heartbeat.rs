@@ -1,57 +1,85 @@
 //! `ha.cf`, `haresources` and `authkeys` of Heartbeat.
 
-use std::net::IpAddr;
+mod haresources;
 
-use ipnet::IpNet;
-use nix::ifaddrs::getifaddrs;
+use failover::keys::KeyRing;
 
-use super::draft::{Draft, Node, Vip};
-use super::hosts::Hosts;
-use super::ldirectord;
-use super::mail::MailSettings;
-use super::source::{Error, Location, Source};
-use crate::document::{Keys, Value};
+use super::directive::{Block, Directive};
+use super::draft::{Draft, Node};
+use super::ldirectord::{self, is_ldirectord};
+use super::machine::Machine;
+use super::source::{Error, Source};
+use super::unread::Vocabulary;
 
-/// Resources that only one node may use at a time.
-const STORAGE: [&str; 6] = ["drbd", "Filesystem", "LVM", "Raid1", "ServeRAID", "ICP"];
+/// The port of Heartbeat, and of lvsd.
+const DEFAULT_PORT: u16 = 694;
 
-/// The score for the node at the beginning of a line of `haresources`.
-const PREFERENCE: u32 = 200;
+const VOCABULARY: Vocabulary = Vocabulary {
+    converted: "node, ping, udpport, auto_failback, nice_failback",
+    unsupported: &[
+        (
+            "keepalive, warntime, deadtime, initdead",
+            "lvsd replaces a dead director after one second; [cluster] has this key, with a unit",
+        ),
+        (
+            "ucast, ucast6, bcast, mcast, mcast6, serial, baud",
+            "heartbeats use only `links`: for a second network, add an address to each --node, after a comma",
+        ),
+        ("ping_group, ping6, hbaping", "each host counts by itself: name them with --ping ADDRESS"),
+        ("deadping", "a ping host counts as missing after three failures, 2 s apart"),
+        (
+            "autojoin",
+            "a node that joins by itself would change the majority: name all with --node NAME=ADDRESS",
+        ),
+        (
+            "watchdog, stonith, stonith_host",
+            "lvsd restarts no machine; the kernel drops the traffic of a VIP when its lease has ended",
+        ),
+        ("respawn, failfast", "lvsd starts no such program: use a unit of systemd"),
+        ("crm, pacemaker", "the resources of Pacemaker are not in these files: use `lvsd import cib`"),
+        (
+            "use_logd, logfile, debugfile, logfacility, debug",
+            "lvsd writes to the journal; see also `lvsd events`",
+        ),
+        ("include", "import this file as well"),
+    ],
+    needless: &[
+        (
+            "realtime, rtprio, autojoin none, crm no, crm off, crm false, pacemaker no, pacemaker off",
+            "lvsd does this by itself",
+        ),
+        (
+            "compression, compression_threshold, traditional_compression, msgfmt, hopfudge, apiauth, coredumps, conn_logd_time, uuidfrom",
+            "They concern only the processes of Heartbeat",
+        ),
+    ],
+};
 
-/// Larger than [`PREFERENCE`], so that VIPs stay.
-const STICKINESS: u32 = 1000;
-
-/// Directives of `ha.cf` that lvsd does not have, with an alternative.
-const UNSUPPORTED: [(&str, &str); 9] = [
-    ("ping_group", "not supported: name single hosts with --ping ADDRESS"),
-    ("hbaping", "not supported: name hosts with --ping ADDRESS"),
-    ("autojoin", "not supported: name all nodes with --node NAME=ADDRESS"),
-    ("watchdog", "not needed: the kernel drops the traffic of a VIP when its lease has ended"),
-    ("stonith", "not needed: the kernel drops the traffic of a VIP when its lease has ended"),
-    ("stonith_host", "not needed: the kernel drops the traffic of a VIP when its lease has ended"),
-    ("serial", "not supported: add a second address to each --node, separated by a comma"),
-    ("respawn", "not supported: use a unit of systemd (lvsd itself replaces pingd and ipfail)"),
-    ("compression", "not needed: heartbeats of lvsd are small"),
-];
-
-/// Directives that describe Heartbeat's timing. lvsd is faster with its defaults.
-const TIMES: [&str; 4] = ["keepalive", "warntime", "deadtime", "initdead"];
-
-pub(super) fn read(sources: &[Source], hosts: &Hosts, draft: &mut Draft) -> Result<(), Error> {
+pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
     let of_kind = |kind| sources.iter().filter(move |source| FileKind::of(source) == kind);
-    let mut stays = false;
+    let mut setup = haresources::Setup {
+        stays: false,
+        has_ha_cf: of_kind(FileKind::HaCf).next().is_some(),
+        has_ldirectord: of_kind(FileKind::Ldirectord).next().is_some(),
+    };
     for source in of_kind(FileKind::HaCf) {
-        stays |= ha_cf(source, hosts, draft)?;
+        let file = parse(source);
+        nodes(&file, machine, draft)?;
+        ping_hosts(&file, machine, draft);
+        draft.cluster.set_if_some("port", file.number::<u16>("udpport").filter(|port| *port != DEFAULT_PORT));
+        setup.stays |= stays(&file);
+        VOCABULARY.report(&file, draft);
     }
     for source in of_kind(FileKind::Authkeys) {
-        authkeys(source, draft);
+        match KeyRing::parse(&source.text) {
+            Ok(_) => _ = draft.comments.insert("Copy the file authkeys of Heartbeat to /etc/lvsd."),
+            Err(error) => draft.note(&source.at(0), "keys", format!("lvsd refuses them: {error}")),
+        }
     }
-    let has_ldirectord = of_kind(FileKind::Ldirectord).next().is_some();
     for source in of_kind(FileKind::Haresources) {
-        haresources(source, has_ldirectord, stays, draft)?;
+        haresources::read(source, setup, machine, draft)?;
     }
-    let services: Vec<Source> = of_kind(FileKind::Ldirectord).cloned().collect();
-    ldirectord::read(&services, hosts, draft);
+    ldirectord::read(of_kind(FileKind::Ldirectord), machine, draft);
     Ok(())
 }
 
@@ -67,12 +95,11 @@ impl FileKind {
     /// Recognises a file by its name, or a differently named ldirectord.cf by its content.
     fn of(source: &Source) -> Self {
         let has = |name| source.file_name().contains(name);
-        let is_virtual = |line: &str| line.starts_with("virtual") && line.contains('=');
         if has("haresources") {
             Self::Haresources
         } else if has("authkeys") {
             Self::Authkeys
-        } else if has("ldirectord") || source.text.lines().any(is_virtual) {
+        } else if is_ldirectord(source) {
             Self::Ldirectord
         } else {
             Self::HaCf
@@ -80,234 +107,76 @@ impl FileKind {
     }
 }
 
-/// Reads the nodes and ping hosts. Returns whether VIPs stay where they are.
-fn ha_cf(source: &Source, hosts: &Hosts, draft: &mut Draft) -> Result<bool, Error> {
-    let mut stays = false;
-    let mut peers = Vec::new();
-    let mut unknown: Vec<(Location, String)> = Vec::new();
-    let mut times: Vec<String> = Vec::new();
-    for (at, line) in source.lines() {
-        let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
-        let Some((&directive, arguments)) = words.split_first() else { continue };
-        match directive {
-            "node" => {
-                for name in arguments.iter().map(|name| name.to_lowercase()) {
-                    if draft.nodes.iter().any(|node| node.name.eq_ignore_ascii_case(&name)) {
-                        continue;
-                    }
-                    // Debian maps the host's own name to a loopback address.
-                    match hosts.address(&name).filter(|address| !address.is_loopback()) {
-                        Some(address) => {
-                            draft.nodes.push(Node { name, links: vec![address], is_witness: false })
-                        }
-                        None => unknown.push((at.clone(), name)),
-                    }
-                }
-            }
-            "ucast" => peers.extend(arguments.get(1).copied()),
-            "ping" => {
-                for host in arguments {
-                    match hosts.address(host) {
-                        Some(address) if !draft.ping_hosts.contains(&address) => {
-                            draft.ping_hosts.push(address)
-                        }
-                        Some(_) => {}
-                        None => draft.note(&at, format!("ping {host}"), "unknown host: add --ping ADDRESS"),
-                    }
-                }
-            }
-            "udpport" => {
-                let port =
-                    arguments.first().and_then(|port| port.parse::<u32>().ok()).filter(|port| *port != 694);
-                draft.cluster.set_if_some("port", port);
-            }
-            "auto_failback" => {
-                stays = arguments.first().is_some_and(|it| ["off", "false", "no", "n", "0"].contains(it));
-            }
-            "respawn" if line.contains("pingd") || line.contains("ipfail") => {}
-            time if TIMES.contains(&time) => times.push(words.join(" ")),
-            other => {
-                draft.note_unsupported(&UNSUPPORTED, &at, other, words.join(" "));
-            }
-        }
-    }
-    if let Some((at, name)) = unknown.first() {
-        let peers =
-            if peers.is_empty() { String::new() } else { format!(" (`ucast` has {})", peers.join(", ")) };
-        return Err(Error {
-            at: at.clone(),
-            what: format!("the address of the node {name} is unknown{peers}"),
-            help: "add --node NAME=ADDRESS for each node, or its name to /etc/hosts",
-        });
-    }
-    if !times.is_empty() {
-        let times = times.join(", ");
-        let comment =
-            format!("ha.cf has {times}. They are left out: lvsd detects a dead node after one second.");
-        draft.cluster_comments.push(comment);
-    }
-    Ok(stays)
-}
-
-fn authkeys(source: &Source, draft: &mut Draft) {
-    for (at, line) in source.lines() {
-        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
-        let method = words.nth(1).unwrap_or_default();
-        if ["crc", "md5"].contains(&method) {
-            draft.note(&at, method, "lvsd refuses it: write a key with sha256");
-        }
-    }
-}
-
-/// Adds a VIP for the addresses of each line.
-fn haresources(source: &Source, has_ldirectord: bool, stays: bool, draft: &mut Draft) -> Result<(), Error> {
-    for (at, line) in continued_lines(source) {
-        let mut words = line.split_whitespace();
-        let Some(node) = words.next().map(str::to_lowercase) else { continue };
-        if !draft.nodes.iter().any(|known| known.name.eq_ignore_ascii_case(&node)) {
-            return Err(Error {
-                at,
-                what: format!("the node {node} is unknown"),
-                help: "import ha.cf as well, or add --node NAME=ADDRESS for each node",
-            });
-        }
-        let first = draft.vips.len();
-        let mut scripts = Vec::new();
-        for resource in words {
-            let (agent, arguments) = resource.split_once("::").unwrap_or((resource, ""));
-            let advice = match agent {
-                "IPaddr" | "IPaddr2" | "IPv6addr" => add_address(draft, first, &node, stays, arguments),
-                _ if starts_with_address(agent) => add_address(draft, first, &node, stays, agent),
-                "LVSSyncDaemonSwap" => Ok(()),
-                "ldirectord" if has_ldirectord => Ok(()),
-                "ldirectord" => Err("add ldirectord.cf to the files that you import".to_owned()),
-                "MailTo" => {
-                    let recipients = arguments.split("::").next().unwrap_or_default();
-                    draft.add_mail_alert(&at, recipients.split([' ', ',']), MailSettings::default());
-                    Ok(())
-                }
-                _ => {
-                    scripts.push(resource);
-                    Ok(())
-                }
-            };
-            if let Err(advice) = advice {
-                draft.note(&at, resource, advice);
-            }
-        }
-        add_scripts(draft, first, &at, &scripts);
-    }
-    Ok(())
-}
-
-/// Adds a resource of a line to the first VIP of that line. It starts and stops a program.
-fn add_scripts(draft: &mut Draft, first: usize, at: &Location, scripts: &[&str]) {
-    let is_storage = |script: &&&str| STORAGE.iter().any(|agent| script.starts_with(agent));
-    for script in scripts.iter().filter(is_storage) {
-        draft.note(
-            at,
-            *script,
-            "not supported: a director starts programs without waiting for the other one to stop them",
-        );
-    }
-    let mut others = scripts.iter().filter(|script| !is_storage(script));
-    let Some(script) = others.next() else { return };
-    if draft.vips.len() <= first {
-        draft.note(at, *script, "lvsd starts programs only together with a VIP: use a unit of systemd");
-        return;
-    }
-    for other in others {
-        draft.note(at, *other, "a VIP has one program: call both from a script");
-    }
-    for (key, action) in [("on_acquire", "start"), ("on_release", "stop")] {
-        let command = match script.split_once("::") {
-            None => vec!["/usr/bin/systemctl".to_owned(), action.to_owned(), (*script).to_owned()],
-            Some((agent, arguments)) => {
-                let program = format!("/etc/ha.d/resource.d/{agent}");
-                let arguments = arguments.split("::").chain([action]).map(str::to_owned);
-                std::iter::once(program).chain(arguments).collect()
-            }
-        };
-        let command: Vec<&str> = command.iter().map(String::as_str).collect();
-        let program = draft.program(at, key, &command, "root");
-        if let Some(vip) = draft.vips.get_mut(first) {
-            vip.keys.set_if_some(key, program);
-        }
-    }
-}
-
-/// Lines without comments. One that ends with a backslash continues in the next one.
-fn continued_lines(source: &Source) -> Vec<(Location, String)> {
-    let mut lines: Vec<(Location, String)> = Vec::new();
-    let mut continues = false;
-    for (at, line) in source.lines() {
-        let line = line.split('#').next().unwrap_or_default().trim();
-        let text = line.trim_end_matches('\\');
-        match lines.last_mut().filter(|_| continues) {
-            Some((_, last)) => last.extend([" ", text]),
-            None => lines.push((at, text.to_owned())),
-        }
-        continues = line.ends_with('\\');
-    }
-    lines
-}
-
-fn starts_with_address(text: &str) -> bool {
-    text.split('/').next().is_some_and(|text| text.parse::<IpAddr>().is_ok())
-}
-
-/// Adds an address to a VIP of the same line, the first of which has the index `first`, or to a new one.
-fn add_address(draft: &mut Draft, first: usize, node: &str, stays: bool, text: &str) -> Result<(), String> {
-    let (address, interface) = service_address(text)?;
-    let group = draft.vips.iter_mut().skip(first).find(|vip| vip.interface == interface);
-    if let Some(vip) = group {
-        vip.addresses.push(address);
-        return Ok(());
-    }
-    let mut keys = Keys::default();
-    if draft.nodes.len() > 1 {
-        let mut prefer = Keys::default();
-        prefer.set(node, PREFERENCE);
-        keys.set("prefer", Value::Table(prefer));
-        keys.set_if_some("stickiness", stays.then_some(STICKINESS));
-    }
-    let name = format!("vip{}", draft.vips.len() + 1);
-    draft.vips.push(Vip { name, comments: Vec::new(), addresses: vec![address], interface, keys });
-    Ok(())
-}
-
-/// Reads `ADDRESS[/PREFIX[/INTERFACE[:LABEL]][/BROADCAST]]`. What is missing comes from the interfaces of this machine, as in Heartbeat.
-fn service_address(text: &str) -> Result<(IpNet, String), String> {
-    let mut parts = text.split('/');
-    let address: IpAddr = parts.next().and_then(|it| it.parse().ok()).ok_or("this is not an address")?;
-    let prefix =
-        parts.next().map(|it| it.parse::<u8>().map_err(|_| format!("{it:?} is not a prefix length")));
-    let interface = parts.next().filter(|part| part.parse::<IpAddr>().is_err());
-    let interface = interface.and_then(|name| name.split(':').next()).map(str::to_owned);
-    let (prefix, interface) = match (prefix.transpose()?, interface) {
-        (Some(prefix), Some(interface)) => (prefix, interface),
-        (prefix, interface) => {
-            let (found, length) = local_network(address).ok_or(
-                "the prefix length or the interface is missing, and no interface here has this network: write \
-                 ADDRESS/PREFIX/INTERFACE",
-            )?;
-            (prefix.unwrap_or(length), interface.unwrap_or(found))
-        }
+/// Heartbeat separates words by blanks or commas, and ignores their case.
+fn parse(source: &Source) -> Block {
+    let directive = |(at, line): (_, &str)| {
+        let content = line.split('#').next().unwrap_or_default().to_lowercase();
+        let words = content.split(|it: char| it.is_whitespace() || it == ',').filter(|word| !word.is_empty());
+        Some(Directive::new(at, words.map(str::to_owned).collect(), " ")).filter(|it| !it.name().is_empty())
     };
-    let address = IpNet::new(address, prefix).map_err(|_| format!("/{prefix} is too long"))?;
-    Ok((address, interface))
+    source.lines().filter_map(directive).collect()
 }
 
-/// Finds the interface of this machine whose network contains an address, and the prefix length.
-fn local_network(address: IpAddr) -> Option<(String, u8)> {
-    let networks = getifaddrs().ok()?.filter_map(|interface| {
-        let ip = |storage: Option<nix::sys::socket::SockaddrStorage>| -> Option<IpAddr> {
-            let storage = storage?;
-            let v4 = storage.as_sockaddr_in().map(|it| it.ip().into());
-            v4.or_else(|| storage.as_sockaddr_in6().map(|it| it.ip().into()))
-        };
-        let network = IpNet::with_netmask(ip(interface.address)?, ip(interface.netmask)?).ok()?;
-        network.contains(&address).then(|| (interface.interface_name, network.prefix_len()))
-    });
-    networks.max_by_key(|(_, length)| *length)
+fn nodes(file: &Block, machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
+    let peers = || file.iter().filter(|line| line.name() == "ucast");
+    for line in file.all("node") {
+        for name in line.words_from(1) {
+            if draft.has_node(name) {
+                continue;
+            }
+            // Debian maps the host's own name to a loopback address.
+            let Some(address) = machine.address(name).filter(|address| !address.is_loopback()) else {
+                let peers: Vec<&str> = peers().map(|line| line.peek(2)).collect();
+                let peers = if peers.is_empty() {
+                    String::new()
+                } else {
+                    format!(" (`ucast` has {})", peers.join(", "))
+                };
+                let help = "add --node NAME=ADDRESS for each node, or its name to /etc/hosts";
+                return Err(Error::new(
+                    &line.at,
+                    format!("the address of the node {name} is unknown{peers}"),
+                    help,
+                ));
+            };
+            draft.nodes.push(Node { name: name.clone(), links: vec![address], is_witness: false });
+        }
+    }
+    for line in peers() {
+        let is_link = |address| draft.nodes.iter().any(|node| node.links.contains(&address));
+        if machine.address(line.peek(2)).is_some_and(is_link) {
+            line.word(2);
+        }
+    }
+    Ok(())
+}
+
+fn ping_hosts(file: &Block, machine: &Machine, draft: &mut Draft) {
+    for line in file.all("ping") {
+        for host in line.words_from(1) {
+            match machine.resolve(host) {
+                Ok(address) if draft.ping_hosts.contains(&address) => {}
+                Ok(address) => draft.ping_hosts.push(address),
+                Err(reason) => line.note(format!("a host is left out: {reason}")),
+            }
+        }
+    }
+    let is_built_in = |line: &&Directive| {
+        line.name() == "respawn" && ["/pingd", "/ipfail"].iter().any(|it| line.peek(2).ends_with(it))
+    };
+    for line in file.iter().filter(is_built_in) {
+        if line.peek(3).is_empty() {
+            line.excuse("lvsd does this by itself");
+        } else {
+            line.leave_out("lvsd pings by itself, with its own defaults: -d is `dampen` and -m is `multiplier` in `ping` of [cluster]");
+        }
+    }
+}
+
+/// Whether VIPs stay where they are when their preferred node returns.
+fn stays(file: &Block) -> bool {
+    let is_legacy =
+        file.peek("auto_failback").is_some_and(|line| line.peek(1) == "legacy" && !line.word(1).is_empty());
+    let returns = if is_legacy { Some(true) } else { file.flag("auto_failback") };
+    returns.map(|returns| !returns).or_else(|| file.flag("nice_failback")).unwrap_or_default()
 }

@@ -1,111 +1,171 @@
 //! `keepalived.conf`.
 
 mod checker;
+mod group;
 mod preprocess;
 mod routes;
+mod scripts;
 mod syntax;
 mod virtual_server;
+mod vocabulary;
 mod vrrp;
 
-use std::net::IpAddr;
+use ipvs::Timeouts;
 
+use super::directive::{Block, Directive};
 use super::draft::{Draft, Node};
-use super::hosts::Hosts;
-use super::mail::MailSettings;
-use super::source::{Error, Source};
-use syntax::Directive;
+use super::machine::Machine;
+use super::mail::{self, MailSettings};
+use super::source::{Error, Location, Source};
+use crate::document::{Keys, Value, ipvs_keys};
+use preprocess::preprocess;
 
-/// Global settings that lvsd does not have, with an alternative.
-const UNSUPPORTED: [(&str, &str); 13] = [
-    ("lvs_timeouts", "write `tcp_timeout`, `tcp_fin_timeout` and `udp_timeout` in [host]"),
-    ("startup_script", "use a unit of systemd that runs before lvsd"),
-    ("shutdown_script", "use a unit of systemd"),
-    ("net_namespace", "use `NetworkNamespacePath` in the unit of lvsd"),
-    ("net_namespace_ipvs", "lvsd and IPVS are in the same network namespace"),
-    ("static_ipaddress", "add these addresses to the network configuration of the system"),
-    ("static_routes", "add these routes to the network configuration of the system"),
-    ("static_rules", "add these rules to the network configuration of the system"),
-    ("bfd_instance", "not supported: lvsd checks realservers and directors by other means"),
-    ("interface_up_down_delays", "not supported: an interface without carrier is a fault at once"),
-    ("nftables_ipvs", "not needed: each address has its own service"),
-    ("SSL", "use `ca` of a monitor; client certificates are not supported"),
-    ("vrrp_track_process", "not supported: use the results of health checks, or `ping`"),
-];
-
-pub(super) fn read(sources: &[Source], hosts: &Hosts, draft: &mut Draft) -> Result<(), Error> {
-    let files = directors(sources, hosts, draft)?;
-    let Some(first) = files.first() else { return Ok(()) };
-    let globals = first.tree.iter().flat_map(|directive| match directive.name() {
-        "global_defs" => directive.block.as_slice(),
-        _ => std::slice::from_ref(directive),
-    });
-    let find = |name: &str| globals.clone().find(|directive| directive.name() == name);
-    if let Some(recipients) = find("notification_email") {
-        let server = find("smtp_server").map(|server| server.words.get(1..).unwrap_or_default().join(" "));
-        let settings = MailSettings {
-            from: find("notification_email_from").map(|from| from.argument(1)),
-            server: server.as_deref(),
-            every: None,
-        };
-        draft.add_mail_alert(&recipients.at, recipients.block.iter().map(Directive::name), settings);
-    }
-    for directive in globals {
-        draft.note_unsupported(&UNSUPPORTED, &directive.at, directive.name(), directive.name());
-    }
-    virtual_server::read(&first.tree, hosts, draft);
-    vrrp::read(&files, hosts, draft)
+/// A configuration, and the directors that have it.
+struct Director {
+    file: Location,
+    /// How messages call it.
+    origin: String,
+    /// The names of their nodes, if they are known.
+    nodes: Vec<String>,
+    tree: Block,
 }
 
-/// The configuration of one director.
-struct Director {
-    /// The name of its node, if there is a cluster.
-    node: Option<String>,
-    tree: Vec<Directive>,
+impl Director {
+    /// Reads a directive in `global_defs`, or outside of all blocks, where some files have it.
+    fn global(&self, name: &str) -> Option<&Directive> {
+        let blocks = self.tree.all("global_defs").map(|globals| &globals.block);
+        blocks.filter_map(|block| block.find(name)).last().or_else(|| self.tree.find(name))
+    }
+}
+
+pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
+    let mut first: Option<(&Director, Keys)> = None;
+    let directors = directors(sources, machine, draft)?;
+    for director in &directors {
+        let mut shared = globals(director, draft);
+        draft.add_services(&director.origin, virtual_server::read(director, machine));
+        let monitors = vrrp::read(director, machine, draft)?;
+        shared
+            .set_if_some("monitor", (!monitors.is_empty()).then(|| monitors.into_iter().collect::<Value>()));
+        let (other, known) = first.get_or_insert_with(|| (director, shared.clone()));
+        for (key, _) in shared.iter().chain(known.iter()).filter(|(key, _)| shared.get(key) != known.get(key))
+        {
+            let advice = format!(
+                "it differs from that of {}; all directors now have both, or the first of two times: check the result",
+                other.origin
+            );
+            draft.note(&director.file, format!("`{key}` of {}", director.origin), advice);
+        }
+        vocabulary::VOCABULARY.report(&director.tree, draft);
+        draft.has_read_director = true;
+    }
+    Ok(())
+}
+
+/// Returns the settings that it has added, for a comparison of directors.
+fn globals(director: &Director, draft: &mut Draft) -> Keys {
+    let mut added = Keys::default();
+    if let Some(list) = director.global("notification_email") {
+        let lines =
+            list.block.iter().map(|line| (line, line.words_from(0))).chain([(list, list.words_from(1))]);
+        let recipients = lines.flat_map(|(line, words)| words.iter().map(move |word| (line, word.as_str())));
+        let settings = MailSettings {
+            from: director.global("notification_email_from").map(|from| (from, from.word(1))),
+            server: director.global("smtp_server").map(|server| (server.word(1), server.word(2))),
+            every: None,
+        };
+        if let Some(keys) = mail::alert(recipients, settings) {
+            added.set("alert", keys.clone());
+            draft.alerts.push((list.at.clone(), keys));
+        }
+    }
+    if let Some(directive) = director.global("lvs_timeouts") {
+        let mut timeouts = Timeouts { tcp: 0, tcp_fin: 0, udp: 0 };
+        for pair in directive.words_from(1).chunks(2) {
+            match (pair.first().map(String::as_str), pair.get(1).and_then(|seconds| seconds.parse().ok())) {
+                (Some("tcp"), Some(seconds)) => timeouts.tcp = seconds,
+                (Some("tcpfin"), Some(seconds)) => timeouts.tcp_fin = seconds,
+                (Some("udp"), Some(seconds)) => timeouts.udp = seconds,
+                _ => directive
+                    .note(format!("{:?} is left out: write tcp, tcpfin or udp, and seconds", pair.join(" "))),
+            }
+        }
+        let mut host = Keys::default();
+        ipvs_keys::timeouts(&mut host, timeouts);
+        added.extend(&host);
+        host.extend(&draft.host);
+        draft.host = host;
+    }
+    added
 }
 
 /// Reads the configuration of each director. One file can be for all of them, with conditions for each.
-fn directors(sources: &[Source], hosts: &Hosts, draft: &mut Draft) -> Result<Vec<Director>, Error> {
-    let names: Vec<String> =
-        draft.nodes.iter().filter(|node| !node.is_witness).map(|node| node.name.clone()).collect();
+fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<Vec<Director>, Error> {
+    let names = draft.directors();
     let mut directors = Vec::new();
-    let mut parse = |source: &Source, node: Option<&String>| -> Result<(), Error> {
-        // By default, keepalived uses the first part of the host name.
-        let id = node.map_or("", |name| name.split('.').next().unwrap_or_default());
-        let lines = preprocess::preprocess(source, id, &mut draft.notes)?;
-        directors.push(Director { node: node.cloned(), tree: syntax::parse(&lines)? });
-        Ok(())
-    };
-    match sources {
-        [source] if !names.is_empty() => names.iter().try_for_each(|name| parse(source, Some(name)))?,
-        sources => {
-            for (index, source) in sources.iter().enumerate() {
-                parse(source, names.get(index))?;
-            }
+    for (index, source) in sources.iter().enumerate() {
+        let file = source.at(0);
+        let nodes = match sources {
+            [_] => names.as_slice(),
+            _ if names.is_empty() => &[],
+            _ => names.get(index..=index).ok_or_else(|| {
+                Error::new(
+                    &file,
+                    "no director has this file",
+                    "add --node NAME=ADDRESS for each file, in the same order",
+                )
+            })?,
+        };
+        let mut ids = nodes.iter().map(|name| config_id(name));
+        let first = preprocess(source, ids.next().unwrap_or_default(), &mut draft.notes)?;
+        for (id, at) in
+            first.conditions.iter().filter(|(id, _)| names.iter().all(|name| config_id(name) != *id))
+        {
+            draft.note(
+                at,
+                format!("@{id}"),
+                format!("the lines for this director are left out: add --node {id}=ADDRESS"),
+            );
+        }
+        if !first.depends_on_id || nodes.len() < 2 {
+            directors.push(Director {
+                origin: file.to_string(),
+                file,
+                nodes: nodes.to_vec(),
+                tree: syntax::parse(&first.lines)?,
+            });
+            continue;
+        }
+        let others = ids.map(|id| preprocess(source, id, &mut draft.notes));
+        for (node, own) in nodes.iter().zip(std::iter::once(Ok(first)).chain(others)) {
+            directors.push(Director {
+                file: file.clone(),
+                origin: node.clone(),
+                nodes: vec![node.clone()],
+                tree: syntax::parse(&own?.lines)?,
+            });
         }
     }
     if names.is_empty() && directors.len() > 1 {
-        name_nodes(&mut directors, hosts, draft);
+        let nodes: Option<Vec<Node>> = directors.iter().map(|director| node(director, machine)).collect();
+        for (director, node) in directors.iter_mut().zip(nodes.into_iter().flatten()) {
+            director.nodes.push(node.name.clone());
+            draft.nodes.push(node);
+        }
     }
     Ok(directors)
 }
 
-/// Finds names and addresses of the directors in their files.
-fn name_nodes(directors: &mut [Director], hosts: &Hosts, draft: &mut Draft) {
-    let nodes: Option<Vec<(String, IpAddr)>> = directors
-        .iter()
-        .map(|director| {
-            let globals = director.tree.iter().find(|directive| directive.name() == "global_defs")?;
-            let name = globals.value("router_id")?.to_lowercase();
-            let mut instances = director.tree.iter().filter(|directive| directive.name() == "vrrp_instance");
-            let source = instances.find_map(|instance| {
-                instance.value("unicast_src_ip").or_else(|| instance.value("mcast_src_ip"))
-            })?;
-            Some((name, hosts.address(source)?))
-        })
-        .collect();
-    let Some(nodes) = nodes else { return };
-    for (director, (name, address)) in directors.iter_mut().zip(nodes) {
-        director.node = Some(name.clone());
-        draft.nodes.push(Node { name, links: vec![address], is_witness: false });
-    }
+/// By default, conditions have the first part of the host name.
+fn config_id(host: &str) -> &str {
+    host.split('.').next().unwrap_or_default()
+}
+
+/// Finds the name and the address of a director in its file.
+fn node(director: &Director, machine: &Machine) -> Option<Node> {
+    let name = director.global("router_id")?.word(1).to_lowercase();
+    let mut instances = director.tree.all("vrrp_instance");
+    let source =
+        instances.find_map(|instance| instance.block.find_any(&["unicast_src_ip", "mcast_src_ip"]))?;
+    Some(Node { name, links: vec![machine.address(source.word(1))?], is_witness: false })
 }

@@ -1,53 +1,50 @@
 //! Alerts by mail.
 
-use lettre::Address;
+use std::net::Ipv6Addr;
+use std::time::Duration;
 
-use super::draft::Draft;
-use super::source::Location;
-use crate::document::{Section, Value};
+use lettre::message::Mailbox;
+
+use super::directive::Directive;
+use crate::document::{Keys, Value};
 
 /// How another program sends mail.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MailSettings<'a> {
-    pub(super) from: Option<&'a str>,
-    /// Host and port, separated by a blank or a colon.
-    pub(super) server: Option<&'a str>,
-    /// The interval of repetitions, in seconds.
-    pub(super) every: Option<u32>,
+    pub(super) from: Option<(&'a Directive, &'a str)>,
+    /// Host and port. The port can be empty.
+    pub(super) server: Option<(&'a str, &'a str)>,
+    pub(super) every: Option<Duration>,
 }
 
-impl Draft {
-    /// Adds an alert for failures of realservers and directors.
-    pub(super) fn add_mail_alert<'a>(
-        &mut self,
-        at: &Location,
-        recipients: impl IntoIterator<Item = &'a str>,
-        settings: MailSettings<'_>,
-    ) {
-        let mut valid = Vec::new();
-        for recipient in recipients {
-            match address(recipient) {
-                Some(address) => valid.push(address),
-                None => self.note(at, recipient, "this is not a mail address"),
-            }
-        }
-        if valid.is_empty() {
-            return;
-        }
-        let mut section = Section::new("[[alert]]", &[]);
-        section.keys.set("mail", valid.into_iter().collect::<Value>());
-        section.keys.set_if_some("from", settings.from.and_then(address));
-        let server = settings.server.map(|server| format!("smtp://{}", server.replace([' ', '\t'], ":")));
-        section.keys.set_if_some("smtp", server);
-        section.keys.set_if_some("every", settings.every.map(|seconds| format!("{seconds}s")));
-        if !self.sections.contains(&section) {
-            self.sections.push(section);
-        }
-    }
+/// The keys of an alert for the addresses in some lists, which are separated by commas or blanks.
+pub(super) fn alert<'a>(
+    lists: impl IntoIterator<Item = (&'a Directive, &'a str)>,
+    MailSettings { from, server, every }: MailSettings<'_>,
+) -> Option<Keys> {
+    let parts =
+        lists.into_iter().flat_map(|(directive, list)| list.split(',').map(move |part| (directive, part)));
+    let words = parts.flat_map(|(directive, part)| {
+        let has_name = part.contains('<');
+        part.split(move |it: char| it.is_whitespace() && !has_name).map(move |word| (directive, word.trim()))
+    });
+    let recipients: Vec<String> = words.filter(|(_, word)| !word.is_empty()).filter_map(mailbox).collect();
+    let server = server.map(|(host, port)| {
+        let host = if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]") } else { host.to_owned() };
+        format!("smtp://{host}{}{port}", if port.is_empty() { "" } else { ":" })
+    });
+    let keys = Keys::default().with("mail", Value::texts(&recipients));
+    let keys =
+        keys.with_some("from", from.and_then(mailbox)).with_some("smtp", server).with_some("every", every);
+    (!recipients.is_empty()).then_some(keys)
 }
 
 /// A user without a domain is one of this machine.
-fn address(text: &str) -> Option<String> {
-    let text = if text.contains('@') { text.to_owned() } else { format!("{text}@localhost") };
-    text.parse::<Address>().is_ok().then_some(text)
+fn mailbox((directive, text): (&Directive, &str)) -> Option<String> {
+    let address = if text.contains('@') { config::text::readable(text) } else { format!("{text}@localhost") };
+    if address.parse::<Mailbox>().is_err() {
+        directive.note(format!("{text:?} is left out: it is not a mail address"));
+        return None;
+    }
+    Some(address)
 }

@@ -1,317 +1,253 @@
-//! `mon.cf`, with the rules of ipvsadm if there are some.
+//! `mon.cf`, with the rules of ipvsadm if there are some. The source of its rules is `read_cf` of mon 1.3.
 
+mod alerts;
+mod monitors;
 mod syntax;
+mod vocabulary;
 
-use std::fs;
+use std::collections::{HashMap, HashSet};
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
-use config::check_program;
 use ipvs::{Destination, Endpoint, Forward, Scheduler};
 
+use super::directive::{Block, Directive};
 use super::draft::{Draft, Realserver, Service};
-use super::hosts::Hosts;
 use super::ipvsadm;
-use super::monitor::{Monitor, Pace, duration};
-use super::source::{Location, Source};
-use crate::document::{Keys, Section, Value};
+use super::machine::{Machine, is_host_name};
+use super::monitor::Monitor;
+use super::source::{Error, Note, Source};
+use crate::document::Value;
 
-use syntax::{File, Period, Setting, Watched};
-
-/// Where Debian's package has the programs.
-const DEFAULT_MONITORS: &str = "/usr/lib/mon/mon.d";
-const DEFAULT_ALERTS: &str = "/usr/lib/mon/alert.d";
-
-/// Settings of a watched service that lvsd does not have, with an alternative.
-const UNSUPPORTED: [(&str, &str); 7] = [
-    ("traptimeout", "not supported: lvsd receives no traps"),
-    ("trapduration", "not supported: lvsd receives no traps"),
-    ("exclude_hosts", "use `lvsd realserver disable`"),
-    ("exclude_period", "use `period` of an [[alert]]"),
-    ("redistribute", "use a second [[alert]]"),
-    ("monitordepend", "not supported: use `depends`, which suppresses alerts"),
-    ("hostdepend", "not supported: use `depends`, which suppresses alerts"),
-];
-
-pub(super) fn read(sources: &[Source], hosts: &Hosts, draft: &mut Draft) {
-    let (rules, files): (Vec<Source>, Vec<Source>) = sources.iter().cloned().partition(is_rules);
-    let rules = ipvsadm::services(&rules, hosts, draft);
-    for source in &files {
-        let file = syntax::parse(source);
-        let mut reader = Reader { file: &file, hosts, draft, alerts: Vec::new() };
-        if rules.is_empty() {
-            reader.checks();
-        } else {
-            reader.virtual_services(&rules);
-        }
-        reader.write_alerts();
-        reader.downtime_log();
+pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
+    let (rules, files): (Vec<&Source>, Vec<&Source>) =
+        sources.iter().partition(|source| ipvsadm::is_rules(source));
+    for source in rules {
+        let services = ipvsadm::services(source, machine, draft)?;
+        draft.add_services(&source.at(0).to_string(), services);
     }
-}
-
-/// Whether a file has commands of ipvsadm.
-fn is_rules(source: &Source) -> bool {
-    source.text.lines().any(|line| {
-        let mut words = line.split_whitespace();
-        let program = words.next().unwrap_or_default();
-        program == "-A" || program.ends_with("ipvsadm") && words.next() == Some("-A")
-    })
-}
-
-struct Reader<'a> {
-    file: &'a File,
-    hosts: &'a Hosts,
-    draft: &'a mut Draft,
-    /// Equal alerts of several services become one.
-    alerts: Vec<(Keys, Vec<String>)>,
-}
-
-impl Reader<'_> {
-    /// Adds a service without address for each watched service.
-    fn checks(&mut self) {
-        for watched in &self.file.watched {
-            let name = service_name(&watched.group, &watched.name);
-            self.note_unsupported(watched);
-            let mut service = Service::new(None, ipvs::Service::new(Scheduler::none()));
-            for host in self.file.hosts_of(&watched.group) {
-                let Some(address) = self.hosts.address(host) else {
-                    let advice =
-                        format!("unknown host: add --host {host}=ADDRESS, or an entry in /etc/hosts");
-                    self.draft.note(&watched.at, host, advice);
-                    continue;
-                };
-                let Ok(endpoint) = Endpoint::new(address, 0) else { continue };
-                service.realservers.push(Realserver {
-                    name: host.parse::<std::net::IpAddr>().is_err().then(|| host.to_owned()),
-                    endpoint,
-                    destination: Destination::new(Forward::Masquerade),
-                    monitors: self.monitor(watched, 0).into_iter().collect(),
-                });
-            }
-            service.name = Some(name.clone());
-            service.pool = Some(watched.group.clone());
-            service.comments.extend(watched.value("description").map(str::to_owned));
-            let depends: Vec<String> =
-                watched.values("depend").flat_map(|(at, value)| self.depends(at, value, watched)).collect();
-            if !depends.is_empty() {
-                service.keys.set("depends", depends.into_iter().collect::<Value>());
-            }
-            if !service.realservers.is_empty() {
-                self.alerts(watched, &[name]);
-            }
-            self.draft.add_service(&watched.at, service);
-        }
+    for source in files {
+        let file = File { top: syntax::parse(source), machine };
+        let mut watched = file.watched();
+        attach(&mut watched, &mut draft.services, &mut draft.notes);
+        watched.retain(|service| !service.realservers.is_empty());
+        draft.add_services(&source.at(0).to_string(), watched);
+        file.downtime_log(draft);
+        vocabulary::VOCABULARY.report(&file.top, draft);
     }
-
-    /// Adds the services of ipvsadm's rules, checked by the monitors for their realservers.
-    fn virtual_services(&mut self, rules: &[(Location, Service)]) {
-        for (at, rule) in rules {
-            let mut service = rule.clone();
-            let name = service.derived_name();
-            for realserver in &mut service.realservers {
-                let address = realserver.endpoint.address();
-                let watched: Vec<&Watched> = self
-                    .file
-                    .watched
-                    .iter()
-                    .filter(|watched| {
-                        self.file
-                            .hosts_of(&watched.group)
-                            .any(|host| self.hosts.address(host) == Some(address))
-                    })
-                    .collect();
-                // A service `http` is for port 80 if there is one; otherwise each port has all monitors of the host.
-                let same_name: Vec<&Watched> = watched.iter().copied().filter(|it| it.name == name).collect();
-                let watched = if same_name.is_empty() { watched } else { same_name };
-                realserver.monitors = watched
-                    .iter()
-                    .filter_map(|watched| self.monitor(watched, realserver.endpoint.port()))
-                    .collect();
-                for watched in watched {
-                    self.alerts(watched, &[]);
-                }
-            }
-            self.draft.add_service(at, service);
-        }
-        for watched in &self.file.watched {
-            self.note_unsupported(watched);
-        }
+    if draft.services.iter().any(|service| service.id.is_some()) {
+        draft.comments.insert("lvsd removes a realserver after `fall` failures. If `alertafter` delayed that until now, raise `fall`.");
     }
-
-    fn note_unsupported(&mut self, watched: &Watched) {
-        for Setting { at, name, value } in &watched.settings {
-            self.draft.note_unsupported(&UNSUPPORTED, at, name, format!("{name} {value}"));
-        }
+    if draft
+        .services
+        .iter()
+        .flat_map(|it| &it.realservers)
+        .flat_map(|it| &it.monitors)
+        .any(|monitor| monitor.has("command"))
+    {
+        draft.comments.insert(
+            "The program of a monitor runs once for each host, and gets its address instead of its name.",
+        );
     }
-
-    /// Reads dependencies such as `routers:ping SELF:ping`.
-    fn depends(&mut self, at: &Location, expression: &str, watched: &Watched) -> Vec<String> {
-        let words = expression.split_whitespace().filter(|word| *word != "&&");
-        let names = words.map(|word| {
-            let (group, service) = word.split_once(':')?;
-            let group = if group == "SELF" { watched.group.as_str() } else { group };
-            let exists = self.file.watched.iter().any(|other| other.group == group && other.name == service);
-            exists.then(|| service_name(group, service))
-        });
-        if let Some(names) = names.collect::<Option<Vec<_>>>() {
-            names
-        } else {
-            self.draft.note(at, format!("depend {expression}"), "write `depends` as a list of services");
-            Vec::new()
-        }
-    }
-
-    /// The monitor of a watched service for a realserver with this port.
-    fn monitor(&mut self, watched: &Watched, port: u16) -> Option<Monitor> {
-        let (at, command) = watched.values("monitor").last()?;
-        let words: Vec<&str> = command.split_whitespace().collect();
-        let (program, arguments) = words.split_first()?;
-        let time = |name| watched.value(name).and_then(syntax::time);
-        let pace =
-            Pace { interval: time("interval"), retry_interval: time("failure_interval"), ..Pace::default() };
-        let name = program.rsplit('/').next().unwrap_or_default();
-        if let Some(monitor) = built_in(name, arguments, port) {
-            return Some(monitor.paced(pace));
-        }
-        let program = self.file.find_program("mondir", DEFAULT_MONITORS, program);
-        let appends_host = arguments.last() != Some(&";;");
-        let arguments = arguments.iter().copied().filter(|argument| *argument != ";;");
-        let command: Vec<&str> = std::iter::once(program.as_str()).chain(arguments).collect();
-        let monitor = self.draft.exec_monitor(at, &command, port);
-        let monitor = if monitor.kind() == "exec" && !appends_host {
-            monitor.with("append_host", false)
-        } else {
-            monitor
-        };
-        Some(monitor.paced(pace))
-    }
-
-    fn alerts(&mut self, watched: &Watched, services: &[String]) {
-        for period in &watched.periods {
-            for keys in self.alerts_of(period) {
-                match self.alerts.iter_mut().find(|(other, _)| *other == keys) {
-                    Some((_, names)) => names.extend_from_slice(services),
-                    None => self.alerts.push((keys, services.to_owned())),
-                }
-            }
-        }
-    }
-
-    /// The tables for a period. Each program with its arguments has one.
-    fn alerts_of(&mut self, period: &Period) -> Vec<Keys> {
-        let mut programs: Vec<(&str, Vec<&str>)> = Vec::new();
-        for Setting { at, name, value } in &period.settings {
-            let occasion = match name.as_str() {
-                "alert" => "down",
-                "upalert" => "up",
-                "startupalert" => "startup",
-                "alertevery" | "alertafter" | "numalerts" | "upalertafter" | "no_comp_alerts" => continue,
-                _ => {
-                    self.draft.note(at, format!("{name} {value}"), "not supported");
-                    continue;
-                }
-            };
-            match programs.iter_mut().find(|(command, _)| command == value) {
-                Some((_, occasions)) => occasions.push(occasion),
-                None => programs.push((value, vec![occasion])),
-            }
-        }
-        let mut alerts = Vec::new();
-        for (command, occasions) in programs {
-            let words: Vec<&str> = command.split_whitespace().collect();
-            let Some((program, arguments)) = words.split_first() else { continue };
-            let program = self.file.find_program("alertdir", DEFAULT_ALERTS, program);
-            if let Err(reason) = check_alert(Path::new(&program)) {
-                self.draft.note(&period.at, format!("alert {command}"), reason);
-                continue;
-            }
-            let mut keys = Keys::default();
-            keys.set("on", occasions.into_iter().collect::<Value>());
-            keys.set("run", program);
-            if !arguments.is_empty() {
-                keys.set("args", arguments.iter().copied().collect::<Value>());
-            }
-            keys.set_if_some("period", Some(period.spec.as_str()).filter(|spec| !spec.is_empty()));
-            period.limits(&mut keys);
-            alerts.push(keys);
-        }
-        alerts
-    }
-
-    fn write_alerts(&mut self) {
-        for (alert, services) in std::mem::take(&mut self.alerts) {
-            let mut section = Section::new("[[alert]]", &[]);
-            section.keys = alert;
-            if !services.is_empty() {
-                section.keys.set("services", services.into_iter().collect::<Value>());
-            }
-            self.draft.sections.push(section);
-        }
-    }
-
-    fn downtime_log(&mut self) {
-        if self.file.global("dtlogging") != Some("yes")
-            || self.draft.sections.iter().any(|it| it.header == "[downtime]")
-        {
-            return;
-        }
-        let directory = self.file.global("logdir").unwrap_or("/var/log/mon");
-        let log = Path::new(directory).join(self.file.global("dtlogfile").unwrap_or("downtime.log"));
-        let mut section = Section::new("[downtime]", &[]);
-        section.keys.set("log", log.display().to_string());
-        self.draft.sections.push(section);
-    }
-}
-
-fn service_name(group: &str, service: &str) -> String {
-    format!("{group}-{service}")
-}
-
-/// Checks that lvsd can run the program of an alert, and should do so.
-fn check_alert(program: &Path) -> Result<(), String> {
-    check_program(program, None)?;
-    let text = fs::read(program).unwrap_or_default();
-    if String::from_utf8_lossy(&text).contains("ipvsadm") {
-        return Err("this program changes the IPVS table, which lvsd does by itself".to_owned());
+    let is_unchecked = |service: &&Service| {
+        service.id.is_some() && service.realservers.iter().any(|it| it.monitors.is_empty())
+    };
+    let unchecked: Vec<_> =
+        draft.services.iter().filter(is_unchecked).map(|it| (it.at.clone(), it.derived_name())).collect();
+    for (at, name) in unchecked {
+        draft.note(
+            &at,
+            format!("service {name}"),
+            "mon does not watch all its realservers, so lvsd does not check those: write a `monitor`",
+        );
     }
     Ok(())
 }
 
-/// The monitor of lvsd that replaces one of mon. It needs no process.
-fn built_in(program: &str, arguments: &[&str], port: u16) -> Option<Monitor> {
-    let mut options = std::collections::BTreeMap::new();
-    let mut rest = arguments.iter();
-    while let Some(option) = rest.next() {
-        options.insert(*option, *rest.next()?);
-    }
-    let mut take = |option: &str| options.remove(option);
-    let own_port = take("-p").map(str::parse::<u16>).transpose().ok()?;
-    let timeout = take("-t").map(str::parse::<u64>).transpose().ok()?;
-    let (monitor, default_port) = match program {
-        "fping.monitor" | "ping.monitor" => (Monitor::new("ping"), 0),
-        "tcp.monitor" => (Monitor::new("tcp"), 0),
-        "telnet.monitor" => (Monitor::new("tcp"), 23),
-        "smtp.monitor" => (Monitor::new("smtp"), 25),
-        "ftp.monitor" => (Monitor::new("tcp").expecting("^220"), 21),
-        "pop3.monitor" => (Monitor::new("tcp").expecting(r"^\+OK"), 110),
-        "imap.monitor" => (Monitor::new("tcp").expecting(r"^\* OK"), 143),
-        "nntp.monitor" => (Monitor::new("tcp").expecting("^20[01]"), 119),
-        "http.monitor" | "phttp.monitor" => {
-            let path = take("-u").filter(|path| *path != "/");
-            let path = path.map(|path| format!("/{}", path.trim_start_matches('/')));
-            let expected = take("-m").unwrap_or_default();
-            (Monitor::new("http").with_some("path", path).expecting(expected), 80)
+/// Moves the monitors of hosts that are realservers to their virtual services. The others stay in `watched`.
+fn attach(watched: &mut [Service], services: &mut [Service], notes: &mut Vec<Note>) {
+    let mut by_address: HashMap<IpAddr, Vec<(usize, &Service, &Realserver)>> = HashMap::new();
+    for (index, watch) in watched.iter().enumerate() {
+        for host in &watch.realservers {
+            by_address.entry(host.endpoint.address()).or_default().push((index, watch, host));
         }
-        _ => return None,
-    };
-    if !options.is_empty() {
-        return None;
     }
-    let has_port = monitor.kind() != "ping";
-    let checked = own_port.unwrap_or(default_port);
-    if has_port && checked == 0 && port == 0 {
-        return None;
+    let mut moved = HashSet::new();
+    for service in services.iter_mut().filter(|service| service.id.is_some()) {
+        let suffix = format!(":{}", service.derived_name());
+        let mut used = HashSet::new();
+        for realserver in &mut service.realservers {
+            let (address, port) = (realserver.endpoint.address(), Value::from(realserver.endpoint.port()));
+            let all = by_address.get(&address).map_or(&[][..], Vec::as_slice);
+            let has_port = |monitor: &Monitor| monitor.get("port") == Some(&port);
+            let fits = |(_, watch, host): &&(_, &Service, &Realserver)| {
+                host.monitors.iter().any(has_port)
+                    || watch.provides.iter().any(|name| name.ends_with(&suffix))
+            };
+            // Otherwise, monitors of the whole host decide, but not those of other ports.
+            let has_fitting = all.iter().any(|it| fits(&it));
+            let is_general = |host: &Realserver| host.monitors.iter().all(|monitor| !monitor.has("port"));
+            for (index, watch, host) in
+                all.iter().filter(|it| if has_fitting { fits(it) } else { is_general(it.2) })
+            {
+                realserver.monitors.extend(
+                    host.monitors
+                        .iter()
+                        .filter(|it| !realserver.monitors.contains(it))
+                        .cloned()
+                        .collect::<Vec<_>>(),
+                );
+                moved.insert((*index, address));
+                if used.insert(index) {
+                    if !has_fitting {
+                        let advice = format!(
+                            "no monitor is for the port of the service at {}, so this one decides about its realservers: check that",
+                            service.at
+                        );
+                        notes.push(Note::new(
+                            &watch.at,
+                            format!("service {}", watch.provides.concat()),
+                            advice,
+                        ));
+                    }
+                    service.alerts.extend_from_slice(&watch.alerts);
+                    service.provides.extend_from_slice(&watch.provides);
+                    service.depends.extend_from_slice(&watch.depends);
+                    service.comments.extend_from_slice(&watch.comments);
+                }
+            }
+        }
     }
-    let checked = Some(u32::from(checked)).filter(|it| has_port && *it != 0 && *it != u32::from(port));
-    let timeout = timeout.map(|seconds| duration(std::time::Duration::from_secs(seconds.clamp(1, 60))));
-    Some(monitor.with_some("port", checked).with_some("timeout", timeout))
+    for (index, watch) in watched.iter_mut().enumerate() {
+        watch.realservers.retain(|host| !moved.contains(&(index, host.endpoint.address())));
+    }
+}
+
+struct File<'a> {
+    top: Block,
+    machine: &'a Machine,
+}
+
+/// A word of a `hostgroup`, and the line that has it.
+type Member<'a> = (&'a Directive, &'a str);
+
+impl File<'_> {
+    /// A service without an address for each `service` of each `watch`.
+    fn watched(&self) -> Vec<Service> {
+        let groups = self.top.iter().filter(|it| it.name() == "hostgroup");
+        let groups: HashMap<&str, &Directive> = groups.map(|group| (group.peek(1), group)).collect();
+        let mut services = Vec::new();
+        for watch in self.top.all("watch") {
+            let name = watch.word(1);
+            // A name without a hostgroup is a host.
+            let members = groups.get(name).map_or_else(|| vec![(watch, name)], |group| members(group));
+            services.extend(
+                watch.block.all("service").filter_map(|service| self.service(name, service, &members)),
+            );
+        }
+        services
+    }
+
+    fn service(&self, group: &str, watched: &Directive, members: &[Member<'_>]) -> Option<Service> {
+        let excluded: HashSet<&str> =
+            watched.block.value("exclude_hosts").unwrap_or_default().split_whitespace().collect();
+        let members: Vec<Member<'_>> =
+            members.iter().filter(|(_, word)| !excluded.contains(word)).copied().collect();
+        let are_hosts = !members.is_empty() && members.iter().all(|(_, word)| !word.contains('/'));
+        let realserver = |address, name: Option<&str>, arguments: Option<&[Member<'_>]>| {
+            Some(Realserver {
+                at: watched.at.clone(),
+                name: name.map(str::to_owned),
+                endpoint: Endpoint::new(address, 0).ok()?,
+                destination: Destination::new(Forward::Masquerade),
+                monitors: vec![self.monitor(watched, name, arguments)?],
+            })
+        };
+        if watched.block.find("monitor").is_none() {
+            watched.leave_out("it has no `monitor`, and lvsd receives no traps");
+            return None;
+        }
+        let mut service = Service::new(&watched.at, None, ipvs::Service::new(Scheduler::none()));
+        if are_hosts {
+            let host = |(line, word): &Member<'_>| {
+                let address = self
+                    .machine
+                    .resolve(word)
+                    .map_err(|reason| line.note(format!("a host is left out: {reason}")));
+                realserver(address.ok()?, Some(*word).filter(|word| is_host_name(word)), None)
+            };
+            service.realservers = members.iter().filter_map(host).collect();
+            service.pool = Some(group.to_owned());
+        } else {
+            // mon passes any words to the program, such as paths.
+            service.realservers.extend(realserver(Ipv4Addr::LOCALHOST.into(), None, Some(&members)));
+        }
+        if service.realservers.is_empty() {
+            watched.leave_out("it has no host with an address");
+        }
+        service.name = Some(format!("{group}-{}", watched.word(1)));
+        service.provides.push(format!("{group}:{}", watched.word(1)));
+        service.comments.extend(watched.block.value("description").map(str::to_owned));
+        service.depends = ["depend", "alertdepend"]
+            .iter()
+            .filter_map(|name| watched.block.find(name))
+            .flat_map(|it| depends(it, group))
+            .collect();
+        service.alerts = self.alerts(watched);
+        Some(service)
+    }
+
+    /// The path of a program in the first directory that has it.
+    fn find_program(&self, directories: &str, default: &str, program: &str) -> String {
+        let base = Path::new(self.top.value("basedir").unwrap_or("/usr/lib/mon"));
+        let directories = self.top.value(directories).unwrap_or(default);
+        let mut paths = directories.split(':').map(|directory| base.join(directory.trim()).join(program));
+        let first = paths.clone().next().unwrap_or_default();
+        paths.find(|path| path.exists()).unwrap_or(first).display().to_string()
+    }
+
+    fn downtime_log(&self, draft: &mut Draft) {
+        if self.top.flag("dtlogging") == Some(true) {
+            let directory = Path::new(self.top.value("logdir").unwrap_or("/var/log/mon"));
+            draft
+                .downtime
+                .set("log", &*directory.join(self.top.value("dtlogfile").unwrap_or("downtime.log")));
+        }
+    }
+}
+
+fn members(group: &Directive) -> Vec<Member<'_>> {
+    let lines = std::iter::once((group, group.words_from(2)))
+        .chain(group.block.iter().map(|line| (line, line.words_from(0))));
+    let mut members: Vec<Member<'_>> =
+        lines.flat_map(|(line, words)| words.iter().map(move |word| (line, word.as_str()))).collect();
+    members.retain(|(line, word)| {
+        if word.starts_with('*') {
+            line.note(format!("{word} is left out, since it is disabled: add it when it is to be checked"));
+        }
+        !word.starts_with('*')
+    });
+    members
+}
+
+/// Reads dependencies such as `routers:ping && SELF:ping`.
+fn depends(directive: &Directive, group: &str) -> Vec<String> {
+    let words = directive
+        .word(1)
+        .split(|it: char| it.is_whitespace() || "&()".contains(it))
+        .filter(|word| !["", "and"].contains(word));
+    let names: Vec<String> = words
+        .map(|word| {
+            word.strip_prefix("SELF:").map_or_else(|| word.to_owned(), |name| format!("{group}:{name}"))
+        })
+        .collect();
+    if names.iter().all(|name| {
+        name.split_once(':').is_some_and(|(group, _)| !group.contains(['!', '|'])) && !name.contains('|')
+    }) {
+        return names;
+    }
+    directive.leave_out(
+        "no alerts are suppressed: `depends` is a list of services that must all work, not an expression",
+    );
+    Vec::new()
 }

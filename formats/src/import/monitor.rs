@@ -1,108 +1,137 @@
 //! Checks of other programs as monitors of lvsd.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use regex::bytes::Regex;
+use config::text;
 
+use super::directive::Directive;
+use super::pattern;
 use crate::document::{Keys, Value};
 
-/// The longest values that `lvsd.toml` accepts.
-const MAX_TIMEOUT: Duration = Duration::from_secs(60);
-const MAX_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-const MAX_COUNT: u32 = 100;
+/// The keys of a monitor in `lvsd.toml`.
+pub(super) type Monitor = Keys;
 
-/// A monitor with the keys of `lvsd.toml`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Monitor {
-    kind: &'static str,
-    keys: Keys,
+/// What `lvsd.toml` accepts.
+pub(super) const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
+pub(super) const INTERVALS: RangeInclusive<Duration> =
+    Duration::from_millis(10)..=Duration::from_secs(24 * 3600);
+pub(super) const COUNTS: RangeInclusive<u32> = 1..=100;
+
+pub(super) fn monitor(kind: &str) -> Monitor {
+    Keys::default().with("type", kind)
 }
 
-impl Monitor {
-    pub(super) fn new(kind: &'static str) -> Self {
-        Self { kind, keys: Keys::default() }
-    }
+/// A monitor with TLS. None of the other programs verifies certificates.
+pub(super) fn unverified(kind: &str) -> Monitor {
+    monitor(kind).with("verify", false)
+}
 
-    pub(super) fn kind(&self) -> &'static str {
-        self.kind
-    }
+/// A monitor that expects the greeting of a server.
+pub(super) fn greeting(kind: &str, expression: &str) -> Monitor {
+    if kind == "tls" { unverified(kind) } else { monitor(kind) }.with("matches", expression)
+}
 
-    /// Sets a key.
-    #[must_use]
-    pub(super) fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
-        self.keys.set(key, value);
-        self
-    }
+/// The simplest monitor of a port, or of its host if that has no port for TCP.
+pub(super) fn simple(has_tcp_port: bool) -> Monitor {
+    monitor(if has_tcp_port { "tcp" } else { "ping" })
+}
 
-    /// Sets a key if there is a value.
-    #[must_use]
-    pub(super) fn with_some(mut self, key: &str, value: Option<impl Into<Value>>) -> Self {
-        self.keys.set_if_some(key, value);
-        self
-    }
+/// An HTTP request for a path, which need not begin with a slash.
+pub(super) fn request(is_encrypted: bool, path: &str) -> Monitor {
+    let encode = |byte: u8| {
+        if byte.is_ascii_graphic() { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    let path = path.split('#').next().unwrap_or_default();
+    let path: String =
+        text::to_bytes(path.strip_prefix('/').unwrap_or(path)).into_iter().map(encode).collect();
+    let monitor = if is_encrypted { unverified("https") } else { monitor("http") };
+    monitor.with_some("path", (!path.is_empty()).then(|| format!("/{path}")))
+}
 
-    /// Expects a text, which may be a regular expression in the syntax of Perl.
-    #[must_use]
-    pub(super) fn expecting(self, text: &str) -> Self {
-        let is_literal = regex::escape(text) == text;
-        if text.is_empty() {
-            self
-        } else if is_literal || Regex::new(text).is_err() {
-            self.with("contains", text)
-        } else {
-            self.with("matches", text)
+/// Expects a regular expression of Perl, which this directive has.
+pub(super) fn expecting(monitor: Monitor, directive: &Directive, pattern: &str, flags: &str) -> Monitor {
+    if pattern.is_empty() {
+        return monitor;
+    }
+    match pattern::convert(pattern, flags) {
+        // The other programs search the whole body.
+        Ok((key, value)) if is_kind(&monitor, &["http", "https"]) => {
+            monitor.with(key, value).with("max_body", "1MiB")
+        }
+        Ok((key, value)) => monitor.with(key, value),
+        Err(cause) => {
+            directive.note(format!("lvsd cannot use this expression ({cause}), so any text passes: add `matches` with another one"));
+            // A monitor that sends must expect something.
+            if is_kind(&monitor, &["tcp", "udp"]) { monitor.with("matches", "^") } else { monitor }
         }
     }
+}
 
-    /// Sets how often and how long to check. What is not in the source gets the defaults of lvsd.
-    #[must_use]
-    pub(super) fn paced(mut self, pace: Pace) -> Self {
-        let Pace { interval, retry_interval, timeout, fall } = pace;
-        let interval = interval.map(|interval| interval.min(MAX_INTERVAL));
-        self.keys.set_if_some("interval", interval.map(duration));
-        // The default is 1 s.
-        let retry_interval =
-            retry_interval.filter(|retry| interval.is_some_and(|interval| *retry < interval));
-        self.keys.set_if_some("fast_interval", retry_interval.map(duration));
-        self.keys.set_if_some("timeout", timeout.map(|timeout| duration(timeout.min(MAX_TIMEOUT))));
-        self.keys.set_if_some("fall", fall.map(|fall| fall.clamp(1, MAX_COUNT)));
-        self
+fn is_kind(monitor: &Monitor, kinds: &[&str]) -> bool {
+    matches!(monitor.get("type"), Some(Value::Text(kind)) if kinds.contains(&kind.as_str()))
+}
+
+/// Makes a monitor check this port of a realserver that has the port `own`. Both are 0 if they are unknown.
+pub(super) fn at_port(monitor: Monitor, directive: &Directive, port: u16, own: u16) -> Monitor {
+    if is_kind(&monitor, &["ping", "exec"]) {
+        monitor
+    } else if port == 0 && own == 0 {
+        directive.note("there is no port to check, so the monitor is \"ping\": write one with `port`");
+        simple(false)
+    } else {
+        monitor.with_some("port", Some(port).filter(|port| ![0, own].contains(port)))
     }
 }
 
-/// How often and how long to check.
-#[derive(Clone, Copy, Debug, Default)]
+/// How often and how long the other program checks. The defaults of lvsd differ from all of them.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
-    pub(super) interval: Option<Duration>,
-    /// The interval after a failure, until the realserver is down.
-    pub(super) retry_interval: Option<Duration>,
-    pub(super) timeout: Option<Duration>,
-    /// How many failures in a row are needed.
-    pub(super) fall: Option<u32>,
+    pub(super) interval: Duration,
+    /// The interval while results contradict the state of the realserver.
+    pub(super) retry_interval: Duration,
+    pub(super) timeout: Duration,
+    pub(super) fall: u32,
+    pub(super) rise: u32,
 }
 
-impl From<&Monitor> for Value {
-    fn from(monitor: &Monitor) -> Self {
-        if monitor.keys.is_empty() {
-            return monitor.kind.into();
-        }
-        let mut keys = Keys::default();
-        keys.set("type", monitor.kind);
-        keys.extend(&monitor.keys);
-        Self::Table(keys)
+impl Pace {
+    /// Each result decides.
+    pub(super) fn new(interval: Duration, timeout: Duration) -> Self {
+        Self { interval, retry_interval: interval, timeout, fall: 1, rise: 1 }
+    }
+
+    /// A simple monitor in place of a program. The other settings of the program would not suit it.
+    pub(super) fn substitute(self, has_tcp_port: bool) -> Monitor {
+        simple(has_tcp_port).with("interval", self.interval)
+    }
+
+    pub(super) fn apply(self, monitor: Monitor) -> Monitor {
+        let Self { interval, retry_interval, timeout, fall, rise } = self;
+        monitor
+            .with("interval", interval)
+            .with_some("fast_interval", (fall > 1 || rise > 1).then(|| retry_interval.min(interval)))
+            .with("timeout", timeout)
+            .with("fall", fall)
+            .with("rise", rise)
     }
 }
 
-/// Writes a time as `lvsd.toml` has it, in milliseconds if necessary.
-pub(super) fn duration(duration: Duration) -> String {
-    match duration.as_millis() {
-        millis if millis % 1000 == 0 => format!("{}s", millis / 1000),
-        millis => format!("{millis}ms"),
+/// Limits the value of a directive to what lvsd accepts, and notes a change.
+pub(super) fn limited<T: Ord + Copy + Into<Value>>(
+    directive: &Directive,
+    value: T,
+    range: &RangeInclusive<T>,
+) -> T {
+    let accepted = value.clamp(*range.start(), *range.end());
+    if accepted != value {
+        directive.note(format!("the monitor has {}, the nearest value that lvsd accepts", accepted.into()));
     }
+    accepted
 }
 
-/// Rounds a time down to milliseconds, which `lvsd.toml` has.
+/// Rounds a time to milliseconds, which `lvsd.toml` has.
 pub(super) fn from_seconds(seconds: f64) -> Option<Duration> {
-    let time = Duration::try_from_secs_f64(seconds).ok()?;
+    let time = Duration::try_from_secs_f64(seconds + 0.0005).ok().filter(|_| seconds >= 0.0)?;
     Some(Duration::from_millis(u64::try_from(time.as_millis()).ok()?))
 }

@@ -6,8 +6,10 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
+use config::text;
+
 /// The maximum size of a file in bytes. The configuration of 30,000 realservers in keepalived takes less.
-const MAX_BYTES: u64 = 8 * 1024 * 1024;
+const MAX_BYTES: u64 = 32 * 1024 * 1024;
 
 /// The text of a file.
 #[derive(Clone, Debug)]
@@ -19,7 +21,7 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn read(path: &Path) -> Result<Self, Error> {
         let name: Arc<str> = path.display().to_string().into();
-        let error = |what: String, help| Error { at: Location { file: name.clone(), line: 0 }, what, help };
+        let error = |what: String, help| Error::new(&Location { file: name.clone(), line: 0 }, what, help);
         let mut bytes = Vec::new();
         let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
         if let Err(cause) = read {
@@ -30,13 +32,13 @@ impl Source {
             return Err(error(format!("cannot read the file: {cause}"), help));
         }
         if bytes.len() as u64 > MAX_BYTES {
-            return Err(error("the file is larger than 8 MiB".to_owned(), "is it the right one?"));
+            return Err(error("the file is larger than 32 MiB".to_owned(), "is it the right one?"));
         }
-        if bytes.contains(&0) {
+        let text = text::decode(&bytes).into_owned();
+        if text.contains('\0') {
             return Err(error("this is not a text file".to_owned(), "is it the right one?"));
         }
-        // Old files can have comments in other encodings.
-        Ok(Self { name, text: String::from_utf8_lossy(&bytes).into_owned() })
+        Ok(Self { name, text })
     }
 
     /// A text that was not read from a file.
@@ -82,16 +84,35 @@ impl fmt::Display for Location {
 
 /// Why nothing can be imported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{at}: {}\n    help: {help}", printable(what))]
 pub struct Error {
     pub(super) at: Location,
     pub(super) what: String,
     pub(super) help: &'static str,
+    /// What was left out.
+    pub(super) notes: Vec<Note>,
+}
+
+impl Error {
+    pub(super) fn new(at: &Location, what: impl Into<String>, help: &'static str) -> Self {
+        Self { at: at.clone(), what: what.into(), help, notes: Vec::new() }
+    }
+
+    /// What was left out, which may be the cause.
+    #[must_use]
+    pub fn notes(&self) -> &[Note] {
+        &self.notes
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}\n    help: {}", self.at, printable(&self.what), self.help)
+    }
 }
 
 /// Replaces control characters. Those of a file must not reach a terminal.
 fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
+    text::readable(text).replace(char::is_control, " ")
 }
 
 /// A setting that lvsd does not have, or that needs a decision.
@@ -100,8 +121,14 @@ pub struct Note {
     pub(super) at: Location,
     /// The setting as it is in the file.
     pub(super) setting: String,
-    /// What to do instead.
+    /// What changes, and what to do instead.
     pub(super) advice: String,
+}
+
+impl Note {
+    pub(super) fn new(at: &Location, setting: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self { at: at.clone(), setting: setting.into(), advice: advice.into() }
+    }
 }
 
 impl fmt::Display for Note {

@@ -1,7 +1,4 @@
-//! Parses the XML of a CIB, and refuses what lvsd does not support.
-
-use std::collections::BTreeMap;
-use std::fmt::Display;
+//! Parses the XML of a CIB, and finds what lvsd does not support.
 
 use failover::cib::MAX_FILE_BYTES;
 use roxmltree::Document;
@@ -32,9 +29,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Document<'_>, Error> {
     })?;
     let root = document.root_element();
     if children(root).is_none() {
-        return Err(error(root, format!("<{}> is not part of a cib.xml", tag(root))));
+        return Err(fault(root, format!("<{}> is not part of a cib.xml", tag(root))).into_error(text));
     }
-    check(root)?;
     Ok(document)
 }
 
@@ -65,8 +61,22 @@ fn missing_slash(text: &str) -> Option<Error> {
 
 pub(super) type Element<'a> = roxmltree::Node<'a, 'a>;
 
-pub(super) fn error(element: Element<'_>, message: impl Display) -> Error {
-    Error(format!("line {}: {message}", line(element.document().input_text(), element.range().start)))
+/// What lvsd does not support.
+#[derive(Debug)]
+pub(super) struct Fault {
+    /// The place in bytes.
+    pub(super) offset: usize,
+    pub(super) what: String,
+}
+
+impl Fault {
+    pub(super) fn into_error(self, text: &str) -> Error {
+        Error(format!("line {}: {}", line(text, self.offset), self.what))
+    }
+}
+
+pub(super) fn fault(element: Element<'_>, what: impl Into<String>) -> Fault {
+    Fault { offset: element.range().start, what: what.into() }
 }
 
 pub(super) fn tag(element: Element<'_>) -> &str {
@@ -78,7 +88,8 @@ pub(super) const RESOURCES: &[&str] = &["primitive", "group", "clone", "master_s
 /// What each element may contain, in the order in which it is imported. Elements that are not listed are not examined.
 const CHILDREN: &[(&str, &[&str])] = &[
     ("cib", &["configuration", "status"]),
-    ("configuration", &["crm_config", "nodes", "resources", "constraints"]),
+    ("configuration", &["crm_config", "rsc_defaults", "nodes", "resources", "constraints"]),
+    ("rsc_defaults", &["meta_attributes"]),
     ("crm_config", &["cluster_property_set"]),
     ("cluster_property_set", &["attributes", "nvpair"]),
     ("nodes", &["node"]),
@@ -102,72 +113,33 @@ pub(super) fn children(element: Element<'_>) -> Option<&'static [&'static str]> 
     CHILDREN.iter().find(|(name, _)| element.has_tag_name(*name)).map(|(_, children)| *children)
 }
 
-/// Refuses unknown elements, and text between elements.
-fn check(element: Element<'_>) -> Result<(), Error> {
-    let Some(allowed) = children(element) else { return Ok(()) };
+/// Elements that do not affect where addresses are, and what lvsd has in their place.
+pub(super) const IGNORED: &[(&str, &str)] = &[
+    ("op_defaults", "lvsd has no operations"),
+    (
+        "fencing-topology",
+        "lvsd restarts no machine; the kernel drops the traffic of a VIP when its lease has ended",
+    ),
+    ("alerts", "write an [[alert]]"),
+    ("tags", "name each VIP by itself"),
+    ("acls", "whoever can open the control socket of lvsd can use all commands"),
+    ("utilization", "lvsd places VIPs only by scores"),
+    ("bundle", "lvsd moves only addresses"),
+];
+
+/// Finds unknown elements, and text between elements.
+pub(super) fn unknown<'a>(element: Element<'a>, found: &mut Vec<(Element<'a>, Fault)>) {
+    let Some(allowed) = children(element) else { return };
     for child in element.children() {
         if child.is_element() && !allowed.contains(&tag(child)) {
-            return Err(error(child, format!("<{}> is not supported in <{}>", tag(child), tag(element))));
-        }
-        if child.is_text() && child.text().is_some_and(|text| !text.trim().is_empty()) {
-            return Err(error(child, format!("text is not supported in <{}>", tag(element))));
-        }
-        check(child)?;
-    }
-    Ok(())
-}
-
-/// The attributes and the `nvpair`s of an element. Heartbeat joins the words of names by `_`, Pacemaker by `-`.
-pub(super) struct Settings<'a> {
-    pub(super) element: Element<'a>,
-    values: BTreeMap<String, &'a str>,
-}
-
-impl<'a> Settings<'a> {
-    pub(super) fn of(element: Element<'a>) -> Self {
-        let sets =
-            element.children().filter(|child| tag(*child) != "primitive" && children(*child).is_some());
-        let pairs = sets.flat_map(|set| set.descendants()).filter(|it| it.has_tag_name("nvpair"));
-        let pairs = pairs.filter_map(|pair| Some((pair.attribute("name")?, pair.attribute("value")?)));
-        let attributes = element.attributes().map(|attribute| (attribute.name(), attribute.value()));
-        let mut values = BTreeMap::new();
-        for (name, value) in attributes.chain(pairs) {
-            // The first of several counts, as in Heartbeat.
-            values.entry(name.replace('-', "_")).or_insert(value);
-        }
-        Self { element, values }
-    }
-
-    pub(super) fn take<T>(
-        &mut self,
-        name: &str,
-        parse: impl Fn(&'a str) -> Option<T>,
-    ) -> Result<Option<T>, Error> {
-        let Some(value) = self.values.remove(name) else { return Ok(None) };
-        let unsupported = || error(self.element, format!("{name}={value:?} is not supported"));
-        parse(value).map(Some).ok_or_else(unsupported)
-    }
-
-    pub(super) fn require<T>(
-        &mut self,
-        name: &str,
-        parse: impl Fn(&'a str) -> Option<T>,
-    ) -> Result<T, Error> {
-        let element = self.element;
-        self.take(name, parse)?.ok_or_else(|| error(element, format!("<{}> has no {name}", tag(element))))
-    }
-
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.values.contains_key(name)
-    }
-
-    /// Refuses the settings that were not taken.
-    pub(super) fn finish(self) -> Result<(), Error> {
-        match self.values.keys().find(|name| *name != "description") {
-            Some(name) => {
-                Err(error(self.element, format!("{name} is not supported in <{}>", tag(self.element))))
-            }
-            None => Ok(()),
+            found.push((
+                child,
+                fault(child, format!("<{}> is not supported in <{}>", tag(child), tag(element))),
+            ));
+        } else if child.is_text() && child.text().is_some_and(|text| !text.trim().is_empty()) {
+            found.push((child, fault(child, format!("text is not supported in <{}>", tag(element)))));
+        } else {
+            unknown(child, found);
         }
     }
 }

@@ -1,189 +1,169 @@
 //! Checkers of a `real_server`.
 
+mod http;
+
+use std::time::Duration;
+
 use ipvs::Endpoint;
 
-use super::syntax::{Directive, seconds};
-use crate::document::Value;
-use crate::import::draft::Draft;
-use crate::import::hosts::Hosts;
-use crate::import::monitor::{Monitor, Pace};
+use super::syntax::{address, time};
+use super::{Director, scripts};
+use crate::import::directive::Directive;
+use crate::import::machine::Machine;
+use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, at_port, limited, monitor};
 
-/// The settings for a checker, from the inside to the outside: those of the realserver and of the virtual server are defaults.
-struct Scopes<'a>([&'a Directive; 3]);
+/// The defaults of keepalived 2.2 (`alloc_vs`).
+const DELAY_LOOP: Duration = Duration::from_secs(60);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl<'a> Scopes<'a> {
-    fn value(&self, name: &str) -> Option<&'a str> {
-        self.0.iter().find_map(|scope| scope.value(name))
-    }
+/// Each checker with its defaults of `retry` and, in seconds, `delay_before_retry`. `None` is the interval.
+const CHECKERS: [(&str, u32, Option<u64>); 8] = [
+    ("TCP_CHECK", 1, Some(1)),
+    ("PING_CHECK", 1, Some(1)),
+    ("UDP_CHECK", 1, Some(1)),
+    ("SMTP_CHECK", 1, Some(1)),
+    ("HTTP_GET", 1, Some(3)),
+    ("SSL_GET", 1, Some(3)),
+    ("DNS_CHECK", 3, None),
+    ("MISC_CHECK", 0, Some(1)),
+];
 
-    fn pace(&self) -> Pace {
-        let time = |name| self.value(name).and_then(seconds).filter(|time| !time.is_zero());
-        Pace {
-            interval: time("delay_loop"),
-            retry_interval: time("delay_before_retry"),
-            timeout: time("connect_timeout"),
-            fall: self
-                .value("retry")
-                .and_then(|text| text.parse::<u32>().ok())
-                .map(|retry| retry.saturating_add(1)),
-        }
-    }
+const RECORDS: [&str; 8] = ["A", "AAAA", "CNAME", "MX", "NS", "PTR", "SOA", "TXT"];
+
+pub(super) struct Checkers<'a> {
+    pub(super) director: &'a Director,
+    pub(super) machine: &'a Machine,
+    pub(super) server: &'a Directive,
+    pub(super) realserver: &'a Directive,
+    pub(super) endpoint: Endpoint,
+    /// The port after `real_server`, or 0.
+    pub(super) port: u16,
+    pub(super) is_tcp: bool,
 }
 
-/// Returns a monitor for each checker of a realserver. All must pass, as in keepalived.
-pub(super) fn monitors(
-    server: &Directive,
-    realserver: &Directive,
-    endpoint: Endpoint,
-    hosts: &Hosts,
-    draft: &mut Draft,
-) -> Vec<Monitor> {
-    let mut monitors = Vec::new();
-    for checker in &realserver.block {
-        let scopes = Scopes([checker, realserver, server]);
-        let new = match checker.name() {
-            "TCP_CHECK" => vec![Monitor::new("tcp")],
-            "PING_CHECK" => vec![Monitor::new("ping")],
-            "HTTP_GET" | "SSL_GET" => http(checker, &scopes, draft),
-            "SMTP_CHECK" => smtp(checker, endpoint, hosts, draft),
-            "DNS_CHECK" => vec![dns(checker)],
-            "UDP_CHECK" => vec![udp(checker)],
-            "MISC_CHECK" => vec![misc(checker, endpoint, draft)],
-            "FILE_CHECK" | "BFD_CHECK" => {
-                let advice = "not supported: use `lvsd realserver disable`, or another monitor";
-                draft.note(&checker.at, checker.name(), advice);
+impl<'a> Checkers<'a> {
+    /// The monitors of the realserver. All must pass, as in keepalived.
+    pub(super) fn monitors(&self) -> Vec<Monitor> {
+        let mut monitors = Vec::new();
+        for checker in self.realserver.block.iter() {
+            let Some(&(name, retry, delay)) = CHECKERS.iter().find(|(name, ..)| *name == checker.name())
+            else {
                 continue;
-            }
-            _ => continue,
-        };
-        let is_program = checker.name() == "MISC_CHECK";
-        let timeout = checker.value("misc_timeout").and_then(seconds);
-        let pace = if is_program { Pace { timeout, ..scopes.pace() } } else { scopes.pace() };
-        // `host` blocks of SMTP_CHECK have their own address.
-        let target = if checker.find(&["host"]).is_some() { None } else { Some(checker) };
-        monitors.extend(new.into_iter().map(|monitor| {
-            let monitor = match target {
-                Some(target) if !is_program => connection(monitor, target, endpoint, hosts, draft),
-                _ => monitor,
             };
-            monitor.paced(pace)
-        }));
-    }
-    monitors.dedup();
-    monitors
-}
-
-/// Adds the address, port and origin of a check.
-fn connection(
-    monitor: Monitor,
-    settings: &Directive,
-    endpoint: Endpoint,
-    hosts: &Hosts,
-    draft: &mut Draft,
-) -> Monitor {
-    let mut address = |name| {
-        let text = settings.value(name)?;
-        let address = hosts.address(text);
-        if address.is_none() {
-            draft.note(&settings.at, format!("{name} {text}"), "this is not an address");
+            checker.word(0);
+            let pace = self.pace(checker, retry, delay.map(Duration::from_secs));
+            let plain = match name {
+                "TCP_CHECK" => vec![monitor("tcp")],
+                "PING_CHECK" => vec![monitor("ping")],
+                "UDP_CHECK" => vec![udp(checker)],
+                "DNS_CHECK" => vec![dns(checker)],
+                "HTTP_GET" | "SSL_GET" => {
+                    http::monitors(checker, self.setting(checker, &["virtualhost"], |it| Some(it.word(1))))
+                }
+                "SMTP_CHECK" => {
+                    let smtp = monitor("smtp").with_some("hello", checker.block.value("helo_name"));
+                    let hosts: Vec<_> = checker
+                        .block
+                        .all("host")
+                        .map(|host| self.connect(smtp.clone(), &[host, checker], pace))
+                        .collect();
+                    if !hosts.is_empty() {
+                        monitors.extend(hosts);
+                        continue;
+                    }
+                    vec![smtp]
+                }
+                _ => {
+                    monitors.extend(self.misc(checker, pace));
+                    continue;
+                }
+            };
+            monitors.extend(plain.into_iter().map(|monitor| self.connect(monitor, &[checker], pace)));
         }
-        address.filter(|address| *address != endpoint.address() || name != "connect_ip")
-    };
-    let (target, source) = (address("connect_ip"), address("bindto"));
-    let port = settings.value("connect_port").and_then(|text| text.parse::<u32>().ok());
-    let port = port.filter(|port| *port != u32::from(endpoint.port()) && monitor.kind() != "ping");
-    let monitor = monitor
-        .with_some("address", target.map(|address| address.to_string()))
-        .with_some("port", port)
-        .with_some("source", source.map(|address| address.to_string()))
-        .with_some("interface", settings.value("bind_if"));
-    // A service for a firewall mark has no port.
-    if port.is_none() && endpoint.port() == 0 && monitor.kind() != "ping" {
-        draft.note(&settings.at, settings.name(), "there is no port to check; the monitor is \"ping\"");
-        return Monitor::new("ping");
+        monitors.dedup();
+        monitors
     }
-    monitor
-}
 
-/// One monitor for each URL.
-fn http(checker: &Directive, scopes: &Scopes<'_>, draft: &mut Draft) -> Vec<Monitor> {
-    let is_encrypted = checker.name() == "SSL_GET";
-    let urls: Vec<&Directive> = checker.block.iter().filter(|directive| directive.name() == "url").collect();
-    let monitor = |url: &Directive, draft: &mut Draft| {
-        let path = url.value("path").filter(|path| !path.is_empty() && *path != "/");
-        let path = path.map(|path| format!("/{}", path.trim_start_matches('/')));
-        let host = url.value("virtualhost").or_else(|| scopes.value("virtualhost"));
-        let is_digest = |text: &&str| text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let digest = url.value("digest").filter(is_digest);
-        if digest.is_some() && url.value("regex").is_some() {
-            draft.note(&url.at, "digest", "not checked, because there is a `regex` as well");
-        }
-        if url.find(&["regex_no_match"]).is_some() {
-            draft.note(
-                &url.at,
-                "regex_no_match",
-                "not supported: use `matches` with a text that must be there",
-            );
-        }
-        let regex = url.value("regex").filter(|_| url.find(&["regex_no_match"]).is_none());
-        let version = scopes.value("http_protocol").filter(|version| version.starts_with("1.0"));
-        let monitor = Monitor::new(if is_encrypted { "https" } else { "http" })
-            .with_some("path", path)
-            .with_some("host", host)
-            .with("status", statuses(url))
-            .with_some("version", version.map(|_| "1.0"))
-            .with_some("digest", digest.filter(|_| regex.is_none()))
-            .expecting(regex.unwrap_or_default());
-        // keepalived does not verify certificates.
-        if is_encrypted { monitor.with("verify", false) } else { monitor }
-    };
-    if urls.is_empty() {
-        return vec![monitor(checker, draft)];
+    /// Reads a setting of a checker. Those of the realserver and of the virtual server are defaults.
+    fn setting<T>(
+        &self,
+        checker: &'a Directive,
+        names: &[&str],
+        read: impl Fn(&'a Directive) -> Option<T>,
+    ) -> Option<T> {
+        [checker, self.realserver, self.server]
+            .map(|scope| read(scope.block.find_any(names)?))
+            .into_iter()
+            .flatten()
+            .next()
     }
-    urls.into_iter().map(|url| monitor(url, draft)).collect()
-}
 
-/// The default of keepalived is 200 to 299.
-fn statuses(url: &Directive) -> Value {
-    let words = url.find(&["status_code"]).map(|directive| directive.words.as_slice()).unwrap_or_default();
-    let status = |word: &String| match word.parse::<u32>() {
-        Ok(status) => Value::from(status),
-        Err(_) => Value::from(word.as_str()),
-    };
-    match words.get(1..).unwrap_or_default() {
-        [] => "200-299".into(),
-        [word] => status(word),
-        several => several.iter().map(status).collect(),
+    /// The timeout depends on the checker, and is not set yet.
+    fn pace(&self, checker: &'a Directive, retry: u32, delay: Option<Duration>) -> Pace {
+        let interval =
+            self.setting(checker, &["delay_loop"], |it| time(it, &INTERVALS)).unwrap_or(DELAY_LOOP);
+        let fall = |it: &Directive| Some(limited(it, it.number::<u32>()?.saturating_add(1), &COUNTS));
+        let is_http = checker.name().ends_with("_GET");
+        let former = is_http.then(|| checker.block.find("nb_get_retry").and_then(fall)).flatten();
+        let own = checker.block.find("retry").and_then(fall).or(former);
+        let inherited = self.setting(checker, &["retry"], fall);
+        let fall = own.or(inherited).unwrap_or(retry + 1);
+        let delays = *INTERVALS.start()..=if fall > 1 { interval } else { Duration::MAX };
+        let delay = self.setting(checker, &["delay_before_retry"], |it| time(it, &delays)).or(delay);
+        Pace { retry_interval: delay.unwrap_or(interval), fall, ..Pace::new(interval, CONNECT_TIMEOUT) }
     }
-}
 
-fn smtp(checker: &Directive, endpoint: Endpoint, hosts: &Hosts, draft: &mut Draft) -> Vec<Monitor> {
-    let monitor = || Monitor::new("smtp").with_some("hello", checker.value("helo_name"));
-    let targets: Vec<&Directive> =
-        checker.block.iter().filter(|directive| directive.name() == "host").collect();
-    if targets.is_empty() {
-        return vec![monitor()];
+    /// Adds the address, port, origin and times of a check, which the first of `scopes` has that sets them.
+    fn connect(&self, monitor: Monitor, scopes: &[&'a Directive], pace: Pace) -> Monitor {
+        let find = |name| scopes.iter().find_map(|scope| scope.block.find(name));
+        let address = |name| {
+            let directive = find(name)?;
+            address(directive.word(1), self.machine).map_err(|reason| directive.leave_out(reason)).ok()
+        };
+        let target = address("connect_ip").filter(|address| *address != self.endpoint.address());
+        let port = find("connect_port").and_then(Directive::number).unwrap_or(self.port);
+        let timeouts =
+            scopes.iter().map(|scope| scope.block.find("connect_timeout").and_then(|it| time(it, &TIMEOUTS)));
+        let inherited = self.setting(self.realserver, &["connect_timeout"], |it| time(it, &TIMEOUTS));
+        let timeout = timeouts.flatten().next().or(inherited).unwrap_or(CONNECT_TIMEOUT);
+        let monitor =
+            at_port(monitor, scopes.first().unwrap_or(&self.realserver), port, self.endpoint.port())
+                .with_some("address", target.map(|address| address.to_string()))
+                .with_some("source", address("bindto").map(|address| address.to_string()))
+                .with_some("interface", find("bind_if").map(|it| it.word(1)));
+        Pace { timeout, ..pace }.apply(monitor)
     }
-    targets.into_iter().map(|target| connection(monitor(), target, endpoint, hosts, draft)).collect()
+
+    fn misc(&self, checker: &Directive, pace: Pace) -> Option<Monitor> {
+        let Some(path) = checker.block.find("misc_path") else {
+            checker.leave_out("it has no `misc_path`, so keepalived ignores it as well");
+            return None;
+        };
+        let command = scripts::command(path, scripts::user(checker.block.find("user"), 1, self.director));
+        let timeout = checker.block.find("misc_timeout").and_then(|it| time(it, &TIMEOUTS));
+        let pace =
+            Pace { timeout: timeout.unwrap_or_else(|| limited(checker, pace.interval, &TIMEOUTS)), ..pace };
+        let weight = checker.block.flag("misc_dynamic").unwrap_or_default().then_some("exit_status");
+        let wanted = pace.apply(command.monitor().with("append_host", false).with_some("weight", weight));
+        let substitute = pace.substitute(self.is_tcp && self.endpoint.port() != 0);
+        Some(self.machine.programs.monitor(path, &command, wanted, substitute))
+    }
 }
 
 fn dns(checker: &Directive) -> Monitor {
-    let name = checker.value("name").unwrap_or(".");
-    let record = checker.value("type").unwrap_or("SOA").to_uppercase();
-    Monitor::new("dns").with("name", name).with("record", record)
+    let known = |name: &str| RECORDS.into_iter().find(|record| record.eq_ignore_ascii_case(name));
+    let record =
+        checker.block.find("type").and_then(|it| it.parse("a type of record that lvsd can ask for", known));
+    monitor("dns")
+        .with("name", checker.block.value("name").unwrap_or("."))
+        .with("record", record.unwrap_or("SOA"))
 }
 
 fn udp(checker: &Directive) -> Monitor {
-    let bytes = |name| {
-        let words = checker.find(&[name])?.words.get(1..)?;
-        Some(words.concat()).filter(|digits| !digits.is_empty())
-    };
-    let monitor = Monitor::new("udp").with_some("send_hex", bytes("payload"));
-    match bytes("require_reply") {
-        Some(digits) => monitor.with("matches", reply_pattern(&digits)),
-        None if checker.find(&["require_reply"]).is_some() => monitor.with("matches", "^"),
-        None => monitor,
-    }
+    let digits = |name| Some(checker.block.find(name)?.words_from(1).concat());
+    monitor("udp")
+        .with_some("send_hex", digits("payload").filter(|digits| !digits.is_empty()))
+        .with_some("matches", digits("require_reply").map(|digits| reply_pattern(&digits)))
 }
 
 /// A regular expression for hexadecimal digits. A byte with the placeholder `x` can have any value.
@@ -194,16 +174,4 @@ fn reply_pattern(digits: &str) -> String {
         _ => ".".to_owned(),
     };
     format!("(?s-u)^{}", digits.chunks(2).map(byte).collect::<String>())
-}
-
-fn misc(checker: &Directive, endpoint: Endpoint, draft: &mut Draft) -> Monitor {
-    let command = checker.value("misc_path").unwrap_or_default();
-    let words: Vec<&str> = command.split_whitespace().collect();
-    let monitor = draft.exec_monitor(&checker.at, &words, endpoint.port());
-    if monitor.kind() != "exec" {
-        return monitor;
-    }
-    monitor
-        .with("append_host", false)
-        .with_some("weight", checker.find(&["misc_dynamic"]).map(|_| "exit_status"))
 }

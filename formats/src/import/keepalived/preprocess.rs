@@ -1,12 +1,13 @@
 //! Included files, conditions, definitions and sequences of `keepalived.conf`.
 
 use std::collections::HashMap;
-use std::fs;
+
 use std::path::{Path, PathBuf};
 
-use regex::Regex;
+use glob::{MatchOptions, Pattern, glob_with};
 
 use crate::import::source::{Error, Location, Note, Source};
+use crate::import::words::{self, Syntax};
 
 /// How deeply files can include each other, and definitions can contain each other.
 const MAX_DEPTH: usize = 20;
@@ -17,55 +18,60 @@ const MAX_LINES: usize = 1_000_000;
 /// The directives that include files. They differ only in which errors they report.
 const INCLUDES: [&str; 6] = ["include", "includea", "includeb", "includem", "includer", "includew"];
 
-/// Returns the lines that keepalived reads if it runs with this identifier (`--config-id`).
-pub(super) fn preprocess(
-    source: &Source,
-    id: &str,
-    notes: &mut Vec<Note>,
-) -> Result<Vec<(Location, String)>, Error> {
-    let mut preprocessor =
-        Preprocessor { id, definitions: HashMap::new(), lines: Vec::new(), count: 0, notes };
-    preprocessor.file(source, 0)?;
-    Ok(preprocessor.lines)
+/// The lines that keepalived reads.
+pub(super) struct Preprocessed {
+    pub(super) lines: Vec<(Location, String)>,
+    /// Whether they can be others for another identifier.
+    pub(super) depends_on_id: bool,
+    /// The identifiers in conditions, in lower case, with their first places.
+    pub(super) conditions: HashMap<String, Location>,
+}
+
+/// Reads a file as keepalived does if it runs with this identifier (`--config-id`).
+pub(super) fn preprocess(source: &Source, id: &str, notes: &mut Vec<Note>) -> Result<Preprocessed, Error> {
+    let result = Preprocessed { lines: Vec::new(), depends_on_id: false, conditions: HashMap::new() };
+    let mut preprocessor = Preprocessor {
+        id,
+        definitions: HashMap::new(),
+        result,
+        directory: PathBuf::new(),
+        includes: 0,
+        count: 0,
+        notes,
+    };
+    preprocessor.file(source)?;
+    Ok(preprocessor.result)
 }
 
 struct Preprocessor<'a> {
     id: &'a str,
     /// The lines of each definition.
     definitions: HashMap<String, Vec<String>>,
-    lines: Vec<(Location, String)>,
+    result: Preprocessed,
+    /// That of the current file.
+    directory: PathBuf,
+    /// How many files are open.
+    includes: usize,
     /// See [`MAX_LINES`].
     count: usize,
     notes: &'a mut Vec<Note>,
 }
 
 impl Preprocessor<'_> {
-    fn file(&mut self, source: &Source, depth: usize) -> Result<(), Error> {
-        let directory = source.path().parent().map(Path::to_owned).unwrap_or_default();
-        self.definitions.insert("_PWD".to_owned(), vec![directory.display().to_string()]);
-        let mut lines = source.lines().filter_map(|(at, line)| {
-            let line = without_comment(line).trim();
+    fn file(&mut self, source: &Source) -> Result<(), Error> {
+        let outer = std::mem::replace(
+            &mut self.directory,
+            source.path().parent().map(Path::to_owned).unwrap_or_default(),
+        );
+        self.includes += 1;
+        let lines = source.lines().filter_map(|(at, line)| {
+            let line = words::without_comment(line, &['#', '!'], Syntax::Plain).trim();
             (!line.is_empty()).then_some((at, line))
         });
-        while let Some((at, line)) = lines.next() {
-            // A line that ends with a backslash continues in the next one.
-            let mut parts = vec![line];
-            while let Some(part) = parts.last().and_then(|part| part.strip_suffix('\\')) {
-                parts.pop();
-                parts.push(part.trim_end());
-                match lines.next() {
-                    Some((_, next)) => parts.push(next),
-                    None => break,
-                }
-            }
-            let mut words = line.split_whitespace();
-            if let (Some(directive), Some(pattern)) = (words.next(), words.next())
-                && INCLUDES.contains(&directive)
-            {
-                self.include(&at, &directory, pattern, depth)?;
-                self.definitions.insert("_PWD".to_owned(), vec![directory.display().to_string()]);
-            } else if let (Some((name, first)), true) = (definition(line), parts.len() > 1) {
-                let first = Some(first.trim_end_matches('\\').trim()).filter(|first| !first.is_empty());
+        for (at, parts) in words::continued(lines) {
+            let line = parts.first().copied().unwrap_or_default();
+            if let (Some((name, first)), true) = (definition(line), parts.len() > 1) {
+                let first = Some(first).filter(|first| !first.is_empty());
                 let rest = parts.iter().skip(1).copied();
                 let value = first.into_iter().chain(rest).map(str::to_owned).collect();
                 self.definitions.insert(name.to_owned(), value);
@@ -73,24 +79,23 @@ impl Preprocessor<'_> {
                 self.line(&at, &parts.join(" "), 0)?;
             }
         }
+        self.directory = outer;
+        self.includes -= 1;
         Ok(())
     }
 
-    fn include(&mut self, at: &Location, directory: &Path, pattern: &str, depth: usize) -> Result<(), Error> {
-        if depth == MAX_DEPTH {
-            return Err(Error {
-                at: at.clone(),
-                what: "the files include each other without end".to_owned(),
-                help: "take this line out",
-            });
+    fn include(&mut self, at: &Location, pattern: &str) -> Result<(), Error> {
+        if self.includes > MAX_DEPTH {
+            return Err(Error::new(at, "the files include each other without end", "take this line out"));
         }
-        let files = matching_files(&directory.join(pattern.trim_matches(['"', '\''])));
+        let files = matching_files(&self.directory, pattern.trim_matches(['"', '\'']));
         if files.is_empty() {
-            let advice = "there is no such file here".to_owned();
-            self.notes.push(Note { at: at.clone(), setting: format!("include {pattern}"), advice });
+            let advice =
+                "left out: there is no such file here; copy it to this machine, or import on the director";
+            self.notes.push(Note::new(at, format!("include {pattern}"), advice));
         }
         for file in files {
-            self.file(&Source::read(&file)?, depth + 1)?;
+            self.file(&Source::read(&file)?)?;
         }
         Ok(())
     }
@@ -98,7 +103,7 @@ impl Preprocessor<'_> {
     /// Adds a line after all replacements.
     fn line(&mut self, at: &Location, line: &str, depth: usize) -> Result<(), Error> {
         let line = line.trim();
-        let endless = |what: &str| Error { at: at.clone(), what: what.to_owned(), help: "shorten it" };
+        let endless = |what: &str| Error::new(at, what, "shorten it");
         self.count += 1;
         if self.count > MAX_LINES {
             return Err(endless("the file becomes longer than a million lines"));
@@ -106,12 +111,17 @@ impl Preprocessor<'_> {
         if depth > MAX_DEPTH * 10 {
             return Err(endless("this definition contains itself"));
         }
+        self.result.depends_on_id |= line.starts_with('@') || line.contains("_INSTANCE");
         if let Some(condition) = line.strip_prefix('@') {
             let (id, rest) = condition.split_once(char::is_whitespace).unwrap_or((condition, ""));
             let is_wanted = match id.strip_prefix('^') {
-                Some(other) => other != self.id,
-                None => id == self.id,
+                Some(other) => !other.eq_ignore_ascii_case(self.id),
+                None => id.eq_ignore_ascii_case(self.id),
             };
+            self.result
+                .conditions
+                .entry(id.trim_start_matches('^').to_lowercase())
+                .or_insert_with(|| at.clone());
             return if is_wanted { self.line(at, rest, depth + 1) } else { Ok(()) };
         }
         if let Some((name, value)) = definition(line) {
@@ -123,11 +133,15 @@ impl Preprocessor<'_> {
         }
         match self.replace_first(line) {
             Some(lines) => lines.iter().try_for_each(|line| self.line(at, line, depth + 1)),
-            None if line.is_empty() => Ok(()),
-            None => {
-                self.lines.push((at.clone(), line.to_owned()));
-                Ok(())
-            }
+            None => match line.split_once(char::is_whitespace) {
+                Some((directive, pattern)) if INCLUDES.contains(&directive) => {
+                    self.include(at, pattern.trim())
+                }
+                _ => {
+                    self.result.lines.push((at.clone(), line.to_owned()));
+                    Ok(())
+                }
+            },
         }
     }
 
@@ -148,6 +162,7 @@ impl Preprocessor<'_> {
             };
             match name.split_whitespace().next()? {
                 "_INSTANCE" => return Some(vec![format!("{before}{}{rest}", self.id)]),
+                "_PWD" => return Some(vec![format!("{before}{}{rest}", self.directory.display())]),
                 "_RANDOM" => return Some(vec![format!("{before}0{rest}")]),
                 "_HASH" => return Some(vec![format!("{before}#{rest}")]),
                 "_BANG" => return Some(vec![format!("{before}!{rest}")]),
@@ -166,10 +181,9 @@ impl Preprocessor<'_> {
 
     /// Repeats the rest of a line for each value: `~SEQ(NAME, START, STEP, END)` or `~LST(NAME, VALUE, ...)`.
     fn sequence(&mut self, at: &Location, line: &str, depth: usize) -> Result<(), Error> {
-        let invalid = || Error {
-            at: at.clone(),
-            what: format!("{line:?} is not a sequence"),
-            help: "write ~SEQ(NAME, START, END) or ~LST(NAME, VALUE, VALUE) before what is repeated",
+        let invalid = || {
+            let help = "write ~SEQ(NAME, START, END) or ~LST(NAME, VALUE, VALUE) before what is repeated";
+            Error::new(at, format!("{line:?} is not a sequence"), help)
         };
         let (kind, rest) = line.split_once('(').ok_or_else(invalid)?;
         let (arguments, rest) = rest.split_once(')').ok_or_else(invalid)?;
@@ -245,42 +259,20 @@ fn list(arguments: &str) -> Option<Vec<Assignments>> {
     Some(values.iter().map(assign).collect())
 }
 
-/// Removes a comment, which starts with `#` or `!` outside quotes.
-fn without_comment(line: &str) -> &str {
-    let mut quote = None;
-    let mut is_escaped = false;
-    for (index, character) in line.char_indices() {
-        match (quote, character) {
-            _ if is_escaped => {}
-            (None, '#' | '!') => return line.get(..index).unwrap_or_default(),
-            (None, '"' | '\'') => quote = Some(character),
-            (Some(open), _) if open == character => quote = None,
-            _ => {}
-        }
-        is_escaped = character == '\\' && !is_escaped;
-    }
-    line
-}
-
-/// Finds the files of a path whose last part can have the wildcards `*` and `?`.
-fn matching_files(pattern: &Path) -> Vec<PathBuf> {
-    let name = pattern.file_name().unwrap_or_default().to_string_lossy();
-    if !name.contains(['*', '?']) {
-        return if pattern.is_file() { vec![pattern.to_owned()] } else { Vec::new() };
-    }
-    let expression = regex::escape(&name).replace(r"\*", ".*").replace(r"\?", ".");
-    let Ok(expression) = Regex::new(&format!("^{expression}$")) else { return Vec::new() };
-    let Some(directory) = pattern.parent() else { return Vec::new() };
-    let entries = fs::read_dir(directory).into_iter().flatten().filter_map(Result::ok);
-    let mut files: Vec<PathBuf> = entries
-        .filter(|entry| {
-            let name = entry.file_name();
-            let name = name.to_string_lossy();
-            !name.starts_with('.') && expression.is_match(&name)
-        })
-        .map(|entry| entry.path())
-        .filter(|path| path.is_file())
-        .collect();
-    files.sort();
-    files
+/// Finds files as glob(3) does, with one list in braces. A relative pattern begins in `directory`.
+fn matching_files(directory: &Path, pattern: &str) -> Vec<PathBuf> {
+    let patterns = match pattern
+        .split_once('{')
+        .and_then(|(before, rest)| Some((before, rest.split_once('}')?)))
+    {
+        Some((before, (list, after))) => list.split(',').map(|part| [before, part, after].concat()).collect(),
+        None => vec![pattern.to_owned()],
+    };
+    let directory = PathBuf::from(Pattern::escape(&directory.to_string_lossy()));
+    let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::new() };
+    // glob(3) has no pattern for all subdirectories.
+    let search = |pattern: &String| {
+        glob_with(&directory.join(pattern.replace("**", "*")).to_string_lossy(), options).ok()
+    };
+    patterns.iter().filter_map(search).flatten().flatten().filter(|path| path.is_file()).collect()
 }

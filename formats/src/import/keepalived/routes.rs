@@ -1,17 +1,21 @@
 //! `virtual_routes` and `virtual_rules` become commands in `on_acquire` and `on_release` of the VIP.
 
-use super::syntax::Directive;
 use crate::document::Keys;
-use crate::import::draft::Draft;
+use crate::import::directive::Directive;
+use crate::import::machine::Machine;
+use crate::import::programs::Command;
 
-/// Adds the programs to the `keys` of a VIP, which has these instances.
-pub(super) fn programs(instances: &[&Directive], keys: &mut Keys, draft: &mut Draft) {
+/// Adds the programs to the `hooks` of a VIP, which has these instances.
+pub(super) fn add_hooks(instances: &[&Directive], hooks: &mut Keys, machine: &Machine) {
     let (mut acquire, mut release) = (Vec::new(), Vec::new());
-    let blocks: Vec<&Directive> =
-        instances.iter().flat_map(|instance| &instance.block).filter(|block| is_routing(block)).collect();
+    let blocks: Vec<&Directive> = instances
+        .iter()
+        .flat_map(|instance| ["virtual_routes", "virtual_rules"].map(|name| instance.block.all(name)))
+        .flatten()
+        .collect();
     for (block, line) in blocks.iter().flat_map(|block| block.block.iter().map(move |line| (block, line))) {
         let Some(arguments) = arguments(line) else {
-            draft.note(&line.at, line.text(), "add this to the commands in `on_acquire` and `on_release`");
+            line.leave_out("add this to the commands in `on_acquire` and `on_release`");
             continue;
         };
         let family = if arguments.contains(':') { " -6" } else { "" };
@@ -28,25 +32,20 @@ pub(super) fn programs(instances: &[&Directive], keys: &mut Keys, draft: &mut Dr
     // A missing route is no failure.
     let release = format!("{}; true", release.join("; "));
     for (key, script) in [("on_acquire", acquire.join(" && ")), ("on_release", release)] {
-        if keys.has(key) {
-            draft.note(
-                &first.at,
-                first.name(),
-                format!("a VIP has one program `{key}`: add `{script}` to it"),
-            );
+        if hooks.has(key) {
+            first.note(format!(
+                "it is not in `{key}`, since a VIP has one such program: add `{script}` to that one"
+            ));
         } else {
-            keys.set_if_some(key, draft.program(&first.at, key, &["/bin/sh", "-c", &script], "root"));
+            let command = Command::new(vec!["/bin/sh".to_owned(), "-c".to_owned(), script], Some("root"));
+            machine.programs.set_hook(hooks, key, first, &command);
         }
     }
 }
 
-fn is_routing(block: &Directive) -> bool {
-    ["virtual_routes", "virtual_rules"].contains(&block.name())
-}
-
 /// The arguments for ip(8), unless it lacks a setting of keepalived or a shell would interpret them.
 fn arguments(line: &Directive) -> Option<String> {
-    let words = line.words.iter().map(String::as_str).filter(|word| *word != "no_track");
+    let words = line.words_from(0).iter().map(String::as_str).filter(|word| *word != "no_track");
     let is_known = |word: &str| {
         !["or", "track_group", "weight"].contains(&word)
             && word.chars().all(|c| c.is_ascii_alphanumeric() || "./:_-".contains(c))

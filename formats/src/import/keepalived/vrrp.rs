@@ -1,291 +1,207 @@
 //! `vrrp_instance` and `vrrp_sync_group`.
 
-use std::path::Path;
+use std::collections::HashMap;
 
-use config::check_program;
+use failover::Score;
 use ipnet::IpNet;
-use nix::unistd::User;
 
-use super::Director;
-use super::routes;
-use super::syntax::{Directive, seconds};
-use crate::document::{Keys, Value};
-use crate::import::draft::{Draft, Vip};
-use crate::import::hosts::Hosts;
-use crate::import::monitor::{Monitor, Pace, duration};
+use super::syntax::{self, seconds};
+use super::{Director, routes, scripts};
+use crate::document::Keys;
+use crate::import::directive::Directive;
+use crate::import::draft::{Address, Draft, Group, STICKINESS};
+use crate::import::machine::Machine;
+use crate::import::monitor::Monitor;
 use crate::import::source::Error;
 
-/// keepalived's default, and the one of a system without other names.
-const DEFAULT_INTERFACE: &str = "eth0";
-
 /// The priority if the file has none.
-const DEFAULT_PRIORITY: u32 = 100;
+const DEFAULT_PRIORITY: u8 = 100;
 
-/// Larger than any difference between two priorities.
-const STICKINESS: u32 = 1000;
-
-/// Settings of an instance or a group that lvsd does not have, with an alternative.
-const UNSUPPORTED: [(&str, &str); 8] = [
-    ("track_process", "not supported: use `monitor` of [cluster] with a program such as pidof"),
-    ("track_file", "not supported: use `lvsd node standby`, or `lvsd vip move`"),
-    ("track_bfd", "not supported: use `ping`"),
-    ("track_interface", "only the interface of the VIP is tracked"),
-    ("notify_fault", "use an [[alert]] with `run` and on = [\"vip_fault\"]; `on_release` runs, too"),
-    ("use_vmac", "not needed: the VIP moves to another MAC address, which lvsd announces"),
-    ("use_ipvlan", "not supported: the VIP is on the interface itself"),
-    ("no_accept", "not supported: the owner of a VIP accepts packets for it"),
-];
-
-/// The keys for programs, the directives that they come from, and the state that `notify` passes on.
-const PROGRAMS: [(&str, &[&str], &str); 2] = [
-    ("on_acquire", &["notify_master", "notify"], "MASTER"),
-    ("on_release", &["notify_backup", "notify_stop", "notify"], "BACKUP"),
-];
-
-/// The user that runs scripts if it exists and the file names no other.
-const SCRIPT_USER: &str = "keepalived_script";
-
-/// Where keepalived looks for a script without a path.
-const SEARCH_PATH: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-
-/// Adds a VIP for each instance. The instances of a group become one VIP, since lvsd moves its addresses together.
-pub(super) fn read(directors: &[Director], hosts: &Hosts, draft: &mut Draft) -> Result<(), Error> {
-    let Some(first) = directors.first() else { return Ok(()) };
-    let instances: Vec<&Directive> = instances(first).collect();
-    let Some(any) = instances.first() else { return Ok(()) };
-    if draft.nodes.is_empty() {
-        return Err(Error {
-            at: any.at.clone(),
-            what:
-                "several directors share the addresses of this vrrp_instance, and lvsd has to know them all"
-                    .to_owned(),
-            help: "add --node NAME=ADDRESS for each director, with the name that `uname -n` prints there",
-        });
-    }
-    let groups: Vec<&Directive> =
-        first.tree.iter().filter(|directive| directive.name() == "vrrp_sync_group").collect();
-    for directive in groups.iter().chain(&instances).flat_map(|block| &block.block) {
-        draft.note_unsupported(&UNSUPPORTED, &directive.at, directive.name(), directive.name());
-    }
-    let globals = first.tree.iter().find(|directive| directive.name() == "global_defs");
-    let script_user = globals.and_then(|globals| globals.value("script_user"));
-    let has_default = matches!(User::from_name(SCRIPT_USER), Ok(Some(_)));
-    let script_user = script_user.unwrap_or(if has_default { SCRIPT_USER } else { "root" });
-    let tracked = groups.iter().chain(&instances).filter_map(|block| block.find(&["track_script"]));
-    track_scripts(first, &tracked.flat_map(|tracked| &tracked.block).collect::<Vec<_>>(), script_user, draft);
-    for &instance in &instances {
-        let name = instance.argument(1);
-        let group = groups.iter().find(|group| members(group).any(|member| member == name));
-        let vip = group.map_or(name, |group| group.argument(1));
-        let is_new = draft.vips.iter().all(|known| known.name != vip);
-        for (interface, address) in addresses(instance, hosts, draft) {
-            add(draft, vip, &interface, address, |draft| placement(draft, directors, instance));
-        }
-        let group = group.filter(|_| is_new).copied();
-        let blocks: Vec<&Directive> = group.into_iter().chain([instance]).collect();
-        let mut programs = programs(&blocks, is_new, script_user, draft);
-        if is_new {
-            let is_member = |other: &&&Directive| match group {
-                Some(group) => members(group).any(|member| member == other.argument(1)),
-                None => std::ptr::eq(**other, instance),
-            };
-            let of_vip: Vec<&Directive> = instances.iter().filter(is_member).copied().collect();
-            routes::programs(&of_vip, &mut programs, draft);
-        }
-        if draft.nodes.len() < 2 {
-            if !programs.is_empty() {
-                let advice = "a single director always has its VIPs: run the programs and add the routes when the system starts";
-                draft.note(&instance.at, instance.text(), advice);
-            }
-        } else if let Some(vip) = draft.vips.iter_mut().find(|known| known.name == vip) {
-            vip.keys.extend(&programs);
-        }
-    }
-    Ok(())
-}
-
-/// The programs that run when an instance or its group becomes master or backup. Only the first instance of a group `has_programs`.
-fn programs(blocks: &[&Directive], has_programs: bool, script_user: &str, draft: &mut Draft) -> Keys {
-    let mut keys = Keys::default();
-    for (key, names, state) in PROGRAMS {
-        let of_name = |name: &'static str| {
-            let lines = blocks.iter().flat_map(|block| block.block.iter().map(move |line| (*block, line)));
-            lines.filter(move |(_, line)| line.name() == name)
-        };
-        let mut found = names.iter().flat_map(|name| of_name(name));
-        if let Some((block, directive)) = found.by_ref().take(usize::from(has_programs)).next() {
-            let mut command: Vec<&str> = directive.argument(1).split_whitespace().collect();
-            if directive.name() == "notify" {
-                let (kind, priority) = match block.name() {
-                    "vrrp_sync_group" => ("GROUP", "0"),
-                    _ => ("INSTANCE", block.value("priority").unwrap_or("100")),
-                };
-                command.extend([kind, block.argument(1), state, priority]);
-            }
-            let user = Some(directive.argument(2)).filter(|user| !user.is_empty()).unwrap_or(script_user);
-            keys.set_if_some(key, draft.program(&directive.at, key, &command, user));
-        }
-        for (_, other) in found {
-            draft.note(
-                &other.at,
-                other.text(),
-                format!("a VIP has one program `{key}`: call both from a script"),
-            );
-        }
-    }
-    keys
-}
-
-/// Adds the scripts that instances track to the monitors of the cluster.
-fn track_scripts(director: &Director, tracked: &[&Directive], script_user: &str, draft: &mut Draft) {
-    let is_tracked = |script: &&Directive| {
-        script.name() == "vrrp_script" && tracked.iter().any(|it| it.name() == script.argument(1))
+/// Adds a group of addresses for each `vrrp_sync_group`, and for each instance that is in none. Also adds the monitors
+/// of the director, and returns them.
+pub(super) fn read(director: &Director, machine: &Machine, draft: &mut Draft) -> Result<Vec<Monitor>, Error> {
+    let instances: Vec<&Directive> = director.tree.all("vrrp_instance").collect();
+    let Some(first) = instances.first() else {
+        draft.add_groups(&director.origin, Vec::new());
+        return Ok(Vec::new());
     };
+    if director.nodes.is_empty() {
+        return Err(Error::new(
+            &first.at,
+            "several directors share the addresses of this vrrp_instance, and lvsd has to know them all",
+            "add --node NAME=ADDRESS for each director, with the name that `uname -n` prints there",
+        ));
+    }
+    let mut single: HashMap<&str, &Directive> = instances.iter().rev().map(|it| (it.word(1), *it)).collect();
+    // The group, if there is one, and its instances.
+    let mut sets: Vec<Vec<&Directive>> = director
+        .tree
+        .all("vrrp_sync_group")
+        .map(|group| [vec![group], members(group, &mut single)].concat())
+        .collect();
+    sets.extend(instances.iter().filter_map(|instance| Some(vec![single.remove(instance.word(1))?])));
+    let mut groups = Vec::new();
     let mut monitors = Vec::new();
-    for script in director.tree.iter().filter(is_tracked) {
-        let text = script.value("script").unwrap_or_default();
-        let mut command: Vec<&str> = text.split_whitespace().collect();
-        let paths = SEARCH_PATH.map(|directory| format!("{directory}/{}", command.first().unwrap_or(&"")));
-        if let Some(program) = command.first_mut().filter(|program| !program.contains('/'))
-            && let Some(path) = paths.iter().find(|path| Path::new(path).exists())
-        {
-            *program = path;
+    for blocks in &sets {
+        groups.extend(group(blocks, director, machine, draft.is_cluster()));
+        if draft.is_cluster() {
+            monitors.extend(scripts::tracked(blocks, director, machine));
         }
-        let user = script.value("user").unwrap_or(script_user);
-        let program = command.first().copied().unwrap_or_default();
-        if let Err(reason) = check_program(Path::new(program), Some(user)) {
-            let advice = format!("{reason}; later, add it to `monitor` of [cluster]");
-            draft.note(&script.at, text, advice);
+    }
+    draft.add_groups(&director.origin, groups);
+    for monitor in &monitors {
+        if !draft.cluster_monitors.contains(monitor) {
+            draft.cluster_monitors.push(monitor.clone());
+        }
+    }
+    for instance in instances {
+        note_missing_directors(instance, draft);
+    }
+    Ok(monitors)
+}
+
+/// A director that is no node would have the addresses as well.
+fn note_missing_directors(instance: &Directive, draft: &Draft) {
+    const ADVICE: &str = "add --node NAME=ADDRESS for each director, or two of them may have the same VIP";
+    let peers = instance
+        .block
+        .peek("unicast_peer")
+        .into_iter()
+        .flat_map(|list| list.block.iter().map(move |peer| (list, peer)));
+    let is_link = |peer: &Directive| {
+        draft.nodes.iter().flat_map(|node| &node.links).any(|link| peer.name().parse() == Ok(*link))
+    };
+    let state = instance.block.peek("state").filter(|state| state.peek(1) == "BACKUP" && !draft.is_cluster());
+    for (list, peer) in peers.filter(|(_, peer)| !is_link(peer)) {
+        list.leave_out(format!("no node has the link {}: {ADVICE}", peer.name()));
+    }
+    if let Some(state) = state {
+        state.leave_out(format!("a single director always has its VIPs: {ADVICE}"));
+    }
+}
+
+/// Takes the instances of a group out of `single`. Old files have their names without a block `group`.
+fn members<'a>(group: &'a Directive, single: &mut HashMap<&str, &'a Directive>) -> Vec<&'a Directive> {
+    let list = group.block.find("group");
+    let mut members = Vec::new();
+    for line in list.unwrap_or(group).block.iter() {
+        if list.is_none() && !single.contains_key(line.name()) {
             continue;
         }
-        let count = |name| script.value(name).and_then(|text| text.parse::<u32>().ok());
-        let pace = Pace {
-            interval: script.value("interval").and_then(seconds),
-            timeout: script.value("timeout").and_then(seconds),
-            fall: count("fall"),
-            ..Pace::default()
-        };
-        let monitor = Monitor::new("exec").with("command", command.into_iter().collect::<Value>());
-        monitors.push(monitor.with("user", user).paced(pace).with_some("rise", count("rise")));
-    }
-    if !monitors.is_empty() {
-        let comment =
-            "Each monitor that passes counts like a ping host that answers, so weights have no equivalent.";
-        draft.cluster_comments.push(comment.to_owned());
-        draft.cluster.set("monitor", monitors.iter().collect::<Value>());
-    }
-}
-
-fn instances(director: &Director) -> impl Iterator<Item = &Directive> {
-    director.tree.iter().filter(|directive| directive.name() == "vrrp_instance")
-}
-
-/// The names of the instances in a group. They can be in a block `group`.
-fn members(group: &Directive) -> impl Iterator<Item = &str> {
-    let block = group.find(&["group"]).unwrap_or(group);
-    block.block.iter().flat_map(|line| &line.words).map(String::as_str)
-}
-
-/// Adds an address to the VIP on this interface, or a new VIP.
-fn add(
-    draft: &mut Draft,
-    name: &str,
-    interface: &str,
-    address: IpNet,
-    placement: impl FnOnce(&Draft) -> (Keys, Vec<String>),
-) {
-    let other = draft.vips.iter().position(|vip| vip.name == name);
-    let separate = format!("{name}-{interface}");
-    let vip = draft
-        .vips
-        .iter_mut()
-        .find(|vip| vip.interface == interface && (vip.name == name || vip.name == separate));
-    if let Some(vip) = vip {
-        if !vip.addresses.contains(&address) {
-            vip.addresses.push(address);
-        }
-        return;
-    }
-    let (keys, comments) = placement(draft);
-    let (name, comments) = if other.is_none() {
-        (name.to_owned(), comments)
-    } else {
-        let comment = format!(
-            "Usually on the same director as {name}. A colocation in the cluster document guarantees it."
-        );
-        (separate, vec![comment])
-    };
-    draft.vips.push(Vip { name, comments, addresses: vec![address], interface: interface.to_owned(), keys });
-}
-
-/// The addresses of an instance with their interfaces.
-fn addresses(instance: &Directive, hosts: &Hosts, draft: &mut Draft) -> Vec<(String, IpNet)> {
-    let blocks = instance
-        .block
-        .iter()
-        .filter(|block| ["virtual_ipaddress", "virtual_ipaddress_excluded"].contains(&block.name()));
-    let default = instance.value("interface").unwrap_or(DEFAULT_INTERFACE);
-    let mut addresses = Vec::new();
-    for line in blocks.flat_map(|block| &block.block) {
-        let device = line.words.iter().position(|word| word == "dev");
-        let interface = device.map_or(default, |index| line.argument(index + 1));
-        match address(line.argument(0), hosts) {
-            Some(address) => addresses.push((interface.to_owned(), address)),
-            None => draft.note(&line.at, line.text(), "this is not an address"),
+        for name in line.words_from(0) {
+            match single.remove(name.as_str()) {
+                Some(instance) => members.push(instance),
+                None => line.note(format!(
+                    "{name} is left out: there is no such vrrp_instance, or it is in another group"
+                )),
+            }
         }
     }
-    addresses
+    members
 }
 
-/// Without a prefix length, keepalived adds the address alone.
-fn address(text: &str, hosts: &Hosts) -> Option<IpNet> {
-    match text.split_once('/') {
-        Some((address, length)) => IpNet::new(hosts.address(address)?, length.parse().ok()?).ok(),
-        None => hosts.address(text).map(IpNet::from),
+/// The addresses of an instance, or of a `vrrp_sync_group` and its instances.
+fn group(blocks: &[&Directive], director: &Director, machine: &Machine, is_cluster: bool) -> Option<Group> {
+    let owner = blocks.first()?;
+    let addresses: Vec<Address> =
+        blocks.iter().flat_map(|instance| addresses(instance, director, machine)).collect();
+    if addresses.is_empty() {
+        owner.leave_out("it has no address in `virtual_ipaddress`");
+        return None;
     }
+    let mut group = Group::new(&owner.at, owner.word(1), addresses);
+    group.hooks = scripts::hooks(blocks, director, machine);
+    routes::add_hooks(blocks, &mut group.hooks, machine);
+    let lines = |name| blocks.iter().filter_map(move |instance| instance.block.find(name));
+    if !is_cluster {
+        for line in ["priority", "nopreempt", "preempt_delay"].into_iter().flat_map(lines) {
+            line.excuse("A single director always has its VIPs");
+        }
+        return Some(group);
+    }
+    let priority = common(lines("priority").filter_map(|it| Some((it, it.number()?))));
+    if let Some((line, _)) = priority.filter(|_| director.nodes.len() > 1) {
+        line.leave_out("no director is preferred: import the files of all directors together, or write `prefer` in the [[vip]]");
+    }
+    let score = Score::new(priority.map_or(DEFAULT_PRIORITY, |(_, priority)| priority).into());
+    group.prefer = director.nodes.iter().map(|node| (node.clone(), score)).collect();
+    group.keys = preemption(blocks);
+    Some(group)
 }
 
-/// The keys for the placement of a VIP, and comments about them.
-fn placement(draft: &Draft, directors: &[Director], instance: &Directive) -> (Keys, Vec<String>) {
-    let (mut keys, mut comments) = (Keys::default(), Vec::new());
-    if draft.nodes.len() < 2 {
-        return (keys, comments);
+/// The first of the values of several instances. Notes the others.
+fn common<'a, T: PartialEq>(
+    mut values: impl Iterator<Item = (&'a Directive, T)>,
+) -> Option<(&'a Directive, T)> {
+    let (first, value) = values.next()?;
+    for (line, _) in values.filter(|(_, other)| *other != value) {
+        line.leave_out(format!("the instances of a group move together, by the value at {}", first.at));
     }
-    let priorities: Vec<(&str, u32)> = directors
-        .iter()
-        .filter_map(|director| {
-            let same = instances(director).find(|other| other.argument(1) == instance.argument(1));
-            let same = same.or_else(|| instances(director).find(|other| is_same_router(other, instance)))?;
-            let priority =
-                same.value("priority").and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_PRIORITY);
-            Some((director.node.as_deref()?, priority))
+    Some((first, value))
+}
+
+fn preemption(blocks: &[&Directive]) -> Keys {
+    let lines = |name| {
+        blocks.iter().filter_map(move |instance| {
+            let line = instance.block.find(name)?;
+            if instance.block.peek("state").is_some_and(|state| state.peek(1) == "MASTER") {
+                line.leave_out(
+                    "keepalived ignores it with `state MASTER`, so the VIP returns to the preferred director at once; lvsd has \
+                     `stickiness` and `preempt_delay`",
+                );
+                return None;
+            }
+            Some(line)
         })
-        .collect();
-    let is_equal = priorities.windows(2).all(|pair| matches!(pair, [(_, a), (_, b)] if a == b));
-    if is_equal {
-        let priority = instance.value("priority").unwrap_or("100");
-        comments.push(format!(
-            "The priority is {priority} in this file. To prefer a director, import the files of all directors together."
-        ));
-    } else {
-        let mut prefer = Keys::default();
-        for (node, priority) in priorities {
-            prefer.set(node, priority);
-        }
-        keys.set("prefer", Value::Table(prefer));
-    }
-    if instance.flag("nopreempt") {
-        keys.set("stickiness", STICKINESS);
-    }
-    let delay = instance.value("preempt_delay").and_then(seconds);
-    keys.set_if_some("preempt_delay", delay.map(duration));
-    (keys, comments)
+    };
+    let delay = common(lines("preempt_delay").filter_map(|it| Some((it, seconds(it)?))));
+    Keys::default()
+        .with_some("stickiness", (lines("nopreempt").count() > 0).then_some(STICKINESS))
+        .with_some("preempt_delay", delay.map(|(_, delay)| delay))
 }
 
-fn is_same_router(a: &Directive, b: &Directive) -> bool {
-    let key = |instance: &Directive| {
-        let value = |name| instance.value(name).map(str::to_owned);
-        (value("interface"), value("virtual_router_id"))
+fn addresses(instance: &Directive, director: &Director, machine: &Machine) -> Vec<Address> {
+    let lists = ["virtual_ipaddress", "virtual_ipaddress_excluded"]
+        .into_iter()
+        .flat_map(|name| instance.block.all(name));
+    let default =
+        instance.block.value("interface").or_else(|| Some(director.global("default_interface")?.word(1)));
+    let lines = lists.flat_map(|list| list.block.iter());
+    lines
+        .filter_map(|line| address(line, default, machine).map_err(|reason| line.leave_out(reason)).ok())
+        .collect()
+}
+
+/// Reads `ADDRESS[/PREFIX] [dev INTERFACE] ...`. Without a prefix length, keepalived adds the address alone.
+fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result<Address, String> {
+    let address = syntax::address(line.word(0), machine)?;
+    let net = match line.word(0).split_once('/') {
+        None => IpNet::from(address),
+        Some((_, length)) => {
+            let net = length.parse().ok().and_then(|length| IpNet::new(address, length).ok());
+            net.ok_or_else(|| format!("{length:?} is not a prefix length"))?
+        }
     };
-    key(a) == key(b)
+    let mut interface = default;
+    let (mut words, mut others) = (line.words_from(1).iter().map(String::as_str).peekable(), Vec::new());
+    while let Some(word) = words.next() {
+        let broadcast = net.broadcast().to_string();
+        match word {
+            "dev" => interface = words.next(),
+            "scope" if words.next_if_eq(&"global").is_some() => {}
+            "brd" | "broadcast" if words.next_if(|it| ["+", &broadcast].contains(it)).is_some() => {}
+            other => others.push(other),
+        }
+    }
+    if !others.is_empty() {
+        line.note(format!(
+            "{:?} is left out: lvsd adds the first address of a line, without labels or options; `ip address` shows it",
+            others.join(" ")
+        ));
+    }
+    let (net, interface, advice) = machine.locate(address, Some(net.prefix_len()), interface);
+    if let Some(advice) = advice {
+        line.note(advice);
+    }
+    Ok(Address { at: line.at.clone(), net, interface })
 }

@@ -1,0 +1,98 @@
+//! Valid and unique names for services, pools and VIPs.
+
+use std::collections::HashMap;
+
+use config::{Name, text};
+use ipvs::{Family, ServiceId};
+
+use super::Service;
+
+/// Names of services that are often balanced. Those of `/etc/services` would depend on this machine.
+const PORT_NAMES: [(u16, &str); 17] = [
+    (0, "all-ports"),
+    (21, "ftp"),
+    (22, "ssh"),
+    (25, "smtp"),
+    (53, "dns"),
+    (80, "http"),
+    (110, "pop3"),
+    (143, "imap"),
+    (389, "ldap"),
+    (443, "https"),
+    (636, "ldaps"),
+    (993, "imaps"),
+    (995, "pop3s"),
+    (1812, "radius"),
+    (3306, "mysql"),
+    (5060, "sip"),
+    (5432, "postgresql"),
+];
+
+/// The letters from U+00C0 to U+00FF without their accents.
+const UNACCENTED: &[u8; 64] = b"AAAAAAACEEEEIIIIDNOOOOO-OUUUUY-saaaaaaaceeeeiiiidnooooo-ouuuuy-y";
+
+/// How often each name was wanted.
+#[derive(Default)]
+pub(super) struct Names(HashMap<String, usize>);
+
+impl Names {
+    pub(super) fn unique(&mut self, wanted: &str) -> String {
+        let plain = |character: char| match (character as usize)
+            .checked_sub(0xC0)
+            .and_then(|it| UNACCENTED.get(it))
+        {
+            Some(letter) => char::from(*letter),
+            None if character.is_ascii_alphanumeric() || "._".contains(character) => character,
+            None => '-',
+        };
+        // A number at the end must fit as well.
+        let base: String = text::readable(wanted).chars().map(plain).take(Name::MAX_LENGTH - 8).collect();
+        // A command would take a name that begins with a dash for an option.
+        let base = Some(base.trim_matches('-')).filter(|base| !base.is_empty()).unwrap_or("unnamed");
+        let mut name = base.to_owned();
+        while self.0.contains_key(&name) {
+            let count = self.0.entry(base.to_owned()).or_default();
+            *count += 1;
+            name = format!("{base}-{count}");
+        }
+        self.0.insert(name.clone(), 1);
+        name
+    }
+}
+
+/// The name of each service. Those without one that have the same port are named after their addresses.
+pub(super) fn of_services(services: &[Service]) -> Vec<String> {
+    let mut names = Names::default();
+    let given: Vec<_> =
+        services.iter().map(|service| service.name.as_ref().map(|name| names.unique(name))).collect();
+    let mut counts: HashMap<String, usize> = HashMap::new();
+    for service in services.iter().filter(|service| service.name.is_none()) {
+        *counts.entry(service.derived_name()).or_default() += 1;
+    }
+    let mut derive = |service: &Service| {
+        let name = service.derived_name();
+        let address = match service.id {
+            _ if counts.get(&name) == Some(&1) => return names.unique(&name),
+            Some(ServiceId::Address { endpoint, .. }) => endpoint.address().to_string(),
+            Some(ServiceId::Mark { family: Family::V6, .. }) => "ipv6".to_owned(),
+            _ => "ipv4".to_owned(),
+        };
+        names.unique(&format!("{name}-{address}"))
+    };
+    given.into_iter().zip(services).map(|(name, service)| name.unwrap_or_else(|| derive(service))).collect()
+}
+
+impl Service {
+    /// The protocol and the port in names: `tcp-8080`, or `http` for well-known ports.
+    pub(in crate::import) fn derived_name(&self) -> String {
+        match self.id {
+            None => "checks".to_owned(),
+            Some(ServiceId::Mark { mark, .. }) => format!("fwmark-{mark}"),
+            Some(ServiceId::Address { protocol, endpoint }) => {
+                let known = PORT_NAMES.iter().find(|(port, _)| *port == endpoint.port());
+                known
+                    .map_or_else(|| format!("{protocol}-{}", endpoint.port()), |(_, name)| (*name).to_owned())
+            }
+        }
+    }
+}

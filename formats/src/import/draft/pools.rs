@@ -1,0 +1,45 @@
+//! Finds the services that can share a pool.
+
+use std::collections::BTreeMap;
+
+use super::{Realserver, Service};
+
+/// Services with the same realservers.
+pub(super) struct Pool<'a> {
+    pub(super) first: &'a Service,
+    /// The port of the first service, if the realservers of each service have the port of that one.
+    pub(super) implied_port: Option<u16>,
+}
+
+/// The pools of the source in which all services have the same realservers.
+pub(super) fn shared(services: &[Service]) -> BTreeMap<&str, Pool<'_>> {
+    let mut members: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
+    for service in services {
+        if let Some(pool) = &service.pool {
+            members.entry(pool).or_default().push(service);
+        }
+    }
+    members.into_iter().filter_map(|(name, members)| Some((name, pool(&members)?))).collect()
+}
+
+fn pool<'a>(members: &[&'a Service]) -> Option<Pool<'a>> {
+    let first = *members.first()?;
+    let has_own_port =
+        |service: &&Service| service.realservers.iter().all(|it| it.endpoint.port() == service.port());
+    let implies_port = members.iter().all(has_own_port);
+    // Each service then has the monitors, and the pool has none.
+    let is_uniform = |service: &&Service| {
+        service.realservers.windows(2).all(|pair| matches!(pair, [a, b] if a.monitors == b.monitors))
+    };
+    let are_uniform = members.iter().all(is_uniform);
+    let is_same = |(a, b): (&Realserver, &Realserver)| {
+        (&a.name, a.endpoint.address(), a.destination) == (&b.name, b.endpoint.address(), b.destination)
+            && (implies_port || a.endpoint == b.endpoint)
+            && (are_uniform || a.monitors == b.monitors)
+    };
+    let is_shared = members.iter().all(|service| {
+        service.realservers.len() == first.realservers.len()
+            && service.realservers.iter().zip(&first.realservers).all(is_same)
+    });
+    is_shared.then(|| Pool { first, implied_port: implies_port.then(|| first.port()) })
+}

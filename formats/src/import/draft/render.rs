@@ -1,0 +1,169 @@
+//! Writes a draft as `lvsd.toml`.
+
+mod service;
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::Path;
+
+use config::{Config, text};
+
+use super::group::Vip;
+use super::names::{self, Names};
+use super::{Draft, pools, vip_services};
+use crate::document::{Comment, Keys, Section, Value};
+use crate::import::source::{Location, Note};
+
+/// Where the result will be. Relative paths in it begin there.
+const PATH: &str = "/etc/lvsd/lvsd.toml";
+
+impl Draft {
+    /// Returns the file and all notes. `first` is the first imported file.
+    pub(in crate::import) fn render(mut self, title: &str, first: &Location) -> (String, Vec<Note>) {
+        let sections = self.sections(first);
+        let needless = self.needless.iter().map(|(reason, names)| {
+            format!(
+                "Not needed: {}. {reason}.",
+                names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
+            )
+        });
+        let comments =
+            [title].into_iter().chain(self.comments.iter().copied()).map(str::to_owned).chain(needless);
+        let mut file: String =
+            comments.flat_map(|comment| [Comment(&comment).to_string(), "\n".to_owned()]).collect();
+        let mut lines = file.lines().count();
+        let mut origins = Vec::new();
+        for (at, section) in &sections {
+            let table = format!("\n{section}");
+            if table.lines().any(|line| !line.starts_with('#') && line.contains(text::is_raw)) {
+                self.note(at, section.header, "a value is not UTF-8, and was read as Latin-1: check it");
+            }
+            origins.push((lines, at, section.header));
+            lines += table.lines().count();
+            file.push_str(&table);
+        }
+        let file = text::readable(&file);
+        // The settings can contradict each other in a way that only the other program accepts.
+        let report = Config::parse(Path::new(PATH), file.as_bytes()).err();
+        for (line, problem) in report.iter().flat_map(config::Report::by_line) {
+            let origin = origins
+                .partition_point(|(start, ..)| *start < line)
+                .checked_sub(1)
+                .and_then(|it| origins.get(it));
+            let (at, header) = origin.map_or((first, "the file"), |(_, at, header)| (at, header));
+            self.note(at, header, format!("lvsd refuses line {line} of the result: {problem}"));
+        }
+        (file, self.notes)
+    }
+
+    /// The tables, each with the place that it comes from.
+    fn sections(&mut self, first: &Location) -> Vec<(Location, Section)> {
+        self.nodes.sort_by_key(|node| node.is_witness);
+        let directors = self.is_cluster().then(|| self.directors());
+        let mut names = Names::default();
+        let groups = std::mem::take(&mut self.groups).into_iter();
+        let vips: Vec<Vip> = groups
+            .flat_map(|group| group.into_vips(directors.as_deref(), &mut names, &mut self.notes))
+            .collect();
+        let vip_names = vip_services::merge(&mut self.services, &vips);
+
+        let mut sections: Vec<_> =
+            self.cluster_section().map(|section| (first.clone(), section)).into_iter().collect();
+        sections.extend(vips.iter().map(|vip| (vip.at.clone(), vip_section(vip))));
+        let (mut names, mut pool_names) = (Names::default(), HashMap::new());
+        for (name, pool) in pools::shared(&self.services) {
+            let unique = names.unique(name);
+            sections.push((pool.first.at.clone(), service::pool(&unique, &pool)));
+            pool_names.insert(name, unique);
+        }
+        let names = names::of_services(&self.services);
+        let mut providers: HashMap<&String, Vec<&String>> = HashMap::new();
+        for (service, name) in self.services.iter().zip(&names) {
+            for provided in &service.provides {
+                providers.entry(provided).or_default().push(name);
+            }
+        }
+        for (service, name) in self.services.iter().zip(&names) {
+            let mut depends: BTreeSet<&String> = BTreeSet::new();
+            for needed in &service.depends {
+                match providers.get(needed) {
+                    Some(names) => depends.extend(names.iter().filter(|other| **other != name)),
+                    None => self.notes.push(Note::new(
+                        &service.at,
+                        format!("depend {needed}"),
+                        "left out: that service is not imported",
+                    )),
+                }
+            }
+            let vip = service.id.and_then(|id| vip_names.get(&id));
+            let pool = service.pool.as_deref().and_then(|pool| pool_names.get(pool));
+            let mut section = service::service(service, name, vip, pool);
+            section.keys.set_if_some("depends", (!depends.is_empty()).then(|| Value::texts(depends)));
+            sections.push((service.at.clone(), section));
+        }
+        sections.extend(self.alert_sections(&names));
+        let others = [("[downtime]", &self.downtime), ("[host]", &self.host)]
+            .into_iter()
+            .filter(|(_, keys)| !keys.is_empty());
+        sections.extend(others.map(|(header, keys)| (first.clone(), Section::of(header, keys.clone()))));
+        sections
+    }
+
+    fn cluster_section(&self) -> Option<Section> {
+        let nodes = self.nodes.iter().map(|node| {
+            Keys::default()
+                .with("name", node.name.as_str())
+                .with("links", Value::texts(&node.links))
+                .with_some("role", node.is_witness.then_some("witness"))
+        });
+        let comment = "The file `authkeys` next to this one has the keys that sign heartbeats. All nodes need the same.";
+        let mut section = Section::new("[cluster]", &[comment.to_owned()]);
+        section.keys = Keys::default().with("name", "lvs").with("nodes", nodes.collect::<Value>());
+        section.keys.extend(&self.cluster);
+        if !self.cluster_monitors.is_empty() {
+            let comment = "Each monitor counts for all VIPs, like a ping host. If it fails on all directors, the VIPs stay.";
+            section.comments.push(comment.to_owned());
+            section.keys.set("monitor", self.cluster_monitors.iter().cloned().collect::<Value>());
+        }
+        if !self.ping_hosts.is_empty() {
+            section.keys.set("ping", Keys::default().with("hosts", Value::texts(&self.ping_hosts)));
+            section.keys.set_if_some("tie_break", (self.nodes.len() == 2).then_some("ping"));
+        }
+        self.is_cluster().then_some(section)
+    }
+
+    /// Equal alerts become one. `names` are those of the services.
+    fn alert_sections(&self, names: &[String]) -> Vec<(Location, Section)> {
+        let general = self.alerts.iter().map(|alert| (alert, None));
+        let own = self
+            .services
+            .iter()
+            .zip(names)
+            .flat_map(|(service, name)| service.alerts.iter().map(move |alert| (alert, Some(name))));
+        let mut alerts: Vec<(_, BTreeSet<Option<&String>>)> = Vec::new();
+        let mut indexes = HashMap::new();
+        for (alert @ (_, keys), service) in general.chain(own) {
+            let index = *indexes.entry(keys).or_insert(alerts.len());
+            match alerts.get_mut(index) {
+                Some((_, services)) => _ = services.insert(service),
+                None => alerts.push((alert, [service].into())),
+            }
+        }
+        let section = |((at, keys), services): (&(Location, Keys), BTreeSet<_>)| {
+            let services: Option<Vec<&String>> = services.into_iter().collect();
+            (
+                at.clone(),
+                Section::of("[[alert]]", keys.clone().with_some("services", services.map(Value::texts))),
+            )
+        };
+        alerts.into_iter().map(section).collect()
+    }
+}
+
+fn vip_section(vip: &Vip) -> Section {
+    let mut keys = Keys::default()
+        .with("name", vip.name.as_str())
+        .with("addresses", Value::texts(&vip.addresses))
+        .with("interface", vip.interface.as_str());
+    keys.extend(&vip.keys);
+    Section::of("[[vip]]", keys)
+}

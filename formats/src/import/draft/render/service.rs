@@ -1,0 +1,117 @@
+//! The tables of services and pools.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+
+use config::Name;
+use ipvs::{Destination, Endpoint, Family, Forward, Protocol, ServiceId, Thresholds, Weight};
+
+use crate::document::ipvs_keys::{forwarding, scheduling};
+use crate::document::{Keys, Section, Value};
+use crate::import::draft::pools::Pool;
+use crate::import::draft::service::{Realserver, Service, monitors};
+use crate::import::monitor::Monitor;
+
+pub(super) fn pool(name: &str, pool: &Pool<'_>) -> Section {
+    let realservers = realservers(pool.first, pool.implied_port, &Common::of(pool.first));
+    Section::of("[[pool]]", Keys::default().with("name", name).with("realservers", realservers))
+}
+
+pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool: Option<&String>) -> Section {
+    let mut section = Section::new("[[service]]", &service.comments);
+    let keys = &mut section.keys;
+    keys.set("name", name);
+    match service.id {
+        None => keys.set("address", "none"),
+        Some(ServiceId::Mark { mark, family }) => {
+            keys.set("fwmark", mark.get());
+            keys.set_if_some("family", (family == Family::V6).then_some("ipv6"));
+        }
+        Some(ServiceId::Address { protocol, endpoint }) => {
+            match vip {
+                Some(vip) => keys.set("vip", vip.as_str()),
+                None => keys.set("address", endpoint.address().to_string()),
+            }
+            keys.set("port", endpoint.port());
+            keys.set_if_some("protocol", (protocol != Protocol::Tcp).then_some(protocol.name()));
+        }
+    }
+    let common = Common::of(service);
+    if service.id.is_some() {
+        scheduling(keys, &service.settings);
+        forwarding(keys, common.forward);
+    }
+    keys.set_if_some("on_failure", service.quiesces.then_some("quiesce"));
+    if let Some((endpoint, forward)) = service.fallback {
+        let mut own = Keys::default();
+        // The default for a loopback address is delivery to this machine.
+        if forward != common.forward && !endpoint.address().is_loopback() {
+            forwarding(&mut own, forward);
+        }
+        keys.set("fallback", server(None, endpoint, Some(service.port()), &own));
+    }
+    keys.set("monitor", monitors(common.monitors));
+    match pool {
+        Some(pool) => keys.set("pool", pool.as_str()),
+        None => keys.set("realservers", realservers(service, Some(service.port()), &common)),
+    }
+    section
+}
+
+/// The settings that most realservers of a service share. The others have their own.
+struct Common<'a> {
+    forward: Forward,
+    monitors: &'a [Monitor],
+}
+
+impl<'a> Common<'a> {
+    fn of(Service { realservers, .. }: &'a Service) -> Self {
+        Self {
+            forward: most_frequent(realservers.iter().map(|it| it.destination.forward))
+                .unwrap_or(Forward::Masquerade),
+            monitors: most_frequent(realservers.iter().map(|it| it.monitors.as_slice())).unwrap_or_default(),
+        }
+    }
+}
+
+/// The first one of several equally frequent values.
+fn most_frequent<T: Hash + Eq>(values: impl Iterator<Item = T>) -> Option<T> {
+    let mut counts = HashMap::new();
+    for (index, value) in values.enumerate() {
+        counts.entry(value).or_insert((0, std::cmp::Reverse(index))).0 += 1;
+    }
+    counts.into_iter().max_by_key(|(_, rank)| *rank).map(|(value, _)| value)
+}
+
+fn realservers(service: &Service, implied_port: Option<u16>, common: &Common<'_>) -> Value {
+    let mut names = std::collections::HashSet::new();
+    let realserver = |Realserver { name, endpoint, destination, monitors: own, .. }: &Realserver| {
+        let Destination { forward, weight, thresholds } = *destination;
+        let mut keys = Keys::default();
+        keys.set_unless_default("weight", weight.get(), &Weight::ONE.get());
+        if forward != common.forward {
+            forwarding(&mut keys, forward);
+        }
+        keys.set_unless_default("upper_threshold", thresholds.upper(), &Thresholds::NONE.upper());
+        keys.set_unless_default("lower_threshold", thresholds.lower(), &Thresholds::NONE.lower());
+        keys.set_if_some("monitor", (own != common.monitors).then(|| monitors(own)));
+        // One host can be there with several ports.
+        let name = name.as_deref().filter(|name| Name::new(name).is_some_and(|name| names.insert(name)));
+        server(name, *endpoint, implied_port, &keys)
+    };
+    service.realservers.iter().map(realserver).collect()
+}
+
+/// A realserver or fallback: a string, or a table if it has a name or `own` keys.
+fn server(name: Option<&str>, endpoint: Endpoint, implied_port: Option<u16>, own: &Keys) -> Value {
+    let port = Some(endpoint.port()).filter(|port| Some(*port) != implied_port && *port != 0);
+    if name.is_none() && own.is_empty() {
+        return if port.is_some() { endpoint.to_string() } else { endpoint.address().to_string() }.into();
+    }
+    let mut keys = Keys::default()
+        .with_some("name", name)
+        .with("address", endpoint.address().to_string())
+        .with_some("port", port);
+    keys.extend(own);
+    keys.into()
+}

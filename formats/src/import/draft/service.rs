@@ -1,0 +1,205 @@
+//! Services and their realservers.
+
+use std::collections::HashSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ipvs::{Destination, Endpoint, Forward, Protocol, ServiceId};
+
+use super::merge::{self, Part};
+use crate::document::ipvs_keys::{forwarding, scheduling};
+use crate::document::{Keys, Value};
+use crate::import::monitor::Monitor;
+use crate::import::source::{Location, Note};
+
+#[derive(Clone, Debug)]
+pub(in crate::import) struct Service {
+    pub(in crate::import) at: Location,
+    /// The name in the source; otherwise it is derived from the port.
+    pub(in crate::import) name: Option<String>,
+    pub(in crate::import) comments: Vec<String>,
+    /// `None` if realservers are only checked.
+    pub(in crate::import) id: Option<ServiceId>,
+    pub(in crate::import) settings: ipvs::Service,
+    pub(in crate::import) realservers: Vec<Realserver>,
+    /// Services with the same pool share their realservers, if these are equal.
+    pub(in crate::import) pool: Option<String>,
+    pub(in crate::import) fallback: Option<(Endpoint, Forward)>,
+    /// Whether failed realservers get the weight 0.
+    pub(in crate::import) quiesces: bool,
+    pub(in crate::import) alerts: Vec<Alert>,
+    /// The names by which other services can depend on it.
+    pub(in crate::import) provides: Vec<String>,
+    pub(in crate::import) depends: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::import) struct Realserver {
+    pub(in crate::import) at: Location,
+    pub(in crate::import) name: Option<String>,
+    pub(in crate::import) endpoint: Endpoint,
+    pub(in crate::import) destination: Destination,
+    /// All must pass. There can be none.
+    pub(in crate::import) monitors: Vec<Monitor>,
+}
+
+/// The keys of an `[[alert]]`, without `services`.
+pub(in crate::import) type Alert = (Location, Keys);
+
+impl Service {
+    pub(in crate::import) fn new(at: &Location, id: Option<ServiceId>, settings: ipvs::Service) -> Self {
+        Self {
+            at: at.clone(),
+            name: None,
+            comments: Vec::new(),
+            id,
+            settings,
+            realservers: Vec::new(),
+            pool: None,
+            fallback: None,
+            quiesces: false,
+            alerts: Vec::new(),
+            provides: Vec::new(),
+            depends: Vec::new(),
+        }
+    }
+
+    /// Where the packets for a realserver or fallback go, which the file has with this port or 0. Only NAT translates ports.
+    pub(in crate::import) fn endpoint(
+        &self,
+        address: IpAddr,
+        port: u16,
+        forward: Forward,
+    ) -> Result<Endpoint, String> {
+        let takes_all_ports = self.address().is_some() && self.port() == 0;
+        let translates = forward == Forward::Masquerade && port != 0 && !takes_all_ports;
+        Endpoint::new(address, if translates { port } else { self.port() }).map_err(|error| error.to_string())
+    }
+
+    fn own_endpoint(&self) -> Option<(Protocol, Endpoint)> {
+        match self.id? {
+            ServiceId::Address { protocol, endpoint } => Some((protocol, endpoint)),
+            ServiceId::Mark { .. } => None,
+        }
+    }
+
+    pub(in crate::import) fn address(&self) -> Option<IpAddr> {
+        self.own_endpoint().map(|(_, endpoint)| endpoint.address())
+    }
+
+    /// 0 if it has none.
+    pub(in crate::import) fn port(&self) -> u16 {
+        self.own_endpoint().map_or(0, |(_, endpoint)| endpoint.port())
+    }
+
+    pub(in crate::import) fn is(&self, protocol: Protocol) -> bool {
+        self.own_endpoint().is_some_and(|(own, _)| own == protocol)
+    }
+
+    /// Takes out what `lvsd.toml` cannot have. Returns `None` if nothing is left.
+    pub(super) fn checked(mut self, notes: &mut Vec<Note>) -> Option<Self> {
+        self.realservers = merge::distinct(self.realservers, notes);
+        let is_realserver =
+            |(endpoint, _): &mut (Endpoint, _)| self.realservers.iter().any(|it| it.endpoint == *endpoint);
+        if let Some((fallback, _)) = self.fallback.take_if(is_realserver) {
+            let advice = "left out: a fallback cannot be a realserver; `min_serving = 1` keeps a failed one in service";
+            notes.push(Note::new(&self.at, format!("fallback {fallback}"), advice));
+        }
+        if self.quiesces && self.is(Protocol::Udp) {
+            self.quiesces = false;
+            let advice = "lvsd removes failed realservers of UDP instead of setting their weight to 0, since flows to them would never end";
+            notes.push(Note::new(&self.at, self.title(), advice));
+        }
+        if self.realservers.is_empty() {
+            notes.push(Note::new(&self.at, self.title(), "left out: it has no realserver"));
+            return None;
+        }
+        Some(self)
+    }
+
+    /// A fallback at a virtual address is the director itself.
+    pub(super) fn serve_fallback_here(&mut self, vips: &HashSet<IpAddr>) {
+        let own = self.address();
+        let is_here = |address| vips.contains(&address) || Some(address) == own;
+        if let Some((endpoint, _)) = self.fallback.as_mut().filter(|(it, _)| is_here(it.address())) {
+            let loopback = if endpoint.address().is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            };
+            *endpoint = Endpoint::new(loopback, endpoint.port()).unwrap_or(*endpoint);
+        }
+    }
+}
+
+impl Part for Service {
+    type Key = Result<ServiceId, Option<String>>;
+
+    fn key(&self) -> Self::Key {
+        self.id.ok_or_else(|| self.name.clone())
+    }
+
+    fn at(&self) -> &Location {
+        &self.at
+    }
+
+    fn title(&self) -> String {
+        format!("service {}", self.key().map_or_else(Option::unwrap_or_default, |id| id.to_string()))
+    }
+
+    fn settings(&self) -> Keys {
+        let mut keys = Keys::default();
+        scheduling(&mut keys, &self.settings);
+        keys.with_some("name", self.name.as_deref())
+            .with("on_failure", if self.quiesces { "quiesce" } else { "remove" })
+            .with_some("fallback", self.fallback.map(|(endpoint, _)| endpoint.to_string()))
+    }
+
+    fn absorb(&mut self, other: Self, origin: &str, notes: &mut Vec<Note>) {
+        merge::merge(&mut self.realservers, other.realservers, origin, notes);
+        self.fallback = self.fallback.or(other.fallback);
+        self.alerts.extend(other.alerts);
+        self.depends.extend(other.depends);
+    }
+}
+
+impl Part for Realserver {
+    type Key = Endpoint;
+
+    fn key(&self) -> Endpoint {
+        self.endpoint
+    }
+
+    fn at(&self) -> &Location {
+        &self.at
+    }
+
+    fn title(&self) -> String {
+        format!("realserver {}", self.endpoint)
+    }
+
+    fn settings(&self) -> Keys {
+        let Destination { forward, weight, thresholds } = self.destination;
+        let mut keys = Keys::default().with("weight", weight.get());
+        forwarding(&mut keys, forward);
+        keys.with("upper_threshold", thresholds.upper())
+            .with("lower_threshold", thresholds.lower())
+            .with("monitor", monitors(&self.monitors))
+    }
+}
+
+impl Realserver {
+    /// Whether they differ at most in their places.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        (&self.name, self.endpoint, self.destination, &self.monitors)
+            == (&other.name, other.endpoint, other.destination, &other.monitors)
+    }
+}
+
+/// The value of the key `monitor`.
+pub(super) fn monitors(monitors: &[Monitor]) -> Value {
+    match monitors {
+        [] => "none".into(),
+        [monitor] => monitor.clone().into(),
+        several => several.iter().cloned().collect(),
+    }
+}

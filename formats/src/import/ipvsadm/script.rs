@@ -1,0 +1,260 @@
+//! The grammar of a shell, as far as scripts for LVS use it. Each directive has one word: its whole text.
+
+use std::collections::HashMap;
+
+use crate::import::directive::{Block, Builder, Directive};
+use crate::import::source::{Error, Location, Source};
+use crate::import::words::{self, Role, Sign, Syntax};
+
+/// The most bytes of a command after its variables are replaced, since each assignment can double a value.
+const MAX_EXPANDED: usize = 64 * 1024;
+
+/// The words that begin a loop or a condition without a command of its own. `&&` and `||` stand before a command that depends on another one.
+const COMPOUNDS: [&str; 3] = ["for", "&&", "||"];
+
+pub(super) enum Kind<'a> {
+    Command,
+    /// With its name.
+    Function(&'a str),
+    /// With the word that is compared. Its block has the branches.
+    Case(&'a str),
+    /// A condition, a loop, or a branch of `case`; with the command that decides, if it has one.
+    Compound(Option<&'a str>),
+}
+
+impl<'a> Kind<'a> {
+    pub(super) fn of(directive: &'a Directive) -> Self {
+        let text = directive.name();
+        match first_word(text) {
+            ("case", rest) => Self::Case(rest.trim_end_matches("in")),
+            ("if" | "while" | "until", condition) => {
+                Self::Compound(Some(condition.trim_start_matches(['!', ' '])))
+            }
+            (word, _) if COMPOUNDS.contains(&word) || text.ends_with(')') && !text.contains('(') => {
+                Self::Compound(None)
+            }
+            (_, "") if text.ends_with("()") => Self::Function(text.trim_end_matches("()")),
+            _ => Self::Command,
+        }
+    }
+}
+
+fn first_word(text: &str) -> (&str, &str) {
+    text.split_once(char::is_whitespace).map_or((text, ""), |(word, rest)| (word, rest.trim_start()))
+}
+
+/// The patterns of a branch of `case`.
+pub(super) fn patterns(branch: &Directive) -> impl Iterator<Item = &str> {
+    branch.name().trim_end_matches(')').split('|').map(|pattern| pattern.trim().trim_matches(['"', '\'']))
+}
+
+pub(super) fn parse(source: &Source) -> Result<Block, Error> {
+    let mut parser = Parser::default();
+    let lines = source.lines().map(|(at, line)| (at, words::without_comment(line, &['#'], Syntax::Shell)));
+    // The word that ends a here-document, and whether that has rules.
+    let mut document: Option<(String, bool)> = None;
+    for (at, parts) in words::continued(lines) {
+        let line = parts.concat();
+        let mut rest = line.trim();
+        if let Some((end, has_rules)) = &document {
+            let is_end = rest == end;
+            if is_end || !has_rules {
+                document.take_if(|_| is_end);
+                continue;
+            }
+        } else if let Some(end) = here_document(rest) {
+            let has_rules =
+                rest.to_lowercase().contains("ipvsadm") && (rest.contains(" -R") || rest.contains("restore"));
+            document = Some((end.to_owned(), has_rules));
+            if has_rules {
+                continue;
+            }
+        }
+        while !rest.is_empty() {
+            rest = parser.next(&at, rest)?.trim_start();
+        }
+    }
+    Ok(parser.tree.finish())
+}
+
+/// The word after `<<`.
+fn here_document(line: &str) -> Option<&str> {
+    let arrow =
+        words::signs(line, Syntax::Shell).find(|sign| sign.role == Role::Bare && sign.character == '<')?;
+    let rest = line.get(arrow.offset..)?.strip_prefix("<<")?.trim_start_matches(['-', ' ', '"', '\'', '\\']);
+    rest.split(|it| !is_name(it)).next().filter(|word| word.starts_with(|it: char| !it.is_ascii_digit()))
+}
+
+#[derive(Default)]
+struct Parser {
+    tree: Builder,
+    /// The operator before the next command, if that depends on the previous one.
+    condition: Option<&'static str>,
+    /// Whether the brace of a function is still to come.
+    expects_brace: bool,
+}
+
+impl Parser {
+    /// Reads the beginning of a line, and returns the rest.
+    fn next<'a>(&mut self, at: &Location, line: &'a str) -> Result<&'a str, Error> {
+        let directive = |text: &str| Directive::new(at.clone(), vec![text.trim().to_owned()], "");
+        let parent = self.tree.parent().map(Kind::of);
+        let in_case = matches!(parent, Some(Kind::Case(_)));
+        let in_branch = self.tree.parent().is_some_and(|it| it.name().ends_with(')'))
+            && matches!(parent, Some(Kind::Compound(None)));
+        let (command, operator, rest) = split_command(line);
+        let (word, arguments) = first_word(command);
+        let after_word = line.get(word.len()..).unwrap_or_default();
+        if let Some((name, rest)) = function_header(line) {
+            self.expects_brace = true;
+            self.tree.open(directive(&format!("{name}()")))?;
+            return Ok(rest);
+        }
+        match word {
+            "{" if std::mem::take(&mut self.expects_brace) => return Ok(after_word),
+            "{" => {
+                self.tree.open(directive(&format!("{} {{", self.condition.take().unwrap_or("&&"))))?;
+                return Ok(after_word);
+            }
+            "then" | "else" | "do" => return Ok(after_word),
+            "esac" | "fi" | "done" | "}" => {
+                if word == "esac" && in_branch {
+                    self.tree.close();
+                }
+                self.tree.close();
+            }
+            "case" => {
+                let (subject, rest) = line.split_once(" in").unwrap_or((line, ""));
+                self.tree.open(directive(&format!("{subject} in")))?;
+                return Ok(rest);
+            }
+            _ if in_case && line.contains(')') => {
+                let (patterns, rest) = line.trim_start_matches('(').split_once(')').unwrap_or_default();
+                self.tree.open(directive(&format!("{patterns})")))?;
+                return Ok(rest);
+            }
+            "if" | "for" | "while" | "until" => self.tree.open(directive(command))?,
+            "" => {}
+            _ => {
+                let is_declaration = ["elif", "export", "readonly"].contains(&word);
+                let condition = self.condition.take();
+                if let Some(operator) = condition {
+                    self.tree.open(directive(&format!("{operator} {command}")))?;
+                }
+                self.tree.push(directive(if is_declaration { arguments } else { command }));
+                if condition.is_some() {
+                    self.tree.close();
+                }
+            }
+        }
+        // A command of ipvsadm is expected to succeed.
+        let succeeds = operator == "&&"
+            && command.to_lowercase().split_whitespace().take(2).any(|it| it.contains("ipvsadm"));
+        self.condition = ["&&", "||"].into_iter().find(|it| *it == operator && !succeeds);
+        if operator == ";;" && in_branch {
+            self.tree.close();
+        }
+        Ok(rest)
+    }
+}
+
+/// Splits `NAME()` or `function NAME` from the rest of a line.
+fn function_header(line: &str) -> Option<(&str, &str)> {
+    let declared = line.strip_prefix("function ").map(str::trim_start);
+    let text = declared.unwrap_or(line);
+    let (name, rest) = text.split_at(text.find(|it: char| !is_name(it) && it != '-').unwrap_or(text.len()));
+    let after = rest.trim_start().strip_prefix('(').and_then(|rest| rest.trim_start().strip_prefix(')'));
+    Some((name, after.or_else(|| declared.and(Some(rest)))?)).filter(|_| !name.is_empty())
+}
+
+/// Returns the first command of a line, the operator after it, and the rest.
+fn split_command(line: &str) -> (&str, &str, &str) {
+    let mut depth = 0_usize;
+    let mut in_backquotes = false;
+    for Sign { offset, character, .. } in
+        words::signs(line, Syntax::Shell).filter(|sign| sign.role == Role::Bare)
+    {
+        let (before, after) = line.split_at(offset);
+        match character {
+            '(' => depth += 1,
+            ')' => depth = depth.saturating_sub(1),
+            '`' => in_backquotes = !in_backquotes,
+            // `2>&1` and `&>` are redirections.
+            '&' if before.ends_with('>') || after.starts_with("&>") => {}
+            ';' | '&' | '|' if depth == 0 && !in_backquotes => {
+                let (operator, rest) =
+                    after.split_at(if after.chars().nth(1) == Some(character) { 2 } else { 1 });
+                return (before.trim_end(), operator, rest);
+            }
+            _ => {}
+        }
+    }
+    (line, "", "")
+}
+
+/// Returns a command without its redirections, and their targets.
+pub(super) fn redirections(command: &str) -> (String, Vec<&str>) {
+    let (mut plain, mut targets, mut copied) = (String::new(), Vec::new(), 0);
+    let is_arrow = |sign: &Sign| sign.role == Role::Bare && "<>".contains(sign.character);
+    for Sign { offset, .. } in words::signs(command, Syntax::Shell).filter(is_arrow) {
+        let Some((before, after)) = command.get(copied..offset).zip(command.get(offset..)) else { continue };
+        plain.push_str(
+            [" 1", " 2", " &"]
+                .iter()
+                .find_map(|descriptor| before.strip_suffix(descriptor))
+                .unwrap_or(before),
+        );
+        let after = after.trim_start_matches(['<', '>']).trim_start();
+        let target = after.split(char::is_whitespace).next().unwrap_or_default();
+        targets.push(target);
+        copied = command.len() - after.len() + target.len();
+    }
+    plain.push_str(command.get(copied..).unwrap_or_default());
+    (plain, targets)
+}
+
+fn is_name(character: char) -> bool {
+    character.is_ascii_alphanumeric() || character == '_'
+}
+
+/// Splits `NAME=VALUE`, unless a command follows it.
+pub(super) fn assignment(command: &str) -> Option<(&str, &str)> {
+    let (name, value) = command.strip_prefix("local ").unwrap_or(command).split_once('=')?;
+    let is_whole = words::words(value, Syntax::Shell).len() < 2 || value.contains(['(', '`']);
+    (!name.is_empty() && name.chars().all(is_name) && is_whole).then_some((name, value))
+}
+
+/// Replaces `$NAME` and `${NAME}`, and splits the result into words. Fails where only a shell knows the result.
+pub(super) fn expand(text: &str, variables: &HashMap<String, String>) -> Result<Vec<String>, String> {
+    if !words::is_balanced(text, Syntax::Shell) {
+        return Err("a quotation continues in the next line".to_owned());
+    }
+    let (mut expanded, mut copied) = (String::new(), 0);
+    let is_active =
+        |sign: &Sign| "$`".contains(sign.character) && matches!(sign.role, Role::Bare | Role::Quoted('"'));
+    for Sign { offset, character, role } in words::signs(text, Syntax::Shell).filter(is_active) {
+        let after = text.get(offset + 1..).unwrap_or_default();
+        let braced = after.strip_prefix('{').and_then(|rest| rest.split_once('}')).map(|(name, _)| name);
+        let name = braced.or_else(|| after.split(|it| !is_name(it)).next()).unwrap_or_default();
+        let Some(value) = variables.get(name).filter(|_| character == '$') else {
+            return Err(if name.is_empty() || character == '`' {
+                "only a shell can run this".to_owned()
+            } else {
+                format!("the value of ${name} is unknown")
+            });
+        };
+        expanded.push_str(text.get(copied..offset).unwrap_or_default());
+        for character in value.chars() {
+            if "\"\\".contains(character) || character == '\'' && role == Role::Bare {
+                expanded.push('\\');
+            }
+            expanded.push(character);
+        }
+        copied = offset + 1 + name.len() + if braced.is_some() { 2 } else { 0 };
+        if expanded.len() > MAX_EXPANDED {
+            return Err("this command is too long".to_owned());
+        }
+    }
+    expanded.push_str(text.get(copied..).unwrap_or_default());
+    Ok(words::split(&expanded, Syntax::Shell))
+}

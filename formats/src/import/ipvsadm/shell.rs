@@ -1,0 +1,240 @@
+//! Follows a script as a shell would, as far as that needs no other program.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+
+use super::RUN_IT;
+use super::script::{self, Kind, expand};
+use super::table::Table;
+use crate::document::{Keys, ipvs_keys};
+use crate::import::directive::{Block, Directive};
+use crate::import::machine::Machine;
+use crate::ipvsadm::{self, Command};
+
+/// Commands that have no effect on a director, unless they write to a file.
+const HARMLESS: &str =
+    "echo printf logger set sleep touch rm modprobe grep which lsmod true : [ [[ test exit return";
+
+/// The most commands that are run, and the most calls within each other. Functions can call each other without end.
+const MAX_STEPS: usize = 1_000_000;
+const MAX_CALLS: usize = 32;
+
+const NOT_RUN: &str = "This does not run when the script starts the services";
+
+/// Returns the table after the script was called with `start`. Its timeouts become keys of `host`.
+pub(super) fn start(script: &Block, machine: &Machine, host: &mut Keys) -> Table {
+    let mut shell = Shell {
+        machine,
+        host,
+        table: Table::default(),
+        variables: [("1".to_owned(), "start".to_owned())].into(),
+        functions: HashMap::new(),
+        skipped: HashSet::new(),
+        calls: Vec::new(),
+        steps: 0,
+    };
+    let _ = shell.run(script);
+    for (name, function) in shell.functions.iter().filter(|(_, function)| function.unread().is_none()) {
+        if shell.skipped.contains(name) {
+            function.leave_out(format!("only conditions and loops call it; {RUN_IT}"));
+        } else {
+            function.excuse(NOT_RUN);
+        }
+    }
+    shell.table
+}
+
+struct Shell<'a> {
+    machine: &'a Machine,
+    host: &'a mut Keys,
+    table: Table,
+    variables: HashMap<String, String>,
+    functions: HashMap<&'a str, &'a Directive>,
+    /// The programs and functions in conditions and loops.
+    skipped: HashSet<&'a str>,
+    calls: Vec<Call<'a>>,
+    steps: usize,
+}
+
+/// A function that runs.
+struct Call<'a> {
+    name: &'a str,
+    /// The values that its local variables have outside of it.
+    outer: Vec<(String, Option<String>)>,
+}
+
+/// Why the rest of a block does not run.
+enum End {
+    Return,
+    Exit,
+}
+
+impl<'a> Shell<'a> {
+    fn run(&mut self, block: &'a Block) -> ControlFlow<End> {
+        let mut flow = ControlFlow::Continue(());
+        for directive in block.iter() {
+            self.steps += 1;
+            match Kind::of(directive) {
+                _ if flow.is_break() => directive.excuse(NOT_RUN),
+                _ if self.steps > MAX_STEPS => {
+                    directive.leave_out(format!("the script is too long; {RUN_IT}"));
+                    flow = ControlFlow::Break(End::Exit);
+                }
+                Kind::Function(name) => _ = self.functions.insert(name, directive),
+                Kind::Case(subject) => flow = self.case(directive, subject),
+                Kind::Compound(_) => self.skip(directive),
+                Kind::Command => match self.command(directive, directive.word(0)) {
+                    Ok(next) => flow = next,
+                    Err(reason) => directive.leave_out(reason),
+                },
+            }
+        }
+        flow
+    }
+
+    fn case(&mut self, case: &'a Directive, subject: &str) -> ControlFlow<End> {
+        let subject = expand(subject, &self.variables).ok();
+        let is_wildcard = |pattern: &str| pattern != "*" && pattern.contains(['*', '?', '[', '$']);
+        let may_match = |pattern: &str| {
+            pattern == "*" || is_wildcard(pattern) || subject.as_ref().is_none_or(|it| *it == [pattern])
+        };
+        let taken = case.block.iter().find(|branch| script::patterns(branch).any(may_match));
+        if subject.is_none() || taken.is_some_and(|branch| script::patterns(branch).any(is_wildcard)) {
+            self.skip(case);
+            return ControlFlow::Continue(());
+        }
+        case.word(0);
+        for branch in
+            case.block.iter().filter(|branch| taken.is_none_or(|taken| !std::ptr::eq(taken, *branch)))
+        {
+            branch.excuse(NOT_RUN);
+        }
+        let Some(branch) = taken else { return ControlFlow::Continue(()) };
+        branch.word(0);
+        self.run(&branch.block)
+    }
+
+    /// Leaves out a condition or a loop. The variables that it sets are unknown afterwards.
+    fn skip(&mut self, compound: &'a Directive) {
+        let (mut pending, mut is_harmless) = (vec![compound], true);
+        while let Some(directive) = pending.pop() {
+            self.steps += 1;
+            pending.extend(directive.block.iter());
+            let command = match Kind::of(directive) {
+                Kind::Command => directive.name(),
+                Kind::Compound(Some(condition)) => condition,
+                _ => continue,
+            };
+            is_harmless &= self::is_harmless(command);
+            self.skipped.extend(command.split_whitespace().next());
+            self.variables.remove(script::assignment(command).map_or("", |(name, _)| name));
+        }
+        if is_harmless {
+            compound.excuse("This changes nothing that clients notice");
+        } else {
+            compound.leave_out(format!("conditions and loops are not supported; {RUN_IT}"));
+        }
+    }
+
+    fn command(&mut self, directive: &Directive, text: &str) -> Result<ControlFlow<End>, String> {
+        let unsupported = |cause| format!("{cause}; {RUN_IT}");
+        if let Some((name, value)) = script::assignment(text) {
+            let new = expand(value, &self.variables);
+            let old = self.variables.remove(name);
+            if let Some(call) = self.calls.last_mut().filter(|_| text.starts_with("local ")) {
+                call.outer.push((name.to_owned(), old));
+            }
+            match new {
+                Ok(words) => _ = self.variables.insert(name.to_owned(), words.join(" ")),
+                Err(cause)
+                    if [" -A ", " -a ", " -E ", " -e ", " -D ", " -d ", " --"]
+                        .iter()
+                        .any(|option| value.contains(option)) =>
+                {
+                    return Err(unsupported(cause));
+                }
+                // An unknown value is noted where it is used.
+                Err(_) => {}
+            }
+            return Ok(ControlFlow::Continue(()));
+        }
+        if is_harmless(text) {
+            return Ok(match text.split_whitespace().next() {
+                Some("exit") => ControlFlow::Break(End::Exit),
+                Some("return") => ControlFlow::Break(End::Return),
+                _ => ControlFlow::Continue(()),
+            });
+        }
+        let words = expand(&script::redirections(text).0, &self.variables).map_err(unsupported)?;
+        let words: Vec<&str> =
+            words.iter().map(String::as_str).skip_while(|word| ["sudo", "exec"].contains(word)).collect();
+        let Some((&path, arguments)) = words.split_first() else { return Ok(ControlFlow::Continue(())) };
+        match path.rsplit('/').next().unwrap_or_default() {
+            "ipvsadm" => self.ipvsadm(directive, arguments).map(ControlFlow::Continue),
+            _ if path.starts_with('-') => self.ipvsadm(directive, &words).map(ControlFlow::Continue),
+            _ if self.functions.contains_key(path) => self.call(path, arguments),
+            "ifconfig" | "ip" | "route" => {
+                Err("lvsd adds only the addresses of a [[vip]]: write one, or keep this command".to_owned())
+            }
+            _ => Err(
+                "this is not a command of ipvsadm; if the director needs it, run it when the system starts"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    fn call(&mut self, name: &str, arguments: &[&str]) -> Result<ControlFlow<End>, String> {
+        let is_new = self.calls.len() < MAX_CALLS && self.calls.iter().all(|call| call.name != name);
+        let function = self.functions.get_key_value(name).filter(|_| is_new);
+        let (&name, &function) = function.ok_or_else(|| format!("the function calls itself; {RUN_IT}"))?;
+        let positions = || (1..=9).map(|position: usize| position.to_string());
+        let outer =
+            positions().map(|position| (position.clone(), self.variables.remove(&position))).collect();
+        self.variables.extend(positions().zip(arguments.iter().map(|it| (*it).to_owned())));
+        function.word(0);
+        self.calls.push(Call { name, outer });
+        let flow = self.run(&function.block);
+        for (name, value) in self.calls.pop().into_iter().flat_map(|call| call.outer).rev() {
+            self.variables.remove(&name);
+            self.variables.extend(value.map(|value| (name, value)));
+        }
+        Ok(if matches!(flow, ControlFlow::Break(End::Exit)) { flow } else { ControlFlow::Continue(()) })
+    }
+
+    fn ipvsadm(&mut self, directive: &Directive, arguments: &[&str]) -> Result<(), String> {
+        match ipvsadm::parse("ipvsadm", arguments, self.machine).map_err(|error| error.to_string())? {
+            Command::Change(op) => self.table.change(&directive.at, op)?,
+            Command::Clear if self.table.is_empty() => {}
+            Command::Clear => {
+                directive.note(format!(
+                    "this removes the services above; if it does not run at the start, {RUN_IT}"
+                ));
+                self.table = Table::default();
+            }
+            Command::SetTimeouts(timeouts) => ipvs_keys::timeouts(self.host, timeouts),
+            Command::Restore => {
+                return Err(format!("its input is imported only if it is in this file; {RUN_IT}"));
+            }
+            Command::StartDaemon(_) | Command::StopDaemon(_) => {
+                return Err("directors synchronise their connections if they are in a [cluster]: add --node NAME=ADDRESS".to_owned());
+            }
+            Command::Help | Command::Version | Command::Save { .. } | Command::List(_) | Command::Zero(_) => {
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_harmless(command: &str) -> bool {
+    let program =
+        command.split_whitespace().next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+    let writes = script::redirections(command)
+        .1
+        .iter()
+        .any(|target| *target != "/dev/null" && !target.starts_with('&'));
+    let has_parameters = program == "modprobe" && command.contains('=');
+    HARMLESS.split(' ').any(|name| name == program)
+        && !writes
+        && !has_parameters
+        && !command.contains("ipvsadm -")
+}

@@ -1,0 +1,78 @@
+//! The IPVS table that a script builds. Commands can change what earlier ones have added.
+
+use std::collections::HashMap;
+
+use ipvs::{Endpoint, Op, ServiceId};
+
+use crate::import::draft::{Realserver, Service};
+use crate::import::source::Location;
+
+/// With its position among all changes, which gives the order of the file.
+type Numbered<T> = (usize, T);
+
+type Realservers = HashMap<Endpoint, Numbered<Realserver>>;
+
+#[derive(Default)]
+pub(super) struct Table {
+    services: HashMap<ServiceId, (Numbered<Service>, Realservers)>,
+    changes: usize,
+}
+
+impl Table {
+    pub(super) fn is_empty(&self) -> bool {
+        self.services.is_empty()
+    }
+
+    /// Fails where the kernel would.
+    pub(super) fn change(&mut self, at: &Location, op: Op) -> Result<(), &'static str> {
+        const NO_SERVICE: &str = "there is no such service before this line";
+        const NO_REALSERVER: &str = "there is no such realserver before this line";
+        self.changes += 1;
+        match op {
+            Op::AddService(id, _) if self.services.contains_key(&id) => {
+                return Err("this service exists already");
+            }
+            Op::AddService(id, settings) => {
+                _ = self
+                    .services
+                    .insert(id, ((self.changes, Service::new(at, Some(id), settings)), HashMap::new()))
+            }
+            Op::EditService(id, settings) => {
+                let ((_, service), _) = self.services.get_mut(&id).ok_or(NO_SERVICE)?;
+                service.settings = settings;
+            }
+            Op::DeleteService(id) => _ = self.services.remove(&id),
+            Op::AddDestination { service, endpoint, destination } => {
+                let (_, realservers) = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
+                if realservers.contains_key(&endpoint) {
+                    return Err("this realserver exists already");
+                }
+                let realserver =
+                    Realserver { at: at.clone(), name: None, endpoint, destination, monitors: Vec::new() };
+                realservers.insert(endpoint, (self.changes, realserver));
+            }
+            Op::EditDestination { service, endpoint, destination } => {
+                let (_, realservers) = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
+                realservers.get_mut(&endpoint).ok_or(NO_REALSERVER)?.1.destination = destination;
+            }
+            Op::DeleteDestination { service, endpoint } => {
+                let (_, realservers) = self.services.get_mut(&service).ok_or(NO_SERVICE)?;
+                realservers.remove(&endpoint).ok_or(NO_REALSERVER)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn into_services(self) -> Vec<Service> {
+        let services = self.services.into_values();
+        in_order(services.map(|((number, service), realservers)| {
+            (number, Service { realservers: in_order(realservers.into_values()), ..service })
+        }))
+    }
+}
+
+fn in_order<T>(items: impl Iterator<Item = Numbered<T>>) -> Vec<T> {
+    let mut items: Vec<_> = items.collect();
+    items.sort_by_key(|(number, _)| *number);
+    items.into_iter().map(|(_, item)| item).collect()
+}

@@ -1,0 +1,92 @@
+//! `HTTP_GET` and `SSL_GET`.
+
+use std::net::IpAddr;
+
+use crate::document::Value;
+use crate::import::directive::Directive;
+use crate::import::monitor::{Monitor, expecting, request};
+
+/// The values of `regex_options`, and the flags of an expression that stand for them.
+const OPTIONS: [(&str, &str); 5] =
+    [("caseless", "i"), ("dotall", "s"), ("extended", "x"), ("multiline", "m"), ("ungreedy", "U")];
+
+/// The monitors for all URLs. `host` is the `virtualhost` of the checker or of its servers.
+pub(super) fn monitors(checker: &Directive, host: Option<&str>) -> Vec<Monitor> {
+    let is_encrypted = checker.name() == "SSL_GET";
+    let known = |version| ["1.0", "1.0C", "1.1"].contains(&version).then(|| version.trim_end_matches('C'));
+    let version = checker.block.find("http_protocol").and_then(|it| it.parse("1.0, 1.0C or 1.1", known));
+    let has_sni = is_encrypted && checker.block.flag("enable_sni").unwrap_or_default();
+    let mut monitors = Vec::new();
+    for url in checker.block.all("url") {
+        let written = url.block.value("path").unwrap_or_default();
+        // A server takes the host of a whole URL instead of that of the header (RFC 9112, section 3.2.2).
+        let whole = ["http://", "https://"].iter().find_map(|scheme| written.strip_prefix(scheme));
+        let (authority, path) = whole.map(|rest| rest.split_once('/').unwrap_or((rest, ""))).unzip();
+        let own = url.block.value("virtualhost");
+        let host = authority.or(own).or(host);
+        let name = host.filter(|_| has_sni).and_then(|host| host.split(':').next());
+        let name = is_encrypted.then(|| checker.block.value("sni_name")).flatten().or(name);
+        let plain = request(is_encrypted, path.unwrap_or(written))
+            .with_some("host", host)
+            .with_some("sni", name.filter(|name| name.parse::<IpAddr>().is_err() && !name.starts_with('[')))
+            .with("status", statuses(url))
+            .with_some("version", Some(version.unwrap_or("1.0")).filter(|version| *version != "1.1"));
+        let is_digest = |text: &&str| text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let digest = url
+            .block
+            .find("digest")
+            .and_then(|it| it.parse("an MD5 digest", |text| Some(text).filter(is_digest)));
+        // A monitor has only one of them.
+        let mut bodies: Vec<_> =
+            digest.map(|digest| plain.clone().with("digest", digest)).into_iter().collect();
+        bodies.extend(regex(url, &plain));
+        monitors.extend(if bodies.is_empty() { vec![plain] } else { bodies });
+    }
+    if monitors.is_empty() {
+        checker.leave_out(
+            "it has no `url`, so keepalived ignores it as well; write a `monitor` if you want a check",
+        );
+    }
+    monitors
+}
+
+fn regex(url: &Directive, plain: &Monitor) -> Option<Monitor> {
+    let regex = url.block.find("regex")?;
+    if url.block.find("regex_no_match").is_some() {
+        regex.leave_out(
+            "with `regex_no_match`, any text passes now: write `matches` with a text that must be there",
+        );
+        return None;
+    }
+    let mut flags = String::new();
+    if let Some(directive) = url.block.find("regex_options") {
+        for option in directive.words_from(1) {
+            match OPTIONS.iter().find(|(name, _)| name == option) {
+                Some((_, flag)) if !flags.contains(flag) => flags.push_str(flag),
+                Some(_) => {}
+                None => {
+                    directive.note(format!("{option:?} is left out: check whether `matches` finds the same"))
+                }
+            }
+        }
+    }
+    Some(expecting(plain.clone(), regex, regex.word(1), &flags))
+}
+
+/// All lines count. The default is 200 to 299.
+fn statuses(url: &Directive) -> Value {
+    let status = |text: &str| text.parse::<u16>().ok().filter(|status| (100..=599).contains(status));
+    let range = |word: &String| match word.split_once('-') {
+        None => status(word).map(Value::from),
+        Some((first, last)) => (status(first)? <= status(last)?).then(|| word.as_str().into()),
+    };
+    let line = |line: &Directive| {
+        line.parse("a list of statuses", |_| line.words_from(1).iter().map(range).collect::<Option<Vec<_>>>())
+    };
+    let ranges: Vec<Value> = url.block.all("status_code").filter_map(line).flatten().collect();
+    match ranges.as_slice() {
+        [] => "200-299".into(),
+        [only] => only.clone(),
+        _ => Value::List(ranges),
+    }
+}

@@ -1,0 +1,144 @@
+//! The directives of keepalived 2.4.
+
+use crate::import::unread::Vocabulary;
+
+pub(super) const VOCABULARY: Vocabulary = Vocabulary {
+    converted: "global_defs, notification_email, notification_email_from, smtp_server, lvs_timeouts, script_user, default_interface, \
+                virtual_server, virtual_server_group, protocol, ip_family, lb_algo, lvs_sched, lb_kind, lvs_method, ops, sh-port, \
+                sh-fallback, mh-port, mh-fallback, flag-1, flag-2, flag-3, persistence_timeout, persistence_granularity, \
+                persistence_engine, inhibit_on_failure, sorry_server, sorry_server_lvs_method, real_server, uthreshold, lthreshold, \
+                TCP_CHECK, PING_CHECK, UDP_CHECK, SMTP_CHECK, HTTP_GET, SSL_GET, DNS_CHECK, MISC_CHECK, delay_loop, retry, nb_get_retry, \
+                delay_before_retry, connect_timeout, connect_ip, connect_port, bindto, bind_if, virtualhost, http_protocol, enable_sni, \
+                sni_name, url, path, status_code, digest, regex, regex_no_match, regex_options, helo_name, host, type, name, payload, \
+                require_reply, misc_path, misc_timeout, misc_dynamic, user, vrrp_instance, vrrp_sync_group, group, interface, priority, \
+                nopreempt, preempt_delay, virtual_ipaddress, virtual_ipaddress_excluded, virtual_routes, virtual_rules, notify, \
+                notify_master, notify_backup, notify_stop, script, interval, timeout, rise, fall",
+    unsupported: &[
+        ("weight", "each script that fails on a director counts the same, and outweighs its priority"),
+        (
+            "vrrp_script, track_script",
+            "no VIP of a cluster tracks this script; `monitor` of [cluster] can run it",
+        ),
+        ("init_fail", "a monitor of the director counts as passed until its first result"),
+        (
+            "advert_int, down_timer_adverts",
+            "lvsd replaces a dead director after one second; `keepalive` and `deadtime` in [cluster] change that",
+        ),
+        (
+            "authentication, auth_hmac",
+            "lvsd signs heartbeats with the keys in /etc/lvsd/authkeys: create that file",
+        ),
+        (
+            "vrrp_startup_delay, vrrp_delay_after_boot",
+            "a director that starts waits 5 s for the others; `initdead` in [cluster] changes that",
+        ),
+        (
+            "garp_master_delay, garp_master_repeat, garp_master_refresh, garp_master_refresh_repeat, garp_lower_prio_delay, \
+             garp_lower_prio_repeat, garp_group, vrrp_garp_master_delay, vrrp_garp_master_repeat, vrrp_garp_master_refresh, \
+             vrrp_garp_master_refresh_repeat, vrrp_garp_lower_prio_delay, vrrp_garp_lower_prio_repeat, vrrp_garp_interval, \
+             vrrp_gna_interval, vrrp_min_garp",
+            "lvsd announces a VIP five times in the first 10 s, and then every 30 s",
+        ),
+        (
+            "use_vmac, use_vmac_addr, vmac_xmit_base, use_ipvlan",
+            "the VIP is on the interface itself, so its MAC address changes; lvsd announces that",
+        ),
+        (
+            "no_accept, vrrp_strict, strict_mode",
+            "the owner of a VIP accepts all packets for it; a firewall can drop them",
+        ),
+        (
+            "track_interface, dont_track_primary, interface_up_down_delays",
+            "a VIP leaves at once if its own interface fails; for others, use --ping ADDRESS",
+        ),
+        (
+            "track_process, vrrp_track_process",
+            "processes do not move VIPs; use `monitor` of [cluster] with a program such as pidof",
+        ),
+        (
+            "track_file, vrrp_track_file",
+            "files do not move VIPs; use `lvsd node standby`, or `lvsd vip move`",
+        ),
+        ("track_bfd, bfd_instance", "BFD does not move VIPs; use --ping ADDRESS"),
+        ("notify_fault", "use an [[alert]] with `run` and on = [\"vip_fault\"]; `on_release` runs, too"),
+        (
+            "notify_fifo, vrrp_notify_fifo, lvs_notify_fifo, notify_deleted",
+            "use an [[alert]], or `lvsd events`",
+        ),
+        ("notify_up", "use an [[alert]] with `run` and on = [\"realserver_up\"]"),
+        ("notify_down", "use an [[alert]] with `run` and on = [\"realserver_down\"]"),
+        (
+            "quorum, hysteresis",
+            "realservers serve until none is left, and only then the fallback; `min_serving` keeps failed ones in service",
+        ),
+        (
+            "quorum_up, quorum_down",
+            "use an [[alert]], which runs a program when realservers fail and when they work again",
+        ),
+        ("alpha", "after a start, only realservers that were down wait for a check that passes"),
+        ("omega", "a stop of lvsd does not affect realservers, and runs no programs for them"),
+        (
+            "sorry_server_inhibit",
+            "the fallback is removed when a realserver is up, which ends its connections",
+        ),
+        ("ha_suspend", "all directors check realservers, so that each can take over"),
+        ("FILE_CHECK, BFD_CHECK", "nothing checks this: use `lvsd realserver disable`, or another monitor"),
+        (
+            "bind_port, fwmark",
+            "the kernel chooses the port and the route of a check; a monitor has `source` and `interface`",
+        ),
+        (
+            "regex_min_offset, regex_max_offset",
+            "lvsd searches the body from its start; `max_body` limits how far",
+        ),
+        ("min_reply_length, max_reply_length", "a reply of any length passes; `matches` can count its bytes"),
+        (
+            "SSL",
+            "checks accept any certificate, and have none of their own; `ca` in a monitor verifies the server",
+        ),
+        (
+            "smtp_alert off, smtp_alert false, smtp_alert no, no_checker_emails, no_email_faults",
+            "mail is sent for all services and VIPs; `on` and `services` of the [[alert]] limit it",
+        ),
+        ("smtp_helo_name, smtp_connect_timeout", "lvsd has its own greeting and time limit for mail"),
+        (
+            "lvs_flush, lvs_flush_on_stop, lvs_flush_onstop",
+            "lvsd keeps the table when it starts and stops; `lvsd release` removes its services",
+        ),
+        (
+            "nftables_ipvs",
+            "each address and port of a virtual_server_group is a service with its own persistence; a firewall mark joins them",
+        ),
+        (
+            "static_ipaddress, static_routes, static_rules",
+            "nothing adds them now: write them into the network configuration of the system",
+        ),
+        ("startup_script, shutdown_script", "run it from a unit of systemd"),
+        (
+            "net_namespace, net_namespace_ipvs",
+            "lvsd and IPVS are in one network namespace; set `NetworkNamespacePath` in the unit of lvsd",
+        ),
+        (
+            "enable_snmp_keepalived, enable_snmp_checker, enable_snmp_vrrp, enable_snmp_rfc, enable_snmp_rfcv2, enable_snmp_rfcv3, \
+             enable_traps, snmp_socket, snmp_name, enable_dbus",
+            "lvsd has neither SNMP nor D-Bus; [status] has metrics and JSON",
+        ),
+    ],
+    needless: &[
+        (
+            "router_id, lvs_id, state, virtual_router_id, unicast_peer, unicast_src_ip, mcast_src_ip, vrrp_mcast_group4, vrrp_mcast_group6, \
+             version, vrrp_version, vrrp_skip_check_adv_addr, vrrp_check_unicast_src, check_unicast_src, native_ipv6",
+            "The nodes and their links take the place of VRRP",
+        ),
+        (
+            "lvs_sync_daemon, lvs_sync_daemon_interface, preempt, accept, promote_secondaries, smtp_alert, smtp_alert_vrrp, \
+             smtp_alert_checker, enable_script_security, warmup, hashed, quorum 1, hysteresis 0, weight 0, dynamic_interfaces, global_tracking",
+            "lvsd does this by itself",
+        ),
+        (
+            "debug, max_auto_priority, vrrp_priority, checker_priority, vrrp_no_swap, checker_no_swap, vrrp_rt_priority, process_names, \
+             linkbeat_use_polling, nat_mask, regex_stack, log_all_failures, checker_log_all_failures",
+            "They concern only the processes of keepalived",
+        ),
+    ],
+};

@@ -1,0 +1,176 @@
+//! `checktype`, and the times of checks.
+
+mod negotiate;
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use ipvs::{Endpoint, Protocol, ServiceId};
+
+use super::Reader;
+use super::syntax::{number, text, word, yes};
+use crate::import::directive::Directive;
+use crate::import::draft::Service;
+use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, at_port, limited, simple};
+use crate::import::programs::Command;
+use crate::import::words::{Syntax, split};
+
+/// The defaults of ldirectord (`set_defaults`).
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+const NEGOTIATE_TIMEOUT: Duration = Duration::from_secs(30);
+
+const TYPES: [&str; 7] = ["negotiate", "connect", "ping", "external", "external-perl", "on", "off"];
+
+/// The check of a port if the file has none.
+const PORT_SERVICES: [(u16, &str); 19] = [
+    (21, "ftp"),
+    (25, "smtp"),
+    (53, "dns"),
+    (80, "http"),
+    (110, "pop"),
+    (119, "nntp"),
+    (143, "imap"),
+    (389, "ldap"),
+    (443, "https"),
+    (587, "submission"),
+    (636, "ldaps"),
+    (993, "imaps"),
+    (995, "pops"),
+    (1521, "oracle"),
+    (1812, "radius"),
+    (3128, "http_proxy"),
+    (3306, "mysql"),
+    (5060, "sip"),
+    (5432, "pgsql"),
+];
+
+/// A realserver that is checked.
+pub(super) struct Target<'a> {
+    pub(super) service: &'a Service,
+    /// Its `real`.
+    pub(super) line: &'a Directive,
+    pub(super) endpoint: Endpoint,
+    /// The port in its line, or 0.
+    pub(super) port: u16,
+    /// The request and the answer in its line.
+    pub(super) own: Option<(&'a str, &'a str)>,
+}
+
+impl Target<'_> {
+    /// What ldirectord checks with `connect`.
+    fn connect(&self) -> Monitor {
+        simple(!self.service.is(Protocol::Udp))
+    }
+}
+
+impl<'a> Reader<'a> {
+    /// `None` if ldirectord does not check the realserver.
+    pub(super) fn monitor(&self, target: &Target<'a>) -> Option<Monitor> {
+        let checked = self.checked_service(target.service);
+        let kind = self.check_type(checked);
+        if ["on", "off"].contains(&kind) || kind == "negotiate" && checked == "none" {
+            return None;
+        }
+        let mut pace = self.pace(kind);
+        let monitor = match kind {
+            "negotiate" => self.negotiate(checked, target),
+            "connect" if !target.service.is(Protocol::Udp) => target.connect(),
+            "connect" | "ping" => {
+                // A check fails after so many requests.
+                let count = self.setting("checkcount", |it| Some((it, number::<u32>(it)?)));
+                pace.fall = count
+                    .map_or(pace.fall, |(it, count)| limited(it, pace.fall.saturating_mul(count), &COUNTS));
+                return Some(pace.apply(simple(false)));
+            }
+            _ => return Some(self.external(kind, target, pace)),
+        };
+        if monitor.has("address") {
+            return Some(pace.apply(monitor));
+        }
+        // ldirectord checks the port of the line, even if packets keep that of the service.
+        let usual = PORT_SERVICES.iter().find(|(_, name)| *name == checked).map(|(port, _)| *port);
+        let written = Some(target.port).filter(|port| *port != 0);
+        let port = self.own("checkport").and_then(number).or(written).or(usual);
+        Some(pace.apply(at_port(monitor, target.line, port.unwrap_or(0), target.endpoint.port())))
+    }
+
+    /// A number stands for so many connections between two negotiations with the `checked` service.
+    fn check_type(&self, checked: &str) -> &'static str {
+        let known = |it: &'a Directive| {
+            if word(it).parse::<u32>().is_ok() {
+                if checked == "none" {
+                    return Some("connect");
+                }
+                it.note("lvsd negotiates in each check, not only after so many connections; a longer `interval` lessens the load");
+                return None;
+            }
+            it.parse("a type of check", |_| TYPES.into_iter().find(|kind| *kind == word(it)))
+        };
+        self.own("checktype").and_then(known).unwrap_or("negotiate")
+    }
+
+    /// The value of `service`.
+    fn checked_service(&self, service: &Service) -> &'static str {
+        let mut known = PORT_SERVICES.iter().map(|(_, name)| *name).chain(["simpletcp", "none"]);
+        let named = self
+            .own("service")
+            .and_then(|it| it.parse("a service of ldirectord", |_| known.find(|name| *name == word(it))));
+        named
+            .or_else(|| PORT_SERVICES.iter().find(|(port, _)| *port == service.port()).map(|(_, name)| *name))
+            .unwrap_or("none")
+    }
+
+    fn pace(&self, kind: &str) -> Pace {
+        let time = |directive: &Directive, range| {
+            Some(limited(directive, Duration::from_secs(number(directive)?), range))
+        };
+        // Each of the two timeouts is the default of the other one.
+        let (names, default) = match kind {
+            "negotiate" => (["negotiatetimeout", "checktimeout"], NEGOTIATE_TIMEOUT),
+            _ => (["checktimeout", "negotiatetimeout"], CHECK_TIMEOUT),
+        };
+        let timeouts = [&self.server.block, self.globals]
+            .map(|block| names.map(|name| time(block.find(name)?, &TIMEOUTS)));
+        let interval = self.setting("checkinterval", |it| time(it, &INTERVALS));
+        if let Some(own) =
+            self.own("checkinterval").filter(|_| self.globals.find("fork").and_then(yes) != Some(true))
+        {
+            own.note("without fork=yes, ldirectord used the global interval; lvsd uses this one");
+        }
+        let fall = self.setting("failurecount", |it| Some(limited(it, number(it)?, &COUNTS)));
+        let timeout = timeouts.into_iter().flatten().flatten().next().unwrap_or(default);
+        Pace { fall: fall.unwrap_or(1), ..Pace::new(interval.unwrap_or(CHECK_INTERVAL), timeout) }
+    }
+
+    fn external(&self, kind: &str, target: &Target<'_>, pace: Pace) -> Monitor {
+        let substitute = pace.substitute(target.service.is(Protocol::Tcp) && target.endpoint.port() != 0);
+        let line = self.own("checkcommand");
+        let (program, line) = (line.map_or("/bin/true", text), line.unwrap_or(self.server));
+        if kind == "external-perl" {
+            line.note("lvsd cannot run code within ldirectord, so the monitor is a simple one: make it a program, for type = \"exec\"");
+            return substitute;
+        }
+        let host =
+            |address: IpAddr| if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
+        let server = match target.service.id {
+            Some(ServiceId::Mark { mark, .. }) => mark.to_string(),
+            _ => target.service.address().map(host).unwrap_or_default(),
+        };
+        let mut words = if Path::new(program).is_file() {
+            vec![program.to_owned()]
+        } else {
+            split(program, Syntax::Perl)
+        };
+        words.extend([
+            server,
+            target.service.port().to_string(),
+            host(target.endpoint.address()),
+            target.port.to_string(),
+        ]);
+        let command = Command::new(words, None);
+        let wanted = pace.apply(command.monitor().with("append_host", false));
+        self.machine.programs.monitor(line, &command, wanted, substitute)
+    }
+}

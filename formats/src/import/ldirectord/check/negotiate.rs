@@ -1,0 +1,158 @@
+//! The checks of `checktype=negotiate`.
+
+use std::net::IpAddr;
+
+use config::text::to_bytes;
+use ipvs::Protocol;
+
+use super::Target;
+use crate::import::directive::Directive;
+use crate::import::ldirectord::Reader;
+use crate::import::ldirectord::real::{address, split_port};
+use crate::import::ldirectord::syntax::{text, word};
+use crate::import::machine::is_host_name;
+use crate::import::monitor::{Monitor, expecting, greeting, monitor, request};
+
+/// How many redirections ldirectord's client follows (`max_redirect` of `LWP::UserAgent`).
+const REDIRECTS: u32 = 7;
+
+/// A value and the directive that has it.
+type Setting<'a> = (&'a Directive, &'a str);
+
+impl<'a> Reader<'a> {
+    pub(super) fn negotiate(&self, service: &str, target: &Target<'a>) -> Monitor {
+        let kind = if service.ends_with('s') { "tls" } else { "tcp" };
+        match service {
+            "http" | "https" => self.http(service, target),
+            "smtp" | "submission" => monitor("smtp"),
+            "dns" => self.dns(target),
+            "nntp" => greeting("tcp", "^2"),
+            "ftp" => self.ftp(target),
+            "pop" | "pops" => match self.login() {
+                Some((user, password)) => greeting(kind, r"^(\+OK.*\n){3}")
+                    .with_payload(&to_bytes(&format!("USER {user}\r\nPASS {password}\r\nQUIT\r\n"))),
+                None => greeting(kind, r"^\+OK"),
+            },
+            "imap" | "imaps" => match self.login() {
+                Some((user, password)) => {
+                    let [user, password] =
+                        [user, password].map(|it| it.replace('\\', r"\\").replace('"', "\\\""));
+                    greeting(kind, "(?m)^a OK").with_payload(&to_bytes(&format!(
+                        "a LOGIN \"{user}\" \"{password}\"\r\nb LOGOUT\r\n"
+                    )))
+                }
+                None => greeting(kind, r"^\* OK"),
+            },
+            "simpletcp" => self.simple(target),
+            _ => self.substitute(target, &format!("lvsd has no check for {service}")),
+        }
+    }
+
+    fn substitute(&self, target: &Target<'_>, reason: &str) -> Monitor {
+        let monitor = target.connect();
+        let kind = monitor.get("type").map(ToString::to_string).unwrap_or_default();
+        let advice = format!("{reason}, so the monitor is {kind}: for more, write one with type = \"exec\"");
+        self.own("service").unwrap_or(self.server).note(advice);
+        monitor
+    }
+
+    /// `request` without its first slash, and `receive`. Missing ones are empty.
+    fn exchange(&self, target: &Target<'a>) -> (&'a str, Setting<'a>) {
+        let [request, receive] =
+            ["request", "receive"].map(|name| self.own(name).map_or((self.server, ""), |it| (it, text(it))));
+        let (request, receive) =
+            target.own.map_or((request.1, receive), |(request, receive)| (request, (target.line, receive)));
+        (request.strip_prefix('/').unwrap_or(request), receive)
+    }
+
+    fn login(&self) -> Option<(&'a str, &'a str)> {
+        Some((text(self.own("login")?), self.own("passwd").map_or("", text)))
+    }
+
+    fn http(&self, scheme: &str, target: &Target<'a>) -> Monitor {
+        let (path, (line, receive)) = self.exchange(target);
+        let mut host = self.own("virtualhost").map(|it| text(it).to_owned());
+        let url = path
+            .strip_prefix(scheme)
+            .and_then(|rest| rest.strip_prefix("://"))
+            .filter(|_| target.own.is_some());
+        let (authority, path) = url.map_or((None, path), |url| {
+            let (authority, path) = url.split_once('/').unwrap_or((url, ""));
+            (Some(split_port(authority)), path)
+        });
+        let mut monitor = request(scheme == "https", path);
+        if let Some((name, port)) = authority {
+            // The URL takes the place of the realserver, which stays in the header.
+            let port = port.unwrap_or(if scheme == "https" { "443" } else { "80" });
+            match address(name, self.machine).and_then(|address| Ok((address, self.port(Some(port))?))) {
+                Ok((address, port)) => {
+                    monitor = monitor.with("address", address.to_string()).with("port", port)
+                }
+                Err(reason) => target.line.note(format!("the check goes to the realserver, since {reason}")),
+            }
+            host = host
+                .or_else(|| Some(target.endpoint.address()).filter(IpAddr::is_ipv4).map(|it| it.to_string()));
+        }
+        let is_head = |it: &'a Directive| {
+            it.parse("GET or HEAD", |_| ["GET", "HEAD"].iter().position(|m| m.eq_ignore_ascii_case(word(it))))
+        };
+        let monitor = monitor.with_some("host", host).with("status", "200-299").with("redirects", REDIRECTS);
+        if self.own("httpmethod").and_then(is_head) != Some(1) {
+            return expecting(monitor, line, receive, "");
+        }
+        if !receive.is_empty() {
+            line.note("the text is not searched, since the answer to HEAD has no body: take `method` out, and add `contains`");
+        }
+        monitor.with("method", "HEAD")
+    }
+
+    /// ldirectord searches `receive` in the addresses and the names of pointers, so a short name can be only their domain.
+    fn dns(&self, target: &Target<'a>) -> Monitor {
+        let (name, (line, receive)) = self.exchange(target);
+        if name.is_empty() {
+            return self.substitute(target, "without `request`, there is no name to look up");
+        }
+        if target.service.is(Protocol::Tcp) {
+            self.server.note("lvsd sends the query over UDP; to check TCP as well, write monitor = [{ type = \"dns\", ... }, \"tcp\"]");
+        }
+        let expected = receive.trim_start_matches('^').trim_end_matches('$').replace(r"\.", ".");
+        let (record, is_exact) = match (name.parse::<IpAddr>(), expected.parse::<IpAddr>()) {
+            (Ok(_), _) => (
+                Some("PTR"),
+                is_host_name(&expected) && (receive.starts_with('^') || expected.matches('.').count() > 1),
+            ),
+            (_, Ok(address)) => (address.is_ipv6().then_some("AAAA"), true),
+            _ => (None, false),
+        };
+        if !is_exact && !receive.is_empty() {
+            line.note("any answer without an error passes, since lvsd compares whole records: write one in `expect`");
+        }
+        monitor("dns")
+            .with("name", name)
+            .with_some("record", record)
+            .with_some("expect", is_exact.then_some(expected))
+    }
+
+    /// Without `receive`, ldirectord accepts a login that fails.
+    fn ftp(&self, target: &Target<'a>) -> Monitor {
+        let (file, (line, receive)) = self.exchange(target);
+        if receive.is_empty() {
+            return greeting("tcp", "^220");
+        }
+        line.note(format!("lvsd logs in, but does not fetch /{file}: to compare the file, write a monitor with type = \"exec\""));
+        let (user, password) = self.login().unwrap_or(("anonymous", "lvsd@"));
+        greeting("tcp", "(?m)^230[ -]")
+            .with_payload(&to_bytes(&format!("USER {user}\r\nPASS {password}\r\nQUIT\r\n")))
+    }
+
+    /// ldirectord uses the protocol of the service, and searches each line.
+    fn simple(&self, target: &Target<'a>) -> Monitor {
+        let (request, (line, receive)) = self.exchange(target);
+        let kind = if target.service.is(Protocol::Udp) { "udp" } else { "tcp" };
+        let monitor = monitor(kind).with_payload(&to_bytes(&request.replace(r"\n", "\n")));
+        match receive {
+            "" => monitor.with("matches", "^"),
+            _ => expecting(monitor, line, receive, "m"),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The lines of `ldirectord.cf`. ldirectord takes what it needs from a value, and ignores the rest.
+
+use std::str::FromStr;
+
+use crate::import::directive::{Block, Builder, Directive};
+use crate::import::source::Source;
+use crate::import::words::{Syntax, without_comment};
+
+pub(in crate::import) fn is_ldirectord(source: &Source) -> bool {
+    let is_virtual = |line: &str| line.starts_with("virtual") && line.contains('=');
+    source.file_name().contains("ldirectord") || source.text.lines().any(is_virtual)
+}
+
+/// Each directive has a name and a value. The indented lines after `virtual` are its block.
+pub(super) fn parse(source: &Source) -> Block {
+    let mut tree = Builder::default();
+    for (at, line) in source.lines() {
+        let content = without_comment(line, &['#'], Syntax::Plain).trim();
+        if content.is_empty() {
+            continue;
+        }
+        let directive =
+            Directive::new(at, content.splitn(2, '=').map(|part| part.trim().to_owned()).collect(), "=");
+        if ["virtual", "virtual6"].contains(&directive.name()) {
+            tree.open_at(0, directive);
+            continue;
+        }
+        if !line.starts_with(char::is_whitespace) {
+            tree.close_to(0);
+        }
+        tree.push(directive);
+    }
+    tree.finish()
+}
+
+/// The value, or what it has between its first and its last quotation mark.
+pub(super) fn text(directive: &Directive) -> &str {
+    let value = directive.word(1);
+    value.strip_prefix('"').and_then(|rest| rest.rsplit_once('"')).map_or(value, |(text, _)| text)
+}
+
+/// The first word of the value.
+pub(super) fn word(directive: &Directive) -> &str {
+    text(directive).split([' ', '\t', ';']).next().unwrap_or_default()
+}
+
+/// The first number in the value: `600s` is 600, and so is `600m`.
+pub(super) fn number<T: FromStr>(directive: &Directive) -> Option<T> {
+    directive.parse("a valid number", |value| {
+        value.split(|it: char| !it.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok()
+    })
+}
+
+pub(super) fn yes(directive: &Directive) -> Option<bool> {
+    directive.parse("yes or no", |_| {
+        [("yes", true), ("no", false)].into_iter().find(|it| it.0 == word(directive)).map(|it| it.1)
+    })
+}

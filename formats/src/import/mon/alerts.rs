@@ -1,0 +1,129 @@
+//! The periods of a service, and their alerts.
+
+use std::time::Duration;
+
+use super::File;
+use super::monitors::{intervals, variables};
+use super::syntax::time;
+use crate::document::{Keys, Value};
+use crate::import::directive::{Block, Directive};
+use crate::import::draft::Alert;
+use crate::import::programs::Command;
+use crate::import::words::{Syntax, split};
+
+const OCCASIONS: [(&str, &str); 3] = [("alert", "down"), ("upalert", "up"), ("startupalert", "startup")];
+
+/// The words after the time of `alertevery`, and the values of `compare`.
+const COMPARISONS: [(&str, Option<&str>); 5] = [
+    ("", None),
+    ("summary", None),
+    ("observe_detail", Some("detail")),
+    ("strict", Some("nothing")),
+    ("ignore_summary", Some("nothing")),
+];
+
+/// lvsd repeats no alert more often.
+const MIN_EVERY: Duration = Duration::from_secs(1);
+
+impl File<'_> {
+    /// Each program with its arguments has an alert in each period.
+    pub(super) fn alerts(&self, service: &Directive) -> Vec<Alert> {
+        let (interval, failure_interval) = intervals(service);
+        let mut alerts = Vec::new();
+        for period in service.block.all("period") {
+            // A label distinguishes equal periods.
+            let times = period.word(1);
+            let times = times
+                .split_once(':')
+                .filter(|(label, _)| !label.contains('{'))
+                .map_or(times, |(_, times)| times.trim());
+            let mut limits =
+                Keys::default().with_some("period", Some(times).filter(|times| !times.is_empty()));
+            limits.extend(&self::limits(&period.block, failure_interval.unwrap_or(interval)));
+            for (lines, occasions) in programs(&period.block) {
+                let Some(first) = lines.first() else { continue };
+                let mut words = split(first.word(1), Syntax::Perl);
+                if words.first().is_some_and(|word| word.starts_with("exit=")) {
+                    first.note(format!(
+                        "{} is left out: the program runs after each failure, whatever the exit status",
+                        words.remove(0)
+                    ));
+                }
+                if let Some(program) = words.first_mut() {
+                    *program = self.find_program("alertdir", "alert.d", program);
+                }
+                let command = Command::new(words, None);
+                let mut keys = Keys::default().with("on", Value::texts(occasions));
+                keys.extend(&command.keys());
+                keys.extend(&limits);
+                let later = || format!("an [[alert]] with {}", Value::from(keys.clone()));
+                if lines.iter().filter(|line| self.machine.programs.accepts(line, &command, later)).count()
+                    > 0
+                {
+                    alerts.push((period.at.clone(), keys));
+                }
+            }
+        }
+        for variable in variables(service).filter(|_| !alerts.is_empty()) {
+            variable.word(1);
+            variable.note("the programs of alerts do not get this variable: if they need it, set it in a script that calls them");
+        }
+        alerts
+    }
+}
+
+/// The lines that have the same command, and their occasions.
+fn programs(period: &Block) -> Vec<(Vec<&Directive>, Vec<&'static str>)> {
+    let mut programs: Vec<(Vec<&Directive>, Vec<&str>)> = Vec::new();
+    for (line, occasion) in
+        OCCASIONS.iter().flat_map(|(name, occasion)| period.all(name).map(|line| (line, *occasion)))
+    {
+        match programs
+            .iter_mut()
+            .find(|(lines, _)| lines.first().is_some_and(|first| first.word(1) == line.word(1)))
+        {
+            Some((lines, occasions)) => {
+                lines.push(line);
+                occasions.push(occasion);
+            }
+            None => programs.push((vec![line], vec![occasion])),
+        }
+    }
+    programs
+}
+
+/// The keys that limit how often an alert is sent. Without `alertevery`, mon sends one after each run, which has this `interval`.
+fn limits(period: &Block, interval: Duration) -> Keys {
+    let every = period.find("alertevery").and_then(|directive| {
+        let (every, word) =
+            directive.word(1).split_once(char::is_whitespace).unwrap_or_else(|| (directive.word(1), ""));
+        let comparison = COMPARISONS.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(word.trim()));
+        if word.trim().eq_ignore_ascii_case("ignore_summary") {
+            directive
+                .note("compare = \"nothing\" also holds back the alert about a new outage within this time");
+        }
+        directive.parse("a time, and what to compare", |_| Some((time(every)?, comparison?.1)))
+    });
+    let after = period.find("alertafter").and_then(|directive| {
+        directive.parse("a number, a time, or both", |text| match text.split_once(char::is_whitespace) {
+            Some((count, within)) => Some(
+                Keys::default()
+                    .with("count", count.parse::<u32>().ok()?)
+                    .with("within", time(within.trim())?)
+                    .into(),
+            ),
+            None => text.parse::<u32>().map(Value::from).ok().or_else(|| time(text).map(Value::from)),
+        })
+    });
+    Keys::default()
+        .with_some("after", after)
+        .with("every", every.map_or(interval, |(every, _)| every).max(MIN_EVERY))
+        .with("append_every", false)
+        .with_some("compare", every.and_then(|(_, comparison)| comparison))
+        .with_some("limit", period.number::<u32>("numalerts").filter(|limit| *limit > 0))
+        .with_some(
+            "up_after",
+            period.find("upalertafter").and_then(|it| it.parse("a time such as 30s or 5m", time)),
+        )
+        .with_some("always_up", period.flag("no_comp_alerts").filter(|always| *always))
+}

@@ -1,0 +1,163 @@
+//! `monitor` of a service.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use config::text::to_bytes;
+
+use super::syntax::{is_variable, time};
+use super::{File, Member};
+use crate::document::{Keys, Value};
+use crate::import::directive::Directive;
+use crate::import::monitor::{
+    COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, expecting, greeting, limited, monitor, request, simple,
+};
+use crate::import::programs::Command;
+use crate::import::words::{Syntax, split};
+
+/// Where Debian's package has the programs.
+const DIRECTORIES: &str = "mon.d:mon-local.d";
+
+/// For a service without `interval`, whose monitor mon never runs.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The intervals of a service while it works, and while it fails.
+pub(super) fn intervals(service: &Directive) -> (Duration, Option<Duration>) {
+    let [interval, failure] = ["interval", "failure_interval"].map(|name| {
+        let directive = service.block.find(name)?;
+        Some(limited(directive, directive.parse("a time such as 30s or 5m", time)?, &INTERVALS))
+    });
+    if service.block.peek("interval").is_none() {
+        service.note("without `interval`, mon never ran its monitor; lvsd runs it every minute");
+    }
+    (interval.unwrap_or(DEFAULT_INTERVAL), failure)
+}
+
+/// The variables for the programs of a service. They can stand within its periods.
+pub(super) fn variables(service: &Directive) -> impl Iterator<Item = &Directive> {
+    let periods = service.block.all("period").flat_map(|period| period.block.iter());
+    service.block.iter().chain(periods).filter(|line| is_variable(line.name()))
+}
+
+impl File<'_> {
+    /// The monitor for a host with this name, or for a group of other `words` than hosts.
+    pub(super) fn monitor(
+        &self,
+        service: &Directive,
+        host: Option<&str>,
+        words: Option<&[Member<'_>]>,
+    ) -> Option<Monitor> {
+        let line = service.block.find("monitor")?;
+        let (interval, down_interval) = intervals(service);
+        // mon waits for ever.
+        let pace = Pace::new(interval, *TIMEOUTS.end());
+        let own = line.word(1).strip_suffix(";;");
+        let (mut arguments, takes_group) =
+            (split(own.unwrap_or_else(|| line.word(1)), Syntax::Perl), own.is_none());
+        let (program, options) = arguments.split_first_mut()?;
+        let is_plain = takes_group && words.is_none();
+        if let Some(monitor) = is_plain.then(|| built_in(line, program, options, host, pace)).flatten() {
+            return Some(monitor.with_some("down_interval", down_interval));
+        }
+        *program = self.find_program("mondir", DIRECTORIES, program);
+        arguments.extend(
+            words.filter(|_| takes_group).unwrap_or_default().iter().map(|(_, word)| (*word).to_owned()),
+        );
+        let command = Command::new(arguments, None);
+        let environment: Keys = variables(service).map(|it| (it.name(), it.word(1))).collect();
+        // With -a, it fails only if all hosts do.
+        let needs_all = command.words.first().is_some_and(|it| it.ends_with("/fping.monitor"))
+            && command.words.contains(&"-a".to_owned());
+        let hosts = if is_plain { needs_all.then(|| Value::from("all")) } else { Some(false.into()) };
+        let wanted = command
+            .monitor()
+            .with_some("append_host", hosts)
+            .with_some("environment", Some(environment).filter(|it| !it.is_empty()));
+        let wanted = pace.apply(wanted).with_some("down_interval", down_interval);
+        Some(self.machine.programs.monitor(line, &command, wanted, pace.substitute(false)))
+    }
+}
+
+/// The monitor of lvsd that does the same as one of mon 1.3, without a process.
+fn built_in(
+    line: &Directive,
+    program: &str,
+    arguments: &[String],
+    host: Option<&str>,
+    mut pace: Pace,
+) -> Option<Monitor> {
+    let mut options = options(arguments)?;
+    let mut number =
+        |name, default: u32| options.remove(&name).map_or(Some(default), |text: &str| text.parse().ok());
+    let program = program.rsplit('/').next()?.strip_suffix(".monitor")?;
+    // The defaults of the port, and of the timeout in seconds.
+    let (port, seconds) = match program {
+        "fping" => {
+            let (milliseconds, retries) = (number('t', 2000)?, number('r', 3)?);
+            pace.timeout = limited(line, Duration::from_millis(milliseconds.into()), &TIMEOUTS);
+            (pace.retry_interval, pace.fall) =
+                (pace.timeout, limited(line, retries.saturating_add(1), &COUNTS));
+            return options.is_empty().then(|| pace.apply(simple(false)));
+        }
+        "ping" => {
+            return options
+                .is_empty()
+                .then(|| Pace { timeout: Duration::from_secs(10), ..pace }.apply(simple(false)));
+        }
+        "tcp" => (23, 10),
+        "ftp" => (21, 30),
+        "smtp" => (25, 30),
+        "http" => (80, 30),
+        "pop3" => (110, 30),
+
+        _ => return None,
+    };
+    let port = number('p', port)?;
+    pace.timeout = limited(line, Duration::from_secs(number('t', seconds)?.into()), &TIMEOUTS);
+    let (path, pattern) =
+        if program == "http" { (options.remove(&'u'), options.remove(&'m')) } else { (None, None) };
+    if !options.is_empty() {
+        return None;
+    }
+    let monitor = match program {
+        "ftp" => greeting("tcp", "^220"),
+        "pop3" => greeting("tcp", r"^\+OK"),
+
+        "http" => http(line, host, path.unwrap_or("/"), pattern),
+        kind => monitor(kind),
+    };
+    Some(pace.apply(monitor.with("port", port)))
+}
+
+/// Reads options that all have a value, as `getopts` does.
+fn options(arguments: &[String]) -> Option<HashMap<char, &str>> {
+    let mut options = HashMap::new();
+    let mut arguments = arguments.iter();
+    while let Some(argument) = arguments.next() {
+        let mut rest = argument.strip_prefix('-')?.chars();
+        options
+            .insert(rest.next()?, if rest.as_str().is_empty() { arguments.next()? } else { rest.as_str() });
+    }
+    Some(options)
+}
+
+/// With a pattern, `http.monitor` searches the head and the body together, and accepts any status.
+fn http(line: &Directive, host: Option<&str>, path: &str, pattern: Option<&str>) -> Monitor {
+    let plain = request(false, path).with_some("host", host).with("version", "1.0");
+    match pattern {
+        None => plain.with("status", Value::List(vec![200_u16.into(), "301-302".into(), 401_u16.into()])),
+        Some(pattern) if pattern.starts_with('^') => {
+            let header = host.map(|host| format!("Host: {host}\r\n")).unwrap_or_default();
+            expecting(
+                monitor("tcp").with_payload(&to_bytes(&format!("GET {path} HTTP/1.0\r\n{header}\r\n"))),
+                line,
+                pattern,
+                "s",
+            )
+        }
+        Some(pattern) => {
+            line.note("lvsd searches only the body; for a text in the head, use type = \"tcp\" with `send` and `matches`");
+            expecting(plain.with("status", "100-599"), line, pattern, "s")
+        }
+    }
+}

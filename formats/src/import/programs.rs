@@ -1,0 +1,158 @@
+//! Programs that imported files name. `lvsd check` refuses those that this machine cannot run, so they become notes.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use config::check_program;
+
+use super::directive::{Directive, Remark};
+use super::monitor::{Monitor, monitor};
+use crate::document::{Keys, Value};
+
+/// Where a program without a path is searched.
+const SEARCH_PATH: [&str; 6] =
+    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+
+/// Programs whose first argument is a script.
+const INTERPRETERS: [&str; 7] = ["sh", "bash", "dash", "perl", "python", "python3", "ruby"];
+
+/// The longest time that lvsd gives a program of a VIP. The other programs have no limit.
+const HOOK_TIMEOUT: &str = "30s";
+
+/// How much of a script is searched for ipvsadm, in bytes.
+const MAX_SCRIPT: u64 = 1024 * 1024;
+
+/// A program with its arguments, and the user that runs it.
+#[derive(Clone, Debug)]
+pub(super) struct Command<'a> {
+    pub(super) words: Vec<String>,
+    /// `None` is the default user of lvsd.
+    pub(super) user: Option<&'a str>,
+}
+
+impl<'a> Command<'a> {
+    /// Adds the directory to a program that has none.
+    pub(super) fn new(mut words: Vec<String>, user: Option<&'a str>) -> Self {
+        if let Some(program) = words.first_mut().filter(|program| !program.contains('/')) {
+            let mut paths = SEARCH_PATH.iter().map(|directory| format!("{directory}/{program}"));
+            if let Some(path) = paths.find(|path| Path::new(path).is_file()) {
+                *program = path;
+            }
+        }
+        Self { words, user }
+    }
+
+    fn program(&self) -> &str {
+        self.words.first().map_or("", String::as_str)
+    }
+
+    /// The keys `run`, `args` and `user`.
+    pub(super) fn keys(&self) -> Keys {
+        let arguments = self.words.get(1..).filter(|arguments| !arguments.is_empty());
+        Keys::default()
+            .with("run", self.program())
+            .with_some("args", arguments.map(Value::texts))
+            .with_some("user", self.user)
+    }
+
+    /// The value of `on_acquire` or `on_release`.
+    pub(super) fn hook(&self) -> Value {
+        self.keys().with("timeout", HOOK_TIMEOUT).into()
+    }
+
+    pub(super) fn monitor(&self) -> Monitor {
+        monitor("exec").with("command", Value::texts(&self.words)).with_some("user", self.user)
+    }
+
+    /// Whether it, or a script among its words, mentions ipvsadm.
+    fn calls_ipvsadm(&self) -> bool {
+        let script = |path: &str| {
+            let mut bytes = Vec::new();
+            let path = Some(Path::new(path)).filter(|path| path.is_absolute() && path.is_file())?;
+            File::open(path).ok()?.take(MAX_SCRIPT).read_to_end(&mut bytes).ok()?;
+            Some(String::from_utf8_lossy(&bytes).into_owned()).filter(|text| !text.contains('\0'))
+        };
+        let calls = |text: &str| {
+            text.lines().any(|line| line.contains("ipvsadm") && !line.trim_start().starts_with('#'))
+        };
+        // mon's program for LVS may be missing here.
+        self.program().ends_with("/lvs.alert")
+            || self.words.iter().any(|word| calls(word) || script(word).is_some_and(|text| calls(&text)))
+    }
+}
+
+/// Why programs cannot be run. Thousands of realservers can have the same one.
+#[derive(Default)]
+pub(super) struct Programs(RefCell<HashMap<PathAndUser, Option<String>>>);
+
+type PathAndUser = (String, Option<String>);
+
+impl Programs {
+    /// Why this machine cannot run a command.
+    pub(super) fn obstacle(&self, command: &Command<'_>) -> Option<String> {
+        let name = command.program().rsplit('/').next().unwrap_or_default();
+        let script = command.words.get(1).filter(|_| INTERPRETERS.contains(&name));
+        if let Some(script) = script.filter(|script| script.starts_with('/') && !Path::new(script).exists()) {
+            return Some(format!("there is no script {script:?} here"));
+        }
+        let key = (command.program().to_owned(), command.user.map(str::to_owned));
+        let check = || match Path::new(command.program()) {
+            path if path.is_absolute() => check_program(path, command.user).err(),
+            _ => Some(format!("there is no program {:?} here", command.program())),
+        };
+        self.0.borrow_mut().entry(key).or_insert_with(check).clone()
+    }
+
+    /// The monitor `wanted`, which runs a command; or the substitute, with a note.
+    pub(super) fn monitor(
+        &self,
+        directive: &Directive,
+        command: &Command<'_>,
+        wanted: Monitor,
+        substitute: Monitor,
+    ) -> Monitor {
+        let Some(obstacle) = self.obstacle(command) else { return wanted };
+        // The arguments can differ for each realserver. One example is enough.
+        if directive
+            .remarks()
+            .iter()
+            .any(|remark| matches!(remark, Remark::Changed(text) if text.starts_with(&obstacle)))
+        {
+            return substitute;
+        }
+        let kind = substitute.get("type").map(Value::to_string).unwrap_or_default();
+        directive.note(format!("{obstacle}; the monitor is {kind} until you write {}", Value::from(wanted)));
+        substitute
+    }
+
+    /// Whether lvsd can run a command after a change, and should do so. If not, notes what to add `later`.
+    pub(super) fn accepts(
+        &self,
+        directive: &Directive,
+        command: &Command<'_>,
+        later: impl FnOnce() -> String,
+    ) -> bool {
+        let advice = if command.calls_ipvsadm() {
+            format!(
+                "this program calls ipvsadm, but lvsd keeps the table itself, and a change would end connections; without these calls, add {}",
+                later()
+            )
+        } else if let Some(obstacle) = self.obstacle(command) {
+            format!("{obstacle}; later, add {}", later())
+        } else {
+            return true;
+        };
+        directive.leave_out(advice);
+        false
+    }
+
+    /// Sets `on_acquire` or `on_release` of a VIP.
+    pub(super) fn set_hook(&self, keys: &mut Keys, key: &str, directive: &Directive, command: &Command<'_>) {
+        if self.accepts(directive, command, || format!("{key} = {}", command.hook())) {
+            keys.set(key, command.hook());
+        }
+    }
+}

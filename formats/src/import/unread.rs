@@ -1,0 +1,101 @@
+//! Reports all directives that a reader has not converted exactly.
+
+use std::collections::HashMap;
+
+use super::directive::{Block, Directive, Remark};
+use super::draft::Draft;
+use super::source::Note;
+
+/// What can be said about the directives of a program. It only selects the words: a directive that it lacks is reported, too.
+///
+/// Its lists are separated by commas. An entry is the name of a directive, or a whole line, which takes precedence.
+pub(super) struct Vocabulary {
+    /// Those that the reader converts where they have an effect.
+    pub(super) converted: &'static str,
+    /// Those that lvsd does not have, with the effect and an alternative.
+    pub(super) unsupported: &'static [(&'static str, &'static str)],
+    /// Those without which lvsd does the same, with the reason.
+    pub(super) needless: &'static [(&'static str, &'static str)],
+}
+
+impl Vocabulary {
+    /// For a format without fixed names.
+    pub(super) const NONE: Self = Self { converted: "", unsupported: &[], needless: &[] };
+
+    /// Adds a note for each loss. Needless directives become comments.
+    pub(super) fn report(&self, block: &Block, draft: &mut Draft) {
+        let misplaced = Remark::LeftOut("it has no effect at this place".to_owned());
+        let lists = std::iter::once((self.converted, misplaced))
+            .chain(
+                self.unsupported.iter().map(|(list, advice)| (*list, Remark::LeftOut((*advice).to_owned()))),
+            )
+            .chain(self.needless.iter().map(|(list, reason)| (*list, Remark::Needless(reason))));
+        let entries =
+            lists.flat_map(|(list, remark)| list.split(',').map(move |it| (it.trim(), remark.clone())));
+        Reporter { entries: entries.filter(|(entry, _)| !entry.is_empty()).collect(), draft }.block(block);
+    }
+}
+
+struct Reporter<'a> {
+    entries: HashMap<&'static str, Remark>,
+    draft: &'a mut Draft,
+}
+
+impl Reporter<'_> {
+    /// More unknown names get no suggestion, since the search takes long.
+    const MAX_SUGGESTIONS: usize = 100;
+
+    fn block(&mut self, block: &Block) {
+        for directive in block.iter() {
+            let Some(rest) = directive.unread() else {
+                if let Some(remark) = self.about_unread(directive, block) {
+                    self.add(directive, remark);
+                }
+                continue;
+            };
+            let remarks = directive.remarks();
+            if remarks.iter().all(|remark| matches!(remark, Remark::Changed(_))) {
+                if !rest.is_empty() {
+                    let advice = format!(
+                        "{:?} is left out: it is superfluous, or lvsd has no equivalent",
+                        rest.join(" ")
+                    );
+                    self.add(directive, Remark::Changed(advice));
+                }
+                self.block(&directive.block);
+            }
+            for remark in remarks.iter() {
+                self.add(directive, remark.clone());
+            }
+        }
+    }
+
+    fn about_unread(&self, directive: &Directive, block: &Block) -> Option<Remark> {
+        let name = directive.name();
+        if let Some(later) = block.replacement(directive) {
+            return (!later.is_same(directive)).then(|| Remark::LeftOut(format!("{} replaces it", later.at)));
+        }
+        if let Some(remark) = self.entries.get(directive.text().as_str()).or_else(|| self.entries.get(name)) {
+            return Some(remark.clone());
+        }
+        let is_short = name.len() < 64 && self.draft.notes.len() < Self::MAX_SUGGESTIONS;
+        let known = self.entries.keys().filter(|_| is_short);
+        let distances =
+            known.map(|known| (strsim::osa_distance(&name.to_lowercase(), &known.to_lowercase()), known));
+        let advice = match distances.filter(|(distance, _)| *distance <= name.len().div_ceil(4).min(3)).min()
+        {
+            Some((_, meant)) => format!("it is unknown; did you mean `{meant}`?"),
+            None => "it is unknown; check its spelling, or do without it".to_owned(),
+        };
+        Some(Remark::LeftOut(advice))
+    }
+
+    fn add(&mut self, directive: &Directive, remark: Remark) {
+        let note = |advice: String| Note::new(&directive.at, directive.text(), advice);
+        match remark {
+            Remark::Changed(advice) => self.draft.notes.push(note(advice)),
+            Remark::LeftOut(advice) => self.draft.notes.push(note(format!("left out: {advice}"))),
+            Remark::Needless(reason) => self.draft.excuse(directive.name(), reason),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Primitives and groups with addresses.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use failover::Score;
+use failover::cib::Resource;
+use ipnet::{IpNet, ip_mask_to_prefix};
+
+use super::{Loss, Reader, name, only, score};
+use crate::xml::parse::{Element, Fault, RESOURCES, tag};
+use crate::xml::settings::Settings;
+
+const ADDRESS_AGENTS: &[&str] = &["IPaddr", "IPaddr2", "IPv6addr"];
+
+/// What the agent of a primitive gets. It finds the rest by the routes.
+pub(crate) struct Address {
+    /// The place in bytes.
+    pub(crate) offset: usize,
+    pub(crate) ip: IpAddr,
+    pub(crate) prefix: Option<u8>,
+    pub(crate) interface: Option<String>,
+}
+
+/// The meta attributes that lvsd has.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Meta {
+    pub(super) stickiness: Option<Score>,
+    migration_threshold: Option<u32>,
+    failure_timeout: Option<Duration>,
+}
+
+impl Reader {
+    pub(super) fn resource_defaults(&mut self, element: Element<'_>) -> Result<(), Fault> {
+        let mut settings = Settings::of(element);
+        self.take(&mut settings, "target_role", only("started"))?;
+        self.defaults = self.meta(&mut settings, self.defaults)?;
+        self.finish(settings);
+        Ok(())
+    }
+
+    fn meta(&mut self, settings: &mut Settings<'_>, defaults: Meta) -> Result<Meta, Fault> {
+        self.take(settings, "is_managed", only("true"))?;
+        let stickiness = self.take(settings, "resource_stickiness", score)?.or(defaults.stickiness);
+        if !self.is_lenient {
+            // `lvsd cib` takes the others from lvsd.toml.
+            return Ok(Meta { stickiness, ..defaults });
+        }
+        // Other values have no equivalent, and stay for `finish`.
+        let threshold = settings.take_if("migration_threshold", |text| {
+            text.parse().ok().filter(|count| (1..=1000).contains(count))
+        });
+        Ok(Meta {
+            stickiness,
+            migration_threshold: threshold.or(defaults.migration_threshold),
+            failure_timeout: settings.take_if("failure_timeout", time).or(defaults.failure_timeout),
+        })
+    }
+
+    pub(super) fn resource(&mut self, resource: Element<'_>) -> Result<(), Fault> {
+        let mut settings = Settings::of(resource);
+        let name = settings.require("id", name)?;
+        let parts: Vec<_> = resource.descendants().filter(|part| RESOURCES.contains(&tag(*part))).collect();
+        let ids = parts
+            .iter()
+            .map(|part| Settings::of(*part).require("id", self::name))
+            .collect::<Result<Vec<_>, _>>()?;
+        self.vips.extend(ids.iter().map(|id| (id.clone(), None)));
+        let (mut addresses, mut members) = (Vec::new(), 0);
+        for (&part, id) in parts.iter().zip(&ids).filter(|(part, _)| part.has_tag_name("primitive")) {
+            members += 1;
+            let kind = part.attribute("type").unwrap_or_default();
+            // A clone is active on several nodes.
+            if !["primitive", "group"].contains(&tag(resource)) || !ADDRESS_AGENTS.contains(&kind) {
+                let advice = if kind == "ldirectord" {
+                    "import its ldirectord.cf together with this file"
+                } else {
+                    "lvsd moves only addresses"
+                };
+                self.ignore(part, format!("resource {id} is ignored: {advice}"));
+                continue;
+            }
+            if let Some(operations) = part
+                .children()
+                .find(|it| it.has_tag_name("operations") && it.children().any(|op| op.is_element()))
+            {
+                let advice = "left out: lvsd restores an address at once, and moves it after `migration_threshold` failures".to_owned();
+                self.losses.push(Loss {
+                    offset: operations.range().start,
+                    setting: format!("operations of {id}"),
+                    advice,
+                });
+            }
+            if part == resource {
+                addresses.push(address(&mut settings)?);
+            } else {
+                let mut settings = Settings::of(part);
+                addresses.push(address(&mut settings)?);
+
+                self.finish(settings);
+            }
+        }
+        let Some(first) = addresses.first() else { return Ok(()) };
+
+        self.take(&mut settings, "collocated", only("true"))?;
+        settings.take("target_role", only("started"))?;
+        let meta = self.meta(&mut settings, self.defaults)?;
+        let each = meta.stickiness.unwrap_or_default();
+        let sum = Score::new(each.get().saturating_mul(self.dialect.stickiness_factor(members)));
+        let net = |it: &Address| {
+            it.prefix.and_then(|prefix| IpNet::new(it.ip, prefix).ok()).unwrap_or_else(|| it.ip.into())
+        };
+        self.imported.cib.declaration.vips.push(Resource {
+            name: name.clone(),
+            interface: first.interface.clone().unwrap_or_else(|| "eth0".to_owned()),
+            addresses: addresses.iter().map(|address| net(address).to_string()).collect(),
+            prefer: BTreeMap::new(),
+            stickiness: settings.take("lvsd_stickiness", score)?.unwrap_or(sum),
+            // These are the defaults of lvsd.toml.
+            migration_threshold: meta.migration_threshold.unwrap_or(3),
+            failure_timeout: meta.failure_timeout.unwrap_or(Duration::from_secs(600)),
+            preempt_delay: Duration::ZERO,
+        });
+        self.finish(settings);
+        self.vips.extend(ids.into_iter().map(|id| (id, Some(name.clone()))));
+        self.places.insert(name.clone(), resource.range().start);
+        self.addresses.insert(name, addresses);
+        Ok(())
+    }
+}
+
+/// Reads a time of Pacemaker, such as `60`, `60s` or `5min`.
+fn time(text: &str) -> Option<Duration> {
+    let text = text.replace("min", "m").replace("sec", "s");
+    let time = text.parse().map(Duration::from_secs).ok().or_else(|| config::parse_duration(&text))?;
+    (Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600)).contains(&time).then_some(time)
+}
+
+fn address(settings: &mut Settings<'_>) -> Result<Address, Fault> {
+    for name in ["class", "provider", "type"] {
+        settings.take(name, Some)?;
+    }
+    let length = |mask: &str| mask.parse().ok().or_else(|| ip_mask_to_prefix(mask.parse().ok()?).ok());
+    let mask = settings.take("cidr_netmask", length)?.or(settings.take("netmask", length)?);
+    let parse = |text: &str| match text.parse::<IpNet>() {
+        Ok(net) => Some((net.addr(), Some(net.prefix_len()))),
+        Err(_) => text
+            .parse()
+            .ok()
+            .filter(|address| IpNet::new(*address, mask.unwrap_or(0)).is_ok())
+            .map(|address| (address, mask)),
+    };
+    let (address, prefix) =
+        settings.require(if settings.has("ipv6addr") { "ipv6addr" } else { "ip" }, parse)?;
+    // An interface may have a label: eth0:1.
+    let interface = settings.take("nic", |nic| nic.split(':').next())?.map(str::to_owned);
+    Ok(Address { offset: settings.element.range().start, ip: address, prefix, interface })
+}

@@ -1,0 +1,84 @@
+//! The attributes and the `nvpair`s of an element.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::parse::{Element, Fault, children, fault, tag};
+
+/// Those that have no effect.
+const LABELS: [&str; 2] = ["id", "description"];
+
+/// The settings that were not taken yet. Heartbeat joins the words of names by `_`, Pacemaker by `-`.
+pub(super) struct Settings<'a> {
+    pub(super) element: Element<'a>,
+    /// Each with the element that has it.
+    values: BTreeMap<String, (&'a str, Element<'a>)>,
+}
+
+impl<'a> Settings<'a> {
+    pub(super) fn of(element: Element<'a>) -> Self {
+        let sets =
+            element.children().filter(|child| tag(*child) != "primitive" && children(*child).is_some());
+        // A set with a rule applies only at times. Of the others, that with the highest score counts first.
+        let mut sets: Vec<_> =
+            sets.filter(|set| !set.children().any(|child| child.has_tag_name("rule"))).collect();
+        sets.sort_by_key(|set| {
+            Reverse(set.attribute("score").map_or(0, |score| score.parse().unwrap_or(i32::MAX)))
+        });
+        let pairs = sets.into_iter().flat_map(|set| set.descendants()).filter(|it| it.has_tag_name("nvpair"));
+        let pairs =
+            pairs.filter_map(|pair| Some((pair.attribute("name")?, (pair.attribute("value")?, pair))));
+        let attributes =
+            element.attributes().map(|attribute| (attribute.name(), (attribute.value(), element)));
+        let mut values = BTreeMap::new();
+        for (name, value) in attributes.chain(pairs) {
+            // The first of several counts, as in Heartbeat.
+            values.entry(name.replace('-', "_")).or_insert(value);
+        }
+        Self { element, values }
+    }
+
+    pub(super) fn take<T>(
+        &mut self,
+        name: &str,
+        parse: impl Fn(&'a str) -> Option<T>,
+    ) -> Result<Option<T>, Fault> {
+        let Some((value, place)) = self.values.remove(name) else { return Ok(None) };
+        parse(value).map(Some).ok_or_else(|| fault(place, format!("{name}={value:?} is not supported")))
+    }
+
+    /// Takes a setting only if its value is supported.
+    pub(super) fn take_if<T>(&mut self, name: &str, parse: impl Fn(&'a str) -> Option<T>) -> Option<T> {
+        let value = parse(self.values.get(name)?.0)?;
+        self.values.remove(name);
+        Some(value)
+    }
+
+    pub(super) fn require<T>(
+        &mut self,
+        name: &str,
+        parse: impl Fn(&'a str) -> Option<T>,
+    ) -> Result<T, Fault> {
+        let element = self.element;
+        self.take(name, parse)?.ok_or_else(|| fault(element, format!("<{}> has no {name}", tag(element))))
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.values.contains_key(name)
+    }
+
+    /// The settings that were not taken: name, value and place.
+    pub(super) fn rest(self) -> impl Iterator<Item = (String, &'a str, Element<'a>)> {
+        let values = self.values.into_iter().filter(|(name, _)| !LABELS.contains(&name.as_str()));
+        values.map(|(name, (value, place))| (name, value, place))
+    }
+
+    /// Refuses the settings that were not taken.
+    pub(super) fn finish(self) -> Result<(), Fault> {
+        let element = self.element;
+        match self.rest().next() {
+            Some((name, ..)) => Err(fault(element, format!("{name} is not supported in <{}>", tag(element)))),
+            None => Ok(()),
+        }
+    }
+}
