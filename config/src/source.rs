@@ -9,7 +9,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue, Error};
 
 use crate::report::{Problems, Report, Reported, Span, quoted};
-use crate::text::is_raw;
+use crate::text::find_raw;
 
 /// The maximum size of the file in bytes. A hundred thousand realservers take less.
 pub const MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -81,8 +81,8 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
 /// Finds a byte that is not UTF-8. Comments may have some, but only a `file` that could be parsed tells where they are.
 fn first_raw_byte(text: &str, file: Option<&DeTable<'_>>) -> Option<Span> {
     let within = |span: Range<usize>| {
-        let (start, found) = text.get(span.clone())?.match_indices(is_raw).next()?;
-        Some(Span { start: span.start + start, end: span.start + start + found.len() })
+        let found = find_raw(text.get(span.clone())?)?;
+        Some(Span { start: span.start + found.start, end: span.start + found.end })
     };
     let first = within(0..text.len())?;
     let Some(file) = file else {

@@ -4,6 +4,7 @@
 //! bytes back.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 /// The character for the byte 0. Only those from 0x80 on are used.
 const RAW_BYTES: u32 = 0x10_FF00;
@@ -42,6 +43,13 @@ fn raw_byte(character: char) -> Option<u8> {
     u8::try_from(u32::from(character).checked_sub(RAW_BYTES)?).ok().filter(|byte| !byte.is_ascii())
 }
 
+/// Finds the first character that stands for a byte that is not UTF-8. Returns its place in bytes.
+#[must_use]
+pub fn find_raw(text: &str) -> Option<Range<usize>> {
+    let (start, found) = Some(text).filter(|text| !text.is_ascii())?.match_indices(is_raw).next()?;
+    Some(start..start + found.len())
+}
+
 /// Whether a character stands for a byte that is not UTF-8.
 #[must_use]
 pub fn is_raw(character: char) -> bool {
@@ -64,6 +72,9 @@ pub fn to_bytes(text: &str) -> Vec<u8> {
 /// The text for people. Bytes that are not UTF-8 count as Latin-1, the most frequent other encoding.
 #[must_use]
 pub fn readable(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_owned();
+    }
     text.chars().map(|character| raw_byte(character).map_or(character, char::from)).collect()
 }
 

@@ -112,7 +112,8 @@ fn a_program_that_changes_the_table_is_left_out() {
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
     let script = script.display();
     let text = format!(
-        "vrrp_instance a {{\ninterface eth0\nvirtual_ipaddress {{ 192.0.2.1/24 }}\nnotify_master \"/bin/sh {script}\"\nnotify_backup {script}\n}}"
+        "vrrp_instance a {{\ninterface eth0\nvirtual_ipaddress {{ 192.0.2.1/24 }}\n\
+         notify_master \"/bin/sh {script}\"\nnotify_backup {script}\n}}"
     );
     import_files("keepalived", &[("f", text.as_bytes())], &NODES)
         .lacks("on_")

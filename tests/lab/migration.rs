@@ -133,6 +133,20 @@ fn samples(package: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("target/samples").join(package)
 }
 
+/// The samples of keepalived that have services, with their texts.
+fn keepalived_samples() -> Vec<(PathBuf, String)> {
+    let files = fs::read_dir(samples("keepalived/usr/share/doc/keepalived/samples")).unwrap();
+    let files = files
+        .map(|entry| entry.unwrap().path())
+        .filter(|file| file.to_string_lossy().contains("keepalived.conf"));
+    let texts =
+        files.map(|file| (file.clone(), String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()));
+    let samples: Vec<_> =
+        texts.filter(|(_, text)| text.lines().any(|line| line.starts_with("virtual_server "))).collect();
+    assert!(samples.len() >= 10, "{} samples", samples.len());
+    samples
+}
+
 /// The commands that create the IPVS table of a node.
 fn table(node: &Node) -> BTreeSet<String> {
     node.run(["ipvsadm", "-Sn"]).lines().map(str::to_owned).collect()
@@ -166,32 +180,19 @@ fn keepalived_and_lvsd_create_the_same_table() {
     let switch = lab.switch();
     // Without a route, checks would fail at once.
     let node = lab.node("director").link(&switch, "192.168.200.1/16").gateway("192.168.255.254");
-    let directory = samples("keepalived/usr/share/doc/keepalived/samples");
-    let mut compared = 0;
-    for sample in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
-        let text = String::from_utf8_lossy(&fs::read(&sample).unwrap()).into_owned();
-        let has_services = text.lines().any(|line| line.starts_with("virtual_server "));
-        if !sample.to_string_lossy().contains("keepalived.conf") || !has_services {
-            continue;
-        }
+    for (sample, text) in keepalived_samples() {
         let config =
             import(Path::new("/"), &["keepalived", sample.to_str().unwrap(), "--node", "director=192.0.2.1"]);
         let expected = table_of_lvsd(&node, &config);
         // With `alpha`, realservers are only added when their checks pass.
         let text = text.replace("\n  alpha\n", "\n");
-        fs::write(node.directory().join("sample.conf"), &text).unwrap();
+        fs::write(node.directory().join("sample.conf"), text).unwrap();
         let mut keepalived = start_keepalived(&node, "sample.conf", &["--check"]);
         // Its checks fail after a while, and it removes the realservers.
         until(&format!("the table of {} is {expected:#?}", sample.display()), || table(&node) == expected);
-        // keepalived ignores a checker whose program is missing. The import notes that it has written another monitor.
-        if !text.contains("MISC_CHECK") {
-            comparison::until_same(&node, &config);
-            compared += 1;
-        }
         keepalived.signal(Signal::SIGTERM);
         keepalived.wait();
     }
-    assert!(compared >= 10, "{compared} samples");
 }
 
 #[test]

@@ -137,7 +137,8 @@ impl Programs {
     ) -> bool {
         let advice = if command.calls_ipvsadm() {
             format!(
-                "this program calls ipvsadm, but lvsd keeps the table itself, and a change would end connections; without these calls, add {}",
+                "this program calls ipvsadm, but lvsd keeps the table itself, and a change would end connections; \
+                 without these calls, add {}",
                 later()
             )
         } else if let Some(obstacle) = self.obstacle(command) {

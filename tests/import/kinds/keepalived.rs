@@ -57,11 +57,12 @@ fn expressions_keep_their_meaning() {
     let url = |lines| {
         realserver(&format!("SSL_GET {{\nenable_sni\nvirtualhost www.example.com\nurl {{\n{lines}\n}}\n}}"))
     };
-    url("regex \"^ok$\"\nregex_options caseless")
-        .has(&[r"matches = '(?i)^ok\n?$'", r#"sni = "www.example.com""#])
+    url("regex \"Server: up\"").has(&["contains"]).notes(&["f:7: ...lvsd searches only the body"]);
+    url("regex \"ok$\"\nregex_options caseless")
+        .has(&[r"matches = '(?i)ok\n?$'", r#"sni = "www.example.com""#])
         .notes(&[]);
     url(r#"regex "Pr\352t \xc3\xa9""#).has(&[r"matches = '(?-u)Pr\xEAt \xC3\xA9'"]).notes(&[]);
-    url("regex \"^(?!.*down)\"").lacks("down").notes(&["f:7: ...look-around...any text passes"]);
+    url("regex \"up(?!.*down)\"").lacks("down").notes(&["f:7: ...look-around...any text passes"]);
     url("regex up\ndigest d41d8cd98f00b204e9800998ecf8427e")
         .has(&["contains = \"up\"", "digest = "])
         .notes(&[]);

@@ -35,9 +35,13 @@ fn what_follows_a_value_is_ignored_as_by_ldirectord() {
 
 #[test]
 fn an_expected_text_keeps_its_bytes() {
-    import("ldirectord", b"virtual=192.0.2.1:80\n\treal=10.0.0.1:80 masq\n\treceive=\"Pr\xeat\"\n\trequest=\"caf\xe9 1\"\n\tservicename=\xc9lys\xe9e\n")
-        .has(&[r"matches = '(?-u)Pr\xEAt'", "path = \"/caf%E9%201\"", "name = \"Elysee\""])
-        .notes(&[]);
+    import(
+        "ldirectord",
+        b"virtual=192.0.2.1:80\n\treal=10.0.0.1:80 masq\n\treceive=\"Pr\xeat\"\n\trequest=\"caf\xe9 1\"\n\
+        \tservicename=\xc9lys\xe9e\n",
+    )
+    .has(&[r"matches = '(?-u)Pr\xEAt'", "path = \"/caf%E9%201\"", "name = \"Elysee\""])
+    .notes(&[]);
 }
 
 #[test]

@@ -8,13 +8,13 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::servers::{self, BAD, GOOD};
-use super::{start_keepalived, table};
+use super::{keepalived_samples, start_keepalived, table};
 use crate::director::LVSD;
 use crate::network::{Lab, Node};
 use crate::wait::until;
 
 /// Compares a file with the kernel until the other program has finished its checks.
-pub(super) fn until_same(node: &Node, config: &str) {
+fn until_same(node: &Node, config: &str) {
     let path = node.directory().join("imported.toml");
     fs::write(&path, config).unwrap();
     let compare = || {
@@ -113,7 +113,7 @@ fn imported_checks_agree_with_those_of_ldirectord() {
 fn imported_checks_agree_with_those_of_keepalived() {
     // (the port of the realservers, their checker)
     let checkers = [
-        (80, "HTTP_GET {\nurl {\npath /alive\nregex \"^ok$\"\nregex_options caseless\n}\nnb_get_retry 2\n}"),
+        (80, "HTTP_GET {\nurl {\npath /alive\nregex \"ok\\n\"\nregex_options caseless\n}\nnb_get_retry 2\n}"),
         (80, "HTTP_GET {\nurl {\npath /latin1\nregex \"Pr\\xeat\"\n}\n}"),
         (8080, "TCP_CHECK {\n}"),
         (80, "MISC_CHECK {\nmisc_path \"/bin/sh -c 'test ADDRESS = 10.0.0.11'\"\n}"),
@@ -139,17 +139,44 @@ fn imported_checks_agree_with_those_of_keepalived() {
 }
 
 #[test]
+fn the_samples_of_keepalived_differ_only_where_a_note_says_so() {
+    let lab = Lab::new();
+    let mut directors = Vec::new();
+    for (number, (sample, text)) in keepalived_samples().into_iter().enumerate() {
+        let output = Command::new(LVSD)
+            .args(["import", "keepalived", "--node", "director=192.0.2.1"])
+            .arg(sample)
+            .output()
+            .unwrap();
+        let notes = String::from_utf8(output.stderr).unwrap();
+        if ["the monitor is", "does not answer ARP"].iter().any(|change| notes.contains(change)) {
+            continue;
+        }
+        // It reaches no realserver.
+        let node = lab.node(&format!("director{number}"));
+        fs::write(node.directory().join("sample.conf"), text).unwrap();
+        let keepalived = start_keepalived(&node, "sample.conf", &["--check"]);
+        directors.push((keepalived, node, String::from_utf8(output.stdout).unwrap()));
+    }
+    assert!(directors.len() >= 10, "{} samples", directors.len());
+    for (_, node, config) in &directors {
+        until_same(node, config);
+    }
+}
+
+#[test]
 fn imported_scripts_have_the_table_that_a_shell_builds() {
     let scripts = [
         "ipvsadm -A -t \"$V:80\" -s rr # web\nipvsadm -a -t ${V}:http -r '10.0.0.1:8080' -m",
         "ipvsadm -A -u $V:53 -o\nipvsadm -a -u $V:53 \\\n    -r 10.0.0.1 -g -w 3",
-        "case \"$1\" in\nstart)\n  ipvsadm -A -f 7 -p 60 -M 255.255.255.0\n  ipvsadm -a -f 7 -r 10.0.0.1 -i\n  ;;\nstop) ipvsadm -C ;;\nesac",
+        "case \"$1\" in\nstart)\n  ipvsadm -A -f 7 -p 60 -M 255.255.255.0\n\
+          ipvsadm -a -f 7 -r 10.0.0.1 -i\n  ;;\nstop) ipvsadm -C ;;\nesac",
         "add() {\n  ipvsadm -a -t $V:80 -r $1 -w $2\n}\nipvsadm -A -t $V:80 -s wrr\nadd 10.0.0.1 2; add 10.0.0.2 0",
         "IPVSADM=ipvsadm\nO='-m -w 5'\n$IPVSADM -A -t $V:25 && $IPVSADM -a -t $V:25 -r 10.0.0.1:2525 $O",
         "ipvsadm -A -t $V:80\nipvsadm -E -t $V:80 -s sh -b sh-port\nipvsadm -a -t $V:80 -r 10.0.0.1 >/dev/null 2>&1 || exit 1",
         "ipvsadm -A -t $V:80\nipvsadm -a -t $V:80 -r 10.0.0.1\nipvsadm -a -t $V:80 -r 10.0.0.2\nipvsadm -d -t $V:80 -r 10.0.0.1",
         "ipvsadm -A -t $V:0 -p\nipvsadm -a -t $V:0 -r 10.0.0.1 -x 100 -y 50\nipvsadm -e -t $V:0 -r 10.0.0.1 -w 2 -x 10",
-        "ipvsadm -A -t [2001:db8::1]:443 -p 30 -M 64\nipvsadm -a -t \"[2001:db8::1]:443\" -r [2001:db8::2] -m",
+        "ipvsadm -A -t [2001:db8::1]:443 -p 30 -M 64\nipvsadm -a -t \"[2001:db8::1]:443\" -r [2001:db8::2]:443 -m",
         "start() { ipvsadm -A --sctp-service $V:9 -s lc; ipvsadm -a --sctp-service $V:9 -r 10.0.0.1 -i --tun-type gre; }\n\
          stop() { ipvsadm -C; }\ncase $1 in stop) stop ;; start|restart) stop; start ;; esac",
     ];

@@ -34,7 +34,7 @@ impl Draft {
         let mut origins = Vec::new();
         for (at, section) in &sections {
             let table = format!("\n{section}");
-            if table.lines().any(|line| !line.starts_with('#') && line.contains(text::is_raw)) {
+            if table.lines().any(|line| !line.starts_with('#') && text::find_raw(line).is_some()) {
                 self.note(at, section.header, "a value is not UTF-8, and was read as Latin-1: check it");
             }
             origins.push((lines, at, section.header));

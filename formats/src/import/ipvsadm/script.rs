@@ -9,7 +9,8 @@ use crate::import::words::{self, Role, Sign, Syntax};
 /// The most bytes of a command after its variables are replaced, since each assignment can double a value.
 const MAX_EXPANDED: usize = 64 * 1024;
 
-/// The words that begin a loop or a condition without a command of its own. `&&` and `||` stand before a command that depends on another one.
+/// The words that begin a loop or a condition without a command of its own. `&&` and `||` stand before a command that depends on
+/// another one.
 const COMPOUNDS: [&str; 3] = ["for", "&&", "||"];
 
 pub(super) enum Kind<'a> {

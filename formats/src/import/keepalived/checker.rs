@@ -160,6 +160,9 @@ fn dns(checker: &Directive) -> Monitor {
 }
 
 fn udp(checker: &Directive) -> Monitor {
+    if checker.block.peek("require_reply").is_none() {
+        checker.note("it now also fails if the host does not answer ARP, which keepalived does not notice; `matches` expects a reply");
+    }
     let digits = |name| Some(checker.block.find(name)?.words_from(1).concat());
     monitor("udp")
         .with_some("send_hex", digits("payload").filter(|digits| !digits.is_empty()))

@@ -94,7 +94,7 @@ pub(super) fn tracked(blocks: &[&Directive], director: &Director, machine: &Mach
         let weights = [Some(line), script.block.peek("weight")];
         if weights.into_iter().flatten().any(|it| (1..4).any(|index| it.peek(index) == "reverse")) {
             for directive in [line, script] {
-                directive.leave_out("with `reverse`, a failure is the good result: negate the script, and add it to `monitor` of [cluster]");
+                directive.leave_out("with `reverse`, a failure is the good result: add the negated script to `monitor` of [cluster]");
             }
             return None;
         }

@@ -126,13 +126,14 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
     ],
     needless: &[
         (
-            "router_id, lvs_id, state, virtual_router_id, unicast_peer, unicast_src_ip, mcast_src_ip, vrrp_mcast_group4, vrrp_mcast_group6, \
-             version, vrrp_version, vrrp_skip_check_adv_addr, vrrp_check_unicast_src, check_unicast_src, native_ipv6",
+            "router_id, lvs_id, state, virtual_router_id, unicast_peer, unicast_src_ip, mcast_src_ip, vrrp_mcast_group4, \
+             vrrp_mcast_group6, version, vrrp_version, vrrp_skip_check_adv_addr, vrrp_check_unicast_src, check_unicast_src, native_ipv6",
             "The nodes and their links take the place of VRRP",
         ),
         (
             "lvs_sync_daemon, lvs_sync_daemon_interface, preempt, accept, promote_secondaries, smtp_alert, smtp_alert_vrrp, \
-             smtp_alert_checker, enable_script_security, warmup, hashed, quorum 1, hysteresis 0, weight 0, dynamic_interfaces, global_tracking",
+             smtp_alert_checker, enable_script_security, warmup, hashed, quorum 1, hysteresis 0, weight 0, \
+             dynamic_interfaces, global_tracking",
             "lvsd does this by itself",
         ),
         (

@@ -58,6 +58,13 @@ fn regex(url: &Directive, plain: &Monitor) -> Option<Monitor> {
         );
         return None;
     }
+    let pattern = regex.word(1);
+    let is_header = pattern
+        .split_once(':')
+        .is_some_and(|(name, _)| name.chars().all(|it| it.is_ascii_alphabetic() || it == '-'));
+    if is_header || pattern.starts_with('^') || pattern.contains("HTTP") {
+        regex.note("keepalived began its search in the head, and lvsd searches only the body: for the head, use type = \"tcp\" with `send`");
+    }
     let mut flags = String::new();
     if let Some(directive) = url.block.find("regex_options") {
         for option in directive.words_from(1) {
@@ -70,7 +77,7 @@ fn regex(url: &Directive, plain: &Monitor) -> Option<Monitor> {
             }
         }
     }
-    Some(expecting(plain.clone(), regex, regex.word(1), &flags))
+    Some(expecting(plain.clone(), regex, pattern, &flags))
 }
 
 /// All lines count. The default is 200 to 299.
