@@ -6,6 +6,7 @@ use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
 
+use compact_str::CompactString;
 use failover::Score;
 use failover::cib::Time;
 
@@ -122,6 +123,9 @@ impl Display for Value {
 
 /// Regular expressions are easier to read without escapes.
 fn write_text(f: &mut Formatter<'_>, text: &str) -> fmt::Result {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\') {
+        return write!(f, "\"{text}\"");
+    }
     if text.contains('\\') && !text.contains(['\'', '\n']) && !text.contains(char::is_control) {
         return write!(f, "'{text}'");
     }
@@ -151,7 +155,7 @@ impl Display for Key<'_> {
 
 /// Keys with values, in the order in which they were set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Keys(Vec<(String, Value)>);
+pub(crate) struct Keys(Vec<(CompactString, Value)>);
 
 impl<K: AsRef<str>, V: Into<Value>> FromIterator<(K, V)> for Keys {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
@@ -166,9 +170,9 @@ impl<K: AsRef<str>, V: Into<Value>> FromIterator<(K, V)> for Keys {
 impl Keys {
     /// Adds a key, or replaces its value.
     pub(crate) fn set(&mut self, key: &str, value: impl Into<Value>) {
-        match self.0.iter_mut().find(|(known, _)| known == key) {
+        match self.0.iter_mut().find(|(known, _)| known.as_str() == key) {
             Some((_, old)) => *old = value.into(),
-            None => self.0.push((key.to_owned(), value.into())),
+            None => self.0.push((key.into(), value.into())),
         }
     }
 
@@ -266,16 +270,18 @@ impl Display for Section {
         writeln!(f, "{}", self.header)?;
         let width = self.keys.0.iter().map(|(key, _)| key.len()).max().unwrap_or_default();
         for (key, value) in &self.keys.0 {
-            let line = format!("{:<width$} = {value}", Key(key));
             match value {
-                Value::List(values) if line.len() > MAX_WIDTH || has_several_tables(values) => {
+                Value::List(values)
+                    if has_several_tables(values)
+                        || width + " = ".len() + value.to_string().len() > MAX_WIDTH =>
+                {
                     writeln!(f, "{:<width$} = [", Key(key))?;
                     for value in values {
                         writeln!(f, "  {value},")?;
                     }
                     writeln!(f, "]")?;
                 }
-                _ => writeln!(f, "{line}")?,
+                _ => writeln!(f, "{:<width$} = {value}", Key(key))?,
             }
         }
         Ok(())

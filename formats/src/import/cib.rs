@@ -157,6 +157,13 @@ fn colocate(groups: &mut [Group], cib: &Cib) {
     }
     for members in members.into_values().filter(|members| members.len() > 1) {
         let scores: Vec<_> = members.iter().flat_map(|(group, _)| group.prefer.clone()).collect();
+        // A VIP that can be nowhere does not stop the one that it follows.
+        let is_banned = |node: &String| {
+            scores.iter().any(|(other, score)| other == node && *score == Score::NEG_INFINITY)
+        };
+        if scores.iter().all(|(node, _)| is_banned(node)) {
+            continue;
+        }
         let stickiness: Score = members.iter().map(|(_, vip)| vip.stickiness).sum();
         for (group, _) in members {
             group.is_colocated = true;

@@ -141,7 +141,7 @@ impl FromIterator<Directive> for Block {
     fn from_iter<I: IntoIterator<Item = Directive>>(directives: I) -> Self {
         let directives: Vec<Directive> = directives.into_iter().collect();
         let mut by_name: Vec<usize> = (0..directives.len()).collect();
-        by_name.sort_by_key(|index| directives.get(*index).map(Directive::name));
+        by_name.sort_by_key(|index| directives.get(*index).map(|it| order(it.name())));
         Self { directives, by_name }
     }
 }
@@ -154,8 +154,11 @@ impl Block {
 
     fn indexes(&self, name: &str) -> &[usize] {
         let name_at = |index: &usize| self.directives.get(*index).map_or("", Directive::name);
-        let start = self.by_name.partition_point(|index| name_at(index) < name);
+        let start = self.by_name.partition_point(|index| order(name_at(index)) < order(name));
         let rest = self.by_name.get(start..).unwrap_or_default();
+        if rest.first().is_none_or(|index| name_at(index) != name) {
+            return &[];
+        }
         rest.get(..rest.partition_point(|index| name_at(index) == name)).unwrap_or_default()
     }
 
@@ -204,6 +207,11 @@ impl Block {
             _ => None,
         })
     }
+}
+
+/// Most names differ in their lengths, which are compared faster.
+fn order(name: &str) -> (usize, &str) {
+    (name.len(), name)
 }
 
 /// Builds the blocks of a file, line by line.

@@ -40,7 +40,9 @@ pub(super) fn read<'a>(sources: impl IntoIterator<Item = &'a Source>, machine: &
                     services.push(Service { alerts: reader.alert().into_iter().collect(), ..service })
                 }
                 Ok(service) => {
-                    draft.alerts.extend(reader.alert());
+                    if services.is_empty() {
+                        draft.alerts.extend(reader.alert());
+                    }
                     services.push(service);
                 }
                 Err(reason) => server.leave_out(reason),

@@ -150,6 +150,29 @@ fn colocated_addresses_share_their_scores() {
 }
 
 #[test]
+fn a_follower_that_can_be_nowhere_does_not_stop_its_leader() {
+    let addresses = address("a", "192.0.2.1", "eth0") + &address("b", "192.0.2.2", "eth0");
+    let constraints = "<rsc_colocation id=\"c\" rsc=\"a\" with-rsc=\"b\" score=\"INFINITY\"/>\
+        <rsc_location id=\"l\" rsc=\"b\" node=\"lb1\" score=\"9\"/>";
+    cib(&pair("symmetric-cluster", "false"), &addresses, constraints, "")
+        .has(&["prefer = { lb1 = 9, lb2 = \"never\" }"]);
+}
+
+#[test]
+fn scripts_keep_their_arguments_and_tell_their_reach() {
+    let a = instance("a", "eth0", "192.0.2.1", "notify \"/bin/echo >/dev/null\"\ntrack_script { s }");
+    import(
+        "keepalived",
+        &[(
+            "f",
+            &format!("vrrp_script s {{ script /bin/true }}\n{a}{}", instance("b", "eth0", "192.0.2.2", "")),
+        )],
+    )
+    .has(&["/bin/echo >/dev/null 'INSTANCE' 'a' 'MASTER' '100'"])
+    .notes(&["f:5: ...a shell runs this", "f:8: vrrp_instance b: the scripts that other instances track"]);
+}
+
+#[test]
 fn a_resource_that_lvsd_replaces_is_not_started() {
     import("heartbeat", &[("haresources", "lb1 192.0.2.1/24/eth0 /etc/init.d/mon")])
         .lacks("on_acquire")
@@ -165,7 +188,7 @@ fn a_script_with_the_opposite_meaning_is_left_out() {
 
 #[test]
 fn a_script_that_looks_for_keepalived_is_left_out() {
-    let text = "vrrp_script self { script \"/bin/true status keepalived\" }\n".to_owned()
+    let text = "vrrp_script self { script \"/bin/true -f /usr/sbin/keepalived\" }\n".to_owned()
         + &instance("web", "eth0", "192.0.2.1", "track_script { self }");
     import("keepalived", &[("f", &text)]).lacks("monitor").notes(&["f:1: ...it would fail for ever"]);
 }

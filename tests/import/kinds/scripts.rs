@@ -27,6 +27,16 @@ fn usual_forms_of_the_shell_are_read() {
 #[test]
 fn what_only_a_shell_knows_is_noted() {
     let table = [
+        ("[ -f x ] || exit 0", "f:2: ...conditions and loops"),
+        ("ipvsadm -L -t 192.0.2.1:81 && exit", "f:2: ...conditions and loops"),
+        ("[ -f x ]; ipvsadm -R <<EOF\n-C\nEOF", "f:2: ...its input is not imported"),
+        ("for i in 1; do echo $i; done >rules", "f:2: >rules: ...not a command of ipvsadm"),
+        ("I=ipvsadm; echo \"$($I -C )\"", "f:2: ...only a shell can run this"),
+        (
+            "W=1; for W in 2; do :; done; ipvsadm -e -t 192.0.2.1:80 -r 10.0.0.1 -w $W",
+            "f:2: ...the value of $W is unknown",
+        ),
+        ("case $1 in up) ipvsadm -C ;; esac", "f:2: ...`start`, which has no branch"),
         ("I=ipvsadm; if $I -C; then echo ok; fi", "f:2: if $I -C: ...conditions and loops"),
         ("case $1 in [Ss]tart) ipvsadm -C ;; esac", "f:2: ...conditions and loops"),
         ("OUT=$(ipvsadm -D -t 192.0.2.1:80)", "f:2: ...only a shell can run this"),
@@ -38,7 +48,7 @@ fn what_only_a_shell_knows_is_noted() {
         ),
         ("[ -f x ] && ipvsadm -d -t 192.0.2.1:80 -r 10.0.0.1:80", "f:2: ...conditions and loops"),
         ("IP=$(cat ip); ipvsadm -A -t $IP:80", "f:2: ...the value of $IP is unknown"),
-        ("ipvsadm -R < rules", "f:2: ...its input is imported only"),
+        ("ipvsadm -R < rules", "f:2: ...its input is not imported"),
         ("ifconfig eth0:0 192.0.2.1 up", "f:2: ...[[vip]]"),
         ("echo 1 > /proc/sys/net/ipv4/vs/expire_quiescent_template", "f:2: ...not a command of ipvsadm"),
         ("f() { f; }; f", "f:2: ...calls itself"),

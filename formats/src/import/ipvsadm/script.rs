@@ -11,7 +11,7 @@ const MAX_EXPANDED: usize = 64 * 1024;
 
 /// The words that begin a loop or a condition without a command of its own. `&&` and `||` stand before a command that depends on
 /// another one.
-const COMPOUNDS: [&str; 3] = ["for", "&&", "||"];
+const COMPOUNDS: [&str; 4] = ["{", "for", "&&", "||"];
 
 pub(super) enum Kind<'a> {
     Command,
@@ -64,8 +64,7 @@ pub(super) fn parse(source: &Source) -> Result<Block, Error> {
                 continue;
             }
         } else if let Some(end) = here_document(rest) {
-            let has_rules =
-                rest.to_lowercase().contains("ipvsadm") && (rest.contains(" -R") || rest.contains("restore"));
+            let has_rules = only_restores(rest);
             document = Some((end.to_owned(), has_rules));
             if has_rules {
                 continue;
@@ -76,6 +75,26 @@ pub(super) fn parse(source: &Source) -> Result<Block, Error> {
         }
     }
     Ok(parser.tree.finish())
+}
+
+/// Whether a line only gives its input to `ipvsadm -R`.
+fn only_restores(line: &str) -> bool {
+    let (first, operator, rest) = split_command(line);
+    let command = if operator == "|" && first.starts_with("cat ") { rest } else { line };
+    let command = redirections(command).0.to_lowercase();
+    match command.split_whitespace().collect::<Vec<_>>()[..] {
+        [program] => program.ends_with("ipvsadm-restore"),
+        [program, "-r" | "--restore"] => program.contains("ipvsadm"),
+        _ => false,
+    }
+}
+
+/// Whether a command looks like one of ipvsadm that changes the table. The program can be a variable.
+pub(super) fn changes_table(command: &str) -> bool {
+    const CHANGES: [&str; 10] = ["-A", "-E", "-D", "-C", "-a", "-e", "-d", "--add", "--edit", "--delete"];
+    let mut words = command.split_whitespace().skip_while(|word| *word == "sudo");
+    words.next().is_some_and(|program| program.contains("ipvsadm") || program.contains('$'))
+        && words.any(|word| CHANGES.iter().any(|option| word.starts_with(option)))
 }
 
 /// The word after `<<`.
@@ -114,7 +133,8 @@ impl Parser {
         match word {
             "{" if std::mem::take(&mut self.expects_brace) => return Ok(after_word),
             "{" => {
-                self.tree.open(directive(&format!("{} {{", self.condition.take().unwrap_or("&&"))))?;
+                self.condition = None;
+                self.tree.open(directive("{"))?;
                 return Ok(after_word);
             }
             "then" | "else" | "do" => return Ok(after_word),
@@ -123,6 +143,10 @@ impl Parser {
                     self.tree.close();
                 }
                 self.tree.close();
+                // The output of the whole block can go to a file.
+                if !arguments.is_empty() {
+                    self.tree.push(directive(arguments));
+                }
             }
             "case" => {
                 let (subject, rest) = line.split_once(" in").unwrap_or((line, ""));
@@ -148,9 +172,8 @@ impl Parser {
                 }
             }
         }
-        // A command of ipvsadm is expected to succeed.
-        let succeeds = operator == "&&"
-            && command.to_lowercase().split_whitespace().take(2).any(|it| it.contains("ipvsadm"));
+        // A change is expected to succeed.
+        let succeeds = operator == "&&" && changes_table(command);
         self.condition = ["&&", "||"].into_iter().find(|it| *it == operator && !succeeds);
         if operator == ";;" && in_branch {
             self.tree.close();

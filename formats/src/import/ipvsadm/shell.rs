@@ -36,7 +36,7 @@ pub(super) fn start(script: &Block, machine: &Machine, host: &mut Keys) -> Table
     let _ = shell.run(script);
     for (name, function) in shell.functions.iter().filter(|(_, function)| function.unread().is_none()) {
         if shell.skipped.contains(name) {
-            function.leave_out(format!("only conditions and loops call it; {RUN_IT}"));
+            function.leave_out(format!("only conditions, loops and substitutions call it; {RUN_IT}"));
         } else {
             function.excuse(NOT_RUN);
         }
@@ -104,6 +104,12 @@ impl<'a> Shell<'a> {
             return ControlFlow::Continue(());
         }
         case.word(0);
+        let is_named = taken.is_some_and(|branch| script::patterns(branch).any(|pattern| pattern != "*"));
+        if !is_named && subject.is_some_and(|subject| subject == ["start"]) {
+            case.note(format!(
+                "the script was read as if it was called with `start`, which has no branch here; {RUN_IT}"
+            ));
+        }
         for branch in
             case.block.iter().filter(|branch| taken.is_none_or(|taken| !std::ptr::eq(taken, *branch)))
         {
@@ -123,9 +129,21 @@ impl<'a> Shell<'a> {
             let command = match Kind::of(directive) {
                 Kind::Command => directive.name(),
                 Kind::Compound(Some(condition)) => condition,
-                _ => continue,
+                _ => {
+                    self.variables.remove(
+                        directive
+                            .name()
+                            .strip_prefix("for ")
+                            .and_then(|rest| rest.split(' ').next())
+                            .unwrap_or_default(),
+                    );
+                    continue;
+                }
             };
-            is_harmless &= self::is_harmless(command);
+            // After an error, or before the first change, an end is a guard. Otherwise it selects some of the changes.
+            let selects =
+                !self.table.is_empty() && ["exit", "exit 0", "return", "return 0"].contains(&command);
+            is_harmless &= self::is_harmless(command) && !selects && !self.hides_change(command);
             self.skipped.extend(command.split_whitespace().next());
             self.variables.remove(script::assignment(command).map_or("", |(name, _)| name));
         }
@@ -136,39 +154,42 @@ impl<'a> Shell<'a> {
         }
     }
 
-    fn command(&mut self, directive: &Directive, text: &str) -> Result<ControlFlow<End>, String> {
-        let unsupported = |cause| format!("{cause}; {RUN_IT}");
+    /// Whether a command substitutes the output of a function, or of a change of the table.
+    fn hides_change(&mut self, command: &'a str) -> bool {
+        let inner = command.split("$(").skip(1).chain(command.split('`').skip(1).step_by(2));
+        let program = |inner: &'a str| inner.trim_start().split([' ', ')']).next().unwrap_or_default();
+        self.skipped.extend(inner.clone().map(program));
+        inner
+            .into_iter()
+            .any(|inner| script::changes_table(inner) || self.functions.contains_key(program(inner)))
+    }
+
+    fn command(&mut self, directive: &Directive, text: &'a str) -> Result<ControlFlow<End>, String> {
+        let hides_change = self.hides_change(text);
         if let Some((name, value)) = script::assignment(text) {
             let new = expand(value, &self.variables);
             let old = self.variables.remove(name);
             if let Some(call) = self.calls.last_mut().filter(|_| text.starts_with("local ")) {
                 call.outer.push((name.to_owned(), old));
             }
-            match new {
-                Ok(words) => _ = self.variables.insert(name.to_owned(), words.join(" ")),
-                Err(cause)
-                    if [" -A ", " -a ", " -E ", " -e ", " -D ", " -d ", " --"]
-                        .iter()
-                        .any(|option| value.contains(option)) =>
-                {
-                    return Err(unsupported(cause));
-                }
-                // An unknown value is noted where it is used.
-                Err(_) => {}
+            // An unknown value is noted where it is used.
+            self.variables.extend(new.map(|words| (name.to_owned(), words.join(" "))));
+            if !hides_change {
+                return Ok(ControlFlow::Continue(()));
             }
-            return Ok(ControlFlow::Continue(()));
         }
-        if is_harmless(text) {
+        if is_harmless(text) && !hides_change {
             return Ok(match text.split_whitespace().next() {
                 Some("exit") => ControlFlow::Break(End::Exit),
                 Some("return") => ControlFlow::Break(End::Return),
                 _ => ControlFlow::Continue(()),
             });
         }
-        let words = expand(&script::redirections(text).0, &self.variables).map_err(unsupported)?;
+        let words = expand(&script::redirections(text).0, &self.variables)
+            .map_err(|cause| format!("{cause}; {RUN_IT}"))?;
         let words: Vec<&str> =
             words.iter().map(String::as_str).skip_while(|word| ["sudo", "exec"].contains(word)).collect();
-        let Some((&path, arguments)) = words.split_first() else { return Ok(ControlFlow::Continue(())) };
+        let (&path, arguments) = words.split_first().unwrap_or((&"", &[]));
         match path.rsplit('/').next().unwrap_or_default() {
             "ipvsadm" => self.ipvsadm(directive, arguments).map(ControlFlow::Continue),
             _ if path.starts_with('-') => self.ipvsadm(directive, &words).map(ControlFlow::Continue),
@@ -213,7 +234,7 @@ impl<'a> Shell<'a> {
             }
             Command::SetTimeouts(timeouts) => ipvs_keys::timeouts(self.host, timeouts),
             Command::Restore => {
-                return Err(format!("its input is imported only if it is in this file; {RUN_IT}"));
+                return Err(format!("its input is not imported; {RUN_IT}"));
             }
             Command::StartDaemon(_) | Command::StopDaemon(_) => {
                 return Err("directors synchronise their connections if they are in a [cluster]: add --node NAME=ADDRESS".to_owned());
@@ -233,7 +254,8 @@ fn is_harmless(command: &str) -> bool {
         .iter()
         .any(|target| *target != "/dev/null" && !target.starts_with('&'));
     let has_parameters = program == "modprobe" && command.contains('=');
-    HARMLESS.split(' ').any(|name| name == program)
+    let is_redirection = script::redirections(command).0.trim().is_empty();
+    (is_redirection || HARMLESS.split(' ').any(|name| name == program))
         && !writes
         && !has_parameters
         && !command.contains("ipvsadm -")

@@ -62,7 +62,13 @@ pub(super) fn hooks(blocks: &[&Directive], director: &Director, machine: &Machin
                     "vrrp_sync_group" => ("GROUP", "0"),
                     _ => ("INSTANCE", owner.block.peek("priority").map_or("100", |it| it.peek(1))),
                 };
-                command.words.extend([kind, owner.peek(1), state, priority].map(str::to_owned));
+                let arguments = [kind, owner.peek(1), state, priority];
+                match command.words.as_mut_slice() {
+                    [_, option, script] if option == "-c" && script == directive.word(1) => {
+                        script.extend(arguments.map(|argument| format!(" '{}'", argument.replace('\'', ""))));
+                    }
+                    _ => command.words.extend(arguments.map(str::to_owned)),
+                }
             }
             if directive.name() == "notify_stop" && !keys.has(key) {
                 directive.note(
@@ -123,8 +129,14 @@ fn monitor(script: &Directive, director: &Director, machine: &Machine) -> Option
     let timeout = timeout.unwrap_or_else(|| limited(script, interval, &TIMEOUTS));
     let monitor = Pace { fall: count("fall"), rise: count("rise"), ..Pace::new(interval, timeout) }
         .apply(command.monitor());
-    // Other scripts are only in keepalived's directory.
-    if command.words.iter().skip(1).any(|word| word.split([' ', '.']).any(|part| part == "keepalived")) {
+    // Other scripts only use files in keepalived's directory.
+    let mut names = command
+        .words
+        .iter()
+        .skip(1)
+        .flat_map(|word| word.split(' '))
+        .filter_map(|path| path.rsplit('/').next());
+    if names.any(|name| ["keepalived", "keepalived.service", "keepalived.pid"].contains(&name)) {
         script.leave_out(
             "it looks for keepalived, so it would fail for ever; lvsd notices the end of its own daemon",
         );

@@ -41,11 +41,18 @@ pub(super) fn read(director: &Director, machine: &Machine, draft: &mut Draft) ->
         .collect();
     sets.extend(instances.iter().filter_map(|instance| Some(vec![single.remove(instance.word(1))?])));
     let mut groups = Vec::new();
-    let mut monitors = Vec::new();
+    let mut tracked = Vec::new();
     for blocks in &sets {
         groups.extend(group(blocks, director, machine, draft.is_cluster()));
         if draft.is_cluster() {
-            monitors.extend(scripts::tracked(blocks, director, machine));
+            tracked.push((blocks, scripts::tracked(blocks, director, machine)));
+        }
+    }
+    let monitors: Vec<Monitor> = tracked.iter().flat_map(|(_, own)| own.iter().cloned()).collect();
+    for (blocks, _) in tracked.iter().filter(|(_, own)| monitors.iter().any(|monitor| !own.contains(monitor)))
+    {
+        if let Some(owner) = blocks.first() {
+            owner.note("the scripts that other instances track now move its addresses, too: `monitor` of [cluster] applies to all VIPs");
         }
     }
     draft.add_groups(&director.origin, groups);
