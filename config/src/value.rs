@@ -296,8 +296,8 @@ pub(crate) fn host(text: &str) -> Option<(&str, Option<u16>)> {
     };
     let labels = name.strip_suffix('.').unwrap_or(name);
     let top = labels.rsplit('.').next()?;
-    // A range such as 192.0.2.1-5, or a typing error.
     let is_number = |label: &str| label.bytes().all(|byte| byte.is_ascii_digit());
+    // A range such as 192.0.2.1-5, or a typing error.
     let is_like_address = labels.contains('.')
         && top.starts_with(|c: char| c.is_ascii_digit())
         && labels.split('.').take(2).all(is_number);

@@ -12,12 +12,12 @@ use failover::{Role, Score};
 
 pub use parse::Error;
 pub use read::read;
-pub(crate) use read::{Address, Loss, Salvaged, salvage};
+pub(crate) use read::{Address, Loss, Salvaged, prefix_length, salvage};
 
 /// The start of the id of a `rsc_location` with the preferences of a VIP, as `haresources2cib.py` writes it.
 const PREFER: &str = "rsc_location_";
 /// The start of the id of a `rsc_location` that moves a VIP, as `crm_resource --migrate` writes it.
-const MOVE: &str = "cli-prefer-";
+pub(crate) const MOVE: &str = "cli-prefer-";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {

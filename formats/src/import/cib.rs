@@ -11,7 +11,7 @@ use super::draft::{Address, Draft, Group};
 use super::ldirectord::{self, is_ldirectord};
 use super::machine::Machine;
 use super::source::{Error, Location, Source};
-use crate::xml::{self, Loss, Salvaged};
+use crate::xml::{self, Loss, MOVE, Salvaged};
 
 pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
     let (services, files): (Vec<&Source>, Vec<&Source>) = sources
@@ -60,7 +60,7 @@ impl File<'_> {
         let mut groups: Vec<Group> = cib.declaration.vips.iter().map(|vip| self.group(vip, draft)).collect();
         for (vip, node) in &cib.moves {
             let advice = format!("left out: when lvsd runs, `lvsd vip move {vip} {node}` does the same");
-            draft.note(&self.place(&format!("cli-prefer-{vip}")), format!("move of {vip}"), advice);
+            draft.note(&self.place(&format!("{MOVE}{vip}")), format!("move of {vip}"), advice);
         }
         colocate(&mut groups, cib);
         for (id, constraint) in &cib.constraints {

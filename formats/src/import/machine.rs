@@ -15,7 +15,7 @@ use crate::ipvsadm::Names;
 /// The usual name of the first interface.
 const GUESSED_INTERFACE: &str = "eth0";
 
-/// Resolves names with this machine's resolver and `/etc/services`.
+/// Looks up names, ports, interfaces and programs on this machine.
 pub(super) struct Machine {
     /// Known addresses. The resolver is asked only once for each name, since an answer can take seconds.
     addresses: RefCell<HashMap<String, Option<IpAddr>>>,

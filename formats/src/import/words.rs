@@ -150,6 +150,16 @@ pub(super) fn without_comment<'a>(line: &'a str, marks: &[char], syntax: Syntax)
     texts.find(|before| syntax != Syntax::Shell || begins_word(before)).unwrap_or(line)
 }
 
+/// Whether the name of a variable can have this character.
+pub(super) fn is_name_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || character == '_'
+}
+
+/// Whether a variable can have this name.
+pub(super) fn is_identifier(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(is_name_character)
+}
+
 /// Groups each line that ends with a backslash with the next one. The parts have no backslash at their end.
 pub(super) fn continued<'a>(
     lines: impl Iterator<Item = (Location, &'a str)>,

@@ -13,7 +13,7 @@ use super::parse::{Element, Error, Fault, IGNORED, RESOURCES, children, fault, p
 use super::settings::Settings;
 use resources::Meta;
 
-pub(crate) use resources::Address;
+pub(crate) use resources::{Address, prefix_length};
 
 /// Properties that Pacemaker writes about itself.
 const RECORDS: [&str; 6] = [

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use failover::Score;
-use ipnet::{IpNet, ip_mask_to_prefix};
+use ipnet::IpNet;
 
 use crate::import::directive::{Block, Directive};
 use crate::import::draft::{Address, Draft, Group, STICKINESS};
@@ -14,6 +14,7 @@ use crate::import::programs::Command;
 use crate::import::source::{Error, Source};
 use crate::import::unread::Vocabulary;
 use crate::import::words::continued;
+use crate::xml::prefix_length;
 
 /// The beginnings of the names of resources that only one node may use at a time.
 const STORAGE: [&str; 6] = ["drbd", "Filesystem", "LVM", "Raid1", "ServeRAID", "ICP"];
@@ -161,8 +162,7 @@ fn add_hooks(group: &mut Group, script: &Directive, machine: &Machine) {
 fn address(resource: &Directive, machine: &Machine) -> Result<Address, String> {
     let mut parts = resource.word(1).split('/').peekable();
     let address = machine.resolve(parts.next().unwrap_or_default())?;
-    let length = |part: &str| part.parse().ok().or_else(|| ip_mask_to_prefix(part.parse().ok()?).ok());
-    let prefix = parts.next_if(|part| length(part).is_some()).and_then(length);
+    let prefix = parts.next_if(|part| prefix_length(part).is_some()).and_then(prefix_length);
     if let Some(prefix) = prefix.filter(|prefix| IpNet::new(address, *prefix).is_err()) {
         return Err(format!("/{prefix} is too long"));
     }

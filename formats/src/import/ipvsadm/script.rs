@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::import::directive::{Block, Builder, Directive};
 use crate::import::source::{Error, Location, Source};
-use crate::import::words::{self, Role, Sign, Syntax};
+use crate::import::words::{self, Role, Sign, Syntax, is_identifier, is_name_character};
 
 /// The most bytes of a command after its variables are replaced, since each assignment can double a value.
 const MAX_EXPANDED: usize = 64 * 1024;
@@ -102,7 +102,9 @@ fn here_document(line: &str) -> Option<&str> {
     let arrow =
         words::signs(line, Syntax::Shell).find(|sign| sign.role == Role::Bare && sign.character == '<')?;
     let rest = line.get(arrow.offset..)?.strip_prefix("<<")?.trim_start_matches(['-', ' ', '"', '\'', '\\']);
-    rest.split(|it| !is_name(it)).next().filter(|word| word.starts_with(|it: char| !it.is_ascii_digit()))
+    rest.split(|it| !is_name_character(it))
+        .next()
+        .filter(|word| word.starts_with(|it: char| !it.is_ascii_digit()))
 }
 
 #[derive(Default)]
@@ -186,7 +188,8 @@ impl Parser {
 fn function_header(line: &str) -> Option<(&str, &str)> {
     let declared = line.strip_prefix("function ").map(str::trim_start);
     let text = declared.unwrap_or(line);
-    let (name, rest) = text.split_at(text.find(|it: char| !is_name(it) && it != '-').unwrap_or(text.len()));
+    let (name, rest) =
+        text.split_at(text.find(|it: char| !is_name_character(it) && it != '-').unwrap_or(text.len()));
     let after = rest.trim_start().strip_prefix('(').and_then(|rest| rest.trim_start().strip_prefix(')'));
     Some((name, after.or_else(|| declared.and(Some(rest)))?)).filter(|_| !name.is_empty())
 }
@@ -237,15 +240,11 @@ pub(super) fn redirections(command: &str) -> (String, Vec<&str>) {
     (plain, targets)
 }
 
-fn is_name(character: char) -> bool {
-    character.is_ascii_alphanumeric() || character == '_'
-}
-
 /// Splits `NAME=VALUE`, unless a command follows it.
 pub(super) fn assignment(command: &str) -> Option<(&str, &str)> {
     let (name, value) = command.strip_prefix("local ").unwrap_or(command).split_once('=')?;
     let is_whole = words::words(value, Syntax::Shell).len() < 2 || value.contains(['(', '`']);
-    (!name.is_empty() && name.chars().all(is_name) && is_whole).then_some((name, value))
+    (is_identifier(name) && is_whole).then_some((name, value))
 }
 
 /// Replaces `$NAME` and `${NAME}`, and splits the result into words. Fails where only a shell knows the result.
@@ -259,7 +258,7 @@ pub(super) fn expand(text: &str, variables: &HashMap<String, String>) -> Result<
     for Sign { offset, character, role } in words::signs(text, Syntax::Shell).filter(is_active) {
         let after = text.get(offset + 1..).unwrap_or_default();
         let braced = after.strip_prefix('{').and_then(|rest| rest.split_once('}')).map(|(name, _)| name);
-        let name = braced.or_else(|| after.split(|it| !is_name(it)).next()).unwrap_or_default();
+        let name = braced.or_else(|| after.split(|it| !is_name_character(it)).next()).unwrap_or_default();
         let Some(value) = variables.get(name).filter(|_| character == '$') else {
             return Err(if name.is_empty() || character == '`' {
                 "only a shell can run this".to_owned()

@@ -249,12 +249,10 @@ impl<'a> Shell<'a> {
 fn is_harmless(command: &str) -> bool {
     let program =
         command.split_whitespace().next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
-    let writes = script::redirections(command)
-        .1
-        .iter()
-        .any(|target| *target != "/dev/null" && !target.starts_with('&'));
+    let (rest, targets) = script::redirections(command);
+    let writes = targets.iter().any(|target| *target != "/dev/null" && !target.starts_with('&'));
     let has_parameters = program == "modprobe" && command.contains('=');
-    let is_redirection = script::redirections(command).0.trim().is_empty();
+    let is_redirection = rest.trim().is_empty();
     (is_redirection || HARMLESS.split(' ').any(|name| name == program))
         && !writes
         && !has_parameters

@@ -58,7 +58,7 @@ impl<'a> Checkers<'a> {
                 "UDP_CHECK" => vec![udp(checker)],
                 "DNS_CHECK" => vec![dns(checker)],
                 "HTTP_GET" | "SSL_GET" => {
-                    http::monitors(checker, self.setting(checker, &["virtualhost"], |it| Some(it.word(1))))
+                    http::monitors(checker, self.setting(checker, "virtualhost", |it| Some(it.word(1))))
                 }
                 "SMTP_CHECK" => {
                     let smtp = monitor("smtp").with_some("hello", checker.block.value("helo_name"));
@@ -88,11 +88,11 @@ impl<'a> Checkers<'a> {
     fn setting<T>(
         &self,
         checker: &'a Directive,
-        names: &[&str],
+        name: &str,
         read: impl Fn(&'a Directive) -> Option<T>,
     ) -> Option<T> {
         [checker, self.realserver, self.server]
-            .map(|scope| read(scope.block.find_any(names)?))
+            .map(|scope| read(scope.block.find(name)?))
             .into_iter()
             .flatten()
             .next()
@@ -100,16 +100,15 @@ impl<'a> Checkers<'a> {
 
     /// The timeout depends on the checker, and is not set yet.
     fn pace(&self, checker: &'a Directive, retry: u32, delay: Option<Duration>) -> Pace {
-        let interval =
-            self.setting(checker, &["delay_loop"], |it| time(it, &INTERVALS)).unwrap_or(DELAY_LOOP);
+        let interval = self.setting(checker, "delay_loop", |it| time(it, &INTERVALS)).unwrap_or(DELAY_LOOP);
         let fall = |it: &Directive| Some(limited(it, it.number::<u32>()?.saturating_add(1), &COUNTS));
         let is_http = checker.name().ends_with("_GET");
         let former = is_http.then(|| checker.block.find("nb_get_retry").and_then(fall)).flatten();
         let own = checker.block.find("retry").and_then(fall).or(former);
-        let inherited = self.setting(checker, &["retry"], fall);
+        let inherited = self.setting(checker, "retry", fall);
         let fall = own.or(inherited).unwrap_or(retry + 1);
         let delays = *INTERVALS.start()..=if fall > 1 { interval } else { Duration::MAX };
-        let delay = self.setting(checker, &["delay_before_retry"], |it| time(it, &delays)).or(delay);
+        let delay = self.setting(checker, "delay_before_retry", |it| time(it, &delays)).or(delay);
         Pace { retry_interval: delay.unwrap_or(interval), fall, ..Pace::new(interval, CONNECT_TIMEOUT) }
     }
 
@@ -124,7 +123,7 @@ impl<'a> Checkers<'a> {
         let port = find("connect_port").and_then(Directive::number).unwrap_or(self.port);
         let timeouts =
             scopes.iter().map(|scope| scope.block.find("connect_timeout").and_then(|it| time(it, &TIMEOUTS)));
-        let inherited = self.setting(self.realserver, &["connect_timeout"], |it| time(it, &TIMEOUTS));
+        let inherited = self.setting(self.realserver, "connect_timeout", |it| time(it, &TIMEOUTS));
         let timeout = timeouts.flatten().next().or(inherited).unwrap_or(CONNECT_TIMEOUT);
         let monitor =
             at_port(monitor, scopes.first().unwrap_or(&self.realserver), port, self.endpoint.port())

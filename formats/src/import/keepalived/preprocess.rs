@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use glob::{MatchOptions, Pattern, glob_with};
 
 use crate::import::source::{Error, Location, Note, Source};
-use crate::import::words::{self, Syntax};
+use crate::import::words::{self, Syntax, is_identifier, is_name_character};
 
 /// How deeply files can include each other, and definitions can contain each other.
 const MAX_DEPTH: usize = 20;
@@ -153,7 +153,7 @@ impl Preprocessor<'_> {
             let (name, rest) = if let Some(braced) = after.strip_prefix('{') {
                 braced.split_once('}')?
             } else {
-                let end = after.find(|it: char| !is_name(it)).unwrap_or(after.len());
+                let end = after.find(|it: char| !is_name_character(it)).unwrap_or(after.len());
                 let (name, rest) = after.split_at(end);
                 if !rest.is_empty() && !rest.starts_with(char::is_whitespace) {
                     return None;
@@ -207,14 +207,10 @@ impl Preprocessor<'_> {
     }
 }
 
-fn is_name(character: char) -> bool {
-    character.is_ascii_alphanumeric() || character == '_'
-}
-
 /// Splits `$NAME=VALUE`.
 fn definition(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.strip_prefix('$')?.split_once('=')?;
-    (!name.is_empty() && name.chars().all(is_name)).then(|| (name, value.trim()))
+    is_identifier(name).then(|| (name, value.trim()))
 }
 
 /// Reads `NAME, [START,] [STEP,] END`. Returns all numbers.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::import::directive::{Block, Builder, Directive};
 use crate::import::monitor::from_seconds;
 use crate::import::source::Source;
-use crate::import::words::continued;
+use crate::import::words::{continued, is_identifier};
 
 /// The directives with a block, and how deep they are.
 const BLOCKS: [(&str, usize); 6] =
@@ -63,10 +63,6 @@ pub(super) fn parse(source: &Source) -> Block {
         }
     }
     tree.finish()
-}
-
-fn is_identifier(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 /// Whether a directive sets a variable for programs.

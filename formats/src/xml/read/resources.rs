@@ -137,12 +137,16 @@ fn time(text: &str) -> Option<Duration> {
     (Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600)).contains(&time).then_some(time)
 }
 
+/// Reads a netmask of the agent `IPaddr`: `24` or `255.255.255.0`.
+pub(crate) fn prefix_length(mask: &str) -> Option<u8> {
+    mask.parse().ok().or_else(|| ip_mask_to_prefix(mask.parse().ok()?).ok())
+}
+
 fn address(settings: &mut Settings<'_>) -> Result<Address, Fault> {
     for name in ["class", "provider", "type"] {
         settings.take(name, Some)?;
     }
-    let length = |mask: &str| mask.parse().ok().or_else(|| ip_mask_to_prefix(mask.parse().ok()?).ok());
-    let mask = settings.take("cidr_netmask", length)?.or(settings.take("netmask", length)?);
+    let mask = settings.take("cidr_netmask", prefix_length)?.or(settings.take("netmask", prefix_length)?);
     let parse = |text: &str| match text.parse::<IpNet>() {
         Ok(net) => Some((net.addr(), Some(net.prefix_len()))),
         Err(_) => text
