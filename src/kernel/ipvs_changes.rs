@@ -113,10 +113,15 @@ fn online_cpus() -> io::Result<Vec<usize>> {
     Ok(ranges.ok_or(io::ErrorKind::InvalidData)?.into_iter().flatten().collect())
 }
 
-/// A digest of the table without the numbers of connections, which are the last two columns of a destination.
 fn digest() -> io::Result<u64> {
+    digest_of(BufReader::with_capacity(1 << 16, fs::File::open("/proc/thread-self/net/ip_vs")?))
+}
+
+/// A digest of the table without the numbers of connections, which are the last two columns of a destination.
+fn digest_of(mut table: impl BufRead) -> io::Result<u64> {
     let mut hasher = DefaultHasher::new();
-    let mut table = BufReader::with_capacity(1 << 16, fs::File::open("/proc/thread-self/net/ip_vs")?);
+    // From Linux 7.1 on, the size in the first line changes with the number of connections.
+    table.skip_until(b'\n')?;
     let mut line = Vec::new();
     while table.read_until(b'\n', &mut line)? > 0 {
         hasher.write(without_counts(&line));
@@ -148,6 +153,16 @@ mod tests {
         let heavier = b"  -> C0A847DC:0050      Masq    2      0          0         \n";
         assert_eq!(without_counts(idle), without_counts(busy));
         assert_ne!(without_counts(idle), without_counts(heavier));
+    }
+
+    #[test]
+    fn the_size_of_the_table_of_connections_is_ignored() {
+        let digest = |size: u32, port: &str| {
+            let table = format!("IP Virtual Server version 1.2.1 (size={size})\nTCP  C0A847CD:{port} rr\n");
+            digest_of(table.as_bytes()).unwrap()
+        };
+        assert_eq!(digest(256, "0050"), digest(4096, "0050"));
+        assert_ne!(digest(256, "0050"), digest(256, "01BB"));
     }
 
     #[test]
