@@ -15,8 +15,8 @@ use crate::realserver::endpoint;
 use crate::sync::held::Connections;
 use crate::wait::until;
 use cluster::RoutedCluster;
-use network::{RoutedNetwork, VIP, VIP6, start_routing};
-use routing_daemon::Kind;
+use network::{RoutedNetwork, VIP, VIP6, start_routing, start_routing_in};
+use routing_daemon::{Kind, RoutingDaemon};
 
 /// The interface from which routing daemons advertise VIPs.
 const INTERFACE: &str = "lvsd-vips";
@@ -50,6 +50,25 @@ fn routers_follow_the_addresses_and_the_daemons_of_the_directors() {
             network.until_next_hops(3, "the daemon continues");
         }
     }
+}
+
+#[test]
+fn a_router_in_the_same_as_gets_the_routes() {
+    let network = RoutedNetwork::new(2);
+    let _router = RoutingDaemon::start(
+        Kind::Frr,
+        &network.router,
+        &Kind::Frr.router_config().replace("65001", "65000"),
+    );
+    let _daemons = [(0, Kind::Bird), (1, Kind::Frr)].map(|(index, kind)| {
+        let node = &network.directors[index];
+        node.run(["ip", "link", "add", INTERFACE, "up", "type", "dummy"]);
+        for vip in [VIP, VIP6] {
+            node.run(["ip", "address", "add", vip, "dev", INTERFACE]);
+        }
+        start_routing_in("65000", node, kind)
+    });
+    network.until_next_hops(2, "both directors advertise the VIPs");
 }
 
 #[test]

@@ -118,12 +118,17 @@ fn host(lab: &Lab, name: &str, switch: &Switch, network: u8, number: usize) -> N
 
 /// Starts the routing daemon of a director.
 pub(super) fn start_routing(node: &Node, kind: Kind) -> RoutingDaemon {
+    start_routing_in("65001", node, kind)
+}
+
+/// The router is in AS 65000.
+pub(super) fn start_routing_in(local_as: &str, node: &Node, kind: Kind) -> RoutingDaemon {
     let file = node.directory().join("vips.toml");
     fs::write(&file, format!("[[vip]]\nname = 'web'\nrouted = true\naddresses = ['{VIP}', '{VIP6}']\n"))
         .expect("the lab's directory is writable");
     let file = file.to_str().expect("a UTF-8 path");
     let neighbors =
         ["--neighbor", "10.0.1.1=65000", "--neighbor", "fd00:1::1=65000", "--bfd-interval", BFD_INTERVAL];
-    let command = [LVSD, "route", "config", kind.name(), file, "--local-as", "65001"];
+    let command = [LVSD, "route", "config", kind.name(), file, "--local-as", local_as];
     RoutingDaemon::start(kind, node, &node.run(command.iter().chain(&neighbors)))
 }
