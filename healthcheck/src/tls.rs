@@ -4,6 +4,7 @@ use std::error::Error as StdError;
 use std::io;
 use std::sync::Arc;
 
+use rustls::AlertDescription as Alert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
@@ -22,6 +23,10 @@ pub(crate) fn client_with(verifier: Arc<dyn ServerCertVerifier>) -> Result<Clien
     let builder = builder.with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
+
+/// The usual reason why a server ends a handshake. OpenSSL also accepts RSA key exchange, DHE and CBC.
+pub(crate) const TOO_OLD: &str =
+    "it may have only old ciphers: lvsd needs TLS 1.2 or later with ECDHE, and GCM or ChaCha20";
 
 /// The certificates that this machine trusts. There may be none.
 #[must_use]
@@ -141,7 +146,13 @@ pub fn describe(error: &(dyn StdError + 'static)) -> Option<String> {
     errors.next().map(|error| match error {
         Error::InvalidCertificate(error) => describe_certificate_error(error),
         Error::InvalidMessage(_) => "peer does not speak TLS".to_owned(),
+        Error::AlertReceived(
+            alert @ (Alert::HandshakeFailure | Alert::InsufficientSecurity | Alert::ProtocolVersion),
+        ) => {
+            format!("peer sent the alert {alert:?}; {TOO_OLD}")
+        }
         Error::AlertReceived(alert) => format!("peer sent the alert {alert:?}"),
+        Error::PeerIncompatible(why) => format!("peer is incompatible: {why:?}; {TOO_OLD}"),
         other => other.to_string(),
     })
 }

@@ -74,7 +74,9 @@ pub(super) fn close_later(stream: TlsStream<TcpStream>, deadline: Instant) {
 fn describe(error: &io::Error) -> String {
     match tls::describe(error) {
         Some(reason) => reason,
-        None if error.kind() == io::ErrorKind::UnexpectedEof => "closed during the handshake".to_owned(),
+        None if error.kind() == io::ErrorKind::UnexpectedEof => {
+            format!("closed during the handshake; {}", tls::TOO_OLD)
+        }
         None => dialer::describe(error),
     }
 }

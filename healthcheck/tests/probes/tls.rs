@@ -259,8 +259,13 @@ async fn a_missing_file_of_authorities_is_read_again_later() {
 
 #[tokio::test]
 async fn a_failed_handshake_has_a_description() {
+    let too_old = |what| {
+        format!(
+            "{what}; it may have only old ciphers: lvsd needs TLS 1.2 or later with ECDHE, and GCM or ChaCha20"
+        )
+    };
     // (name, script, code, detail)
-    let cases: [(_, Script, _, _); 9] = [
+    let cases: [(_, Script, _, &str); 10] = [
         (
             "HTTP",
             &[Read, Write("HTTP/1.1 400 Bad Request\r\n\r\n")],
@@ -273,9 +278,15 @@ async fn a_failed_handshake_has_a_description() {
             "alert",
             &[Read, Bytes(&[21, 3, 3, 0, 2, 2, 40])],
             Code::L6Response,
-            "peer sent the alert HandshakeFailure",
+            &too_old("peer sent the alert HandshakeFailure"),
         ),
-        ("closed", &[Read], Code::L6Response, "closed during the handshake"),
+        (
+            "old version",
+            &[Read, Bytes(&[21, 3, 1, 0, 2, 2, 70])],
+            Code::L6Response,
+            &too_old("peer sent the alert ProtocolVersion"),
+        ),
+        ("closed", &[Read], Code::L6Response, &too_old("closed during the handshake")),
         ("reset", &[Read, Reset], Code::L6Response, "connection reset by peer"),
         ("no data", &[Hang], Code::L6Timeout, "no TLS handshake within 700ms"),
         ("no data after the client's hello", &[Read, Hang], Code::L6Timeout, "no TLS handshake within 700ms"),
