@@ -31,6 +31,7 @@ enum Command {
     ObjGet = 7,
     ProgTestRun = 10,
     ObjGetInfoByFd = 15,
+    ProgQuery = 16,
 }
 
 /// Type, sizes and flags of a map, in the order in which the kernel takes them.
@@ -218,6 +219,27 @@ impl Program {
     pub(super) fn number(&self) -> u32 {
         number(self.fd.as_fd())
     }
+}
+
+/// The number of programs at a hook of an interface. `attach_type` is a value of `enum bpf_attach_type`.
+pub(super) fn count_programs(interface: u32, attach_type: u32) -> io::Result<u32> {
+    #[repr(C)]
+    #[derive(Default)]
+    struct Attributes {
+        interface: u32,
+        attach_type: u32,
+        query_flags: u32,
+        attach_flags: Cell<u32>,
+        ids: u64,
+        count: Cell<u32>,
+        padding: u32,
+        arrays: [u64; 3],
+        /// The kernel writes it even if the attributes are said to end before.
+        revision: Cell<u64>,
+    }
+    let attributes = Attributes { interface, attach_type, ..Attributes::default() };
+    call(Command::ProgQuery, &attributes)?;
+    Ok(attributes.count.get())
 }
 
 /// The first fields of the kernel's information about a map or a program.

@@ -136,6 +136,8 @@ pub struct LeaseFilter {
     leased: BTreeMap<IpAddr, u32>,
     /// The interfaces with filters, by index.
     interfaces: BTreeMap<u32, &'static [Hook]>,
+    /// What runs before the filters of an interface.
+    predecessors: BTreeMap<u32, String>,
 }
 
 impl LeaseFilter {
@@ -158,6 +160,7 @@ impl LeaseFilter {
             served,
             leased: BTreeMap::new(),
             interfaces: BTreeMap::new(),
+            predecessors: BTreeMap::new(),
         })
     }
 
@@ -174,7 +177,8 @@ impl LeaseFilter {
     }
 
     /// Makes the kernel drop traffic for an address on this interface unless the lease is valid. If another program's qdisc has no
-    /// place for the second filter, the kernel drops only the packets that arrive, and this fails.
+    /// place for the second filter, the kernel drops only the packets that arrive, and this fails. So it does if packets can bypass the
+    /// filters.
     pub fn insert(&mut self, link: &Link, address: IpAddr, lease: Lease) -> Result<(), Error> {
         if link.mac.is_none() {
             let cause = io::Error::other("it is not an Ethernet interface");
@@ -194,7 +198,12 @@ impl LeaseFilter {
                 );
                 Err(Error { operation: "attach the filter for packets that leave", cause })
             }
-            _ => Ok(()),
+            _ => self.predecessors.get(&link.index).map_or(Ok(()), |what| {
+                Err(Error {
+                    operation: "packets can bypass the filter",
+                    cause: io::Error::other(what.clone()),
+                })
+            }),
         }
     }
 
@@ -223,7 +232,15 @@ impl LeaseFilter {
         };
         let before = self.interfaces.len();
         self.interfaces.retain(|interface, hooks| !hooks.iter().any(|hook| is_lost(hook, *interface)));
+        self.find_predecessors();
         self.interfaces.len() < before
+    }
+
+    fn find_predecessors(&mut self) {
+        let find = |(interface, hooks): (&u32, &&[Hook])| {
+            Some((*interface, hooks.iter().find_map(|hook| self.tc.predecessor(*interface, *hook))?))
+        };
+        self.predecessors = self.interfaces.iter().filter_map(find).collect();
     }
 
     /// Removes the filters from the interface with this index, also those of an earlier process, unless an address needs them.
@@ -250,6 +267,7 @@ impl LeaseFilter {
         };
         let hooks = attach().map_err(Error::new("attach the filter that enforces leases"))?;
         self.interfaces.insert(interface, hooks);
+        self.find_predecessors();
         Ok(())
     }
 }

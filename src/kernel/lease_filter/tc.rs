@@ -2,7 +2,7 @@
 
 use std::io;
 
-use netlink_packet_core::{Emitable, NLM_F_CREATE, NLM_F_EXCL, Parseable};
+use netlink_packet_core::{Emitable, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, Parseable};
 use netlink_packet_route::tc::{
     TcAttribute, TcBpfFlags, TcFilterBpf, TcFilterBpfOption, TcHandle, TcHeader, TcMessage, TcOption,
 };
@@ -10,7 +10,7 @@ use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::super::netlink::{Requests, malformed};
-use crate::kernel::bpf::Program;
+use crate::kernel::bpf::{self, Program};
 
 /// The filters of an interface run in the order of their priorities, from 1 on.
 const PRIORITY: u32 = 1;
@@ -18,10 +18,28 @@ const PRIORITY: u32 = 1;
 const HANDLE: u32 = 0x6c76_7364;
 
 /// The packets for which a filter runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub(super) enum Hook {
     Ingress,
     Egress,
+}
+
+impl Hook {
+    /// `BPF_TCX_INGRESS` and `BPF_TCX_EGRESS` in the kernel's `include/uapi/linux/bpf.h`.
+    const fn tcx(self) -> u32 {
+        match self {
+            Self::Ingress => 46,
+            Self::Egress => 47,
+        }
+    }
+
+    fn foreign_filter(self) -> String {
+        format!(
+            "another program has a tc filter with priority {PRIORITY} for {self}; `tc filter show dev INTERFACE {self}` lists it; \
+             give it `prio 2` or more"
+        )
+    }
 }
 
 #[derive(Debug)]
@@ -61,7 +79,37 @@ impl Tc {
             TcFilterBpfOption::Flags(TcBpfFlags::DirectAction),
         ];
         filter.attributes.push(TcAttribute::Options(options.map(TcOption::Bpf).into()));
-        self.0.request(libc::RTM_NEWTFILTER, NLM_F_CREATE, &bytes(&filter)).map(drop)
+        match self.0.request(libc::RTM_NEWTFILTER, NLM_F_CREATE, &bytes(&filter)) {
+            // All filters of a priority must have the same kind and protocol.
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) && self.is_preceded(interface, hook) => {
+                Err(io::Error::other(hook.foreign_filter()))
+            }
+            attached => attached.map(drop),
+        }
+    }
+
+    /// What sees packets before the attached program, and can let them pass it by; with the remedy.
+    pub(super) fn predecessor(&mut self, interface: u32, hook: Hook) -> Option<String> {
+        // Kernels before 6.6 have no tcx, and refuse the question.
+        if bpf::count_programs(interface, hook.tcx()).is_ok_and(|count| count > 0) {
+            return Some(format!(
+                "another program has attached eBPF to tcx/{hook}, which runs before it; `bpftool net` lists it; detach it, or use \
+                 another interface for the vip"
+            ));
+        }
+        self.is_preceded(interface, hook).then(|| hook.foreign_filter())
+    }
+
+    /// Whether the first filter with this priority is that of another program. The kernel lists filters in the order in which they run.
+    fn is_preceded(&mut self, interface: u32, hook: Hook) -> bool {
+        let mut query = filter(interface, hook);
+        query.header.info = PRIORITY << 16;
+        query.attributes = vec![TcAttribute::Chain(0)];
+        let filters = self.0.request(libc::RTM_GETTFILTER, NLM_F_DUMP, &bytes(&query)).unwrap_or_default();
+        // The options of other kinds of filters may not be readable. An entry without a handle stands for the priority itself.
+        let mut handles =
+            filters.iter().filter_map(|body| Some(u32::from(TcHeader::parse(body).ok()?.handle)));
+        handles.find(|handle| *handle != 0).is_some_and(|handle| handle != HANDLE)
     }
 
     /// The id of the attached program, if there is one.

@@ -233,6 +233,36 @@ impl Drop for Stopped {
 }
 
 #[test]
+fn filters_of_others_that_run_first_are_named() {
+    let mut cluster = ThreeDirectors::new();
+    let owner = cluster.nodes[0].clone();
+    let tc = |words: &str| owner.run(["tc"].into_iter().chain(words.split('|')));
+    let until_error = |cluster: &ThreeDirectors, expected: Option<&str>| {
+        until(&format!("the status says {expected:?}"), || {
+            let problems = cluster.status(0).problems;
+            let found = problems.iter().find(|it| it.what.contains("does not enforce"));
+            found
+                .zip(expected)
+                .map_or_else(|| found.is_none() && expected.is_none(), |(it, text)| it.what.contains(text))
+        });
+    };
+    tc("qdisc|add|dev|eth0|clsact");
+    tc("filter|add|dev|eth0|ingress|protocol|ip|prio|1|u32|match|u32|0|0|flowid|1:1");
+    cluster.start();
+    cluster.until_owner(0);
+    until_error(&cluster, Some("a tc filter with priority 1 for ingress"));
+    tc("filter|del|dev|eth0|ingress|prio|1");
+    until_error(&cluster, None);
+
+    // Of the programs with one priority, the latest runs first.
+    tc("filter|add|dev|eth0|egress|prio|1|handle|7|bpf|bytecode|1,6 0 0 4294967295,");
+    until_error(&cluster, Some("a tc filter with priority 1 for egress"));
+    tc("filter|del|dev|eth0|egress|prio|1|handle|7|bpf");
+    tc("filter|add|dev|eth0|egress|prio|2|bpf|bytecode|1,6 0 0 4294967295,");
+    until_error(&cluster, None);
+}
+
+#[test]
 fn a_hanging_director_loses_the_vip_until_it_recovers() {
     let mut cluster = ThreeDirectors::new();
     cluster.start();
