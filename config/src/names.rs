@@ -25,6 +25,18 @@ pub(crate) fn user(name: &str) -> Option<(u32, u32)> {
     parse_user(&system_database("passwd", name)?, name)
 }
 
+/// The numbers of the groups of a user, if only other programs of the system can find them.
+pub(crate) fn groups(user: &str) -> Option<Vec<u32>> {
+    let line = system_database("initgroups", user)?;
+    line.split_ascii_whitespace().skip(1).map(|gid| gid.parse().ok()).collect()
+}
+
+/// The name of a host with its domain, as `hostname --fqdn` finds it. Can take many seconds.
+#[must_use]
+pub fn canonical(host: &str) -> Option<String> {
+    getent("ahosts", host)?.lines().next()?.split_ascii_whitespace().nth(2).map(str::to_owned)
+}
+
 /// Asks `getent`, if this program is a static one. Its own functions know neither directory services nor more than 48 addresses of a
 /// host.
 fn system_database(database: &str, key: &str) -> Option<String> {

@@ -1,6 +1,7 @@
 //! Programs that the configuration names, and the users that run them.
 
 mod access;
+pub(crate) mod users;
 
 use std::cell::RefCell;
 use std::collections::hash_map::Entry;
@@ -8,11 +9,11 @@ use std::path::{Path, PathBuf};
 
 use healthcheck::User;
 use healthcheck::child::{LAUNCHERS, can_change_user};
-use nix::unistd::{self, geteuid};
+use nix::errno::Errno;
+use nix::unistd::geteuid;
 use rustc_hash::FxHashMap;
 
 use crate::files::{Directory, mode};
-use crate::names;
 use crate::report::{Problems, Reported, quoted};
 use crate::section::{At, Section};
 use crate::value::{self, Fault};
@@ -55,9 +56,13 @@ pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported
     section.optional("user", |value| {
         let name = value::text(value, "write user = \"_lvsd\"")?;
         let help = "name another one, or create it with `useradd --system`";
-        match find_user(name) {
+        match users::find(name) {
             Ok(Some(user)) => Ok(user),
             Ok(None) => Err(Fault::new(format!("there is no user {}", quoted(name)), help)),
+            Err(Errno::ETIMEDOUT) => Err(Fault::new(
+                format!("cannot look up the user {}: a directory service does not answer", quoted(name)),
+                "name a user of /etc/passwd, or check the services in /etc/nsswitch.conf",
+            )),
             Err(cause) => Err(Fault::new(format!("cannot look up the user {}: {cause}", quoted(name)), help)),
         }
     })
@@ -66,13 +71,7 @@ pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported
 /// The user that runs programs if the file names none. `None` is that of this process, which cannot change it.
 pub(crate) fn default_user() -> Option<User> {
     let mut names = DEFAULT_USERS.iter().filter(|_| can_change_user());
-    names.find_map(|name| find_user(name).ok().flatten())
-}
-
-fn find_user(name: &str) -> nix::Result<Option<User>> {
-    let user = unistd::User::from_name(name)?;
-    let found = user.map(|user| (user.uid.as_raw(), user.gid.as_raw())).or_else(|| names::user(name));
-    Ok(found.map(|(uid, gid)| User { name: name.to_owned(), uid, gid }))
+    names.find_map(|name| users::find(name).ok().flatten())
 }
 
 /// A program that can be run.
@@ -88,7 +87,13 @@ impl Runnable {
     /// Reports the warning. Returns the path and the user.
     pub(crate) fn accept(at: At<Self>, problems: &Problems) -> (PathBuf, Option<User>) {
         let Self { path, user, warning } = at.value;
-        if let Some(warning) = warning {
+        let unanswered = user.as_ref().filter(|user| users::is_unanswered(&user.name)).map(|user| {
+            format!(
+                "a directory service does not answer, so {} may lack groups until the next reload",
+                user.name
+            )
+        });
+        if let Some(warning) = warning.or(unanswered) {
             problems.warn(at.span, warning);
         }
         (path, user)
@@ -204,14 +209,16 @@ fn is_unprivileged_root() -> bool {
 }
 
 fn root() -> User {
-    User { name: "root".to_owned(), uid: 0, gid: 0 }
+    User { name: "root".to_owned(), uid: 0, group: 0.into(), other_groups: Vec::new() }
 }
 
 /// Checks that lvsd would run a program as this user, or as the default user. Returns the reason if it would not.
 pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
     let user = match user {
         None => default_user(),
-        Some(name) => Some(find_user(name).ok().flatten().ok_or_else(|| format!("there is no user {name}"))?),
+        Some(name) => {
+            Some(users::find(name).ok().flatten().ok_or_else(|| format!("there is no user {name}"))?)
+        }
     };
     let text = path.to_string_lossy();
     let fault = match Directory(Path::new("")).executable(&text, "") {

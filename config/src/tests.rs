@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use healthcheck::{Check, Expected, User};
+use healthcheck::{Check, Expected};
 use ipvs::{
     Encapsulation, Family, Flags, Forward, GreChecksum, GueChecksum, Netmask, Protocol, ServiceId,
     Thresholds, Weight,
@@ -349,7 +349,7 @@ fn an_alert_can_run_a_program() {
     };
     let true_as = |arguments, user| Program { path: "/bin/true".into(), arguments, user };
     assert_eq!(program(0), true_as(vec![], default_user()));
-    let root = User { name: "root".to_owned(), uid: 0, gid: 0 };
+    let root = crate::program::users::find("root").unwrap().unwrap();
     assert_eq!(program(1), true_as(vec!["--to".to_owned(), "oncall".to_owned()], Some(root)));
     assert_eq!(config.downtime_log, Some("/var/log/lvsd/downtime.log".into()));
 }

@@ -18,6 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tokio::time::{self, Instant, timeout_at};
 
 use crate::User;
@@ -75,9 +76,7 @@ impl Program<'_> {
         // The bounding set must stay: programs with file capabilities, such as ping, do not start without it.
         command.args(["--no-new-privs", "--inh-caps=-all"]);
         match self.user {
-            Some(user) if can_change_user() => {
-                command.args(["--reuid", &user.name, "--regid", &user.gid.to_string(), "--init-groups"]);
-            }
+            Some(user) if can_change_user() => drop(command.args(identity(user))),
             Some(user) if user.uid != geteuid().as_raw() => {
                 let reason = format!("running programs as {} needs CAP_SETUID and CAP_SETGID", user.name);
                 return Err(io::Error::other(reason));
@@ -103,6 +102,29 @@ impl Program<'_> {
         command.env_clear().env("PATH", SEARCH_PATH).envs(early.iter().map(|(name, value)| (name, value)));
         Ok(command)
     }
+}
+
+/// The options of setpriv for a user. They need no directory service if the user and its group are in `/etc`: setpriv asks all services
+/// for `--init-groups`, and for a group with the name `995` if it gets that number.
+fn identity(user: &User) -> [String; 3] {
+    let word = |group: &crate::Group| group.name.clone().unwrap_or_else(|| group.gid.to_string());
+    let (group, others) = (word(&user.group), user.other_groups.iter().map(word).collect::<Vec<_>>());
+    let others = if others.is_empty() {
+        "--clear-groups".to_owned()
+    } else {
+        format!("--groups={}", others.join(","))
+    };
+    [format!("--reuid={}", user.name), format!("--regid={group}"), others]
+}
+
+/// Whether setpriv takes names for supplementary groups. Versions that do also look numbers up as names. The first call runs it.
+#[must_use]
+pub fn takes_group_names() -> bool {
+    static TAKES_NAMES: LazyLock<bool> = LazyLock::new(|| {
+        let output = std::process::Command::new(SETPRIV).args(["--groups=root", "--version"]).output();
+        output.is_ok_and(|output| output.status.success())
+    });
+    *TAKES_NAMES
 }
 
 /// Whether this process can run programs as other users: it is root, and systemd or a container has not taken that right from it.
@@ -216,9 +238,13 @@ pub async fn run(program: Program<'_>, timeout: Duration, slots: &Semaphore) -> 
     let Ok(Ok(_slot)) = timeout_at(deadline, slots.acquire()).await else {
         return Run { end: End::NoSlot(timeout), output: Vec::new() };
     };
-    match Running::start(program) {
-        Ok(running) => running.finish(program.input, deadline, timeout).await.or_error_of_launcher(),
-        Err(cause) => Run { end: End::NotStarted(cause), output: Vec::new() },
+    let (command, has_input) = (program.command(), !program.input.is_empty());
+    // A start waits for the disk that has setpriv.
+    let started = timeout_at(deadline, spawn_blocking(move || Running::start(command?, has_input))).await;
+    match started.map(|result| result?) {
+        Ok(Ok(running)) => running.finish(program.input, deadline, timeout).await.or_error_of_launcher(),
+        Ok(Err(cause)) => Run { end: End::NotStarted(cause), output: Vec::new() },
+        Err(_) => Run { end: End::TimedOut(timeout), output: Vec::new() },
     }
 }
 
@@ -250,14 +276,13 @@ struct Running {
 }
 
 impl Running {
-    fn start(program: Program<'_>) -> io::Result<Self> {
+    fn start(mut command: Command, has_input: bool) -> io::Result<Self> {
         SET_CLOEXEC.call_once(|| close_fds::set_fds_cloexec(3, &[]));
         let (reader, writer) = io::pipe()?;
         let pipe = Receiver::from_owned_fd(reader.into())?;
-        let leader = program
-            .command()?
+        let leader = command
             .current_dir("/")
-            .stdin(if program.input.is_empty() { Stdio::null() } else { Stdio::piped() })
+            .stdin(if has_input { Stdio::piped() } else { Stdio::null() })
             .stdout(writer.try_clone()?)
             .stderr(writer)
             .process_group(0)

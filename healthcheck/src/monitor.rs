@@ -417,10 +417,27 @@ pub enum Hosts {
 /// A user that runs programs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct User {
-    /// Its name. The system's database determines its supplementary groups.
+    /// Its name.
     pub name: String,
     /// Its number.
     pub uid: u32,
-    /// The number of its primary group.
+    /// Its primary group.
+    pub group: Group,
+    /// Its supplementary groups.
+    pub other_groups: Vec<Group>,
+}
+
+/// A group of users.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Group {
+    /// Its number.
     pub gid: u32,
+    /// Its name, if it is in `/etc/group` and setpriv takes it.
+    pub name: Option<String>,
+}
+
+impl From<u32> for Group {
+    fn from(gid: u32) -> Self {
+        Self { gid, name: None }
+    }
 }

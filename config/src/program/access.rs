@@ -1,7 +1,7 @@
 //! The path of a program: who can change what it leads to, and who can run it.
 
 use std::borrow::Cow;
-use std::ffi::{CString, OsString};
+use std::ffi::OsString;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use healthcheck::User;
 use nix::errno::Errno;
 use nix::libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, S_ISVTX};
-use nix::unistd::{self, Gid, geteuid};
+use nix::unistd::geteuid;
 
 /// How many directories and symbolic links may lead to a program.
 const MAX_COMPONENTS: usize = 1000;
@@ -49,17 +49,9 @@ impl Access {
 
     /// What a user can neither execute nor search.
     pub(super) fn closed_to(&self, user: &User) -> Option<Obstacle<'_>> {
-        let groups = groups(user);
-        let closed = self.0.iter().find(|component| component.is_closed_to(user, &groups));
+        let closed = self.0.iter().find(|component| component.is_closed_to(user));
         closed.map(|component| component.obstacle("chmod a+x"))
     }
-}
-
-/// Returns the groups that a program of this user has.
-fn groups(user: &User) -> Vec<u32> {
-    let name = CString::new(user.name.as_str()).unwrap_or_default();
-    let groups = unistd::getgrouplist(&name, Gid::from_raw(user.gid)).unwrap_or_default();
-    groups.into_iter().map(Gid::as_raw).collect()
 }
 
 /// A directory, a symbolic link or the file on the path of a program.
@@ -126,11 +118,11 @@ impl Component {
         }
     }
 
-    /// Whether a user with these groups can neither execute nor search it. Access control lists are not considered.
-    fn is_closed_to(&self, user: &User, groups: &[u32]) -> bool {
+    /// Whether a user can neither execute nor search it. Access control lists are not considered.
+    fn is_closed_to(&self, user: &User) -> bool {
         let execute = if user.uid == self.owner {
             0o100
-        } else if groups.contains(&self.group) {
+        } else if user.other_groups.iter().chain([&user.group]).any(|group| group.gid == self.group) {
             0o010
         } else {
             0o001
@@ -173,7 +165,7 @@ mod tests {
 
     #[test]
     fn permissions_can_exclude_the_user_of_a_program() {
-        let user = User { name: String::new(), uid: 1000, gid: 1000 };
+        let user = User { name: String::new(), uid: 1000, group: 1000.into(), other_groups: vec![50.into()] };
         // (owner, group, mode, whether the user 1000 with the groups 1000 and 50 is excluded)
         let table = [
             (0, 0, 0o755, false),
@@ -188,7 +180,7 @@ mod tests {
         ];
         for (owner, group, mode, expected) in table {
             let component = Component { path: PathBuf::new(), owner, group, mode };
-            assert_eq!(component.is_closed_to(&user, &[1000, 50]), expected, "{component:?}");
+            assert_eq!(component.is_closed_to(&user), expected, "{component:?}");
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use healthcheck::{
     Check, Dns, Exchange, Exec, Expected, Hosts, Http, HttpVersion, MinServing, Monitor, OnFailure, Origin,
-    Pace, Smtp, Statuses, Tls, Trust, Udp, User,
+    Pace, Smtp, Statuses, Tls, Trust, Udp,
 };
 use ipvs::Forward;
 
@@ -214,7 +214,7 @@ fn check_programs_get_variables_of_mon_and_of_the_file() {
     assert_eq!(exec(2), bare);
     let arguments = vec!["-p".to_owned(), "25".to_owned()];
     let environment = variables(&[("LANG", "C")]);
-    let user = Some(User { name: "root".to_owned(), uid: 0, gid: 0 });
+    let user = crate::program::users::find("root").unwrap();
     assert_eq!(
         exec(3),
         Exec { program: program(), arguments, hosts: Hosts::None, environment, user, weight: None }

@@ -142,11 +142,26 @@ async fn variables_of_the_dynamic_loader_affect_only_the_program() {
     assert!(String::from_utf8(run.output).unwrap().ends_with("\n/absent value\n"));
 }
 
+#[test]
+fn setpriv_gets_the_names_of_groups_that_have_one() {
+    let named = |gid, name: &str| crate::Group { gid, name: Some(name.to_owned()) };
+    let mut user =
+        User { name: "_lvsd".to_owned(), uid: 995, group: named(995, "mon"), other_groups: Vec::new() };
+    assert_eq!(super::identity(&user), ["--reuid=_lvsd", "--regid=mon", "--clear-groups"]);
+    user.other_groups = vec![named(4, "adm"), 4711.into()];
+    assert_eq!(super::identity(&user)[2], "--groups=adm,4711");
+}
+
 #[tokio::test]
 async fn only_root_runs_programs_as_other_users() {
     const SCRIPT: &str =
         "id -u; id -g; id -G; pwd; grep -E '^(Cap(Inh|Prm|Eff|Amb)|NoNewPrivs)' /proc/self/status";
-    let nobody = User { name: "nobody".to_owned(), uid: 65534, gid: 65534 };
+    let nobody = User {
+        name: "nobody".to_owned(),
+        uid: 65534,
+        group: 65534.into(),
+        other_groups: vec![4.into(), 50.into()],
+    };
     let identity = shell_as(Some(&nobody), SCRIPT, b"", LONG).await;
     if !geteuid().is_root() {
         assert_eq!(
@@ -156,7 +171,7 @@ async fn only_root_runs_programs_as_other_users() {
         return;
     }
     let capabilities = ["Inh", "Prm", "Eff", "Amb"].map(|set| format!("Cap{set}:\t{:016x}\n", 0)).concat();
-    let expected = format!("65534\n65534\n65534\n/\n{capabilities}NoNewPrivs:\t1\n");
+    let expected = format!("65534\n65534\n65534 4 50\n/\n{capabilities}NoNewPrivs:\t1\n");
     assert_eq!(String::from_utf8(identity.output).unwrap(), expected);
 }
 

@@ -1,0 +1,126 @@
+//! Finds users and their groups. A directory service such as LDAP can take minutes to answer, so threads ask, and the last answer stays.
+
+use std::collections::BTreeMap;
+use std::ffi::CString;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use healthcheck::child::takes_group_names;
+use healthcheck::{Group, User};
+use nix::errno::Errno;
+use nix::unistd::{self, Gid};
+
+use crate::names;
+
+/// How long a lookup may take before its last answer is used.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// For how long a user is not looked up again. Thousands of monitors of a file can name the same one.
+const FRESH: Duration = Duration::from_secs(1);
+
+static LOOKUPS: Mutex<BTreeMap<String, Lookup>> = Mutex::new(BTreeMap::new());
+static ANSWERED: Condvar = Condvar::new();
+
+type Answer = nix::Result<Option<User>>;
+
+struct Lookup {
+    /// When it began, and after its end when it ended.
+    at: Instant,
+    is_running: bool,
+    /// That of an earlier lookup, as long as this one runs.
+    answer: Option<Answer>,
+}
+
+pub(crate) fn find(name: &str) -> Answer {
+    let mut all = lookups();
+    let is_current =
+        |it: &Lookup| it.is_running || it.at.elapsed() < FRESH && matches!(it.answer, Some(Ok(Some(_))));
+    if !all.get(name).is_some_and(is_current) {
+        let wanted = name.to_owned();
+        thread::Builder::new()
+            .name("users".into())
+            .spawn(move || look_up(&wanted))
+            .map_err(|_| Errno::EAGAIN)?;
+        let answer = all.remove(name).and_then(|last| last.answer);
+        all.insert(name.to_owned(), Lookup { at: Instant::now(), is_running: true, answer });
+    }
+    let left = all.get(name).map_or(TIMEOUT, |it| TIMEOUT.saturating_sub(it.at.elapsed()));
+    let waited = ANSWERED.wait_timeout_while(all, left, |all| all.get(name).is_some_and(|it| it.is_running));
+    let (all, _) = waited.unwrap_or_else(PoisonError::into_inner);
+    all.get(name).and_then(|it| it.answer.clone()).unwrap_or(Err(Errno::ETIMEDOUT))
+}
+
+/// Whether [`find`] has returned an earlier or incomplete answer.
+pub(super) fn is_unanswered(name: &str) -> bool {
+    lookups().get(name).is_some_and(|it| it.is_running)
+}
+
+fn lookups() -> MutexGuard<'static, BTreeMap<String, Lookup>> {
+    LOOKUPS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn look_up(name: &str) {
+    let complete = |(uid, gid): (u32, u32)| {
+        let file = fs::read_to_string("/etc/group").unwrap_or_default();
+        let group = |gid, is_named: bool| {
+            let entry = entries(&file).find(|(_, other, _)| is_named && *other == gid);
+            Group { gid, name: entry.map(|(name, ..)| name.to_owned()) }
+        };
+        let user = |groups: Vec<u32>| User {
+            name: name.to_owned(),
+            uid,
+            group: group(gid, true),
+            other_groups: groups
+                .into_iter()
+                .filter(|it| *it != gid)
+                .map(|it| group(it, takes_group_names()))
+                .collect(),
+        };
+        // The first service that knows a user ends the search, but the list of its groups needs all services.
+        let local = user(local_groups(&file, name));
+        if let Some(lookup) = lookups().get_mut(name).filter(|it| !matches!(it.answer, Some(Ok(Some(_))))) {
+            lookup.answer = Some(Ok(Some(local.clone())));
+        }
+        groups(name, gid).map_or(local, user)
+    };
+    let answer = unistd::User::from_name(name).map(|user| {
+        user.map(|user| (user.uid.as_raw(), user.gid.as_raw())).or_else(|| names::user(name)).map(complete)
+    });
+    if let Some(lookup) = lookups().get_mut(name) {
+        // An error of a service does not replace what it has said before.
+        let answer = lookup.answer.take().filter(|_| answer.is_err()).unwrap_or(answer);
+        *lookup = Lookup { at: Instant::now(), is_running: false, answer: Some(answer) };
+    }
+    ANSWERED.notify_all();
+}
+
+fn groups(name: &str, gid: u32) -> Option<Vec<u32>> {
+    names::groups(name).or_else(|| {
+        let groups = unistd::getgrouplist(&CString::new(name).ok()?, gid.into()).ok()?;
+        Some(groups.into_iter().map(Gid::as_raw).collect())
+    })
+}
+
+/// The name, the number and the members of each group in a group(5) file.
+fn entries(file: &str) -> impl Iterator<Item = (&str, u32, &str)> {
+    file.lines().filter_map(|line| {
+        let mut fields = line.split(':');
+        Some((fields.next()?, fields.nth(1)?.parse().ok()?, fields.next()?))
+    })
+}
+
+fn local_groups(file: &str, member: &str) -> Vec<u32> {
+    let groups = entries(file).filter(|(.., members)| members.split(',').any(|name| name.trim() == member));
+    groups.map(|(_, gid, _)| gid).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_groups_of_a_member_are_read_from_the_file() {
+        let file = "root:x:0:\nadm:x:4:alice,_lvsd\nssl:x:101:_lvsd2\n+\nmon:x:995:_lvsd\n";
+        assert_eq!(local_groups(file, "_lvsd"), [4, 995]);
+    }
+}
