@@ -1,6 +1,7 @@
 //! The log of the daemon, and which lines it contains.
 
 mod journal;
+mod stderr;
 #[cfg(test)]
 mod tests;
 
@@ -16,12 +17,16 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, registry, reload};
 
 use journal::Journal;
+use stderr::Queue;
 
 /// The environment variable with the filter.
 const VARIABLE: &str = "LVSD_LOG";
 
 /// The filter of this process. There is one log, as `tracing` has one global subscriber.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+
+/// Not set if the journal gets the log.
+static QUEUE: OnceLock<Queue> = OnceLock::new();
 
 /// Starts the log: in the journal with fields if standard error is connected to it, otherwise as text on standard error.
 pub fn start(colour: bool) {
@@ -32,9 +37,16 @@ pub fn start(colour: bool) {
     };
     let (filter, handle) = reload::Layer::new(filter);
     let journal = is_journal().then(|| Journal::new(journal::SOCKET)).and_then(Result::ok);
+    let text = fmt::layer().with_ansi(colour).with_target(false);
     let output = match journal {
         Some(journal) => journal.boxed(),
-        None => fmt::layer().with_writer(io::stderr).with_ansi(colour).with_target(false).boxed(),
+        None => match Queue::start(io::stderr()) {
+            Ok(queue) => {
+                let queue = QUEUE.get_or_init(|| queue);
+                text.with_writer(|| queue.clone()).boxed()
+            }
+            Err(_) => text.with_writer(io::stderr).boxed(),
+        },
     };
     registry().with(filter).with(output).init();
     drop(FILTER.set(handle));
@@ -89,8 +101,16 @@ fn parse(text: &str) -> Result<Targets, FilterError> {
     })
 }
 
+/// Waits a moment until the log is written. Call it before the process ends.
+pub fn flush() {
+    if let Some(queue) = QUEUE.get() {
+        queue.drain();
+    }
+}
+
 /// Prints why the process ends to standard error.
 pub fn print_error(error: &str) {
+    flush();
     if is_journal() {
         journal::print(journal::ERROR, error);
     } else {

@@ -8,5 +8,7 @@ use std::process::ExitCode;
 static ALLOCATOR: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
 
 fn main() -> ExitCode {
-    lvsd::cli::main(std::env::args_os())
+    let status = lvsd::cli::main(std::env::args_os());
+    lvsd::log::flush();
+    status
 }

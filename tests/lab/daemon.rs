@@ -5,6 +5,7 @@ use nix::sys::signal::Signal;
 use crate::{
     realserver::{Forward, Realserver},
     topology::{Topology, VIP, config, service},
+    wait::until,
 };
 
 const WEB: &str = "vip = 'web'\nport = 80\nscheduler = 'rr'";
@@ -48,5 +49,5 @@ fn a_reload_applies_a_valid_file_and_rejects_an_invalid_one() {
     let events = director.events_from_cli();
     let kinds = events.iter().filter(|event| event["cause"] == "reload").map(|event| &event["kind"]);
     assert_eq!(kinds.collect::<Vec<_>>(), ["refused", "drain_started", "applied"]);
-    assert!(director.log().contains("has no `port`"), "the log must contain the reason");
+    until("the log has the reason", || director.log().contains("has no `port`"));
 }
