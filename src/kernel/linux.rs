@@ -220,6 +220,9 @@ impl Linux {
                 Some(seconds) => Some((*seconds).into()),
                 None => self.sysctls.read(sysctl).map_err(KernelError::new)?,
             };
+            if value == Some(false.into()) {
+                values.extend(self.sysctls.lost_by(sysctl));
+            }
             values.extend(value.map(|value| (sysctl.clone(), value)));
         }
         if values != self.state.sysctls {

@@ -80,6 +80,14 @@ pub enum Sysctl {
     /// Which routes must lead to the source of a packet from an interface.
     #[strum(disabled)]
     RpFilter(Interface),
+    /// Whether a host that does not forward accepts ICMP redirects on all interfaces.
+    AcceptRedirectsAll,
+    /// Whether the kernel forwards the IPv4 packets from an interface.
+    #[strum(disabled)]
+    Ipv4Forwarding(Interface),
+    /// Whether it is an IPv6 router on an interface.
+    #[strum(disabled)]
+    Ipv6Forwarding(Interface),
 }
 
 /// The value of a sysctl.
@@ -139,6 +147,9 @@ impl Sysctl {
             Self::ArpIgnoreAll => ("net/ipv4/conf/all/arp_ignore", Switch),
             Self::ArpAnnounceAll => ("net/ipv4/conf/all/arp_announce", Numbers),
             Self::RpFilter(_) => ("net/ipv4/conf/*/rp_filter", Numbers),
+            Self::AcceptRedirectsAll => ("net/ipv4/conf/all/accept_redirects", Switch),
+            Self::Ipv4Forwarding(_) => ("net/ipv4/conf/*/forwarding", Switch),
+            Self::Ipv6Forwarding(_) => ("net/ipv6/conf/*/forwarding", Switch),
             Self::PingGroupRange => ("net/ipv4/ping_group_range", Numbers),
             Self::IpvsConntrack => ("net/ipv4/vs/conntrack", Switch),
             Self::SyncThreshold => ("net/ipv4/vs/sync_threshold", Numbers),
@@ -174,11 +185,23 @@ impl Sysctl {
         self.field_of(&mut Timeouts::default()).is_some()
     }
 
+    /// The sysctl whose change also sets this one: `inet_forward_change` and `addrconf_forward_change` in the kernel.
+    #[must_use]
+    pub const fn overwritten_by(&self) -> Option<Self> {
+        match self {
+            Self::AcceptRedirectsAll | Self::Ipv4Forwarding(_) => Some(Self::Ipv4Forward),
+            Self::Ipv6Forwarding(_) => Some(Self::Ipv6Forward),
+            _ => None,
+        }
+    }
+
     const fn interface(&self) -> Option<&Interface> {
         match self {
             Self::SendRedirects(interface)
             | Self::PromoteSecondaries(interface)
             | Self::AcceptLocal(interface)
+            | Self::Ipv4Forwarding(interface)
+            | Self::Ipv6Forwarding(interface)
             | Self::RpFilter(interface) => Some(interface),
             _ => None,
         }
@@ -202,10 +225,18 @@ impl FromStr for Sysctl {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let name = text.strip_prefix("net.ipv4.conf.").and_then(|rest| rest.split('.').next());
+        let name = text.split_once(".conf.").and_then(|(_, rest)| rest.split('.').next());
         let interface = name.and_then(|name| Interface::new(&name.replace('/', ".")));
-        let of_interface = interface
-            .map(|it| [Self::SendRedirects, Self::AcceptLocal, Self::RpFilter].map(|new| new(it.clone())));
+        let of_interface = interface.map(|it| {
+            [
+                Self::SendRedirects,
+                Self::AcceptLocal,
+                Self::RpFilter,
+                Self::Ipv4Forwarding,
+                Self::Ipv6Forwarding,
+            ]
+            .map(|new| new(it.clone()))
+        });
         let mut known = Self::iter().chain(of_interface.into_iter().flatten());
         known.find(|sysctl| sysctl.to_string() == text).ok_or_else(|| Error::Unknown(text.to_owned()))
     }
@@ -277,6 +308,25 @@ impl Sysctls {
         let numbers = text.split_whitespace().map(|number| number.parse::<i64>().map(|_| number));
         let numbers: Vec<&str> = numbers.collect::<Result<_, _>>().map_err(not_a_number)?;
         Ok(Some(Value::Numbers(numbers.join(" "))))
+    }
+
+    /// The values that would be lost if forwarding, which is off, were switched on and off again.
+    pub(super) fn lost_by(&self, forward: &Sysctl) -> Vec<(Sysctl, Value)> {
+        let (directory, of_interface): (_, fn(Interface) -> Sysctl) = match forward {
+            Sysctl::Ipv4Forward => ("net/ipv4/conf", Sysctl::Ipv4Forwarding),
+            Sysctl::Ipv6Forward => ("net/ipv6/conf", Sysctl::Ipv6Forwarding),
+            _ => return Vec::new(),
+        };
+        // `default` counts as an interface.
+        let interfaces = fs::read_dir(self.root.join(directory)).into_iter().flatten().flatten();
+        let interfaces = interfaces.filter_map(|entry| Interface::new(entry.file_name().to_str()?));
+        let unusual =
+            interfaces.map(|it| (of_interface(it), true)).chain([(Sysctl::AcceptRedirectsAll, false)]);
+        let unusual = unusual.filter(|(sysctl, _)| sysctl.overwritten_by().as_ref() == Some(forward));
+        let unusual = unusual.map(|(sysctl, is_on)| (sysctl, Value::from(is_on)));
+        unusual
+            .filter(|(sysctl, value)| self.read(sysctl).is_ok_and(|it| it.as_ref() == Some(value)))
+            .collect()
     }
 
     pub(super) fn watch(&self, sysctl: &Sysctl) -> Option<WatchedFile> {

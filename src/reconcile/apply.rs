@@ -87,10 +87,9 @@ impl Reconciler {
         after: Result<Arc<KernelState>, KernelError>,
     ) -> Result<Vec<Failure>, ApplyError> {
         self.request_rules();
-        let after = match after {
-            Ok(after) => after,
-            Err(_) => self.kernel.lock().observe(&self.sysctls(desired))?,
-        };
+        // `before` also has the sysctls that the changes have overwritten.
+        let sysctls = self.sysctls(desired).into_iter().chain(before.sysctls.keys().cloned()).collect();
+        let after = self.kernel.lock().observe(&sysctls).or_else(|error| after.map_err(|_| error))?;
         let failures = self.kernel.lock().apply(&plan::undo(desired, state, before, &after)).failures;
         if plan::hash_weights(desired, before) != self.state.hash_weights {
             // The kernel may have seen other weights. The next update sets them again.

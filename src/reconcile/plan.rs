@@ -4,6 +4,7 @@
 //! without an owner.
 
 mod lookup_table;
+mod sysctls;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,6 @@ use super::desired::{Desired, ServiceInfo, members};
 use super::paths::Paths;
 use super::{Observed, summary};
 use crate::config::{Config, Interface, Name, VirtualService};
-use crate::kernel::sysctl::{Sysctl, Value};
 use crate::kernel::{
     ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, Routes, is_path_check,
 };
@@ -237,15 +237,10 @@ pub(super) fn changes(
         }
     }
 
-    let set = |(sysctl, value): (&Sysctl, &Value)| {
-        let is_different = observed.sysctls.get(sysctl).is_some_and(|current| current != value);
-        is_different.then(|| KernelChange::Sysctl(sysctl.clone(), value.clone()))
-    };
-    let needed = desired.sysctls.iter().filter_map(set);
-    let unneeded = state.sysctls.iter().filter(|(sysctl, _)| !desired.sysctls.contains_key(sysctl));
+    let needed = sysctls::changes(&desired.sysctls, &observed.sysctls).into_iter();
     // Connections that drain need them.
     let is_draining = matches!(target, Cow::Owned(_));
-    let restored = unneeded.filter(|_| !is_draining).filter_map(set);
+    let restored = sysctls::restoration(state, desired, observed).into_iter().filter(|_| !is_draining);
     // Without the first address of a network, the kernel gives the next one its place. So that comes last.
     let is_first = |address: &InterfaceAddress| !observed.secondary.contains(address);
     let mut removed: Vec<_> = removed_addresses(desired, state, observed).into_iter().collect();
@@ -332,10 +327,6 @@ pub(super) fn undo(
 
     let added = after.addresses.difference(&before.addresses).filter(is_touched);
     let removed = before.addresses.difference(&after.addresses).filter(is_touched);
-    let sysctls = before
-        .sysctls
-        .iter()
-        .filter(|(sysctl, value)| after.sysctls.get(sysctl).is_some_and(|current| current != *value));
     added
         .cloned()
         .map(KernelChange::RemoveAddress)
@@ -345,7 +336,7 @@ pub(super) fn undo(
         .chain(removed.cloned().map(KernelChange::AddAddress))
         .chain(removed_routes.accepted.into_iter().map(KernelChange::AddLocalRoute))
         .chain(removed_routes.advertised.into_iter().map(KernelChange::Advertise))
-        .chain(sysctls.map(|(sysctl, value)| KernelChange::Sysctl(sysctl.clone(), value.clone())))
+        .chain(sysctls::changes(&before.sysctls, &after.sysctls))
         .collect()
 }
 
@@ -415,11 +406,7 @@ pub(super) fn claim(state: &mut State, desired: &Desired, observed: &KernelState
     let added = added_addresses(desired, state, observed);
     state.addresses.extend(added);
     state.cluster_addresses.extend(desired.cluster_addresses.iter().cloned());
-    for (sysctl, value) in &desired.sysctls {
-        if let Some(former) = observed.sysctls.get(sysctl).filter(|former| *former != value) {
-            state.sysctls.entry(sysctl.clone()).or_insert_with(|| former.clone());
-        }
-    }
+    sysctls::claim(state, desired, observed);
 }
 
 /// Gives up the ownership of what is not desired and not in the kernel any more.
@@ -446,10 +433,7 @@ pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelStat
         desired.cluster_addresses.contains(address) || is_left
     });
     state.hash_weights = hash_weights(desired, observed);
-    state.sysctls.retain(|sysctl, former| {
-        desired.sysctls.contains_key(sysctl)
-            || observed.sysctls.get(sysctl).is_some_and(|current| current != former)
-    });
+    sysctls::disown(state, desired, observed);
 }
 
 /// The services of `desired` that the kernel has in another form and that lvsd does not own. To change them would destroy the work of

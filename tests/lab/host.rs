@@ -5,8 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use nix::sys::signal::Signal;
+
 use crate::{
-    director::Director,
+    director::{Director, error_message},
     network::Lab,
     responder::Responder,
     snat::tcpdump::Tcpdump,
@@ -43,6 +45,32 @@ fn nat_enables_forwarding_and_disables_redirects() {
     assert_eq!(sysctls(&host), ["0", "1", "1", "0"]);
     let _director = host.start_director(&web("forward = 'nat'"));
     assert_eq!(sysctls(&host), ["1", "0", "0", "0"]);
+}
+
+#[test]
+fn the_end_of_forwarding_restores_what_the_kernel_has_overwritten() {
+    const NAMES: [&str; 3] =
+        ["ipv4/conf/all/accept_redirects", "ipv4/conf/eth0/forwarding", "ipv6/conf/eth0/forwarding"];
+    let nat = web("forward = 'nat'");
+    let nat6 = nat.replace("'web'", "'web6'").replace("192.168.71.101", "fd00:71::101");
+    for (values, command) in
+        [(["0", "1", "1"], "release"), (["0", "1", "1"], "reload"), (["1", "0", "0"], "release")]
+    {
+        let host = StandaloneDirector::new();
+        NAMES.iter().zip(values).for_each(|(name, value)| host.node.set_sysctl(name, value));
+        let mut director = host.start_director("");
+        let refused = director.reload(&config(&format!("{nat}{nat6}scheduler = 'twos'")));
+        assert!(error_message(&refused).contains("undone"));
+        assert_eq!(NAMES.map(|name| host.sysctl(name)), values, "undone");
+        assert!(director.reload(&config(&format!("{nat}{nat6}"))).status.success());
+        assert_eq!(NAMES.map(|name| host.sysctl(name)), ["0", "1", "1"]);
+        director.stop(Signal::SIGKILL);
+        director.start_again();
+        director.write(&config(""));
+        assert!(director.lvsd([command]).status.success());
+        until("forwarding is off", || sysctls(&host) == ["0", "1", "1", "0"]);
+        assert_eq!(NAMES.map(|name| host.sysctl(name)), values, "{command}");
+    }
 }
 
 #[test]

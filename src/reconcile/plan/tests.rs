@@ -10,6 +10,7 @@ use super::*;
 use crate::config::Interface;
 use crate::kernel::Link;
 use crate::kernel::fake::make_change;
+use crate::kernel::sysctl::{Sysctl, Value};
 use crate::reconcile::desired::ServiceInfo;
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,0 +1,54 @@
+//! Sets sysctls, and restores their former values, also of those that the kernel [overwrites](Sysctl::overwritten_by) meanwhile.
+
+use std::collections::BTreeMap;
+
+use crate::kernel::sysctl::{Sysctl, Value};
+use crate::kernel::{KernelChange, KernelState};
+use crate::reconcile::desired::Desired;
+use crate::state::State;
+
+type Values = BTreeMap<Sysctl, Value>;
+
+fn differs(sysctl: &Sysctl, one: &Values, other: &Values) -> bool {
+    one.get(sysctl).zip(other.get(sysctl)).is_some_and(|(one, other)| one != other)
+}
+
+/// Whether a sysctl must be written on the way from `current` to `wanted`.
+fn is_due(sysctl: &Sysctl, wanted: &Values, current: &Values) -> bool {
+    let is_overwritten = sysctl.overwritten_by().is_some_and(|it| differs(&it, wanted, current));
+    differs(sysctl, wanted, current) || is_overwritten && current.contains_key(sysctl)
+}
+
+/// The changes that lead from `current` to `wanted`. A sysctl comes after the one that overwrites it.
+pub(super) fn changes(wanted: &Values, current: &Values) -> Vec<KernelChange> {
+    let changed = wanted.iter().filter(|(sysctl, _)| is_due(sysctl, wanted, current));
+    changed.map(|(sysctl, value)| KernelChange::Sysctl(sysctl.clone(), value.clone())).collect()
+}
+
+/// The changes for the sysctls that lvsd does not need any more.
+pub(super) fn restoration(state: &State, desired: &Desired, observed: &KernelState) -> Vec<KernelChange> {
+    let mut unneeded = state.sysctls.clone();
+    unneeded.retain(|sysctl, _| !is_needed(sysctl, desired));
+    changes(&unneeded, &observed.sysctls)
+}
+
+/// Notes the values that are about to be changed.
+pub(super) fn claim(state: &mut State, desired: &Desired, observed: &KernelState) {
+    let is_new =
+        |it: &Sysctl| !state.sysctls.contains_key(it) && differs(it, &desired.sysctls, &observed.sysctls);
+    let mut former = observed.sysctls.clone();
+    former.retain(|sysctl, _| is_new(sysctl.overwritten_by().as_ref().unwrap_or(sysctl)));
+    state.sysctls.append(&mut former);
+}
+
+/// Forgets the values that are restored.
+pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelState) {
+    let former = state.sysctls.clone();
+    state
+        .sysctls
+        .retain(|sysctl, _| is_needed(sysctl, desired) || is_due(sysctl, &former, &observed.sysctls));
+}
+
+fn is_needed(sysctl: &Sysctl, desired: &Desired) -> bool {
+    desired.sysctls.contains_key(sysctl.overwritten_by().as_ref().unwrap_or(sysctl))
+}
