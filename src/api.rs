@@ -33,7 +33,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cib::Xml;
-use crate::config::{Config, MAX_BYTES};
+use crate::config::MAX_BYTES;
 use crate::director::{MoveTarget, Preview, Refusal, Request};
 use crate::tls::Certificate;
 
@@ -299,9 +299,8 @@ async fn plan(
     Query(PlanQuery { file }): Query<PlanQuery>,
     text: Bytes,
 ) -> Result<Json<Planned>, Failure> {
-    let config = Config::parse(&file, &text).map_err(|report| refused(report.to_string()))?;
-    let config = Box::new(config);
-    let Preview { changes, summary } = control.request(|reply| Request::Plan { config, reply }).await?;
+    let Preview { changes, summary } =
+        control.request(|reply| Request::Plan { path: file, text: text.into(), reply }).await?;
     Ok(Json(Planned { done: true, message: summary, changes }))
 }
 

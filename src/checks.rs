@@ -17,7 +17,7 @@ use crate::config::Config;
 use crate::health::{HealthTracker, Key, PathMonitors, targets};
 use crate::kernel::KernelState;
 use crate::liveness::{Component, IDLE_REPORT_INTERVAL, Liveness};
-use crate::state::{Store, StoreError};
+use crate::state::Store;
 
 /// The maximum number of concurrent checks if this process may open enough files.
 const MAX_CHECKS: u64 = 16_000;
@@ -150,10 +150,12 @@ impl Checks {
     }
 
     /// Saves health for the next daemon.
-    pub fn save(&mut self, health: &HealthTracker, store: &Store) -> Result<(), StoreError> {
+    pub fn save(&mut self, health: &HealthTracker, store: &Store) {
         (self.saved_at, self.changed) = (Instant::now(), false);
         let saved = health.to_saved();
-        if saved.up.is_empty() { Ok(()) } else { store.save_health(&saved) }
+        if !saved.up.is_empty() {
+            store.save_health(&saved);
+        }
     }
 }
 

@@ -139,7 +139,8 @@ fn the_state_of_a_release_is_read_and_kept() {
         let store = Store::open(directory.path()).unwrap();
         let Found::State(state) = store.load().unwrap() else { panic!("no state") };
         assert!(!state.overrides.is_empty());
-        store.save(&state).unwrap();
+        store.save(&state);
+        store.flush(std::time::Duration::from_secs(60)).unwrap();
         let lost: Vec<_> = frozen.difference(&values(&read(), "")).cloned().collect();
         assert_eq!(lost, [""; 0]);
         if let Ok(history) = fs::read(directory.path().join("history")) {

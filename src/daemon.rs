@@ -128,8 +128,8 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
         drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, tasks.join_all()).await);
         Ok::<_, anyhow::Error>(director)
     })?;
-    // Nobody can send requests any more, which also ends the director.
-    drop(runtime);
+    // Nobody can send requests any more, which also ends the director. Threads that wait for a disk are left behind.
+    runtime.shutdown_background();
     join(director)
 }
 
@@ -253,8 +253,14 @@ async fn start_director(
         drop(ready.send(director.status()));
         director.run(requests).await
     };
+    let until_end = move || {
+        let result = runtime.block_on(run);
+        // Its threads may wait for a disk.
+        runtime.shutdown_background();
+        result
+    };
     let thread = thread::Builder::new().name("director".into());
-    let thread = thread.spawn(move || runtime.block_on(run)).context("start the thread of the director")?;
+    let thread = thread.spawn(until_end).context("start the thread of the director")?;
     let Ok(status) = status.await else {
         join(thread)?;
         bail!("the director ended at its start");

@@ -7,6 +7,7 @@ mod cluster;
 mod discovery;
 mod doctor;
 mod health;
+mod loading;
 mod overrides;
 mod paths;
 mod plan;
@@ -14,6 +15,7 @@ mod reload;
 mod request;
 mod routes;
 mod status;
+mod storage;
 pub(crate) mod vip_programs;
 
 use std::ops::ControlFlow;
@@ -53,6 +55,7 @@ pub use request::{MoveTarget, Refusal, Request};
 
 use cluster::{ClusterMember, NextEvent};
 use discovery::RejectedLookups;
+use loading::{Job, Jobs, Step};
 use vip_programs::VipPrograms;
 
 /// What a director is made of.
@@ -76,6 +79,7 @@ enum Wakeup {
     Request(Request),
     Health(Vec<HealthChange<Key>>),
     Lookup(Lookup),
+    Loading(Job, Step),
     /// `None` if the cluster thread has ended.
     Cluster(Option<NextEvent>),
     Nat(NatEvent),
@@ -93,6 +97,7 @@ pub struct Director {
     file: ActiveConfig,
     /// When and why the latest version of the file was rejected.
     rejected: Option<(Timestamp, String)>,
+    jobs: Jobs,
     discovery: Discovery,
     rejected_lookups: RejectedLookups,
     /// Those of this director and of its cluster that have not ended.
@@ -114,6 +119,8 @@ pub struct Director {
     /// What the status shows of the kernel.
     shown: (Weak<KernelState>, Weak<Counters>),
     store: Arc<Store>,
+    /// Those of `store` for which there is an event.
+    failing_files: Vec<&'static str>,
     events: Events,
     liveness: Liveness,
     node: String,
@@ -124,14 +131,16 @@ impl Director {
     /// Puts `config` into force. If that fails, the kernel is left as it was.
     pub async fn start(config: Config, parts: DirectorParts) -> Result<Self, Refusal> {
         let mut director = Self::new(parts)?;
-        let config = director.for_this_node(config);
+        let is_witness = director.cluster.as_ref().is_some_and(|member| member.handle.witness);
+        let config = if is_witness { config.for_witness() } else { config };
         let is_known =
             |ids: &[ServiceId], endpoint| director.reconciler.state().has_realserver(ids, endpoint);
         director.health.restore(&director.store.health(), &config, is_known, Instant::now());
         if let Some(member) = &mut director.cluster {
             member.read_overrides();
         }
-        director.replace_config(config, false, Cause::Start).await?;
+        let warnings = config.warnings();
+        director.replace_config(config, warnings, false, Cause::Start).await?;
         director.reconciler.watch(director.liveness.clone())?;
         if let Some(member) = &mut director.cluster {
             member.start(&director.config);
@@ -151,6 +160,7 @@ impl Director {
             config: Config::default(),
             file: unknown.config.clone(),
             rejected: None,
+            jobs: Jobs::default(),
             discovery: Discovery::default(),
             rejected_lookups: RejectedLookups::new(),
             overrides: Overrides::default(),
@@ -168,6 +178,7 @@ impl Director {
             problem_starts: ProblemStarts::default(),
             shown: Default::default(),
             store,
+            failing_files: Vec::new(),
             events,
             liveness,
             node,
@@ -190,6 +201,7 @@ impl Director {
             self.update_routes();
             self.report_readiness();
             self.report_expired();
+            self.report_storage();
             // The time of the work and that of the wait must not add up.
             self.liveness.report(Component::Director);
             let wakeup = self.wait(&mut requests).await;
@@ -201,7 +213,8 @@ impl Director {
                     }
                 }
                 Wakeup::Health(changes) => self.on_health_changes(&changes),
-                Wakeup::Lookup(lookup) => Box::pin(self.on_lookup(lookup)).await,
+                Wakeup::Lookup(lookup) => self.on_lookup(lookup),
+                Wakeup::Loading(job, step) => Box::pin(self.on_step(job, step)).await,
                 Wakeup::Cluster(Some(NextEvent::Cluster(event))) => self.on_cluster_event(event),
                 Wakeup::Cluster(Some(NextEvent::ChecksRenewed)) => self.on_checks_renewed(),
                 Wakeup::Cluster(Some(NextEvent::Override(command))) => self.finish_override(*command),
@@ -227,7 +240,9 @@ impl Director {
             // Without anybody who could send requests, there is nothing left to do.
             request = requests.recv() => Wakeup::Request(request.unwrap_or(Request::Stop)),
             changes = self.checks.changes.recv() => changes.map_or(Wakeup::ThreadEnd("checks"), Wakeup::Health),
-            lookup = self.discovery.next() => Wakeup::Lookup(lookup),
+            // A job may change what a result is compared with.
+            lookup = self.discovery.next(), if self.jobs.is_idle() => Wakeup::Lookup(lookup),
+            (job, step) = self.jobs.next() => Wakeup::Loading(job, step),
             event = cluster::next_event(&mut self.cluster) => Wakeup::Cluster(event),
             diagnosis = doctor::end(&mut self.examination) => Wakeup::Examined(diagnosis),
             () = recovery_change => Wakeup::Update,
@@ -304,6 +319,7 @@ impl Director {
     /// Gives all VIPs to other directors. Everything else stays in the kernel for the next start.
     async fn hand_over(&mut self) {
         self.save_health();
+        self.reconciler.discard_plan();
         self.leave(false).await;
         if let Err(error) = self.reconciler.forget_cluster_addresses() {
             tracing::warn!(%error, "the next start removes the addresses of the cluster's vips again");

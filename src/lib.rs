@@ -2,6 +2,7 @@
 
 pub mod alert;
 pub mod api;
+mod background;
 pub mod checks;
 pub mod cib;
 #[cfg(feature = "cli")]

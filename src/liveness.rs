@@ -1,10 +1,9 @@
-//! Detects components that make no progress, and reports to systemd's watchdog as long as there are none.
+//! Detects components that make no progress, and reports to systemd's watchdog unless a restart can help.
 
-use std::io;
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
-use std::thread;
 use std::time::Duration;
+use std::{fs, io, thread};
 
 /// How often a component reports if it has nothing else to do.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,13 +93,26 @@ fn watch(shared: &Weak<Shared>) {
                 _ => {}
             }
         }
-        if hung == 0 {
+        if !needs_restart(hung, waits_for_disk) {
             // Fails only if there is no service manager.
             let _ = sd_notify::notify(&[sd_notify::NotifyState::Watchdog]);
         }
         drop(shared);
         thread::sleep(INTERVAL);
     }
+}
+
+/// A process cannot end while a thread waits for a disk, and the next one would need that disk. Meanwhile, the heartbeats of this one
+/// keep the VIPs of the whole cluster alive.
+fn needs_restart(hung: u8, waits_for_disk: impl FnOnce() -> bool) -> bool {
+    hung & 1 << Component::Cluster as u8 != 0 || hung != 0 && !waits_for_disk()
+}
+
+/// Whether a thread of this process is in uninterruptible sleep.
+fn waits_for_disk() -> bool {
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("status")).ok());
+    states.any(|status| status.contains("\nState:\tD"))
 }
 
 /// For how many checks each component has not reported. Counting checks instead of time makes no mistakes after the whole process
@@ -127,6 +139,21 @@ impl Silences {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_disk_that_hangs_causes_no_restart_while_heartbeats_are_sent() {
+        let [director, cluster] = [Component::Director, Component::Cluster].map(|it| 1 << it as u8);
+        // (hung components, whether a thread waits for a disk, restart)
+        let table = [
+            (0, false, false),
+            (director, false, true),
+            (director, true, false),
+            (director | cluster, true, true),
+        ];
+        for (hung, waits, expected) in table {
+            assert_eq!(needs_restart(hung, || waits), expected, "{hung:#b}, {waits}");
+        }
+    }
 
     #[test]
     fn a_component_hangs_after_ten_checks_without_a_report() {

@@ -68,6 +68,8 @@ pub struct Reconciler {
     events: Events,
     /// What lvsd owns, as in the state file.
     state: State,
+    /// What the file has instead, while a reload waits for the disk.
+    planned: Option<State>,
     desired: Desired,
     /// The NAT rules of the configuration. `None` before the first one.
     rules: Option<RuleSet>,
@@ -127,7 +129,7 @@ impl Reconciler {
             Found::Nothing => State::default(),
             Found::Damaged(aside) => {
                 let what = format!(
-                    "damaged, moved to {}; lvsd no longer owns what it created before",
+                    "damaged, kept as {}; lvsd no longer owns what it created before",
                     aside.display()
                 );
                 events.record(Kind::StateError, "state", what, Cause::Start);
@@ -140,6 +142,7 @@ impl Reconciler {
             store,
             events,
             state,
+            planned: None,
             desired: Desired::default(),
             rules: None,
             paths: Paths::default(),
@@ -248,19 +251,19 @@ impl Reconciler {
     }
 
     /// Saves whether this director, which has no cluster, is in standby.
-    pub fn set_standby(&mut self, standby: bool) -> Result<(), StoreError> {
-        self.save(State { standby, ..self.state.clone() })
+    pub fn set_standby(&mut self, standby: bool) {
+        self.save(State { standby, ..self.state.clone() });
     }
 
     /// Saves the overrides of this director.
-    pub fn set_overrides(&mut self, overrides: Overrides) -> Result<(), StoreError> {
-        self.save(State { overrides, ..self.state.clone() })
+    pub fn set_overrides(&mut self, overrides: Overrides) {
+        self.save(State { overrides, ..self.state.clone() });
     }
 
     /// See [`State::cluster_format_level`].
     pub fn set_cluster_format_level(&mut self, level: u8) {
         if level != self.state.cluster_format_level {
-            self.save_or_report(State { cluster_format_level: level, ..self.state.clone() }, Cause::Start);
+            self.save(State { cluster_format_level: level, ..self.state.clone() });
         }
     }
 
@@ -430,7 +433,7 @@ impl Reconciler {
         plan::drain(&mut state, &self.desired, &observed, BootTime::now(), false);
         if state != self.state {
             self.report_started_drains(&state, cause);
-            self.save_or_report(state, cause);
+            self.save(state);
         }
         let mut failures = Vec::new();
         for round in 0..ATTEMPTS {
@@ -440,7 +443,7 @@ impl Reconciler {
             }
             let mut state = self.state.clone();
             plan::claim(&mut state, &self.desired, &observed);
-            self.save_or_report(state, cause);
+            self.save(state);
             // The check of a drain, or the second round, can be the first to see a change by others.
             if round > 0 || matches!(cause, Cause::Drift | Cause::Drain) {
                 self.report_drift(&changes, &observed);
@@ -454,7 +457,7 @@ impl Reconciler {
                 // The kernel does not report these weights, so the next round could not see that they are set.
                 let mut state = self.state.clone();
                 state.hash_weights = plan::hash_weights(&self.desired, &observed);
-                self.save_or_report(state, cause);
+                self.save(state);
             }
             self.announce_changes(&changes);
         }
@@ -482,7 +485,7 @@ impl Reconciler {
         let mut state = self.state.clone();
         plan::disown(&mut state, &self.desired, &observed);
         self.report_ended_drains(&state);
-        self.save_or_report(state, cause);
+        self.save(state);
         self.report_foreign(&observed, cause);
         self.report_interfaces(&observed, cause);
         self.report_conflicts(&observed, cause);
@@ -523,23 +526,12 @@ impl Reconciler {
         services.filter(|(_, service)| !service.draining.is_empty()).map(|(id, _)| *id)
     }
 
-    /// Writes a state if it differs from the current one.
-    fn write(&self, state: &State) -> Result<(), StoreError> {
-        if *state == self.state { Ok(()) } else { self.store.save(state) }
-    }
-
-    fn save(&mut self, state: State) -> Result<(), StoreError> {
-        self.write(&state)?;
-        self.state = state;
-        Ok(())
-    }
-
-    /// Uses the state even if it cannot be written.
-    fn save_or_report(&mut self, state: State, cause: Cause) {
-        if let Err(error) = self.write(&state) {
-            self.events.record(Kind::StateError, "state", error.to_string(), cause);
+    /// Uses a state, and saves it if it is new.
+    fn save(&mut self, state: State) {
+        if state != self.state {
+            self.store.save(&state);
+            (self.state, self.planned) = (state, None);
         }
-        self.state = state;
     }
 
     fn announce_changes(&mut self, changes: &[KernelChange]) {

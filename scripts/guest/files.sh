@@ -2,8 +2,8 @@
 # machine.
 
 # The Debian packages that packet tests use. Their dependencies are added.
-TEST_PACKAGES="bird2 busybox-static curl frr ipvsadm iproute2 iputils-arping iputils-ping keepalived kmod ldirectord mon nftables nginx-light
-    openssl procps systemd tcpdump util-linux"
+TEST_PACKAGES="bird2 busybox-static curl e2fsprogs frr ipvsadm iproute2 iputils-arping iputils-ping keepalived kmod ldirectord libnss-systemd
+    mon mount nftables nginx-light openssl procps systemd tcpdump util-linux"
 
 # package_files: lists the files of these packages.
 package_files() {
@@ -23,6 +23,7 @@ package_files() {
 test_files() {
     package_files
     find "$MODULES" -type f | grep -vE '/kernel/(arch|fs|sound|drivers/([^n]|n[^e]|net/.*/)|net/(bluetooth|mac80211|sunrpc|wireless))'
+    find "$MODULES" -name loop.ko
     git ls-files --cached --others --exclude-standard | sed "s,^,$PWD/,"
     find "$PWD"/target/lab "$PWD"/target/samples/{keepalived,ldirectord,mon}
     jq -r '."rust-binaries"[] | select(."binary-name" | IN("lab", "kernel", "lvsd")) | ."binary-path"' target/lab/binaries.json

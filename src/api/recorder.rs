@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinSet, spawn_blocking};
 
 use super::status::StatusApi;
 use crate::director::Request;
@@ -37,6 +37,8 @@ impl StatusApi {
         let (mut last_step, mut last_event) = (None, 0);
         let (mut last_save, mut saved_status) = (Instant::now(), None);
         let mut has_error = false;
+        // The steps must go on while the disk hangs: they also send the summaries to the other directors.
+        let mut saving = JoinSet::new();
         let mut is_ending = false;
         while !is_ending {
             let events = self.events.since(last_event);
@@ -46,26 +48,33 @@ impl StatusApi {
                 () = &mut end => is_ending = true,
                 () = tokio::time::sleep(until_next_step(Timestamp::now())) => {}
             }
+            let saved = if is_ending { saving.join_next().await } else { saving.try_join_next() };
+            has_error = saved.and_then(Result::ok).unwrap_or(has_error);
             let status = last_step.as_ref().map(|(number, _)| *number);
             let interval =
                 if status == saved_status && !has_error { IDLE_SAVE_INTERVAL } else { SAVE_INTERVAL };
-            if !is_ending && last_save.elapsed() < interval {
+            if !is_ending && (last_save.elapsed() < interval || !saving.is_empty()) {
                 continue;
             }
             (last_save, saved_status) = (Instant::now(), status);
-            let (history, file) = (self.history.clone(), path.clone());
-            let saved = spawn_blocking(move || {
-                let bytes = history.read().encode();
-                write_atomically(&file, &bytes)
-            });
-            let error = saved.await.unwrap_or_else(|error| Err(error.into())).err();
-            if let Some(error) = error.as_ref().filter(|_| !has_error) {
-                let what =
-                    format!("cannot write {}: {error}; its charts end with the daemon", path.display());
-                self.events.record(Kind::StateError, CAUSE, what, CAUSE);
-            }
-            has_error = error.is_some();
+            saving.spawn(self.clone().save_history(path.clone(), has_error));
         }
+        saving.join_all().await;
+    }
+
+    /// Returns whether it has failed, which is an event unless the last attempt has failed, too.
+    async fn save_history(self, path: PathBuf, had_error: bool) -> bool {
+        let (history, file) = (self.history.clone(), path.clone());
+        let saved = spawn_blocking(move || {
+            let bytes = history.read().encode();
+            write_atomically(&file, &bytes)
+        });
+        let error = saved.await.unwrap_or_else(|error| Err(error.into())).err();
+        if let Some(error) = error.as_ref().filter(|_| !had_error) {
+            let what = format!("cannot write {}: {error}; its charts end with the daemon", path.display());
+            self.events.record(Kind::StateError, CAUSE, what, CAUSE);
+        }
+        error.is_some()
     }
 
     /// Records the status, and returns its number and values. An idle director need not build one: the `last` values are repeated.

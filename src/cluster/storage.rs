@@ -17,9 +17,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SendError, Sender};
-use std::time::Duration;
-use std::{fs, io, thread};
+use std::sync::mpsc::{self, Receiver};
+use std::{fs, io};
 
 use failover::Term;
 use failover::cib::{Cib, Document, DocumentId, MAX_BYTES};
@@ -28,7 +27,8 @@ use sha2::{Digest, Sha256};
 
 use self::hard_state::HardStateFile;
 use super::os::{self, Waker};
-use crate::state::write_atomically;
+use crate::background;
+use crate::state::{is_disk_failure, write_atomically};
 use crate::status::format::hex;
 
 const HARD_STATE: &str = "vote.json";
@@ -37,8 +37,6 @@ const COMMITTED: &str = "cib-committed.toml";
 
 /// The header of a stored document is never longer.
 const MAX_HEADER_BYTES: u64 = 4096;
-/// The time between two attempts to write to a disk that returns errors.
-const RETRY: Duration = Duration::from_secs(1);
 
 /// The committed document in a state directory, without locking it. Empty if it cannot be read.
 #[must_use]
@@ -93,11 +91,15 @@ impl Storage {
         let (mut file, hard_state) = HardStateFile::open(directory.join(HARD_STATE), identity.clone());
         let recovered = Recovered { hard_state, documents, rejected };
 
-        let hard_state =
-            Writer::start("votes", waker, move |hard_state: &HardState| file.write(*hard_state))?;
+        let hard_state = Writer::start("votes", waker, move || {
+            file.reserve();
+            move |hard_state: &HardState| file.write(*hard_state)
+        })?;
         let document_writer = |thread, file| {
             let (path, owner) = (directory.join(file), identity.clone());
-            Writer::start(thread, waker, move |document: &Document| write_document(&path, &owner, document))
+            Writer::start(thread, waker, || {
+                move |document: &Document| write_document(&path, &owner, document)
+            })
         };
         let accepted = document_writer("accepted", ACCEPTED)?;
         let committed = document_writer("committed", COMMITTED)?;
@@ -141,67 +143,42 @@ impl Storage {
     }
 }
 
-/// A thread that stores values of which each replaces the one before, so that it writes only the latest in its queue.
+/// Writes a file, and tells the cluster thread the results.
 #[derive(Debug)]
 pub(super) struct Writer<T> {
-    queue: Sender<T>,
+    thread: background::Writer<T>,
     /// Receives each value that is on disk. When writing begins to fail, it receives the error once.
     written: Receiver<io::Result<T>>,
 }
 
-impl<T: Send + 'static> Writer<T> {
-    fn start(
+impl<T: Clone + Send + 'static> Writer<T> {
+    /// `open` runs in the thread, and returns the function that writes.
+    fn start<W: FnMut(&T) -> io::Result<()>>(
         name: &str,
         waker: &Waker,
-        mut write: impl FnMut(&T) -> io::Result<()> + Send + 'static,
+        open: impl FnOnce() -> W + Send + 'static,
     ) -> io::Result<Self> {
-        let (queue, values) = mpsc::channel();
         let (results, written) = mpsc::channel();
         let waker = waker.clone();
-        thread::Builder::new().name(name.into()).spawn(move || {
+        let thread = background::Writer::start(name, move || {
             // The cluster waits for these writes. If this is not permitted, the cluster thread reports it for itself.
             let _ = os::raise_priority();
-            let report = |result| {
-                let sent = results.send(result);
-                waker.wake();
-                sent
-            };
-            while let Ok(first) = values.recv() {
-                let value = values.try_iter().last().unwrap_or(first);
-                if write_with_retries(value, &values, &mut write, report).is_none() {
-                    return;
+            let (mut write, mut has_failed) = (open(), false);
+            move |value: &T| {
+                let result = write(value).map(|()| value.clone());
+                let is_reported = std::mem::replace(&mut has_failed, result.is_err());
+                if !(is_reported && has_failed) {
+                    drop(results.send(result));
+                    waker.wake();
                 }
+                !has_failed
             }
         })?;
-        Ok(Self { queue, written })
+        Ok(Self { thread, written })
     }
 
     pub(super) fn write(&self, value: T) {
-        // The thread runs as long as `queue` exists.
-        let _ = self.queue.send(value);
-    }
-}
-
-/// Tries to write the latest value until that succeeds. Returns `None` once the [`Writer`] is dropped.
-fn write_with_retries<T>(
-    mut value: T,
-    values: &Receiver<T>,
-    write: &mut impl FnMut(&T) -> io::Result<()>,
-    report: impl Fn(io::Result<T>) -> Result<(), SendError<io::Result<T>>>,
-) -> Option<()> {
-    let mut failed = false;
-    loop {
-        match write(&value) {
-            Ok(()) => return report(Ok(value)).ok(),
-            Err(error) if !failed => report(Err(error)).ok()?,
-            Err(_) => {}
-        }
-        failed = true;
-        match values.recv_timeout(RETRY) {
-            Ok(newer) => value = values.try_iter().last().unwrap_or(newer),
-            Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return None,
-        }
+        self.thread.write(value);
     }
 }
 
@@ -272,8 +249,12 @@ fn write_document(path: &Path, identity: &Identity, document: &Document) -> io::
 fn set_aside(path: &Path, reason: &str, rejected: &mut Vec<String>) -> io::Result<()> {
     let mut aside = path.as_os_str().to_owned();
     aside.push(".refused");
-    fs::rename(path, &aside)?;
-    rejected.push(format!("{}: {reason}; moved to {}", path.display(), Path::new(&aside).display()));
+    let outcome = match fs::rename(path, &aside) {
+        Ok(()) => format!("moved to {}", Path::new(&aside).display()),
+        Err(error) if is_disk_failure(&error) => format!("ignored, and not moved: {error}"),
+        Err(error) => return Err(error),
+    };
+    rejected.push(format!("{}: {reason}; {outcome}", path.display()));
     Ok(())
 }
 

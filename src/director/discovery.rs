@@ -1,17 +1,14 @@
 //! Applies the realservers that were found in DNS or in files.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{Director, Refusal};
-use crate::config::{Config, Discovered, Server, Source};
-use crate::discovery::{Lookup, look_up_all};
+use super::Director;
+use super::loading::Job;
+use crate::config::{Discovered, Server, Source};
+use crate::discovery::Lookup;
 use crate::events::{Cause, Kind};
-
-/// How long a reload waits for the realservers of new sources. The director does nothing else in the meantime.
-const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A result that was not applied, so that the realservers of its source stay as they are.
 #[derive(Debug)]
@@ -48,7 +45,7 @@ fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
 
 impl Director {
     /// Uses the realservers of a source if there are not many fewer than before.
-    pub(super) async fn on_lookup(&mut self, (source, result): Lookup) {
+    pub(super) fn on_lookup(&mut self, (source, result): Lookup) {
         let Some(current) = self.config.discovered.get(&source) else {
             // A reload has removed it.
             return;
@@ -57,13 +54,15 @@ impl Director {
             Ok(servers) if servers == *current => None,
             Ok(servers) => match check_loss(current, &servers) {
                 Err(why) => Some((why, Some(servers))),
-                Ok(()) => match self.apply_discovered(source.clone(), servers).await {
-                    Ok(_) => None,
-                    Err(refusal) => Some((refusal.headline(), None)),
-                },
+                Ok(()) => return self.load(Job::Discovery { source, servers }),
             },
             Err(why) => Some((why, None)),
         };
+        self.set_rejection(source, rejection);
+    }
+
+    /// Notes why the latest result of a source is not used, with the realservers if a reload accepts them.
+    pub(super) fn set_rejection(&mut self, source: Source, rejection: Option<(String, Option<Vec<Server>>)>) {
         let Some((why, servers)) = rejection else {
             self.rejected_lookups.remove(&source);
             return;
@@ -76,28 +75,11 @@ impl Director {
         self.rejected_lookups.insert(source, RejectedLookup { why, since, servers });
     }
 
-    async fn apply_discovered(&mut self, source: Source, servers: Vec<Server>) -> Result<String, Refusal> {
-        let mut discovered = self.config.discovered.clone();
-        discovered.insert(source, servers);
-        let config = self.config.with_discovered(&discovered).map_err(Refusal::File)?;
-        self.reload_config(config, false, Cause::Discovery).await
-    }
-
-    /// Adds realservers to a new configuration. Looks up only the sources that the active configuration does not have.
-    pub(super) fn discover(&self, config: Config) -> Result<Config, Refusal> {
-        if config.discovered.is_empty() || self.config.is_witness {
-            return Ok(config);
-        }
-        let mut known: Discovered = self.config.discovered.clone();
+    /// The realservers that a reload takes for the sources of the active configuration.
+    pub(super) fn accepted_lookups(&self) -> Discovered {
         let rejected = self.rejected_lookups.iter();
-        known.extend(rejected.filter_map(|(source, lookup)| Some((source.clone(), lookup.servers.clone()?))));
-        let new = config.discovered.keys().filter(|source| !known.contains_key(source));
-        for (source, result) in look_up_all(new, TIMEOUT) {
-            match result {
-                Ok(servers) => drop(known.insert(source, servers)),
-                Err(why) => return Err(Refusal::Undiscovered { from: source, why }),
-            }
-        }
-        config.with_discovered(&known).map_err(Refusal::File)
+        let accepted =
+            rejected.filter_map(|(source, lookup)| Some((source.clone(), lookup.servers.clone()?)));
+        self.config.discovered.clone().into_iter().chain(accepted).collect()
     }
 }

@@ -64,9 +64,7 @@ impl Director {
 
     /// Saves health for the next daemon.
     pub(super) fn save_health(&mut self) {
-        if let Err(error) = self.checks.save(&self.health, &self.store) {
-            self.events.record(Kind::StateError, "verdicts", error.to_string(), Cause::Check);
-        }
+        self.checks.save(&self.health, &self.store);
     }
 
     /// `before` has the former state of each realserver, and since when it had it.

@@ -113,25 +113,29 @@ impl Director {
     /// Answers a command. What the cluster has not stored applies to this director.
     pub(super) fn finish_override(&mut self, SharedCommand { accepted, result }: SharedCommand) {
         let Accepted { new, effect, reply } = accepted;
-        let scope = match result {
-            Ok(late) if late.is_empty() => Ok("on all directors".to_owned()),
-            Ok(late) => Ok(format!("on all directors; not yet confirmed by {}", late.join(", "))),
-            Err(Unshared::Full) => Err(Refusal::TooManyOverrides),
-            Err(why) => self.set_locally(&new).map(|()| why.to_string()),
+        let scope = match &result {
+            Ok(late) if late.is_empty() => "on all directors".to_owned(),
+            Ok(late) => format!("on all directors; not yet confirmed by {}", late.join(", ")),
+            Err(Unshared::Full) => return drop(reply.send(Err(Refusal::TooManyOverrides))),
+            Err(why) => {
+                self.set_locally(&new);
+                why.to_string()
+            }
         };
         let object =
             new.service.as_ref().map(|service| format!("{service}/")).unwrap_or_default() + &new.realserver;
-        let message = scope.map(|scope| {
-            let what = format!("{effect}; {scope}");
-            self.events.record(Kind::OperatorCommand, object.clone(), what.clone(), Cause::Operator);
-            format!("{object}: {what}")
-        });
+        let what = format!("{effect}; {scope}");
+        let message = format!("{object}: {what}");
+        self.events.record(Kind::OperatorCommand, object, what, Cause::Operator);
         self.follow_cluster_overrides();
         self.apply_overrides();
-        drop(reply.send(message));
+        match result {
+            Ok(_) => drop(reply.send(Ok(message))),
+            Err(_) => self.reply_when_saved(reply, message),
+        }
     }
 
-    fn set_locally(&mut self, new: &Override) -> Result<(), Refusal> {
+    fn set_locally(&mut self, new: &Override) {
         let mut local = self.reconciler.state().overrides.clone();
         let members = self.config.realservers().filter(|(service, it)| new.applies_to(service, it));
         let members = members.map(|(service, it)| (service.name.to_string(), it.name.to_string()));
@@ -141,7 +145,7 @@ impl Director {
         for (service, realserver) in members.chain(omitted).collect::<BTreeSet<_>>() {
             local.set(Override { service: Some(service), realserver, is_local: true, ..new.clone() });
         }
-        Ok(self.reconciler.set_overrides(local)?)
+        self.reconciler.set_overrides(local);
     }
 
     /// The overrides of the cluster.
@@ -178,9 +182,7 @@ impl Director {
         let mut local = self.reconciler.state().overrides.clone();
         local.tidy(&shared, &self.config, now);
         let before = std::mem::replace(&mut self.overrides, local.with(&shared, now));
-        if let Err(error) = self.reconciler.set_overrides(local) {
-            self.events.record(Kind::StateError, "state", error.to_string(), Cause::Operator);
-        }
+        self.reconciler.set_overrides(local);
         let effect = |it: InForce<'_>| (it.state(), it.weight());
         let changes =
             self.config.realservers().map(|(service, it)| (service, it, self.overrides.get(service, it)));

@@ -2,46 +2,39 @@
 
 use jiff::Timestamp;
 
+use super::loading::Loaded;
 use super::plan::{Current, Preview, ReloadPlan, check_interfaces, plan};
 use super::{Director, Refusal};
-use crate::cluster;
 use crate::config::Config;
 use crate::events::{Cause, Kind};
 use crate::reconcile::ATTEMPTS;
 use crate::status::ActiveConfig;
 
 impl Director {
-    /// Reads the file again. `cut` ends connections instead of draining them.
-    pub(super) async fn reload(&mut self, cut: bool) -> Result<String, Refusal> {
-        let path = self.config.path.clone();
-        let config = Config::load(&path).map_err(Refusal::File).and_then(|config| self.discover(config));
-        let result = match config {
-            Ok(config) => self.reload_config(config, cut, Cause::Reload).await,
-            Err(refusal) => Err(refusal),
-        };
+    /// Records why the file was refused, or that it is not any more.
+    pub(super) fn report_reload(&mut self, result: &Result<String, Refusal>) {
         self.rejected = result.as_ref().err().map(|refusal| (Timestamp::now(), refusal.headline()));
-        if let Err(refusal) = &result {
-            let (object, what) = (path.display().to_string(), refusal.to_string());
+        if let Err(refusal) = result {
+            let (object, what) = (self.config.path.display().to_string(), refusal.to_string());
             self.events.record(Kind::Refused, object, what, Cause::Reload);
         }
-        result
     }
 
-    pub(super) async fn reload_config(
+    /// `cut` ends connections instead of draining them.
+    pub(super) async fn reload(
         &mut self,
-        config: Config,
+        loaded: Result<Loaded, Refusal>,
         cut: bool,
         cause: Cause,
     ) -> Result<String, Refusal> {
-        let cluster = self.plan_cluster(&config)?;
-        let config = self.for_this_node(config);
+        let Loaded { config, warnings, cluster } = loaded?;
         if let Some(member) = &mut self.cluster
             && self.config.syncs_connections()
             && !config.syncs_connections()
         {
             member.handle.sync.stop().await;
         }
-        let result = self.replace_config(config, cut, cause).await;
+        let result = self.replace_config(config, warnings, cut, cause).await;
         if result.is_err() {
             self.watch_current_sysctls();
             if let Some(member) = &self.cluster {
@@ -54,28 +47,14 @@ impl Director {
     }
 
     /// What a reload with this configuration would change now.
-    pub(super) fn preview(&mut self, config: Config) -> Result<Preview, Refusal> {
-        self.plan_cluster(&config)?;
-        let config = self.for_this_node(self.discover(config)?);
-        let plan = self.plan(&config, false, Cause::Reload);
+    pub(super) fn preview(&mut self, config: &Config) -> Result<Preview, Refusal> {
+        let plan = self.plan(config, false, Cause::Reload);
         self.watch_current_sysctls();
         plan.map(|plan| plan.preview(&self.nat.rules.changes(&plan.kernel.rules)))
     }
 
-    /// Translates a configuration for the cluster thread, unless it needs a restart.
-    fn plan_cluster(&self, config: &Config) -> Result<Option<cluster::Plan>, Refusal> {
-        cluster::Plan::refuse_change(&self.config, config)?;
-        Ok(cluster::Plan::new(config, &self.node)?)
-    }
-
-    /// The part of a configuration that applies to this node.
-    pub(super) fn for_this_node(&self, config: Config) -> Config {
-        let is_witness = self.cluster.as_ref().is_some_and(|member| member.handle.witness);
-        if is_witness { config.for_witness() } else { config }
-    }
-
     /// After a plan, the kernel thread watches the sysctls of the planned configuration.
-    fn watch_current_sysctls(&mut self) {
+    pub(super) fn watch_current_sysctls(&mut self) {
         self.reconciler.on_change(&self.config, self.health.decisions());
     }
 
@@ -83,6 +62,7 @@ impl Director {
     pub(super) async fn replace_config(
         &mut self,
         config: Config,
+        warnings: Vec<String>,
         cut: bool,
         cause: Cause,
     ) -> Result<String, Refusal> {
@@ -100,7 +80,7 @@ impl Director {
             }
         };
         let path = config.path.display().to_string();
-        for warning in config.warnings() {
+        for warning in warnings {
             self.events.record(Kind::Warned, path.clone(), warning, cause);
         }
         if cause == Cause::Reload && config.status != self.config.status {
@@ -112,10 +92,8 @@ impl Director {
         self.events.record(Kind::Applied, path, summary, cause);
         self.report_service_changes(&service_changes, cause);
 
-        if config.discovered != self.config.discovered
-            && let Err(error) = self.store.save_discovered(&config.discovered)
-        {
-            self.events.record(Kind::StateError, "discovered", error.to_string(), cause);
+        if config.discovered != self.config.discovered {
+            self.store.save_discovered(&config.discovered);
         }
         self.discovery.follow(&config.discovered);
         // A reload accepts what was rejected before.

@@ -1,14 +1,17 @@
 //! What the API can request of the director, and why a request fails.
 
 use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::anyhow;
 use tokio::sync::oneshot;
 
 use super::cluster::ClusterMember;
+use super::loading::Job;
 use super::{CibSession, Director, OverrideCommand, Preview};
 use crate::cluster::{EditError, PlanError};
-use crate::config::{Config, Report, Source};
+use crate::config::{Report, Source};
 use crate::kernel::KernelError;
 use crate::reconcile::{ApplyError, ReleaseError};
 use crate::state::StoreError;
@@ -23,9 +26,10 @@ pub enum Request {
         cut: bool,
         reply: Reply,
     },
-    /// Returns what a reload with this configuration would change.
+    /// Returns what a reload with this text of a file would change.
     Plan {
-        config: Box<Config>,
+        path: PathBuf,
+        text: Vec<u8>,
         reply: oneshot::Sender<Result<Preview, Refusal>>,
     },
     /// Examines this director with one service, or with all.
@@ -101,6 +105,8 @@ pub enum MoveTarget {
 pub enum Refusal {
     #[error("{0}")]
     File(Report),
+    #[error("{}, or a file that it names, was not read within {limit:?}: its disk may hang", path.display())]
+    Unread { path: PathBuf, limit: Duration },
     /// The change of the cluster's configuration needs a restart.
     #[error(transparent)]
     Cluster(#[from] PlanError),
@@ -174,12 +180,15 @@ impl Director {
     /// Breaks if the request ends the director.
     pub(super) async fn on_request(&mut self, request: Request) -> ControlFlow<anyhow::Result<()>> {
         match request {
-            Request::Reload { cut, reply } => drop(reply.send(self.reload(cut).await)),
-            Request::Plan { config, reply } => drop(reply.send(self.preview(*config))),
+            Request::Reload { cut, reply } => self.load(Job::Reload { cut, reply }),
+            Request::Plan { path, text, reply } => self.load(Job::Preview { path, text, reply }),
             Request::Examine { service, reply } => self.examine(service, reply).await,
             Request::SetOverride { command, reply } => self.set_override(command, reply),
             Request::SetStandby { node, standby, reply } if self.is_alone(node.as_deref()) => {
-                drop(reply.send(self.set_standby(standby)));
+                match self.set_standby(standby) {
+                    Ok(message) => self.reply_when_saved(reply, message),
+                    refused => drop(reply.send(refused)),
+                }
             }
             Request::SetStandby { node, standby, reply } => {
                 self.run_in_background(reply, |member| {

@@ -198,7 +198,7 @@ impl Director {
         if self.config.routed_vips.is_empty() {
             return Err(Refusal::Alone);
         }
-        self.reconciler.set_standby(standby)?;
+        self.reconciler.set_standby(standby);
         let (kind, what) = if standby {
             (Kind::NodeStandby, "withdraws all routed vips")
         } else {

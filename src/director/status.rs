@@ -71,6 +71,7 @@ impl Director {
             kernel: reconciler.observed(),
             host: reconciler.host(config),
             kernel_error: reconciler.error(),
+            storage_error: self.store.failures().next().map(|(_, since, error)| (since, error.to_string())),
             counters,
             owned: reconciler.state(),
             leaving: outgoing.chain(draining).collect(),

@@ -132,7 +132,7 @@ impl Machine {
 
     async fn reload_with(&self, director: &mut Director, file: &str, cut: bool) -> Result<String, Refusal> {
         std::fs::write(self.path(), file).unwrap();
-        director.reload(cut).await
+        director.reload_file(cut).await
     }
 
     fn table(&self) -> Table {
@@ -141,6 +141,29 @@ impl Machine {
 
     fn kinds(&self) -> Vec<Kind> {
         self.events.since(0).iter().map(|event| event.kind).collect()
+    }
+}
+
+impl Director {
+    pub(in crate::director) async fn reload_file(&mut self, cut: bool) -> Result<String, Refusal> {
+        let (reply, result) = oneshot::channel();
+        self.load(Job::Reload { cut, reply });
+        self.finish_jobs().await;
+        result.await.unwrap()
+    }
+
+    async fn use_lookup(&mut self, lookup: Lookup) {
+        self.on_lookup(lookup);
+        self.finish_jobs().await;
+    }
+
+    /// Also waits for the disk, so that tests can read the files.
+    async fn finish_jobs(&mut self) {
+        while !self.jobs.is_idle() {
+            let (job, step) = self.jobs.next().await;
+            Box::pin(self.on_step(job, step)).await;
+        }
+        drop(self.store.flush(Duration::from_secs(60)));
     }
 }
 
@@ -326,23 +349,23 @@ async fn realservers_of_a_file_are_followed() {
     let servers = |numbers: &[u8]| -> Vec<Server> {
         numbers.iter().map(|number| Server::new(format!("10.0.0.{number}").parse().unwrap(), None)).collect()
     };
-    director.on_lookup((source.clone(), Ok(servers(&[1, 2, 3])))).await;
+    director.use_lookup((source.clone(), Ok(servers(&[1, 2, 3])))).await;
     assert_eq!(machine.table(), desired_table(&[(1, &[1, 2, 3])]));
     assert_eq!(read_discovered(machine.directory.path()), director.config.discovered);
 
     // Fewer than half are not accepted before a reload.
-    director.on_lookup((source.clone(), Ok(servers(&[1])))).await;
-    director.on_lookup((Source::Host("other".to_owned()), Ok(servers(&[4])))).await;
+    director.use_lookup((source.clone(), Ok(servers(&[1])))).await;
+    director.use_lookup((Source::Host("other".to_owned()), Ok(servers(&[4])))).await;
     assert_eq!(machine.table(), desired_table(&[(1, &[1, 2, 3])]));
     assert_eq!(machine.events.latest(1)[0].kind, Kind::LookupFailed);
     assert_eq!(director.rejected_lookups.len(), 1);
-    director.reload(true).await.unwrap();
+    director.reload_file(true).await.unwrap();
     assert_eq!(machine.table(), desired_table(&[(1, &[1])]));
     assert!(director.rejected_lookups.is_empty());
 
-    director.on_lookup((source.clone(), Err("unreadable".to_owned()))).await;
+    director.use_lookup((source.clone(), Err("unreadable".to_owned()))).await;
     assert_eq!(director.rejected_lookups.len(), 1);
-    director.on_lookup((source, Ok(servers(&[1])))).await;
+    director.use_lookup((source, Ok(servers(&[1])))).await;
     assert!(director.rejected_lookups.is_empty());
 
     // A reload looks up new sources, and is refused without a result.

@@ -159,6 +159,9 @@ impl Rules {
 
     /// Waits until the rules are in the kernel, or until the first failure.
     pub async fn installed(&self, revision: Revision) -> Result<(), String> {
+        /// Longer than several runs of nft, each of which has a limit of its own once it has started.
+        const PATIENCE: std::time::Duration = std::time::Duration::from_secs(20);
+        let deadline = tokio::time::Instant::now() + PATIENCE;
         let mut changed = self.0.outcome.subscribe();
         loop {
             match self.outcome(revision) {
@@ -166,8 +169,10 @@ impl Rules {
                 Outcome::Failed(error) => return Err(error),
                 Outcome::Pending => {}
             }
-            if changed.changed().await.is_err() {
-                return Err("the thread that keeps the rules has ended".to_owned());
+            match tokio::time::timeout_at(deadline, changed.changed()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => return Err("the thread that keeps the rules has ended".to_owned()),
+                Err(_) => return Err(format!("nft has no result after {PATIENCE:?}: its disk may hang")),
             }
         }
     }

@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus};
+use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -202,9 +203,15 @@ pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
     listing.lines().map(str::trim).filter(is_rule).map(rule).collect()
 }
 
+/// Once it was found, this does not ask the disk again.
 #[must_use]
 pub fn is_installed() -> bool {
-    env::split_paths(&search_path()).any(|directory| directory.join("nft").is_file())
+    static FOUND: OnceLock<()> = OnceLock::new();
+    let exists = || env::split_paths(&search_path()).any(|directory| directory.join("nft").is_file());
+    if FOUND.get().is_none() && exists() {
+        FOUND.get_or_init(|| ());
+    }
+    FOUND.get().is_some()
 }
 
 /// The `PATH` for administration programs. It has no empty entry, which would mean the current directory.

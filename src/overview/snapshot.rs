@@ -42,6 +42,8 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) kernel: &'a KernelState,
     pub(crate) host: kernel::Host,
     pub(crate) kernel_error: Option<&'a (Timestamp, String)>,
+    /// Since when and why the disk does not take a file of the state.
+    pub(crate) storage_error: Option<(Timestamp, String)>,
     pub(crate) counters: &'a kernel::Counters,
     pub(crate) owned: &'a State,
     /// The realservers that left the configuration, with the rest of their drain, or `None` if they serve.

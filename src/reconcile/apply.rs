@@ -1,6 +1,7 @@
 //! Carries out the plan of a new configuration, or undoes it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Reconciler;
 use super::desired::Desired;
@@ -8,15 +9,16 @@ use super::plan::{self, Plan};
 use crate::events::Cause;
 use crate::kernel::{Applied, Failure, KernelChange, KernelError, KernelState};
 use crate::nat::RuleSet;
-use crate::state::{State, StoreError};
+use crate::state::State;
+
+/// How long a start waits for the disk. Clients wait for the start.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A plan that was not carried out. What it had changed was undone.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
     #[error("the kernel rejected a change, so all others were undone: {}", texts(.0).join("; "))]
     Failed(Vec<Failure>),
 }
@@ -34,11 +36,30 @@ fn texts(failures: &[Failure]) -> Vec<String> {
 }
 
 impl Reconciler {
+    /// Saves what a plan will own, and returns whether that is new. [`Self::apply`] or [`Self::discard_plan`] must follow.
+    pub fn save_plan(&mut self, plan: &Plan) -> bool {
+        if plan.state != *self.planned.as_ref().unwrap_or(&self.state) {
+            self.store.save(&plan.state);
+            self.planned = Some(plan.state.clone());
+        }
+        plan.state != self.state
+    }
+
+    /// Saves what lvsd owns, if the file has a plan that was not carried out.
+    pub fn discard_plan(&mut self) {
+        if self.planned.take().is_some() {
+            self.store.save(&self.state);
+        }
+    }
+
     /// Carries a plan out, or undoes what was done of it. Returns a summary of the changes.
     pub async fn apply(&mut self, plan: Plan, cause: Cause) -> Result<String, ApplyError> {
+        if self.save_plan(&plan) && cause == Cause::Start {
+            // The store reports a failure, and tries again.
+            drop(self.store.flushed(START_TIMEOUT).await);
+        }
         let summary = plan.summary();
         let Plan { paths, desired, state, before, changes, rules, cut, .. } = plan;
-        self.write(&state)?;
         // What the active configuration could not add either is no reason to refuse a new one.
         let fails_already = |change: &KernelChange| matches!(change, KernelChange::AddAddress(address) if self.desired.addresses.contains(address));
         let (failing, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(fails_already);
@@ -69,6 +90,7 @@ impl Reconciler {
         }
         self.announce_changes(&changes);
         (self.desired, self.state, self.rules, self.paths) = (desired, state, Some(rules), paths);
+        self.planned = None;
         self.detect_conflicts();
         if failures.is_empty() && failing.is_empty() {
             self.settle(after, cause);
@@ -95,7 +117,8 @@ impl Reconciler {
             // The kernel may have seen other weights. The next update sets them again.
             self.state.hash_weights.clear();
         }
-        self.store.save(&self.state)?;
+        self.planned = None;
+        self.store.save(&self.state);
         Ok(failures)
     }
 

@@ -9,14 +9,11 @@ use super::{Reconciler, plan, summary};
 use crate::events::{Cause, Kind};
 use crate::kernel::KernelError;
 use crate::nat::RuleSet;
-use crate::state::StoreError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReleaseError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
     #[error("not everything could be removed: {}", .0.join("; "))]
     Failed(Vec<String>),
 }
@@ -38,7 +35,8 @@ impl Reconciler {
         let mut failures: Vec<_> = failures.iter().map(ToString::to_string).collect();
         failures.extend(self.install_rules(&RuleSet::default()).await.err());
         plan::disown(&mut self.state, &nothing, &observed);
-        self.store.save(&self.state)?;
+        self.planned = None;
+        self.store.save(&self.state);
         if !failures.is_empty() {
             // The configuration stays active.
             plan::retarget(&mut self.state, &self.desired, &observed, now, false);
@@ -54,7 +52,7 @@ impl Reconciler {
 
     /// Removes the addresses of the cluster's VIPs from the state file after the cluster thread has removed them from their
     /// interfaces. If another program adds one later, the next start must not remove it.
-    pub fn forget_cluster_addresses(&self) -> Result<(), ReleaseError> {
+    pub fn forget_cluster_addresses(&mut self) -> Result<(), KernelError> {
         if self.state.cluster_addresses.is_empty() {
             return Ok(());
         }
@@ -62,6 +60,7 @@ impl Reconciler {
         let observed = self.kernel.lock().observe(&self.sysctls(&desired))?;
         let mut state = self.state.clone();
         plan::disown(&mut state, &desired, &observed);
-        Ok(self.write(&state)?)
+        self.save(state);
+        Ok(())
     }
 }

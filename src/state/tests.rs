@@ -1,6 +1,10 @@
 use std::fs;
 
+use std::thread;
+
+use super::store::{Document, boot_id};
 use super::*;
+use crate::config::Discovered;
 use crate::config::{Server, Source};
 use crate::overrides::{Action, Override};
 
@@ -8,6 +12,11 @@ use crate::overrides::{Action, Override};
 fn word(realserver: &str, action: Action) -> Override {
     let (service, realserver) = (Some("web".to_owned()), realserver.to_owned());
     Override { at: None, realserver, service, action, until: None, by: None, node: None, is_local: true }
+}
+
+fn save(store: &Store, state: &State) -> Result<(), StoreError> {
+    store.save(state);
+    store.flush(Duration::from_secs(60))
 }
 
 fn sample() -> State {
@@ -35,10 +44,10 @@ fn saved_state_is_loaded_unchanged() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(directory.path()).unwrap();
     assert_eq!(store.load().unwrap(), Found::Nothing);
-    store.save(&sample()).unwrap();
+    save(&store, &sample()).unwrap();
     let Found::State(state) = store.load().unwrap() else { panic!("no state") };
     assert_eq!(state.services.len(), 2);
-    store.save(&state).unwrap();
+    save(&store, &state).unwrap();
     assert_eq!(store.load().unwrap(), Found::State(state));
 }
 
@@ -46,7 +55,7 @@ fn saved_state_is_loaded_unchanged() {
 fn a_truncated_file_is_put_aside() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(directory.path()).unwrap();
-    store.save(&sample()).unwrap();
+    save(&store, &sample()).unwrap();
     let path = directory.path().join("state.json");
     let whole = fs::read(&path).unwrap();
     for length in 0..whole.len() {
@@ -63,7 +72,7 @@ fn the_state_of_a_later_release_is_read_and_kept() {
     let store = Store::open(directory.path()).unwrap();
     let mut state = sample();
     state.overrides.set(word("rs1", Action::Drain));
-    store.save(&state).unwrap();
+    save(&store, &state).unwrap();
     let path = directory.path().join("state.json");
     let mut text = fs::read_to_string(&path).unwrap();
     for (known, later) in [
@@ -80,7 +89,7 @@ fn the_state_of_a_later_release_is_read_and_kept() {
 
     state.extensions.insert("routes".into(), ["192.0.2.0/24"].into());
     assert_eq!(store.load().unwrap(), Found::State(state.clone()));
-    store.save(&state).unwrap();
+    save(&store, &state).unwrap();
     assert_eq!(store.load().unwrap(), Found::State(state));
 }
 
@@ -97,7 +106,7 @@ fn unknown_sources_of_realservers_are_left_out() {
 fn cluster_addresses_are_optional() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(directory.path()).unwrap();
-    store.save(&sample()).unwrap();
+    save(&store, &sample()).unwrap();
     let path = directory.path().join("state.json");
     let text = fs::read_to_string(&path).unwrap();
     let earlier = text.replacen("\"cluster_addresses\":[\"192.0.2.11/24 on eth0\"],", "", 1);
@@ -167,15 +176,27 @@ fn opening_waits_briefly_for_the_lock_of_a_killed_daemon() {
 }
 
 #[test]
-fn a_failed_write_leaves_the_old_state() {
+fn a_failed_write_leaves_the_old_state_and_is_repeated() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(directory.path()).unwrap();
-    store.save(&State::default()).unwrap();
+    save(&store, &State::default()).unwrap();
     // A directory with the name of the new file makes the write fail, even for root.
     fs::create_dir(directory.path().join("state.json.new")).unwrap();
-    let error = store.save(&sample()).unwrap_err();
+    let state = sample();
+    let error = save(&store, &state).unwrap_err();
     assert!(error.to_string().contains("state.json"), "{error}");
-    assert_eq!(store.load().unwrap(), Found::State(State::default()));
+    let on_disk = || {
+        serde_json::from_slice::<Document>(&fs::read(directory.path().join("state.json")).unwrap())
+            .unwrap()
+            .state
+    };
+    assert_eq!(on_disk(), State::default());
+
+    fs::remove_dir(directory.path().join("state.json.new")).unwrap();
+    while store.failures().next().is_some() {
+        thread::sleep(Duration::from_millis(10));
+    }
+    assert_eq!(on_disk().services, state.services);
 }
 
 #[test]

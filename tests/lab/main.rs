@@ -7,8 +7,10 @@
 mod background;
 mod client;
 mod director;
+mod disk;
 mod guarantee;
 mod load;
+mod mail_server;
 mod network;
 mod nginx;
 mod realserver;

@@ -195,9 +195,6 @@ fn unwritable_state_directory() {
     let blocked = host.node.directory().join("lvsd.toml");
     let state = format!("STATE_DIRECTORY={}", blocked.join("state").display());
     assert_refused(&host, &director, &["env", &state], &["create ", "lvsd.toml/state", "Not a directory"]);
-
-    fs::create_dir(director.state().with_extension("json.new")).unwrap();
-    assert_refused(&host, &director, &[], &["write ", "state.json", "Is a directory"]);
 }
 
 #[test]

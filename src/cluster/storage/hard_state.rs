@@ -49,10 +49,12 @@ impl HardStateFile {
         });
         // The states of a node only change in this order.
         let latest = slots.max_by_key(|state| (state.term, state.vote.is_some(), state.lease));
-        let mut file = Self { path, identity, file: None };
-        // `write` returns the error if it persists.
-        file.file = file.allocate().ok();
-        (file, latest)
+        (Self { path, identity, file: None }, latest)
+    }
+
+    /// Takes the space on the disk before that is full. [`Self::write`] returns the error if it persists.
+    pub(super) fn reserve(&mut self) {
+        self.file = self.allocate().ok();
     }
 
     pub(super) fn write(&mut self, state: HardState) -> io::Result<()> {

@@ -1,9 +1,11 @@
 use std::path::PathBuf;
+use std::time::Duration;
 
 use failover::NodeId;
 use failover::cib::Cib;
 
 use super::*;
+use crate::background::RETRY;
 use crate::compatibility::state_directories;
 
 fn node(name: &str) -> Identity {
@@ -26,7 +28,7 @@ fn documents(directory: &Path, name: &str) -> (StoredDocuments, Vec<String>) {
 
 fn writer(path: PathBuf) -> Writer<u32> {
     let write = move |number: &u32| fs::write(&path, number.to_string());
-    Writer::start("writer", &Waker::new().unwrap(), write).unwrap()
+    Writer::start("writer", &Waker::new().unwrap(), || write).unwrap()
 }
 
 #[test]

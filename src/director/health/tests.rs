@@ -168,8 +168,8 @@ async fn overrides_outrank_checks_and_survive_a_restart() {
     let machine = Machine::new("");
     let mut director = machine.start().await;
     set_health_of_all(&mut director, Health::Up);
-    director.set("web", "10.0.0.1", Action::Drain).unwrap();
-    director.set("web", "10.0.0.2", Action::Disable).unwrap();
+    director.set("web", "10.0.0.1", Action::Drain).await.unwrap();
+    director.set("web", "10.0.0.2", Action::Disable).await.unwrap();
     assert_eq!(machine.table(), [(1, 0), (3, 5)]);
     drop(director);
 
@@ -177,8 +177,8 @@ async fn overrides_outrank_checks_and_survive_a_restart() {
     assert_eq!(machine.table(), [(1, 0), (3, 5)]);
     set_health_of_all(&mut director, Health::Up);
     assert_eq!(machine.table(), [(1, 0), (3, 5)]);
-    director.set("web", "10.0.0.1", Action::Enable).unwrap();
-    director.set("web", "10.0.0.2", Action::Enable).unwrap();
+    director.set("web", "10.0.0.1", Action::Enable).await.unwrap();
+    director.set("web", "10.0.0.2", Action::Enable).await.unwrap();
     assert_eq!(machine.table(), [(1, 1), (2, 1), (3, 5)]);
 
     let unknown = [
@@ -186,7 +186,7 @@ async fn overrides_outrank_checks_and_survive_a_restart() {
         ("web", "rs", "there is no realserver"),
     ];
     for (service, realserver, expected) in unknown {
-        let refusal = director.set(service, realserver, Action::Drain).unwrap_err();
+        let refusal = director.set(service, realserver, Action::Drain).await.unwrap_err();
         assert!(refusal.to_string().contains(expected), "{refusal}");
     }
 }
@@ -219,13 +219,13 @@ async fn a_recovered_realserver_drains_when_it_leaves_the_file() {
     let endpoint: Endpoint = "10.0.0.2:80".parse().unwrap();
     let id: ServiceId = "tcp 192.0.2.1:80".parse().unwrap();
     machine.kernel.world().actual.connections.insert((id, endpoint), 1);
-    director.reload(false).await.unwrap();
+    director.reload_file(false).await.unwrap();
     let weight = || machine.kernel.world().actual.table[&id].destinations[&endpoint].weight;
     assert_eq!(weight(), Weight::QUIESCED);
 
     // When it returns, it keeps its connections until its first check.
     std::fs::write(&path, text).unwrap();
-    director.reload(false).await.unwrap();
+    director.reload_file(false).await.unwrap();
     assert_eq!(weight(), Weight::QUIESCED);
     set_health(&mut director, 2, Health::Up);
     assert_eq!(weight(), Weight::ONE);
@@ -246,7 +246,7 @@ async fn each_address_family_keeps_its_old_realservers_until_a_new_one_is_up() {
     write(1);
     let mut director = machine.restart().await;
     write(2);
-    director.reload(false).await.unwrap();
+    director.reload_file(false).await.unwrap();
     set_health(&mut director, 2, Health::Up);
     let table: Table = machine.kernel.world().actual.table.clone();
     let weights = table.values().flat_map(|entry| &entry.destinations);
@@ -284,13 +284,13 @@ async fn replaced_realservers_serve_until_a_new_one_is_up() {
         let text =
             text.replace("0.0.1\"", "0.0.4\"").replace("0.0.2\"", "0.0.5\"").replace("0.0.3\"", "0.0.6\"");
         std::fs::write(&path, &text).unwrap();
-        let preview = director.preview(Config::load(&path).unwrap()).unwrap();
+        let preview = director.preview(&Config::load(&path).unwrap()).unwrap();
         assert_eq!(preview.summary, "6 changes after the first checks", "{:?}", preview.changes);
-        director.reload(cut).await.unwrap();
+        director.reload_file(cut).await.unwrap();
         assert_eq!(machine.table(), reloaded, "{keys}, {cut}");
         assert_eq!(machine.events(Kind::DrainStarted).len(), 0, "{keys}, {cut}");
         // A second reload and a restart in the middle change nothing.
-        director.reload(cut).await.unwrap();
+        director.reload_file(cut).await.unwrap();
         drop(director);
         let mut director = machine.restart().await;
         assert_eq!(machine.table(), reloaded, "{keys}, {cut}");
@@ -311,13 +311,13 @@ async fn a_preview_respects_slow_start_and_changes_nothing() {
     assert_eq!(machine.table(), [(1, 1), (2, 1), (3, 1)]);
 
     let config = director.config.clone();
-    let preview = director.preview(config.clone()).unwrap();
+    let preview = director.preview(&config).unwrap();
     assert_eq!((preview.changes, preview.summary.as_str()), (Vec::new(), "nothing to change"));
 
     let writes = machine.kernel.world().writes;
     let text = String::from_utf8(config.text).unwrap().replace("\"10.0.0.2\", ", "");
     let other = Config::parse(&config.path, text.as_bytes()).unwrap();
-    let preview = director.preview(other).unwrap();
+    let preview = director.preview(&other).unwrap();
     assert_eq!(preview.summary, "1 realserver changed", "{:?}", preview.changes);
     assert_eq!(machine.kernel.world().writes, writes);
     assert_eq!(director.config.services[0].realservers.len(), 3);
@@ -334,7 +334,7 @@ async fn a_refused_file_changes_neither_weights_nor_health() {
         std::fs::read_to_string(&path).unwrap().replace("10.0.0.3", "10.0.0.4").replace("\"rr\"", "\"lc\"");
     std::fs::write(&path, text).unwrap();
     machine.kernel.world().missing_schedulers.insert("lc".into());
-    director.reload(false).await.unwrap_err();
+    director.reload_file(false).await.unwrap_err();
 
     assert_eq!(director.health.connectivity(None).1, None);
     set_health(&mut director, 1, Health::Down);

@@ -71,7 +71,7 @@ async fn a_standalone_director() {
     machine.kernel.world().actual.conflicts.insert([192, 0, 2, 5].into(), [2, 0, 0, 0, 0, 9]);
     machine.kernel.world().actual.links.values_mut().for_each(|link| link.carrier = false);
     machine.reload_with(&mut director, file, false).await.unwrap();
-    director.set("http", "large", Action::Drain).unwrap();
+    director.set("http", "large", Action::Drain).await.unwrap();
     machine.reload_with(&mut director, "[[servise]]", false).await.unwrap_err();
     let objects = ["service http", "realserver http/10.0.0.2", "vip web", "vip anycast"];
     compare("standalone", &fixed_status(&machine, &mut director).await, &objects);

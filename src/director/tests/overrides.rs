@@ -4,13 +4,13 @@ use super::*;
 
 impl Director {
     /// Runs a command that does not wait for a cluster.
-    fn run_override(&mut self, command: OverrideCommand) -> Result<String, Refusal> {
-        let (reply, mut result) = oneshot::channel();
+    async fn run_override(&mut self, command: OverrideCommand) -> Result<String, Refusal> {
+        let (reply, result) = oneshot::channel();
         self.set_override(command, reply);
-        result.try_recv().unwrap()
+        result.await.unwrap()
     }
 
-    pub(in crate::director) fn set(
+    pub(in crate::director) async fn set(
         &mut self,
         service: &str,
         realserver: &str,
@@ -25,6 +25,7 @@ impl Director {
             user,
             is_local: false,
         })
+        .await
     }
 }
 
@@ -36,7 +37,7 @@ fn weights(machine: &Machine) -> Vec<u32> {
 async fn an_override_for_all_services_ends_by_itself() {
     let machine = Machine::new();
     let mut director = machine.start(&[(1, &[1, 2]), (2, &[2])]).await.unwrap();
-    director.set("s1", "10.0.0.2", Action::Weight(7)).unwrap();
+    director.set("s1", "10.0.0.2", Action::Weight(7)).await.unwrap();
     let duration = Some(Duration::from_millis(500));
     let (realserver, action) = ("10.0.0.2".into(), Action::Drain);
     director
@@ -48,6 +49,7 @@ async fn an_override_for_all_services_ends_by_itself() {
             user: None,
             is_local: false,
         })
+        .await
         .unwrap();
     assert_eq!(weights(&machine), [1, 0, 0]);
     while let Some(end) = director.next_override_end() {
@@ -68,16 +70,16 @@ async fn a_lookup_that_omits_a_realserver_ends_no_override() {
     let found = |numbers: &[u8]| {
         (source.clone(), Ok(numbers.iter().map(|it| Server::new(realserver(*it).address(), None)).collect()))
     };
-    director.on_lookup(found(&[1, 2])).await;
-    director.set("s1", "10.0.0.2", Action::Drain).unwrap();
-    director.on_lookup(found(&[1])).await;
-    director.on_lookup(found(&[1, 2])).await;
+    director.use_lookup(found(&[1, 2])).await;
+    director.set("s1", "10.0.0.2", Action::Drain).await.unwrap();
+    director.use_lookup(found(&[1])).await;
+    director.use_lookup(found(&[1, 2])).await;
     assert_eq!(weights(&machine), [1, 0]);
 
-    director.on_lookup(found(&[1])).await;
-    director.set("s7", "10.0.0.2", Action::Enable).unwrap_err();
-    director.set("s1", "10.0.0.2", Action::Enable).unwrap();
-    director.on_lookup(found(&[1, 2])).await;
+    director.use_lookup(found(&[1])).await;
+    director.set("s7", "10.0.0.2", Action::Enable).await.unwrap_err();
+    director.set("s1", "10.0.0.2", Action::Enable).await.unwrap();
+    director.use_lookup(found(&[1, 2])).await;
     assert_eq!(weights(&machine), [1, 1]);
 }
 
@@ -93,7 +95,7 @@ async fn a_command_says_why_it_applies_only_to_this_director() {
         let (mut director, _) = machine.join_as_a(Report::clone(&cluster_state(TEXT, change).report)).await;
         let (service, realserver) =
             director.config.realservers().map(|(it, rs)| (it.name.clone(), rs.name.clone())).next().unwrap();
-        let message = director.set(service.as_str(), realserver.as_str(), Action::Drain).unwrap();
+        let message = director.set(service.as_str(), realserver.as_str(), Action::Drain).await.unwrap();
         assert!(message.contains("ONLY on this director") && message.contains(why), "{message}");
         assert!(weights(&machine).contains(&0));
     }

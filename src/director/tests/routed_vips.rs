@@ -39,7 +39,7 @@ async fn the_status_shows_whether_a_vip_is_advertised() {
     director.set_standby(false).unwrap();
     assert_eq!(status(&mut director).await, advertised);
 
-    director.set("web", "10.0.0.1", Action::Disable).unwrap();
+    director.set("web", "10.0.0.1", Action::Disable).await.unwrap();
     director.update_routes();
     let (state, reason, problems) = status(&mut director).await;
     assert_eq!(

@@ -89,6 +89,10 @@ impl List<'_> {
         if let Some((since, what)) = snapshot.kernel_error {
             self.add(Health::Degraded, "kernel".to_owned(), what.clone(), SHOW_LOG, *since);
         }
+        if let Some((since, error)) = &snapshot.storage_error {
+            let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
+            self.add(Health::Degraded, "state".to_owned(), what, SHOW_LOG, *since);
+        }
         if let Some((since, error)) = &snapshot.nat_error {
             let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
             let what = format!("packets may {effect}leave with a wrong source: {error}");

@@ -1,50 +1,14 @@
-//! Directors with full disks.
+//! Directors with disks that are full, read-only or hang.
 
-use std::fs::{self, File};
-use std::io::Write;
-use std::path::PathBuf;
+use std::time::Duration;
 
 use lvsd::status::cluster::Cib;
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::network::Node;
-use crate::wait::until;
-
-/// A small file system, unmounted when dropped.
-struct Disk(PathBuf);
-
-impl Disk {
-    fn new(node: &Node) -> Self {
-        let path = node.directory().join("state");
-        fs::create_dir(&path).expect("a directory");
-        let size = Some("size=256k");
-        mount(Some("disk"), &path, Some("tmpfs"), MsFlags::empty(), size).expect("a file system");
-        Self(path)
-    }
-
-    /// Writes until no space is left.
-    fn fill(&self) {
-        let mut filler = File::create(self.filler()).expect("a file");
-        while filler.write_all(&[0; 4096]).is_ok() {}
-    }
-
-    fn make_space(&self) {
-        fs::remove_file(self.filler()).expect("the filler file exists");
-    }
-
-    fn filler(&self) -> PathBuf {
-        self.0.join("filler")
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        // The daemon may still have open files there.
-        let _ = umount2(&self.0, MntFlags::MNT_DETACH);
-    }
-}
+use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets};
+use crate::director::error_message;
+use crate::disk::Disk;
+use crate::wait::{throughout, until};
 
 fn cib(cluster: &ThreeDirectors, index: usize) -> Cib {
     cluster.status(index).cluster.expect("a cluster").cib
@@ -65,7 +29,7 @@ fn start(cluster: &mut ThreeDirectors) -> Vec<Disk> {
     let disks: Vec<Disk> = cluster.nodes.iter().map(Disk::new).collect();
     cluster.prepare(NAMES.len(), &config(CLUSTER, VIPS));
     for (director, disk) in cluster.directors.iter_mut().zip(&disks) {
-        director.set_env("STATE_DIRECTORY", &disk.0);
+        disk.give_to(director);
     }
     cluster.launch();
     cluster.until_settled();
@@ -143,4 +107,67 @@ fn a_majority_with_full_disks_accepts_no_changes() {
         !["its document is", "cannot be written"].iter().any(|what| has_problem(&cluster, index, what))
     };
     until("no problem is left", || (0..3).all(is_healthy));
+}
+
+#[test]
+fn a_node_with_a_read_only_disk_starts_and_casts_no_vote() {
+    let mut cluster = ThreeDirectors::new();
+    let disk = Disk::new(&cluster.nodes[2]);
+    disk.set_read_only(true);
+    cluster.prepare(NAMES.len(), &config(CLUSTER, VIPS));
+    disk.give_to(&mut cluster.directors[2]);
+    cluster.start_again(0);
+    cluster.start_again(2);
+    until("the node reports its disk", || has_problem(&cluster, 2, "Read-only file system"));
+    throughout(Duration::from_secs(10), "one vote is no majority", || {
+        cluster.status(0).cluster.unwrap().dc.is_none() && cluster.owners().is_empty()
+    });
+    disk.set_read_only(false);
+    cluster.until_owner(0);
+    until("no problem is left", || !has_problem(&cluster, 2, "Read-only file system"));
+}
+
+#[test]
+fn disks_that_hang_delay_no_removal_and_stop_no_director() {
+    let mut cluster = ThreeDirectors::new();
+    let disks = cluster.nodes.each_ref().map(Disk::ext4);
+    let file = config(CLUSTER, VIPS);
+    cluster.prepare(NAMES.len(), &file);
+    disks.iter().zip(&mut cluster.directors).for_each(|(disk, director)| disk.give_to(director));
+    cluster.launch();
+    cluster.until_settled();
+    let table = |index: usize| cluster.nodes[index].run(["ipvsadm", "-S", "-n"]);
+    let frozen = disks.each_ref().map(Disk::freeze);
+
+    for (realserver, address) in cluster.realservers.iter().zip(["192.168.71.220", "192.168.71.221"]) {
+        drop_packets(realserver, "input", "tcp dport 80");
+        until("all directors remove the realserver", || (0..3).all(|index| !table(index).contains(address)));
+    }
+    until("the status names the disk", || has_problem(&cluster, 0, "the disk does not answer"));
+    assert!(cluster.has_event(0, "state_error", "the disk does not answer"));
+
+    // A reload waits for the disk, and an operator does not.
+    let more = format!(
+        "{file}[[service]]\nname = 'mail'\nvip = 'web'\nport = 25\nforward = 'nat'\nmonitor = 'none'\nrealservers = ['192.168.71.225']\n"
+    );
+    std::thread::scope(|scope| {
+        let reload = scope.spawn(|| cluster.directors[0].reload(&more));
+        let drained =
+            cluster.directors[0].lvsd(["realserver", "disable", "--local", "http", "192.168.71.222"]);
+        assert!(String::from_utf8_lossy(&drained.stdout).contains("NOT saved yet"), "{drained:?}");
+        assert!(!table(0).contains("192.168.71.222") && !reload.is_finished());
+        let refusal = error_message(&reload.join().unwrap());
+        assert!(refusal.contains("state.json: the disk does not answer"), "{refusal}");
+    });
+    assert!(!table(0).contains(":25 "), "{}", table(0));
+    let answers = cluster.client.requests(&format!("{VIP}:80"), 6);
+    assert!(answers.iter().all(|name| ["rs4", "rs5", "rs6"].contains(&name.as_str())), "{answers:?}");
+    for director in &cluster.directors {
+        assert!(!director.log().contains("makes no progress") && !director.log().contains("lease_expired"));
+    }
+
+    drop(frozen);
+    until("the disk has the state", || !has_problem(&cluster, 0, "the disk does not answer"));
+    assert!(cluster.directors[0].reload(&more).status.success());
+    assert!(table(0).contains(":25 "));
 }

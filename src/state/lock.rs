@@ -1,0 +1,59 @@
+//! Keeps a second process out of a state directory.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::errno::Errno;
+use nix::fcntl::{Flock, FlockArg};
+
+use super::StoreError;
+use super::file::in_memory;
+
+/// How long a start waits for the lock: if a daemon is killed while it starts a program, the child process holds the lock until it
+/// executes that program.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Locks a file in the directory, which all releases know, and one in memory, which a disk cannot refuse.
+pub(super) fn lock(directory: &Path) -> Result<Vec<Flock<File>>, StoreError> {
+    let path = directory.join("lock");
+    let created = if directory.is_dir() { Ok(()) } else { fs::create_dir_all(directory) };
+    let opened = created.map_err(StoreError::io("create", directory));
+    let on_disk = match opened.and_then(|()| open(&path).map_err(StoreError::io("open", &path))) {
+        Err(StoreError::Io { cause, .. }) if is_disk_failure(&cause) => None,
+        file => Some((file?, path.clone())),
+    };
+    let in_memory = in_memory(&path).and_then(|path| Some((open(&path).ok()?, path)));
+    on_disk.into_iter().chain(in_memory).map(|(file, path)| acquire(file, &path)).collect()
+}
+
+/// Whether the disk takes no writes, as opposed to a wrong path or wrong permissions.
+pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::ReadOnlyFilesystem)
+        || error.raw_os_error() == Some(nix::libc::EIO)
+}
+
+/// A frozen file system blocks whoever opens a file for writing.
+fn open(path: &Path) -> io::Result<File> {
+    File::open(path).or_else(|_| OpenOptions::new().create(true).append(true).mode(0o600).open(path))
+}
+
+fn acquire(mut file: File, path: &Path) -> Result<Flock<File>, StoreError> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
+            Ok(lock) => return Ok(lock),
+            Err((unlocked, Errno::EWOULDBLOCK)) if Instant::now() < deadline => file = unlocked,
+            Err((_, Errno::EWOULDBLOCK)) => return Err(StoreError::Busy(path.to_owned())),
+            // NFS grants this lock only to writers.
+            Err((_, Errno::EBADF)) if Instant::now() < deadline => {
+                file = OpenOptions::new().append(true).open(path).map_err(StoreError::io("open", path))?;
+            }
+            Err((_, errno)) => return Err(StoreError::io("lock", path)(errno.into())),
+        }
+        thread::sleep(Duration::from_millis(10));
+    }
+}
