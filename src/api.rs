@@ -3,6 +3,7 @@
 mod authentication;
 mod cib;
 mod doctor;
+mod host;
 mod log;
 mod openapi;
 mod pages;
@@ -245,19 +246,24 @@ pub struct Access {
     pub credentials: Option<Credentials>,
     /// Clients must use TLS if there is a certificate.
     pub certificate: Option<Certificate>,
+    /// The host names that clients can use without credentials.
+    pub names: Vec<String>,
 }
 
 /// Serves the status over TCP until `end`.
 pub async fn serve_status(
     listener: TcpListener,
-    Access { credentials, certificate }: Access,
+    Access { credentials, certificate, names }: Access,
     status: StatusApi,
     end: impl Future<Output = ()>,
 ) {
-    let mut router = read_only(status, REMOTE).into_router();
-    if let Some(credentials) = &credentials {
-        router = authentication::require(router, credentials);
-    }
+    let router = read_only(status, REMOTE).into_router();
+    let router = if let Some(credentials) = &credentials {
+        authentication::require(router, credentials)
+    } else {
+        let certificate = certificate.as_ref().and_then(Certificate::end_entity);
+        host::require(router, host::KnownNames { patterns: names, certificate })
+    };
     serve(listener, with_headers(router), REMOTE, certificate, end).await;
 }
 

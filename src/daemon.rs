@@ -85,7 +85,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     let runtime = new_runtime()?;
     let director = runtime.block_on(async {
         let socket = Socket::bind(socket).with_context(|| format!("listen at {}", socket.display()))?;
-        let page = config.status.clone();
+        let page = status_page(&config, &node)?;
         let mut signals = Signals::register()?;
 
         for warning in warnings {
@@ -177,6 +177,14 @@ async fn trim_heap() {
     }
 }
 
+/// The page of the configuration, which also has the names of this machine and of all nodes.
+fn status_page(config: &Config, node: &str) -> anyhow::Result<Option<StatusPage>> {
+    let Some(mut page) = config.status.clone() else { return Ok(None) };
+    let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| node.name.to_string());
+    page.names.extend(nodes.chain([node.to_owned(), node_name(None)?]));
+    Ok(Some(page))
+}
+
 /// Serves the status page until `end`. Clients do not need it, so the daemon also runs while its address or its certificate is
 /// missing.
 async fn serve_page(page: StatusPage, status: StatusApi, events: Events, end: impl Future<Output = ()>) {
@@ -202,10 +210,10 @@ async fn serve_page(page: StatusPage, status: StatusApi, events: Events, end: im
 }
 
 async fn open_page(page: &StatusPage) -> anyhow::Result<(TcpListener, Access)> {
-    let StatusPage { listen, certificate, credentials } = page.clone();
+    let StatusPage { listen, certificate, credentials, names } = page.clone();
     let certificate = certificate.map(Certificate::open).transpose()?;
     let listener = TcpListener::bind(listen).await.with_context(|| format!("listen at {listen}"))?;
-    Ok((listener, Access { credentials, certificate }))
+    Ok((listener, Access { credentials, certificate, names }))
 }
 
 /// Adds the realservers of host names and files. Whatever is found, the daemon can start.

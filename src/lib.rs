@@ -19,6 +19,7 @@ mod drill;
 pub mod events;
 pub mod health;
 pub mod heap;
+mod host_name;
 pub mod kernel;
 pub mod liveness;
 pub mod log;

@@ -3,11 +3,20 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use tokio::sync::{Mutex, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::CertificateFiles;
+
+/// If the disk takes longer, a connection gets the previous certificate.
+const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Changes when a file is written, or gets other permissions.
 type Version = Option<(i64, i64)>;
@@ -20,28 +29,47 @@ fn versions(files: &CertificateFiles) -> [Version; 2] {
 /// The certificate of a server. When another program has renewed the files, it is read again.
 pub struct Certificate {
     files: CertificateFiles,
-    versions: [Version; 2],
-    config: Arc<ServerConfig>,
+    /// Locked while a thread looks at the files.
+    versions: Arc<Mutex<[Version; 2]>>,
+    config: watch::Sender<Arc<ServerConfig>>,
 }
 
 impl Certificate {
     pub fn open(files: CertificateFiles) -> anyhow::Result<Self> {
-        let versions = versions(&files);
-        let config = Arc::new(files.read()?);
+        let versions = Arc::new(Mutex::new(versions(&files)));
+        let config = watch::Sender::new(Arc::new(files.read()?));
         Ok(Self { files, versions, config })
     }
 
+    /// The certificate itself, without those of authorities.
+    #[must_use]
+    pub fn end_entity(&self) -> Option<CertificateDer<'static>> {
+        CertificateDer::from_pem_file(&self.files.certificate).ok()
+    }
+
     /// Returns the server side of a new connection.
-    pub fn acceptor(&mut self) -> TlsAcceptor {
-        let versions = versions(&self.files);
-        if versions != self.versions {
-            self.versions = versions;
-            match self.files.read() {
-                Ok(config) => self.config = Arc::new(config),
-                // The program may not have written the key yet.
-                Err(error) => tracing::warn!("the status page keeps its previous certificate: {error:#}"),
-            }
+    pub fn acceptor(&self) -> impl Future<Output = TlsAcceptor> + use<> {
+        let (files, known, config) = (self.files.clone(), Arc::clone(&self.versions), self.config.clone());
+        let current = config.subscribe();
+        let renew = async move {
+            let mut known = known.lock_owned().await;
+            spawn_blocking(move || {
+                let versions = versions(&files);
+                if std::mem::replace(&mut *known, versions) != versions {
+                    match files.read() {
+                        Ok(new) => drop(config.send_replace(Arc::new(new))),
+                        // The program may not have written the key yet.
+                        Err(error) => {
+                            tracing::warn!("the status page keeps its previous certificate: {error:#}")
+                        }
+                    }
+                }
+            })
+            .await
+        };
+        async move {
+            drop(timeout(DISK_TIMEOUT, renew).await);
+            Arc::clone(&current.borrow()).into()
         }
-        Arc::clone(&self.config).into()
     }
 }

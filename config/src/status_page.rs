@@ -17,12 +17,16 @@ use crate::value::{self, Fault};
 const STATUS: Schema = Schema {
     title: "[status]",
     help: "write [status], with its keys on the lines below",
-    keys: &["listen", "certificate", "key", "user", "password_file"],
+    keys: &["listen", "names", "certificate", "key", "user", "password_file"],
 };
+
+const NAMES_HELP: &str = "write names = [\"lb.example.com\", \"*.example.org\"], without a scheme and a port";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusPage {
     pub listen: SocketAddr,
+    /// Further host names that clients can use without a password. `*` at the beginning stands for any text.
+    pub names: Vec<String>,
     /// Clients must use TLS if there is a certificate.
     pub certificate: Option<CertificateFiles>,
     /// What clients must send.
@@ -53,9 +57,28 @@ pub(crate) fn status_page(
 ) -> Result<Option<StatusPage>, Reported> {
     let Some(section) = root.table("status", &STATUS)? else { return Ok(None) };
     let listen = section.required("listen", "add listen = \"127.0.0.1:8694\"", listen);
+    let names = section.each("names", NAMES_HELP, host_name);
     let certificate = certificate(&section, directory);
     let credentials = credentials(&section, directory);
-    Ok(Some(StatusPage { listen: listen?, certificate: certificate?, credentials: credentials? }))
+    Ok(Some(StatusPage {
+        listen: listen?,
+        names: names?.unwrap_or_default(),
+        certificate: certificate?,
+        credentials: credentials?,
+    }))
+}
+
+fn host_name(value: &DeValue<'_>) -> Result<String, Fault> {
+    let text = value::text(value, NAMES_HELP)?;
+    let is_label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    };
+    let name = text.strip_prefix("*.").unwrap_or(text).trim_end_matches('.');
+    if text == "*" || name.split('.').all(is_label) || text.parse::<IpAddr>().is_ok() {
+        Ok(text.to_owned())
+    } else {
+        Err(Fault::new(format!("{} is not a host name", quoted(text)), NAMES_HELP))
+    }
 }
 
 fn listen(value: &DeValue<'_>) -> Result<SocketAddr, Fault> {

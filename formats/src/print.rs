@@ -301,9 +301,10 @@ fn host(Host { ip_forward, send_redirects, masquerade, conn_reuse_mode, timeouts
     keys
 }
 
-fn status(StatusPage { listen, certificate, credentials: access }: &StatusPage) -> Keys {
+fn status(StatusPage { listen, names, certificate, credentials: access }: &StatusPage) -> Keys {
     let keys = Keys::default()
         .with("listen", listen.to_string())
+        .with_some("names", list(names.iter().cloned()))
         .with_some("certificate", certificate.as_ref().map(|files| files.certificate.as_path()))
         .with_some("key", certificate.as_ref().map(|files| files.key.as_path()));
     credentials(keys, access.as_ref())

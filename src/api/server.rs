@@ -58,7 +58,7 @@ pub(super) async fn serve<L: Listener>(
     mut listener: L,
     router: Router,
     limits: Limits,
-    mut certificate: Option<Certificate>,
+    certificate: Option<Certificate>,
     end: impl Future<Output = ()>,
 ) {
     let mut http = http1::Builder::new();
@@ -93,12 +93,13 @@ pub(super) async fn serve<L: Listener>(
         let is_stream = StreamFlag::default();
         let service = TowerToHyperService::new(router.clone().layer(Extension(is_stream.clone())));
         let (mut http, watcher) = (http.clone(), graceful.watcher());
-        let acceptor = certificate.as_mut().map(Certificate::acceptor);
+        let acceptor = certificate.as_ref().map(Certificate::acceptor);
         // Errors of a connection concern only its client.
         let connection = async move {
             let Some(acceptor) = acceptor else {
                 return drop(watcher.watch(http.serve_connection(TokioIo::new(stream), service)).await);
             };
+            let acceptor = acceptor.await;
             let start = Instant::now();
             if let Ok(Ok(stream)) = timeout(limits.head, acceptor.accept(stream)).await {
                 http.header_read_timeout(limits.head.saturating_sub(start.elapsed()));

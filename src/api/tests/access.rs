@@ -27,7 +27,7 @@ async fn only_health_probes_need_no_password() {
         password: "s\u{e9}cret:1".to_owned(),
         file: "password".into(),
     };
-    let (address, _end) = start(Access { credentials: Some(credentials), certificate: None }).await;
+    let (address, _end) = start(Access { credentials: Some(credentials), ..Access::default() }).await;
     let client = client(|it| it);
     // (path, user and password, status)
     let table = [
@@ -43,7 +43,7 @@ async fn only_health_probes_need_no_password() {
         ("/readyz", None, 200),
     ];
     for (path, login, status) in table {
-        let mut request = client.get(format!("http://{address}{path}"));
+        let mut request = client.get(format!("http://{address}{path}")).header("Host", "example.com");
         if let Some((user, password)) = login {
             request = request.basic_auth(user, Some(password));
         }
@@ -54,9 +54,39 @@ async fn only_health_probes_need_no_password() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn without_a_password_only_known_names_get_the_page() {
+    let names = ["lb.example.com", "*.Example.org"].map(str::to_owned).into();
+    let (address, _end) = start(Access { names, ..Access::default() }).await;
+    let client = client(|it| it);
+    let table = [
+        ("192.0.2.1:8694", "/v1/status", 200),
+        ("[2001:db8::1]:8694", "/v1/status", 200),
+        ("localhost", "/", 200),
+        ("LB.example.com.:8694", "/", 200),
+        ("a.b.example.org", "/", 200),
+        ("badexample.org", "/", 421),
+        ("lb.example.com.example.net", "/", 421),
+        ("example.com", "/v1/status", 421),
+        ("example.com", "/v1/events", 421),
+        ("no name", "/", 421),
+        ("example.com", "/metrics", 200),
+        ("example.com", "/healthz", 200),
+        ("example.com", "/readyz", 200),
+        ("example.com", "/v1/alerts", 503),
+    ];
+    for (host, path, status) in table {
+        let answer = client.get(format!("http://{address}{path}")).header("Host", host).send().await.unwrap();
+        assert_eq!(answer.status(), status, "{host}{path}");
+        let text = answer.text().await.unwrap();
+        assert_eq!(text.contains(&format!("add names = [{host:?}] to [status]")), status == 421, "{text}");
+    }
+}
+
 /// Writes a new certificate and its key, and returns a client that trusts only this certificate.
 fn renew(files: &CertificateFiles) -> reqwest::Client {
-    let new = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let new =
+        rcgen::generate_simple_self_signed(["127.0.0.1", "status.example.com"].map(str::to_owned)).unwrap();
     fs::write(&files.certificate, new.cert.pem()).unwrap();
     // The time of a change has a low resolution.
     let changed = || fs::metadata(&files.key).map(|file| (file.ctime(), file.ctime_nsec())).ok();
@@ -79,10 +109,15 @@ async fn a_renewed_certificate_is_used_at_once() {
     };
     let first = renew(&files);
     let certificate = Certificate::open(files.clone()).unwrap();
-    let (address, _end) = start(Access { certificate: Some(certificate), credentials: None }).await;
+    let (address, _end) = start(Access { certificate: Some(certificate), ..Access::default() }).await;
     let url = format!("https://{address}/readyz");
     assert_eq!(first.get(&url).send().await.unwrap().text().await.unwrap(), "ready\n");
     assert!(client(|it| it).get(format!("http://{address}/readyz")).send().await.is_err(), "without TLS");
+
+    for (host, status) in [("status.example.com", 200), ("example.com", 421)] {
+        let answer = first.get(format!("https://{address}/")).header("Host", host).send().await.unwrap();
+        assert_eq!(answer.status(), status, "{host}");
+    }
 
     let second = renew(&files);
     assert_eq!(second.get(&url).send().await.unwrap().status(), 200);

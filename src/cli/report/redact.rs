@@ -22,7 +22,7 @@ const HARMLESS: &str = "\
     depends destination down_interval downtime drain_timeout enabled engine every expect failure_timeout fall \
     fallback family fast_interval flags forward fwmark hello host hosts initdead interface interval ip_forward \
     keepalive limit links listen log lower_threshold masquerade max_body method migration_threshold \
-    min_serving monitor multiplier name netmask no_quorum_policy nodes on on_acquire on_failure on_release one_packet out period \
+    min_serving monitor multiplier name names netmask no_quorum_policy nodes on on_acquire on_failure on_release one_packet out period \
     persistent ping pool port preempt_delay prefer protocol realservers record redirects rise role routed scheduler \
     send_redirects service services slow_start snat sni source source_nat status stickiness sync tie_break \
     conn_reuse_mode expire_after expire_quiesced_after tcp_fin_timeout tcp_timeout udp_timeout \

@@ -1,0 +1,73 @@
+//! Refuses requests for unknown host names. Otherwise a web site could let its name resolve to a director, and read the status through
+//! the browser of an operator (DNS rebinding).
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::uri::Authority;
+use axum::http::{StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::IntoResponse;
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
+
+use super::status::{ALIVE, READY};
+use crate::host_name;
+
+/// Monitoring systems and load balancers ask these by any name.
+const FOR_ALL_NAMES: [&str; 4] = ["/metrics", ALIVE, READY, "/v1/alerts"];
+
+/// The names of the page, besides addresses, `localhost` and the name of this machine with its domain.
+pub(super) struct KnownNames {
+    /// `*` at the beginning stands for any text.
+    pub(super) patterns: Vec<String>,
+    pub(super) certificate: Option<CertificateDer<'static>>,
+}
+
+impl KnownNames {
+    async fn contains(&self, host: &str) -> bool {
+        let matches = |pattern: &str| {
+            let pattern = pattern.trim_end_matches('.').to_ascii_lowercase();
+            pattern.strip_prefix('*').map_or(pattern == host, |suffix| host.ends_with(suffix))
+        };
+        host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || self.patterns.iter().map(String::as_str).chain(["localhost"]).any(matches)
+            || self.is_certified(host).is_some()
+            || host_name::qualified().await.is_some_and(|name| matches(&name))
+    }
+
+    fn is_certified(&self, host: &str) -> Option<()> {
+        let certificate = ParsedCertificate::try_from(self.certificate.as_ref()?).ok()?;
+        verify_server_name(&certificate, &ServerName::try_from(host).ok()?).ok()
+    }
+}
+
+pub(super) fn require(router: Router, names: KnownNames) -> Router {
+    let names = Arc::new(names);
+    router.layer(middleware::from_fn(move |request: Request, next: Next| {
+        let names = Arc::clone(&names);
+        async move {
+            // Each browser sends a name.
+            match host(&request).filter(|_| !FOR_ALL_NAMES.contains(&request.uri().path())) {
+                Some(host) if !names.contains(&host).await => {
+                    let text = format!(
+                        "lvsd does not know the host name {host:?}. Use an address, or add names = [{host:?}] to [status] in \
+                         lvsd.toml and restart lvsd.\n"
+                    );
+                    (StatusCode::MISDIRECTED_REQUEST, text).into_response()
+                }
+                _ => next.run(request).await,
+            }
+        }
+    }))
+}
+
+/// In lower case, without the port and without a final dot.
+fn host(request: &Request) -> Option<String> {
+    let value = String::from_utf8_lossy(request.headers().get(header::HOST)?.as_bytes());
+    let authority = value.parse::<Authority>().ok();
+    Some(authority.as_ref().map_or(&*value, Authority::host).trim_end_matches('.').to_ascii_lowercase())
+}
