@@ -1,32 +1,38 @@
 //! Notifies people of outages and events, by mail, by webhooks, and by programs that are called like alerts of mon.
 
+mod cut_off;
+mod downtime_log;
 mod event_filter;
 mod mail;
 mod message;
 mod mon;
 mod outage;
 mod policy;
+mod queue;
+mod recipient;
 mod send;
 mod shared;
 #[cfg(test)]
 pub(crate) mod tests;
+mod webhook;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::mpsc;
-
 use crate::config::{Alert, Config, Name, Occasion};
 use crate::events::{Events, Kind};
+use crate::sync::Calls;
+use downtime_log::DowntimeLog;
 use event_filter::EventFilter;
 use message::Message;
 use outage::{Downtime, OutageTracker};
 use policy::{AlertState, Suppressed};
-use send::Delivery;
+use queue::Delivery;
+use send::Sender;
 use shared::{SharedMessages, is_common};
 
+pub use cut_off::Reach;
 pub use outage::{Failure, Moment, ServiceSample};
 pub use shared::{DirectorState, Directors};
 
@@ -43,8 +49,9 @@ pub struct Alerts {
     shared: SharedMessages,
     /// Whether there was a sample since the alerts were enabled.
     is_started: bool,
-    downtime_log: Option<PathBuf>,
-    sender: Option<mpsc::UnboundedSender<Delivery>>,
+    downtime_log: Option<DowntimeLog>,
+    sender: Option<Sender>,
+    calls: Calls,
     /// `None` without alerts and downtime log.
     next_check: Option<Instant>,
 }
@@ -63,21 +70,31 @@ impl Alerts {
             is_started: false,
             downtime_log: None,
             sender: None,
+            calls: Calls::default(),
             next_check: None,
         }
+    }
+
+    /// Lets the other directors deliver what this one cannot, and the reverse.
+    #[must_use]
+    pub fn with_calls(self, calls: Calls) -> Self {
+        Self { calls, ..self }
     }
 
     /// Applies a new configuration. Alerts that do not change keep their state.
     pub fn reload(&mut self, config: &Config) {
         if config.alerts.is_empty() && config.downtime_log.is_none() {
-            *self = Self::new(&self.node, self.events.clone());
+            *self = Self::new(&self.node, self.events.clone()).with_calls(self.calls.clone());
             return;
         }
         if self.next_check.is_none() {
             self.next_check = Some(Instant::now() + CHECK_INTERVAL);
             self.event_filter.skip(&self.events);
         }
-        self.downtime_log.clone_from(&config.downtime_log);
+        if self.downtime_log.as_ref().map(|log| &log.path) != config.downtime_log.as_ref() {
+            self.downtime_log =
+                config.downtime_log.clone().map(|path| DowntimeLog::start(path, self.events.clone()));
+        }
         self.set_alerts(&config.alerts);
         let services: HashSet<&Name> = config.services.iter().map(|service| &service.name).collect();
         self.outages.retain(|name, _| services.contains(name));
@@ -85,7 +102,16 @@ impl Alerts {
             states.retain(|name, _| services.contains(name));
         }
         if self.sender.is_none() && !self.configured.is_empty() {
-            self.sender = Some(send::start(&self.node, self.events.clone()));
+            match Sender::start(&self.node, self.events.clone(), self.calls.clone()) {
+                Ok(sender) => self.sender = Some(sender),
+                Err(error) => {
+                    let text = format!("none is sent until the next reload: start their thread: {error}");
+                    self.events.record(Kind::AlertFailed, "alerts", text, "alert");
+                }
+            }
+        }
+        if let Some(sender) = &self.sender {
+            sender.configure(self.configured.iter().map(|(alert, _)| alert));
         }
     }
 
@@ -112,13 +138,11 @@ impl Alerts {
         let deliveries = self.due(now, samples, directors);
         if let Some(sender) = &self.sender {
             for delivery in deliveries {
-                // The task ends only with the runtime.
-                let _ = sender.send(delivery);
+                sender.send(delivery);
             }
         }
-        if let Some(log) = self.downtime_log.clone().filter(|_| !downtimes.is_empty()) {
-            let events = self.events.clone();
-            tokio::task::spawn_blocking(move || write_log(&log, &downtimes, &events));
+        if let Some(log) = &self.downtime_log {
+            log.append(downtimes);
         }
     }
 
@@ -196,14 +220,5 @@ impl Alerts {
     fn suppressions(&self) -> impl Iterator<Item = (&Name, &Suppressed)> {
         let states = self.configured.iter().flat_map(|(_, states)| states);
         states.filter_map(|(service, state)| Some((service, state.suppressed.as_ref()?)))
-    }
-}
-
-fn write_log(log: &Path, downtimes: &[Downtime], events: &Events) {
-    for downtime in downtimes {
-        if let Err(error) = downtime.append_to(log) {
-            let text = format!("write {}: {error}", log.display());
-            events.record(Kind::AlertFailed, downtime.service.as_str(), text, "check");
-        }
     }
 }

@@ -155,6 +155,7 @@ impl Director {
     fn new(parts: DirectorParts) -> Result<Self, Refusal> {
         let DirectorParts { store, kernel, events, checks, nat, cluster, liveness, node, adopt } = parts;
         let store = Arc::new(store);
+        let calls = cluster.as_ref().map(|handle| handle.sync.calls.clone()).unwrap_or_default();
         let unknown = Status::empty(node.clone(), &Config::default(), Timestamp::now());
         Ok(Self {
             config: Config::default(),
@@ -171,7 +172,7 @@ impl Director {
             reconciler: Reconciler::new(kernel, nat.rules.clone(), Arc::clone(&store), events.clone())?,
             routed_vips: RoutedVips::default(),
             nat,
-            alerts: Alerts::new(&node, events.clone()),
+            alerts: Alerts::new(&node, events.clone()).with_calls(calls),
             cluster: cluster.map(|handle| ClusterMember::new(handle, &node, events.clone())),
             vip_programs: VipPrograms::new(events.clone()),
             status: watch::Sender::new(Arc::new(unknown)),

@@ -1,5 +1,5 @@
 //! Synchronises connections between the directors of a cluster, so that they continue when a VIP moves. The directors also exchange
-//! summaries of their status.
+//! summaries of their status, and deliver alerts for each other.
 //!
 //! ```text
 //!  owner of a VIP                                     another director
@@ -16,6 +16,7 @@
 //! owner has that, it serves the VIP. The master daemon omits connections whose handshake has not finished. These follow a little
 //! later, and until then the new owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)).
 
+mod calls;
 mod connections;
 mod daemons;
 mod listener;
@@ -45,6 +46,7 @@ use crate::events::Events;
 use crate::kernel::{Destinations, error_text};
 use crate::nat::conntrack::transfer::{self, ServiceFlow};
 
+pub use calls::{Call, Calls};
 pub use daemons::remove;
 pub use report::{Direction, Moved, PeerReport, Report, State};
 pub use summaries::Summaries;
@@ -163,6 +165,7 @@ pub struct SyncThread {
     pub vips: Vips,
     pub report: watch::Receiver<Arc<Report>>,
     pub summaries: Summaries,
+    pub calls: Calls,
     /// The destinations for which this director wants no flows of UDP.
     pub expired: watch::Sender<Arc<Destinations>>,
     reporter: Reporter,
@@ -178,7 +181,8 @@ impl SyncThread {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let worker_reporter = reporter.clone();
         let summaries = Summaries::default();
-        let worker_summaries = summaries.clone();
+        let calls = Calls::default();
+        let (worker_summaries, worker_calls) = (summaries.clone(), calls.clone());
         let (expired, worker_expired) = watch::channel(Arc::default());
         let run = move || {
             let owned = watch::Sender::default();
@@ -188,6 +192,7 @@ impl SyncThread {
                 owned,
                 reporter: worker_reporter,
                 summaries: worker_summaries,
+                calls: worker_calls,
                 expired: worker_expired,
                 connections: watch::Sender::default(),
             };
@@ -201,6 +206,7 @@ impl SyncThread {
             vips: Vips(requests),
             report,
             summaries,
+            calls,
             expired,
             reporter,
             thread,
@@ -261,6 +267,7 @@ struct Worker {
     owned: watch::Sender<BTreeSet<VipId>>,
     reporter: Reporter,
     summaries: Summaries,
+    calls: Calls,
     expired: watch::Receiver<Arc<Destinations>>,
     /// `None` while connections are not synchronised.
     connections: watch::Sender<Option<Arc<Context>>>,
@@ -347,10 +354,12 @@ impl Worker {
     fn start_streams(&self, mode: &Mode) -> JoinSet<anyhow::Result<()>> {
         let mut tasks = JoinSet::new();
         self.summaries.forget_others();
+        self.calls.configure(None);
         let Mode::Enabled(settings) = mode else { return tasks };
-        let (connections, summaries) = (self.connections.subscribe(), self.summaries.clone());
+        self.calls.configure(Some(Arc::clone(settings)));
+        let shared = (self.connections.subscribe(), self.summaries.clone(), self.calls.clone());
         let serve = move |peer, first, reader, writer| {
-            let (mut connections, summaries) = (connections.clone(), summaries.clone());
+            let (mut connections, summaries, calls) = shared.clone();
             async move {
                 let context = connections.borrow_and_update().clone().filter(|_| first == Message::Subscribe);
                 if let Some(context) = context {
@@ -362,6 +371,10 @@ impl Worker {
                 } else if first == Message::SubscribeSummaries {
                     let Err(error) = summaries.send(writer).await;
                     tracing::debug!(%error, %peer, "a director receives no more summaries");
+                } else if first == Message::Call {
+                    if let Err(error) = calls.answer(reader, writer).await {
+                        tracing::debug!(%error, %peer, "a director gets no answer to its call");
+                    }
                 } else {
                     tracing::debug!(%peer, "a director requested what this one does not send");
                 }

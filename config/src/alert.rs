@@ -114,7 +114,8 @@ pub struct Alert {
 }
 
 /// The event that an alert reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Occasion {
     /// A realserver of the service fails.
     Down,
@@ -157,7 +158,7 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Mail {
     pub to: Vec<Mailbox>,
-    /// `None` is the user `lvsd` of this node.
+    /// With `None`, lvsd chooses one that the server is likely to accept.
     pub from: Option<Mailbox>,
     /// As in [`AsyncSmtpTransport::from_url`].
     pub server: String,

@@ -42,6 +42,7 @@
 //! | 0            | refused                                             | refused                   |
 //! | 1            | ignored                                             | kept                      |
 //! | 2            | ignored                                             | `realservers` is applied  |
+//! | 3            | ignored; outages are also reported for others       | the same                  |
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors
@@ -76,7 +77,7 @@ const HEARTBEAT: u8 = 1;
 const DOCUMENT: u8 = 2;
 
 /// What this release can read; see the module documentation.
-pub(crate) const FORMAT_LEVEL: u8 = 2;
+pub(crate) const FORMAT_LEVEL: u8 = 3;
 /// The first message of a session has the next number.
 pub(crate) const SEQUENCE_START: u64 = u64::from_be_bytes([FORMAT_LEVEL, 0, 0, 0, 0, 0, 0, 0]);
 

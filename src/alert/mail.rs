@@ -2,16 +2,17 @@
 
 use std::fmt::Write as _;
 use std::hash::BuildHasher as _;
+use std::net::IpAddr;
 
 use anyhow::Context as _;
 use healthcheck::tls::Verifier;
 use jiff::tz::TimeZone;
-use lettre::message::Mailbox;
+use lettre::address::{Address, Envelope};
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, CertificateStore, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
-use lettre::transport::smtp::{SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT};
+use lettre::transport::smtp::{self, SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT};
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use rustc_hash::FxBuildHasher;
@@ -20,21 +21,43 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::message::Message;
+use super::recipient::{CONNECT_TIMEOUT, Retry, Undelivered};
 use crate::config::{Mail, Occasion};
+use crate::host_name;
 
 /// The maximum length of a subject, in characters.
 const MAX_SUBJECT: usize = 200;
 
-pub(super) async fn send_mail(
+/// Sends the mail to the address at this position of its list.
+pub(super) async fn send(
     mail: &Mail,
+    mailbox: usize,
+    node: &str,
+    message: &Message,
+    trusted: RootCertStore,
+) -> Result<(), Undelivered> {
+    transfer(mail, mailbox, node, message, trusted).await.map_err(|error| {
+        // Greylisting answers with 4xx: RFC 6647.
+        let is_permanent = error.downcast_ref().is_some_and(smtp::Error::is_permanent);
+        Undelivered::new(&error, if is_permanent { Retry::Never } else { Retry::Later })
+    })
+}
+
+async fn transfer(
+    mail: &Mail,
+    mailbox: usize,
     node: &str,
     message: &Message,
     trusted: RootCertStore,
 ) -> anyhow::Result<()> {
+    let url = Url::parse(&mail.server)?;
+    let to = &mail.to.get(mailbox).context("there is no such recipient")?.email;
+    let host = host_name::qualified().await;
     let from = match &mail.from {
         Some(from) => from.clone(),
-        None => default_sender(node)?,
+        None => default_sender(node, host.as_deref(), &url, to)?.into(),
     };
+    let envelope = Envelope::new(Some(from.email.clone()), vec![to.clone()])?;
     let subject = subject(message);
     // The same for all attempts, so that recipients can recognise a repetition.
     let id = format!("<{}.{:x}@{node}>", message.at.as_nanosecond(), FxBuildHasher.hash_one(&subject));
@@ -47,16 +70,19 @@ pub(super) async fn send_mail(
         letter = letter.to(recipient.clone());
     }
     let letter = letter.body(body(node, message)).context("write the message")?;
-    let mut server = connect(&mail.server, trusted).await?;
-    server.send(letter.envelope(), &letter.formatted()).await?;
+    let mut server = connect(&url, host, trusted).await?;
+    server.send(&envelope, &letter.formatted()).await?;
     server.abort().await;
     Ok(())
 }
 
 /// Connects to the mail server that a URL of [`lettre::AsyncSmtpTransport::from_url`] describes. That function has its own rules for certificates.
-async fn connect(server: &str, trusted: RootCertStore) -> anyhow::Result<AsyncSmtpConnection> {
-    let url = Url::parse(server)?;
-    let host = url.host_str().context("the URL has no host")?;
+async fn connect(
+    url: &Url,
+    own_name: Option<String>,
+    trusted: RootCertStore,
+) -> anyhow::Result<AsyncSmtpConnection> {
+    let host = host(url);
     let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
     let is_encrypted = url.scheme() == "smtps";
     let port = match &starttls {
@@ -65,7 +91,7 @@ async fn connect(server: &str, trusted: RootCertStore) -> anyhow::Result<AsyncSm
         None => SMTP_PORT,
     };
     let hello = match url.path().trim_matches('/') {
-        "" => ClientId::default(),
+        "" => own_name.map(ClientId::Domain).unwrap_or_default(),
         name => ClientId::Domain(name.to_owned()),
     };
     // The certificate is verified below.
@@ -76,7 +102,8 @@ async fn connect(server: &str, trusted: RootCertStore) -> anyhow::Result<AsyncSm
         .build()?;
     let address = (host, url.port().unwrap_or(port));
     let first = is_encrypted.then(|| tls.clone());
-    let mut connection = AsyncSmtpConnection::connect_tokio1(address, None, &hello, first, None).await?;
+    let mut connection =
+        AsyncSmtpConnection::connect_tokio1(address, Some(CONNECT_TIMEOUT), &hello, first, None).await?;
     if !is_encrypted
         && (starttls.as_deref() == Some("required") || starttls.is_some() && connection.can_starttls())
     {
@@ -96,8 +123,28 @@ async fn connect(server: &str, trusted: RootCertStore) -> anyhow::Result<AsyncSm
     Ok(connection)
 }
 
-fn default_sender(node: &str) -> anyhow::Result<Mailbox> {
-    format!("lvsd@{node}").parse().with_context(|| format!("{node:?} cannot be a domain; set `from`"))
+/// The resolver does not take the brackets of an IPv6 address.
+fn host(url: &Url) -> &str {
+    url.host_str().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+/// Servers refuse a sender without a full domain (RFC 5321, section 2.3.5). Only that of this machine completes it.
+pub(super) fn default_sender(
+    node: &str,
+    own_name: Option<&str>,
+    server: &Url,
+    to: &Address,
+) -> anyhow::Result<Address> {
+    let is_local =
+        host(server) == "localhost" || host(server).parse().is_ok_and(|it: IpAddr| it.is_loopback());
+    let domain = if is_local || node.contains('.') {
+        node
+    } else if let Ok(login) = percent_decode_str(server.username()).decode_utf8_lossy().parse() {
+        return Ok(login);
+    } else {
+        own_name.unwrap_or_else(|| to.domain())
+    };
+    Address::new("lvsd", domain).with_context(|| format!("{domain:?} cannot be a domain; set `from`"))
 }
 
 /// What has happened, in one line.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use super::event_filter::ended_problem;
 use super::outage::{Failure, FailureText, History, Moment, OutageTracker, ServiceSample};
@@ -17,8 +18,8 @@ const MAX_NAMED: usize = 10;
 /// The group of messages that are not about one service.
 const GROUP: &str = "lvsd";
 
-/// A notification about one service or event, or a digest of many.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A notification about one service or event, or a digest of many. Directors pass it to each other as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Message {
     pub(super) occasion: Occasion,
     /// For an event, its object. In a digest, the number of services or events.
@@ -28,13 +29,21 @@ pub(super) struct Message {
     /// The number of services; 0 for an event. In a digest, the number of services or events.
     pub(super) services: usize,
     /// Empty in a digest, and for an event.
-    pub(super) realservers: Vec<Name>,
+    pub(super) realservers: Vec<String>,
     /// The realservers that fail now; empty in a digest.
-    pub(super) failing: BTreeMap<Name, Failure>,
+    pub(super) failing: Vec<Failing>,
     /// The failure; after an outage, the last one.
     pub(super) text: FailureText,
     pub(super) at: Timestamp,
     pub(super) history: History,
+}
+
+/// A realserver that fails, as webhooks get it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Failing {
+    name: String,
+    code: String,
+    detail: String,
 }
 
 impl Message {
@@ -46,13 +55,18 @@ impl Message {
     ) -> Self {
         let outage = tracker.outage.as_ref().filter(|_| occasion != Occasion::Startup);
         let current = outage.filter(|outage| outage.end.is_none());
+        let failing = |(name, Failure { code, detail }): (&Name, &Failure)| Failing {
+            name: name.to_string(),
+            code: code.name().to_owned(),
+            detail: detail.clone(),
+        };
         Self {
             occasion,
             service: sample.service.to_string(),
             group: sample.group.to_string(),
             services: 1,
-            realservers: sample.realservers.clone(),
-            failing: current.map(|outage| outage.failing.clone()).unwrap_or_default(),
+            realservers: sample.realservers.iter().map(Name::to_string).collect(),
+            failing: current.iter().flat_map(|outage| &outage.failing).map(failing).collect(),
             text: outage.map(|outage| outage.text.clone()).unwrap_or_default(),
             at: now.timestamp(),
             history: tracker.history,
@@ -69,7 +83,7 @@ impl Message {
             group: GROUP.to_owned(),
             services: 0,
             realservers: Vec::new(),
-            failing: BTreeMap::new(),
+            failing: Vec::new(),
             text: FailureText { summary: summary.to_owned(), detail: detail.to_owned() },
             at: event.at,
             history: History::default(),
@@ -130,7 +144,7 @@ fn digest(messages: &[Message]) -> Option<Message> {
         group: GROUP.to_owned(),
         services: count,
         realservers: Vec::new(),
-        failing: BTreeMap::new(),
+        failing: Vec::new(),
         text: FailureText { summary, detail: messages.iter().map(line).collect() },
         at: first.at,
         history: History::default(),

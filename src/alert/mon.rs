@@ -5,7 +5,7 @@
 use jiff::Timestamp;
 
 use super::message::Message;
-use crate::config::{Alert, Name, Occasion};
+use crate::config::{Alert, Occasion};
 
 /// The maximum size of an argument or variable, in bytes. The kernel starts no program with one of 128 KiB or more
 /// (`MAX_ARG_STRLEN`).
@@ -13,8 +13,7 @@ const MAX_SIZE: usize = 64 * 1024;
 
 /// The arguments of the program: those of mon, followed by those of the configuration.
 pub(super) fn arguments(alert: &Alert, message: &Message, configured: &[String]) -> Vec<String> {
-    let realservers: Vec<&str> = message.realservers.iter().map(Name::as_str).collect();
-    let realservers = realservers.join(" ");
+    let realservers = message.realservers.join(" ");
     let at = message.at.as_second().to_string();
     let mut arguments: Vec<String> =
         ["-s", &message.service, "-g", &message.group, "-h", truncate(&realservers), "-t", &at]

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use healthcheck::Code;
 use jiff::{Timestamp, Zoned};
+use serde::{Deserialize, Serialize};
 
 use crate::config::{After, Name};
 
@@ -59,7 +60,7 @@ pub struct Failure {
 }
 
 /// What a monitor of mon prints for a failure.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FailureText {
     /// The names of the failing realservers, separated by blanks.
     pub(super) summary: String,
@@ -76,7 +77,7 @@ impl FailureText {
 }
 
 /// When a service last failed and recovered, as mon records it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct History {
     /// The start of the last outage.
     pub(super) first_failure: Option<Timestamp>,

@@ -1,238 +1,183 @@
-//! Delivers messages in the background.
+//! The thread that delivers messages. What this director cannot deliver, the others try for it.
 
-use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, thread};
 
-use anyhow::ensure;
-use healthcheck::child::{self, Program};
-use healthcheck::tls;
-use reqwest::redirect::Policy;
-use reqwest::{Client, Url};
-use rustls::RootCertStore;
-use serde_json::{Value, json};
-use tokio::sync::{Semaphore, mpsc};
-use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::timeout;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 
-use super::mail::send_mail;
 use super::message::Message;
-use super::mon::{arguments, environment, input};
-use super::outage::Failure;
-use crate::config::{Action, Alert, Mail, Name};
+use super::queue::{Delivery, Envelope, MAX_WAITING, Queue};
+use super::recipient::{ATTEMPT_TIMEOUT, Recipient, RecipientId, Retry, Undelivered};
+use super::shared::is_common;
+use crate::config::{Action, Alert};
 use crate::events::{Events, Kind};
+use crate::sync::{Call, Calls};
 
-pub(super) const MAX_WAITING: usize = 1000;
-const MAX_ACTIVE: usize = 8;
-/// Leaves room for other recipients if one is slow.
-const MAX_PER_RECIPIENT: usize = 2;
+/// The seconds between the attempts. The last value repeats.
+const PAUSES: [u64; 6] = [1, 5, 15, 30, 60, 120];
+/// So many attempts also follow a refusal that looks permanent. After them, there is an event.
+const BRIEF_ATTEMPTS: usize = 3;
+/// An older message gets no further attempt.
+const MAX_AGE: Duration = Duration::from_secs(3600);
+/// How long another director may take for an attempt.
+const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(Duration::from_secs(5));
 
-const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time for one attempt.
-const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for one attempt. Many mail servers delay their answers on purpose.
-const MAIL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The times between the attempts to call a webhook or to send mail.
-const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
-
-/// A message and its recipient.
-#[derive(Clone, Debug)]
-pub(super) struct Delivery {
-    pub(super) alert: Arc<Alert>,
-    pub(super) message: Message,
+/// Dropping it ends the thread, with all messages that it has.
+pub(super) struct Sender {
+    deliveries: mpsc::UnboundedSender<Delivery>,
+    recipients: watch::Sender<Vec<Recipient>>,
 }
 
-/// Deliveries with the same key keep their order, such as those about the start and the end of an outage.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct DeliveryKey {
-    alert: Arc<Alert>,
-    service: String,
-}
-
-impl Delivery {
-    pub(super) fn all(alert: &Arc<Alert>, messages: Vec<Message>) -> impl Iterator<Item = Self> + use<> {
-        let alert = Arc::clone(alert);
-        messages.into_iter().map(move |message| Self { alert: Arc::clone(&alert), message })
+impl Sender {
+    pub(super) fn start(node: &str, events: Events, calls: Calls) -> io::Result<Self> {
+        // The thread moves messages to its bounded queue at once.
+        let (deliveries, inbox) = mpsc::unbounded_channel();
+        let (recipients, configured) = watch::channel(Vec::new());
+        let incoming = calls.incoming();
+        let courier = Arc::new(Courier { node: node.to_owned(), events, calls, configured });
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        thread::Builder::new().name("alerts".into()).spawn(move || {
+            runtime.block_on(courier.run(inbox, incoming));
+            // Its threads may wait for the resolver.
+            runtime.shutdown_background();
+        })?;
+        Ok(Self { deliveries, recipients })
     }
 
-    pub(super) fn key(&self) -> DeliveryKey {
-        DeliveryKey { alert: Arc::clone(&self.alert), service: self.message.service.clone() }
-    }
-}
-
-/// The deliveries that wait, and the keys of those under way.
-#[derive(Debug, Default)]
-pub(super) struct Queue {
-    waiting: VecDeque<Delivery>,
-    active: HashSet<DeliveryKey>,
-}
-
-impl Queue {
-    /// Adds a delivery. Removes and returns the oldest one if too many wait.
-    pub(super) fn push(&mut self, delivery: Delivery) -> Option<Delivery> {
-        self.waiting.push_back(delivery);
-        if self.waiting.len() > MAX_WAITING { self.waiting.pop_front() } else { None }
+    /// Only the recipients of these alerts get messages from now on.
+    pub(super) fn configure<'a>(&self, alerts: impl Iterator<Item = &'a Arc<Alert>>) {
+        self.recipients.send_replace(alerts.flat_map(Recipient::all).collect());
     }
 
-    /// Removes the next delivery that may start, and marks its key as active.
-    pub(super) fn start_next(&mut self) -> Option<Delivery> {
-        if self.active.len() >= MAX_ACTIVE {
-            return None;
-        }
-        let may_start = |delivery: &Delivery| {
-            let same_recipient = |key: &&DeliveryKey| key.alert.action == delivery.alert.action;
-            !self.active.contains(&delivery.key())
-                && self.active.iter().filter(same_recipient).count() < MAX_PER_RECIPIENT
-        };
-        let delivery = self.waiting.remove(self.waiting.iter().position(may_start)?)?;
-        self.active.insert(delivery.key());
-        Some(delivery)
-    }
-
-    pub(super) fn finish(&mut self, key: &DeliveryKey) {
-        self.active.remove(key);
+    pub(super) fn send(&self, delivery: Delivery) {
+        // The thread runs as long as this exists.
+        let _ = self.deliveries.send(delivery);
     }
 }
 
-/// Starts the task that makes the deliveries. It ends with all of them when the sender is dropped.
-pub(super) fn start(node: &str, events: Events) -> mpsc::UnboundedSender<Delivery> {
-    // The task moves messages to its bounded queue at once.
-    let (sender, deliveries) = mpsc::unbounded_channel();
-    tokio::spawn(run(Arc::new(Transport { node: node.to_owned(), events }), deliveries));
-    sender
+/// Asks another director for one attempt. Its answer is a `Result<(), Undelivered>`.
+#[derive(Serialize, Deserialize)]
+struct Relayed {
+    recipient: RecipientId,
+    node: String,
+    message: Message,
 }
 
-async fn run(transport: Arc<Transport>, mut deliveries: mpsc::UnboundedReceiver<Delivery>) {
-    let mut queue = Queue::default();
-    let mut active = JoinSet::new();
-    loop {
-        while let Some(delivery) = queue.start_next() {
-            let transport = Arc::clone(&transport);
-            active.spawn(async move {
-                transport.deliver(&delivery).await;
-                delivery.key()
-            });
-        }
-        tokio::select! {
-            delivery = deliveries.recv() => {
-                let Some(delivery) = delivery else { return };
-                if let Some(oldest) = queue.push(delivery) {
-                    transport.report(&oldest, &format!("more than {MAX_WAITING} messages were waiting"));
-                }
-            }
-            Some(finished) = active.join_next() => {
-                if let Ok(key) = finished {
-                    queue.finish(&key);
-                }
-            }
-        }
-    }
-}
-
-struct Transport {
+struct Courier {
     node: String,
     events: Events,
+    calls: Calls,
+    configured: watch::Receiver<Vec<Recipient>>,
 }
 
-impl Transport {
-    async fn deliver(&self, delivery: &Delivery) {
-        let mut delays = RETRY_DELAYS.into_iter();
-        while let Err(error) = self.attempt(delivery).await {
-            // A program may have notified somebody before it failed.
-            let may_retry = !matches!(delivery.alert.action, Action::Program(_));
-            let Some(delay) = delays.next().filter(|_| may_retry) else {
-                return self.report(delivery, &error);
+impl Courier {
+    async fn run(
+        self: Arc<Self>,
+        mut inbox: mpsc::UnboundedReceiver<Delivery>,
+        mut calls: mpsc::Receiver<Call>,
+    ) {
+        let mut queue = Queue::default();
+        let mut active = JoinSet::new();
+        loop {
+            while let Some(envelope) = queue.start_next() {
+                let courier = Arc::clone(&self);
+                active.spawn(async move {
+                    courier.deliver(envelope.clone()).await;
+                    envelope.key()
+                });
+            }
+            tokio::select! {
+                delivery = inbox.recv() => {
+                    let Some(delivery) = delivery else { return };
+                    for oldest in delivery.envelopes().filter_map(|envelope| queue.push(envelope)) {
+                        self.report(&oldest, &format!("more than {MAX_WAITING} messages were waiting"));
+                    }
+                }
+                Some(call) = calls.recv() => drop(tokio::spawn(Arc::clone(&self).answer(call))),
+                Some(Ok(key)) = active.join_next() => queue.finish(&key),
+            }
+        }
+    }
+
+    async fn deliver(&self, mut envelope: Envelope) {
+        for attempts in 1.. {
+            // A reload may have corrected the mail server.
+            match self.find(envelope.recipient.id(), |it| *it == envelope.recipient) {
+                Some(current) => envelope.recipient = current,
+                None => return self.report(&envelope, "the file does not have this recipient any more"),
+            }
+            let Err(Undelivered { why, retry }) = self.attempt(&envelope).await else { return };
+            let Some(pause) = pause(retry, attempts, envelope.since.elapsed()) else {
+                return self.report(&envelope, &why);
             };
-            tokio::time::sleep(delay).await;
+            if attempts == BRIEF_ATTEMPTS {
+                self.report(&envelope, &format!("{why}; trying again for up to an hour"));
+            }
+            tokio::time::sleep(pause).await;
         }
     }
 
-    async fn attempt(&self, Delivery { alert, message }: &Delivery) -> Result<(), String> {
-        match &alert.action {
-            Action::Program(program) => {
-                let arguments = arguments(alert, message, &program.arguments);
-                let (environment, input) = (environment(message), input(message));
-                let program = Program {
-                    path: &program.path,
-                    arguments: &arguments,
-                    environment: &environment,
-                    input: input.as_bytes(),
-                    user: program.user.as_ref(),
-                };
-                // The queue limits the number of programs already.
-                child::run(program, PROGRAM_TIMEOUT, &Semaphore::new(1)).await.into_result()
-            }
-            Action::Webhook(url) => {
-                let sent = post(url, &webhook_body(&self.node, message), trusted_certificates().await).await;
-                sent.map_err(|error| describe(&error))
-            }
-            Action::Mail(mail) => match timeout(
-                MAIL_TIMEOUT,
-                send_mail(mail, &self.node, message, trusted_certificates().await),
-            )
-            .await
-            {
-                Ok(result) => result.map_err(|error| describe(&error)),
-                Err(_) => Err("the mail server did not answer in time".to_owned()),
-            },
+    /// Tries it here, and then at each other director.
+    async fn attempt(&self, envelope: &Envelope) -> Result<(), Undelivered> {
+        let Envelope { recipient, message, .. } = envelope;
+        let Err(mut failure) = recipient.notify(&self.node, message).await else { return Ok(()) };
+        // A program may act on the director that an event is about.
+        let is_local = matches!(recipient.alert.action, Action::Program(_)) && !is_common(message.occasion);
+        if is_local || matches!(failure.retry, Retry::After(_)) {
+            return Err(failure);
         }
+        let relayed =
+            Relayed { recipient: *recipient.id(), node: self.node.clone(), message: Message::clone(message) };
+        let Ok(request) = serde_json::to_vec(&relayed) else { return Err(failure) };
+        for peer in self.calls.peers() {
+            let answer = self.calls.call(&peer, &request, CALL_TIMEOUT).await;
+            match answer.and_then(|answer| serde_json::from_slice(&answer).ok()) {
+                Some(Ok(())) => {
+                    self.report(
+                        envelope,
+                        &format!("{}; {} has delivered it instead", failure.why, peer.name),
+                    );
+                    return Ok(());
+                }
+                Some(Err(deferred @ Undelivered { retry: Retry::After(_), .. })) => return Err(deferred),
+                Some(Err(other)) => failure.retry = failure.retry.max(other.retry),
+                None => {}
+            }
+        }
+        Err(failure)
     }
 
-    /// Records that the message was not delivered.
-    fn report(&self, Delivery { alert, message }: &Delivery, error: &str) {
-        let recipient = match &alert.action {
-            Action::Program(program) => program.path.display().to_string(),
-            Action::Webhook(url) => format!("the webhook at {}", url.host_str().unwrap_or_default()),
-            Action::Mail(Mail { to, .. }) => {
-                to.iter().map(|mailbox| mailbox.email.to_string()).collect::<Vec<_>>().join(", ")
-            }
-        };
+    /// Makes an attempt for another director, but only to a recipient of this one's file.
+    async fn answer(self: Arc<Self>, (request, reply): Call) -> Option<()> {
+        let Relayed { recipient, node, message } = serde_json::from_slice(&request).ok()?;
+        let recipient = self.find(&recipient, |it| it.alert.on.contains(&message.occasion))?;
+        reply.send(serde_json::to_vec(&recipient.notify(&node, &message).await).ok()?).ok()
+    }
+
+    /// Several alerts of the file can have the same recipient.
+    fn find(&self, id: &RecipientId, is_preferred: impl Fn(&Recipient) -> bool) -> Option<Recipient> {
+        self.configured.borrow().iter().filter(|it| it.id() == id).min_by_key(|it| !is_preferred(it)).cloned()
+    }
+
+    /// Records that this director has not delivered the message.
+    fn report(&self, Envelope { recipient, message, .. }: &Envelope, error: &str) {
         let (service, occasion) = (&message.service, message.occasion.name());
         let text = format!("cannot notify {recipient} ({service} {occasion}): {error}");
         self.events.record(Kind::AlertFailed, service, text, "alert");
     }
 }
 
-/// The certificates that this machine trusts now.
-async fn trusted_certificates() -> RootCertStore {
-    spawn_blocking(tls::system_store).await.unwrap_or_else(|_| RootCertStore::empty())
-}
-
-async fn post(url: &Url, body: &Value, trusted: RootCertStore) -> anyhow::Result<()> {
-    let client = Client::builder()
-        .tls_backend_preconfigured(tls::client(trusted)?)
-        .timeout(WEBHOOK_TIMEOUT)
-        .redirect(Policy::none())
-        .user_agent(concat!("lvsd/", env!("CARGO_PKG_VERSION")))
-        .build()?;
-    // The URL may contain a secret.
-    let response = client.post(url.clone()).json(body).send().await.map_err(reqwest::Error::without_url)?;
-    ensure!(response.status().is_success(), "it answered {}", response.status());
-    Ok(())
-}
-
-fn describe(error: &anyhow::Error) -> String {
-    tls::describe(error.as_ref()).unwrap_or_else(|| format!("{error:#}"))
-}
-
-pub(super) fn webhook_body(node: &str, message: &Message) -> Value {
-    let failing = message.failing.iter().map(|(name, Failure { code, detail })| {
-        json!({ "name": name.as_str(), "code": code.name(), "detail": detail })
-    });
-    json!({
-        "node": node,
-        "occasion": message.occasion.name(),
-        "service": message.service,
-        "group": message.group,
-        "services": message.services,
-        "at": message.at,
-        "summary": message.text.summary,
-        "detail": message.text.detail,
-        "realservers": message.realservers.iter().map(Name::as_str).collect::<Vec<_>>(),
-        "failing": failing.collect::<Vec<_>>(),
-        "first_failure": message.history.first_failure,
-        "last_failure": message.history.last_failure,
-        "first_success": message.history.first_success,
-        "last_success": message.history.last_success,
-    })
+/// The time until the next attempt for a message of this age, if there is one.
+pub(super) fn pause(retry: Retry, attempts: usize, age: Duration) -> Option<Duration> {
+    let usual = Duration::from_secs(*PAUSES.iter().take(attempts).next_back()?);
+    let pause = match retry {
+        Retry::Never => None,
+        Retry::Briefly => (attempts < BRIEF_ATTEMPTS).then_some(usual),
+        Retry::Later => Some(usual),
+        Retry::After(wanted) => Some(usual.max(wanted)),
+    };
+    pause.filter(|pause| age.saturating_add(*pause) <= MAX_AGE)
 }

@@ -1,5 +1,6 @@
 //! Chooses one director of a cluster for the messages that all directors would send.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::{Duration, Instant};
@@ -7,19 +8,24 @@ use std::time::{Duration, Instant};
 use failover::{NodeId, NodeState};
 
 use super::CHECK_INTERVAL;
-use super::send::Delivery;
+use super::cut_off::{CutOff, Reach};
+use super::queue::Delivery;
 use crate::config::Occasion;
 use crate::events::Kind;
 
-/// Kinds of events that all directors of a cluster record.
-const COMMON: [Kind; 17] = [
+/// Kinds of events that the checks of all directors cause.
+const OF_CHECKS: [Kind; 6] = [
     Kind::RealserverUp,
+    Kind::RealserverDown,
     Kind::PathBroken,
     Kind::PathRestored,
-    Kind::RealserverDown,
     Kind::ConnectionsExpired,
-    Kind::OverrideChanged,
     Kind::ServiceChanged,
+];
+
+/// The other kinds of events that all directors record.
+const OF_CLUSTER: [Kind; 11] = [
+    Kind::OverrideChanged,
     Kind::NodeUp,
     Kind::NodeDead,
     Kind::NodeLeft,
@@ -37,10 +43,14 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// Whether all directors of a cluster would send a message about this.
 pub(super) fn is_common(occasion: Occasion) -> bool {
+    is_of_checks(occasion) || matches!(occasion, Occasion::Event(kind) if OF_CLUSTER.contains(&kind))
+}
+
+fn is_of_checks(occasion: Occasion) -> bool {
     match occasion {
         Occasion::Down | Occasion::Up => true,
         Occasion::Startup => false,
-        Occasion::Event(kind) => COMMON.contains(&kind),
+        Occasion::Event(kind) => OF_CHECKS.contains(&kind),
     }
 }
 
@@ -51,6 +61,8 @@ pub struct Directors {
     pub states: Vec<DirectorState>,
     /// The silence after which a director counts as dead.
     pub deadtime: Duration,
+    /// Whether this one hears no majority, and so gets no clients.
+    pub is_isolated: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -59,15 +71,15 @@ pub struct DirectorState {
     pub state: NodeState,
     /// How often it has restarted without being dead in between.
     pub restarts: u32,
+    pub reach: Reach,
 }
 
 impl Directors {
-    /// The directors that are online, with the numbers of their restarts.
-    fn online(&self) -> impl Iterator<Item = (NodeId, u32)> {
+    fn online(&self) -> impl Iterator<Item = &DirectorState> {
         let is_online = |it: &&DirectorState| {
             matches!(it.state, NodeState::Online | NodeState::Standby | NodeState::Suspect)
         };
-        self.states.iter().filter(is_online).map(|it| (it.id, it.restarts))
+        self.states.iter().filter(is_online)
     }
 }
 
@@ -76,6 +88,7 @@ impl Directors {
 pub(super) struct SharedMessages {
     /// By the id and the number of restarts.
     online_since: BTreeMap<(NodeId, u32), Instant>,
+    cut_off: CutOff,
     waiting: Vec<Waiting>,
 }
 
@@ -94,15 +107,19 @@ impl SharedMessages {
         directors: &Directors,
         now: Instant,
     ) -> Vec<Delivery> {
-        let online: BTreeSet<(NodeId, u32)> = directors.online().collect();
+        let online: BTreeSet<(NodeId, u32)> = directors.online().map(|it| (it.id, it.restarts)).collect();
         self.online_since.retain(|director, _| online.contains(director));
         for director in &online {
-            self.online_since.entry(*director).or_insert(now);
+            if let Entry::Vacant(new) = self.online_since.entry(*director) {
+                new.insert(now);
+                self.cut_off.forget_history();
+            }
         }
+        let reaches = directors.online().map(|it| (it.id, it.reach)).collect();
+        let cut_off = self.cut_off.update(&reaches, directors.me, directors.is_isolated, now);
         let has_settled = |since: &Instant| now.saturating_duration_since(*since) >= SETTLE_TIME;
         let settled = self.online_since.iter().filter(|(_, since)| has_settled(since));
         let settled: Vec<NodeId> = settled.map(|((id, _), _)| *id).collect();
-        let sender = settled.first().map(|node| (*node, now));
 
         let mut due = Vec::new();
         let is_relevant = |delivery: &Delivery| {
@@ -110,8 +127,18 @@ impl SharedMessages {
         };
         let new = new.into_iter().filter(is_relevant).map(|delivery| Waiting { delivery, sender: None });
         for Waiting { delivery, sender: earlier } in mem::take(&mut self.waiting).into_iter().chain(new) {
-            // A director that has left may not have sent it.
-            let earlier = earlier.filter(|(id, _)| online.iter().any(|(other, _)| other == id));
+            let is_of_checks = is_of_checks(delivery.message.occasion);
+            let is_excluded = |id: &NodeId| is_of_checks && cut_off.contains(id);
+            if is_excluded(&directors.me) {
+                continue;
+            }
+            // While the first director is behind, it is not known whether it has only noticed a failure first.
+            let can_send = |id: &NodeId| !(is_excluded(id) || is_of_checks && self.cut_off.is_behind(*id));
+            let sender =
+                settled.iter().find(|id| !is_excluded(id)).filter(|id| can_send(id)).map(|id| (*id, now));
+            // A director that has left or fallen behind may not have sent it.
+            let earlier =
+                earlier.filter(|(id, _)| can_send(id) && online.iter().any(|(other, _)| other == id));
             match earlier.or(sender) {
                 Some((node, _)) if node == directors.me => due.push(delivery),
                 Some((_, since))

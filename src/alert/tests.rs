@@ -5,6 +5,7 @@ pub(crate) mod delivery;
 mod limit;
 mod mail;
 mod policy;
+mod retries;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;

@@ -7,7 +7,6 @@ use healthcheck::{Code, Status};
 use jiff::Zoned;
 
 use super::Director;
-use super::cluster::ClusterMember;
 use crate::alert::{Failure, Moment, ServiceSample};
 use crate::config::{Name, VirtualService};
 use crate::health::Key;
@@ -17,7 +16,7 @@ impl Director {
         let failures = self.consecutive_failures().await;
         let samples: Vec<ServiceSample> =
             self.config.services.iter().map(|service| self.sample(service, &failures)).collect();
-        let directors = self.cluster.as_ref().and_then(ClusterMember::directors);
+        let directors = self.cluster.as_ref().and_then(|member| member.directors(&self.config));
         self.alerts.observe(&Moment { instant: now, wall: Zoned::now() }, &samples, directors.as_ref());
     }
 

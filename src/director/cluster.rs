@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use failover::core::{LocalStatus, NodeView, Notice, VipView};
-use failover::{NodeId, Role, VipId};
+use failover::{NodeId, NotReady, Role, VipFault, VipId};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::routes::ClusterRoutes;
 use super::{Cause, MoveTarget, Refusal};
-use crate::alert::{DirectorState, Directors};
+use crate::alert::{DirectorState, Directors, Reach};
 use crate::checks::Checks;
 use crate::cluster::history::History;
 use crate::cluster::{ClusterEvent, Command, Handle, Names, Plan};
@@ -34,6 +34,8 @@ const HANDOVER: Duration = Duration::from_secs(2);
 const HANDOVER_CHECK: Duration = Duration::from_millis(5);
 /// How long a director that starts waits for the latest document, in addition to the deadtime.
 const DOCUMENT_TRANSFER: Duration = Duration::from_secs(1);
+/// The [format level](failover::wire) of nodes that report outages in place of a director that is cut off.
+const CUT_OFF_LEVEL: u8 = 3;
 
 pub(super) struct ClusterMember {
     pub(super) handle: Handle,
@@ -193,16 +195,28 @@ impl ClusterMember {
         report.view.vips.iter().filter(is_unmanaged).map(|vip| vip.id).collect()
     }
 
-    /// The directors, without witnesses.
-    pub(super) fn directors(&self) -> Option<Directors> {
+    /// The directors that can send alerts: neither witnesses nor those that hang.
+    pub(super) fn directors(&self, config: &Config) -> Option<Directors> {
         let report = self.handle.report.borrow();
-        let nodes = report.view.nodes().filter(|(_, node)| node.role != Role::Witness);
+        let nodes = report.view.nodes().filter(|(id, node)| {
+            node.role != Role::Witness
+                && (Some(*id) == self.me || node.status.not_ready != Some(NotReady::Hung))
+        });
         let state = |(id, node): (NodeId, &NodeView)| {
             let restarts = self.restarts.get(&id).copied().unwrap_or_default();
-            DirectorState { id, state: node.state, restarts }
+            let reach = Reach {
+                has_interfaces: node.status.faults.iter().all(|(_, fault)| *fault != VipFault::LinkDown),
+                connectivity: node.status.connectivity,
+            };
+            // Earlier releases leave all messages to the first director.
+            let reach = if report.view.format_level < CUT_OFF_LEVEL { Reach::default() } else { reach };
+            DirectorState { id, state: node.state, restarts, reach }
         };
         let states = nodes.map(state).collect();
-        Some(Directors { me: self.me?, states, deadtime: self.deadtime })
+        // Routed VIPs need no majority.
+        let needs_majority = !config.vips.is_empty() && config.routed_vips.is_empty();
+        let is_isolated = needs_majority && !report.view.quorate && report.announced.is_empty();
+        Some(Directors { me: self.me?, states, deadtime: self.deadtime, is_isolated })
     }
 
     pub(super) fn on_event(&mut self, event: ClusterEvent) {

@@ -17,7 +17,8 @@
 //! | 9    | `Remaining`    | records                                                       |
 //! | 10   | `Flows`        | flows of [`FLOW_BYTES`] each                                  |
 //! | 11   | `SubscribeSummaries` |                                                         |
-//! | 12   | `Summary`      | whether it is the last part (1), part                         |
+//! | 12   | `Part`         | whether it is the last part (1), part                         |
+//! | 13   | `Call`         |                                                               |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -28,10 +29,10 @@ use crate::nat::conntrack::transfer::ServiceFlow;
 
 /// Protocol (1), client, service, realserver and source (IPv6 or mapped IPv4 address, port), timeout (4).
 const FLOW_BYTES: usize = 1 + 4 * (16 + 2) + 4;
-/// How many bytes of a summary fit into a message.
+/// How many bytes of a text fit into a message.
 pub(super) const MAX_PART: usize = MAX_BODY - 2;
 /// Later releases have kinds from this one on.
-const KINDS: u8 = 13;
+const KINDS: u8 = 14;
 /// How many flows fit into a message.
 pub(super) const MAX_FLOWS: usize = (MAX_BODY - 1) / FLOW_BYTES;
 
@@ -59,8 +60,10 @@ pub(super) enum Message {
     Flows(Vec<ServiceFlow>),
     /// Requests summaries of the sender's status instead of connections.
     SubscribeSummaries,
-    /// A part of a summary.
-    Summary { is_last: bool, part: Vec<u8> },
+    /// Announces a request, to which the other director sends one answer.
+    Call,
+    /// A part of a summary, of a request or of an answer.
+    Part { is_last: bool, part: Vec<u8> },
     /// The result of a handover, for all directors.
     Moved { vip: VipId, to: NodeId, synced: u64, total: u64 },
 }
@@ -74,7 +77,8 @@ impl Message {
             Self::Remaining(records) => [&[9], &records[..]].concat(),
             Self::Flows(flows) => [vec![10], flows.iter().flat_map(encode_flow).collect()].concat(),
             Self::SubscribeSummaries => vec![11],
-            Self::Summary { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
+            Self::Call => vec![13],
+            Self::Part { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
             Self::CopyComplete => vec![2],
             Self::Owned { total, vips } => {
                 let vips: Vec<u8> = vips.iter().flat_map(vip).collect();
@@ -133,8 +137,9 @@ impl Message {
             11 => Self::SubscribeSummaries,
             12 => {
                 let ([is_last], part) = reader.0.split_first_chunk()?;
-                return Some(Self::Summary { is_last: *is_last != 0, part: part.to_vec() });
+                return Some(Self::Part { is_last: *is_last != 0, part: part.to_vec() });
             }
+            13 => Self::Call,
             _ => return None,
         };
         let is_list = matches!(message, Self::Owned { .. } | Self::Flows(_));
@@ -221,13 +226,14 @@ mod tests {
             Message::Moved { vip, to, synced: 6, total: 7 },
             Message::Flows(flows),
             Message::SubscribeSummaries,
-            Message::Summary { is_last: true, part: vec![1, 2, 3] },
-            Message::Summary { is_last: false, part: Vec::new() },
+            Message::Call,
+            Message::Part { is_last: true, part: vec![1, 2, 3] },
+            Message::Part { is_last: false, part: Vec::new() },
         ] {
             let body = message.encode();
             assert_eq!(Message::decode(body.clone()), Some(message.clone()));
             let is_open =
-                matches!(message, Message::Records(_) | Message::Remaining(_) | Message::Summary { .. });
+                matches!(message, Message::Records(_) | Message::Remaining(_) | Message::Part { .. });
             if !is_open {
                 let is_list = matches!(message, Message::Owned { .. } | Message::Flows(_));
                 assert_eq!(

@@ -13,7 +13,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-use super::message::Message;
+use super::message::{MAX_PART, Message};
 use super::{Peer, PeerError, Settings};
 use crate::kernel::random;
 
@@ -27,6 +27,8 @@ const MAX_SEGMENT: u32 = 1300;
 const BULK: u32 = 0x20;
 /// In bytes per second, so that a copy of the table leaves room for other traffic on a link of 1 Gbit/s.
 const MAX_RATE: u32 = 25_000_000;
+/// In bytes. A summary of 10,000 realservers with connections has about 400 kB.
+const MAX_TEXT: usize = 8 << 20;
 
 /// Receives messages. [`receive`](Self::receive) can be cancelled without a loss.
 pub(super) struct Reader {
@@ -54,9 +56,35 @@ impl Reader {
             }
         }
     }
+
+    /// Receives what [`Writer::send_parts`] has sent. Fails if the other director is silent for `patience`.
+    pub(super) async fn receive_parts(&mut self, patience: Duration) -> Result<Vec<u8>, PeerError> {
+        let mut bytes = Vec::new();
+        loop {
+            let message =
+                timeout(patience, self.receive()).await.map_err(|_| PeerError::Silent(patience))??;
+            let Message::Part { is_last, part } = message else { continue };
+            bytes.extend(part);
+            if bytes.len() > MAX_TEXT {
+                return Err(PeerError::Malformed);
+            }
+            if is_last {
+                return Ok(bytes);
+            }
+        }
+    }
 }
 
 impl Writer {
+    /// Sends a text that may be too long for one message. It must not be empty.
+    pub(super) async fn send_parts(&mut self, text: &[u8]) -> Result<(), PeerError> {
+        let mut parts = text.chunks(MAX_PART).peekable();
+        while let Some(part) = parts.next() {
+            self.send(&Message::Part { is_last: parts.peek().is_none(), part: part.to_vec() }).await?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn send(&mut self, message: &Message) -> Result<(), PeerError> {
         self.send_body(&message.encode()).await
     }

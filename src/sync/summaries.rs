@@ -9,9 +9,9 @@ use std::time::Duration;
 use failover::NodeId;
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::message::{MAX_PART, Message};
+use super::message::Message;
 use super::stream::{self, Reader, Writer};
 use super::{Peer, PeerError, Settings};
 use crate::status::Status;
@@ -21,8 +21,6 @@ use crate::status::summary::Summary;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A director sends a summary whenever it has a new status: at least every 10 s, because of its history.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
-/// 10,000 realservers with connections need about 400 kB.
-const MAX_BYTES: usize = 8 << 20;
 
 /// The summaries of all directors. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -62,11 +60,7 @@ impl Summaries {
             // The sender lives as long as `self`.
             drop(own.changed().await);
             let summary = Arc::clone(&own.borrow_and_update());
-            let mut parts = summary.chunks(MAX_PART).peekable();
-            while let Some(part) = parts.next() {
-                let is_last = parts.peek().is_none();
-                writer.send(&Message::Summary { is_last, part: part.to_vec() }).await?;
-            }
+            writer.send_parts(&summary).await?;
             sleep(INTERVAL).await;
         }
     }
@@ -89,24 +83,11 @@ impl Summaries {
     }
 
     async fn read(&self, peer: NodeId, mut reader: Reader) -> Result<Infallible, PeerError> {
-        let mut bytes = Vec::new();
         loop {
-            let message = timeout(SILENCE_TIMEOUT, reader.receive()).await;
-            let Message::Summary { is_last, part } =
-                message.map_err(|_| PeerError::Silent(SILENCE_TIMEOUT))??
-            else {
-                continue;
-            };
-            bytes.extend(part);
-            if bytes.len() > MAX_BYTES {
-                return Err(PeerError::Malformed);
-            }
-            if is_last {
-                let summary = serde_json::from_slice(&bytes).map_err(|_| PeerError::Malformed)?;
-                let summary = Summary { received_at: Some(Timestamp::now()), ..summary };
-                self.others.send_modify(|others| drop(others.insert(peer, Arc::new(summary))));
-                bytes.clear();
-            }
+            let bytes = reader.receive_parts(SILENCE_TIMEOUT).await?;
+            let summary = serde_json::from_slice(&bytes).map_err(|_| PeerError::Malformed)?;
+            let summary = Summary { received_at: Some(Timestamp::now()), ..summary };
+            self.others.send_modify(|others| drop(others.insert(peer, Arc::new(summary))));
         }
     }
 }

@@ -48,6 +48,7 @@ mod schedulers;
 mod self_test;
 mod snat;
 mod startup_errors;
+mod surroundings;
 mod sync;
 mod systemd;
 mod timeouts;

@@ -1,11 +1,12 @@
 //! Messages about events, and which director sends them.
 
+use std::ops::Range;
 use std::time::Duration;
 
-use failover::{NodeId, NodeState};
+use failover::{Connectivity, NodeId, NodeState};
 
 use super::{Clock, alert, sample, seconds};
-use crate::alert::{Alerts, DirectorState, Directors, Moment, ServiceSample};
+use crate::alert::{Alerts, DirectorState, Directors, Moment, Reach, ServiceSample};
 use crate::config::{Alert, Occasion};
 use crate::events::{Events, Kind};
 
@@ -17,6 +18,9 @@ struct Cluster {
     directors: Vec<(Alerts, Events)>,
     states: [NodeState; 3],
     restarts: [u32; 3],
+    /// See [`Connectivity::realservers`].
+    realservers: [u8; 3],
+    is_isolated: bool,
 }
 
 impl Cluster {
@@ -29,7 +33,14 @@ impl Cluster {
             (alerts, events)
         };
         let directors = ["a", "b", "c"].iter().map(director).collect();
-        Self { clock: Clock::start(), directors, states: [ONLINE; 3], restarts: [0; 3] }
+        Self {
+            clock: Clock::start(),
+            directors,
+            states: [ONLINE; 3],
+            restarts: [0; 3],
+            realservers: [2; 3],
+            is_isolated: false,
+        }
     }
 
     /// Records an event on all directors that are online.
@@ -46,11 +57,16 @@ impl Cluster {
             id: id(index),
             state: *state,
             restarts: self.restarts[index],
+            reach: Reach {
+                has_interfaces: true,
+                connectivity: Connectivity { pings: 0, realservers: self.realservers[index] },
+            },
         };
         let directors = Directors {
             me: id(index),
             states: self.states.iter().enumerate().map(state).collect(),
             deadtime: Duration::from_secs(1),
+            is_isolated: self.is_isolated,
         };
         let now: Moment = self.clock.after(seconds(second));
         let alerts = &mut self.directors[index].0;
@@ -69,6 +85,65 @@ impl Cluster {
         };
         online.into_iter().flat_map(messages).collect()
     }
+}
+
+/// The messages of two minutes. Each director sees all realservers fail during its range of seconds, and one during `partial`.
+fn outages(all_fail: &[Range<u64>; 3], partial: Range<u64>) -> Vec<String> {
+    let mut cluster = Cluster::new(&[Occasion::Down, Occasion::Up]);
+    let mut messages = Vec::new();
+    for second in 0..120 {
+        cluster.realservers = all_fail.each_ref().map(|range| if range.contains(&second) { 0 } else { 2 });
+        for (index, range) in all_fail.iter().enumerate() {
+            let count = if range.contains(&second) { 2 } else { usize::from(partial.contains(&second)) };
+            let samples = [sample("http", &[("web1", "no route"), ("web2", "no route")][..count], 1)];
+            messages
+                .extend(cluster.observe(index, second, &samples).iter().map(|it| format!("{index}: {it}")));
+        }
+    }
+    messages
+}
+
+#[test]
+fn a_director_that_reaches_less_than_another_one_reports_no_outages() {
+    let by = |index| vec![format!("{index}: down http"), format!("{index}: up http")];
+    let table = [
+        ("only the first one is cut off", [20..60, 0..0, 0..0], 0..0, Vec::new()),
+        ("a realserver fails meanwhile", [20..90, 0..0, 0..0], 50..60, by(1)),
+        ("a realserver fails before that is certain", [20..90, 0..0, 0..0], 22..60, by(1)),
+        (
+            "all fail meanwhile, and the first one notices their return last",
+            [20..82, 50..80, 51..80],
+            0..0,
+            by(1),
+        ),
+        ("the first one notices their return first", [20..79, 50..80, 51..80], 0..0, by(1)),
+        ("two are cut off", [20..90, 20..90, 0..0], 50..60, by(2)),
+        ("the first one only notices a failure first", [20..60, 24..62, 28..58], 0..0, by(0)),
+        ("it notices it last", [28..62, 24..60, 20..58], 0..0, by(0)),
+        ("checks are rare", [20..90, 40..90, 60..90], 0..0, by(2)),
+        ("the first one has returned", [20..40, 0..0, 0..0], 60..70, by(0)),
+    ];
+    for (case, all_fail, partial, expected) in table {
+        assert_eq!(outages(&all_fail, partial), expected, "{case}");
+    }
+}
+
+#[test]
+fn an_isolated_director_reports_outages_only_after_its_return() {
+    let mut cluster = Cluster::new(&[Occasion::Down, Occasion::Up, Occasion::Event(Kind::QuorumLost)]);
+    let mut messages = Vec::new();
+    for second in 0..120 {
+        // It hears the others before it knows the DC.
+        cluster.is_isolated = (20..62).contains(&second);
+        cluster.states[1..].fill(if (20..60).contains(&second) { NodeState::Dead } else { ONLINE });
+        if second == 20 {
+            cluster.record(Kind::QuorumLost, "cluster", "no majority");
+        }
+        let failing: &[_] =
+            if (22..62).contains(&second) || second > 100 { &[("web1", "no route")] } else { &[] };
+        messages.extend(cluster.observe(0, second, &[sample("http", failing, 1)]));
+    }
+    assert_eq!(messages, ["quorum_lost cluster", "down http"]);
 }
 
 fn events(kinds: &[Kind]) -> Vec<Occasion> {

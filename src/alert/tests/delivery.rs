@@ -16,10 +16,13 @@ use super::{Clock, alert, observe, sample, seconds, with_alerts};
 use crate::alert::Alerts;
 use crate::alert::message::Message;
 use crate::alert::mon::{arguments, environment, input};
-use crate::alert::send::{self, Delivery, MAX_WAITING, Queue, webhook_body};
+use crate::alert::queue::{Delivery, Envelope, MAX_WAITING, Queue};
+use crate::alert::send::Sender;
+use crate::alert::webhook;
 use crate::compatibility::values;
 use crate::config::{Action, Alert, Config, Mail, Occasion, Program};
 use crate::events::{Events, Kind};
+use crate::sync::Calls;
 
 fn program(name: &str, arguments: &[&str]) -> Action {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/alert/tests/programs");
@@ -61,7 +64,7 @@ pub(crate) fn facts() -> impl Iterator<Item = String> {
             .into_iter()
             .chain(environment(&message).into_iter().map(|(name, value)| name + "=" + &value));
         let program = program.map(move |text| format!("alert program {occasion} {text:?}"));
-        let webhook = values(&webhook_body("litsha21", &message), &format!("webhook {occasion} "));
+        let webhook = values(&webhook::body("litsha21", &message), &format!("webhook {occasion} "));
         program.chain(webhook)
     })
 }
@@ -81,7 +84,7 @@ async fn alert_programs_get_the_arguments_and_environment_of_mon() {
     let directory = tempfile::tempdir().unwrap();
     let note = directory.path().join("note");
     let path = note.to_str().unwrap();
-    let sender = send::start("litsha21", Events::default());
+    let sender = Sender::start("litsha21", Events::default(), Calls::default()).unwrap();
     let alert = Alert {
         on: [Occasion::Down, Occasion::Up, Occasion::Startup].into(),
         action: program("dump.alert", &["-q", "two words", path]),
@@ -164,8 +167,9 @@ web2: L4CON no route
     ];
     let deliveries = example(&alert);
     assert_eq!(deliveries.len(), expected.len());
+    sender.configure([&deliveries[0].alert].into_iter());
     for (delivery, expected) in deliveries.into_iter().zip(expected) {
-        sender.send(delivery).unwrap();
+        sender.send(delivery);
         assert_eq!(read(&note).await, expected);
         std::fs::remove_file(&note).unwrap();
     }
@@ -175,11 +179,15 @@ web2: L4CON no route
 fn overlong_arguments_and_variables_are_truncated() {
     let mut message = message("http");
     message.text.summary = "é".repeat(100_000);
-    message.realservers = vec![super::name(&"x".repeat(64)); 4000];
+    message.realservers = vec!["x".repeat(64); 4000];
     let variables = environment(&message);
     let summary = variables.iter().find(|(name, _)| name == "MON_LAST_SUMMARY").unwrap();
     assert_eq!(summary.1, "é".repeat(32 * 1024));
     assert!(arguments(&alert(), &message, &[]).iter().all(|argument| argument.len() <= 64 * 1024));
+}
+
+fn envelope(alert: &Arc<Alert>, service: &str) -> Envelope {
+    Delivery { alert: Arc::clone(alert), message: message(service) }.envelopes().next().unwrap()
 }
 
 fn message(service: &str) -> Message {
@@ -249,7 +257,7 @@ async fn failed_deliveries_are_reported_without_secrets() {
     let (port, _received) = listen().await;
     let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
     let events = Events::default();
-    let sender = send::start("litsha21", events.clone());
+    let sender = Sender::start("litsha21", events.clone(), Calls::default()).unwrap();
     let table = [
         (program("broken.alert", &[]), "broken.alert (http down): exit status 3: \"no modem\""),
         (program("absent.alert", &[]), "absent.alert (http down): could not be started: failed to execute"),
@@ -268,9 +276,10 @@ async fn failed_deliveries_are_reported_without_secrets() {
         ),
     ];
     let message = message("http");
-    for (action, _) in &table {
-        let alert = Arc::new(Alert { action: action.clone(), ..alert() });
-        sender.send(Delivery { alert, message: message.clone() }).unwrap();
+    let alerts = table.each_ref().map(|(action, _)| Arc::new(Alert { action: action.clone(), ..alert() }));
+    sender.configure(alerts.iter());
+    for alert in alerts {
+        sender.send(Delivery { alert, message: message.clone() });
     }
     events.wait_after(table.len() as u64 - 1).await;
     let errors: Vec<String> = events.since(0).into_iter().map(|event| event.what).collect();
@@ -284,7 +293,7 @@ async fn failed_deliveries_are_reported_without_secrets() {
 fn a_full_queue_drops_the_oldest_and_each_service_keeps_its_order() {
     let alert = Arc::new(alert());
     let mut queue = Queue::default();
-    let mut push = |service| queue.push(Delivery { alert: Arc::clone(&alert), message: message(service) });
+    let mut push = |service| queue.push(envelope(&alert, service));
     assert!(push("a").is_none());
     assert!((1..MAX_WAITING).all(|_| push("b").is_none()));
     assert_eq!(push("c").unwrap().message.service, "a");
@@ -296,6 +305,15 @@ fn a_full_queue_drops_the_oldest_and_each_service_keeps_its_order() {
 }
 
 #[test]
+fn messages_keep_their_order_when_their_alert_changes() {
+    let mut queue = Queue::default();
+    for alert in [alert(), Alert { every: Some(seconds(60)), ..alert() }] {
+        queue.push(envelope(&Arc::new(alert), "a"));
+    }
+    assert!(queue.start_next().is_some() && queue.start_next().is_none());
+}
+
+#[test]
 fn a_slow_recipient_does_not_block_others() {
     let mut queue = Queue::default();
     let [slow, quick] =
@@ -303,9 +321,9 @@ fn a_slow_recipient_does_not_block_others() {
     // A different alert with the same recipient.
     let again = Arc::new(Alert { every: Some(seconds(60)), ..(*slow).clone() });
     for (alert, service) in [(&slow, "a"), (&again, "b"), (&slow, "c"), (&again, "d"), (&quick, "e")] {
-        queue.push(Delivery { alert: Arc::clone(alert), message: message(service) });
+        queue.push(envelope(alert, service));
     }
-    let started: Vec<Delivery> = std::iter::from_fn(|| queue.start_next()).collect();
+    let started: Vec<Envelope> = std::iter::from_fn(|| queue.start_next()).collect();
     let services: Vec<&str> = started.iter().map(|delivery| delivery.message.service.as_str()).collect();
     assert_eq!(services, ["a", "b", "e"]);
     queue.finish(&started[0].key());
@@ -358,7 +376,10 @@ async fn mail_says_what_has_happened() {
     alerts.observe(&Clock::start().after(seconds(0)), &[], None);
     let (envelope, content) = receive_mail(listener).await;
     assert_eq!(envelope[0].split_whitespace().next(), Some("<lvsd@litsha21>"));
-    assert_eq!(envelope[1..], ["<ops@example.com>", "<boss@example.com>"]);
+    assert!(
+        envelope[1..] == ["<ops@example.com>"] || envelope[1..] == ["<boss@example.com>"],
+        "{envelope:?}"
+    );
     for line in [
         "From: lvsd@litsha21",
         "To: ops@example.com, Boss <boss@example.com>",

@@ -1,8 +1,7 @@
-//! Mail servers with TLS.
+//! Mail servers with TLS, and the sender.
 
 use std::sync::{Arc, Mutex};
 
-use healthcheck::tls;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
@@ -12,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use super::{Clock, alert, observe, sample, seconds, with_alerts};
-use crate::alert::mail::send_mail;
+use crate::alert::mail::{default_sender, send};
 use crate::config::Mail;
 
 type Commands = Arc<Mutex<Vec<String>>>;
@@ -114,7 +113,7 @@ async fn mail_needs_a_trusted_certificate() {
             from: None,
             server: format!("{scheme}://me:p%40ss@localhost:{port}/director{parameters}"),
         };
-        let sent = send_mail(&mail, "litsha21", message, trusted.clone()).await;
+        let sent = send(&mail, 0, "litsha21", message, trusted.clone()).await;
         server.abort();
         let name = format!("{scheme}{parameters}, {accepted}");
         let commands = commands.lock().unwrap();
@@ -124,9 +123,31 @@ async fn mail_needs_a_trusted_certificate() {
             let expected = ["EHLO director", "AUTH PLAIN AG1lAHBAc3M=", "MAIL FROM:<lvsd@litsha21>"];
             assert_eq!(commands[..3], expected, "{name}");
         } else {
-            let why = tls::describe(sent.unwrap_err().as_ref());
-            assert_eq!(why.as_deref(), Some("self-signed certificate; add it to the trusted ones"), "{name}");
+            assert_eq!(
+                sent.unwrap_err().why,
+                "self-signed certificate; add it to the trusted ones",
+                "{name}"
+            );
             assert_eq!(*commands, ["EHLO director"], "{name}");
         }
+    }
+}
+
+#[test]
+fn the_default_sender_has_a_full_domain() {
+    // (node, name of the host, server, sender)
+    let table = [
+        ("lb1", Some("lb1.example.net"), "smtp://mx.example.com", "lvsd@lb1.example.net"),
+        ("lb1", None, "smtp://mx.example.com", "lvsd@example.com"),
+        ("lb1.example.org", None, "smtp://mx.example.com", "lvsd@lb1.example.org"),
+        ("lb1", Some("lb1.example.net"), "smtps://me%40example.org:x@mx.example.com", "me@example.org"),
+        ("lb1", None, "smtps://me:x@mx.example.com", "lvsd@example.com"),
+        ("lb1", None, "smtp://localhost", "lvsd@lb1"),
+        ("lb1", None, "smtp://[::1]", "lvsd@lb1"),
+    ];
+    for (node, host, server, expected) in table {
+        let sender =
+            default_sender(node, host, &server.parse().unwrap(), &"ops@example.com".parse().unwrap());
+        assert_eq!(sender.unwrap().to_string(), expected, "{node}, {host:?}, {server}");
     }
 }

@@ -1,21 +1,17 @@
 //! People are notified once of each event in a cluster, by mail, by a webhook and by a program.
 
 use std::{
-    fs,
-    io::{self, BufRead, BufReader, Write},
-    net::{Ipv4Addr, TcpListener, TcpStream},
-    sync::{Arc, Mutex},
-    thread,
+    fs, thread,
     time::{Duration, Instant},
 };
 
 use lvsd::status::cluster::NodeState;
 use nix::sys::signal::Signal;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, accept_all, config, drop_packets};
 use crate::{
+    mail_server::MailServer,
     monitors::{programs::Programs, webhooks::Webhook},
-    network::Node,
     wait::until,
 };
 
@@ -31,50 +27,10 @@ echo "$2: $summary" >>"${0%/*}/results/events"
 /// How long a director must have been online before it reports for others, with a reserve.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 
-/// Records the subjects of all mail until the test ends.
-fn receive_mail(node: &Node, port: u16) -> Arc<Mutex<Vec<String>>> {
-    let listener = node.enter(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))).expect("a free port");
-    let subjects = Arc::new(Mutex::new(Vec::new()));
-    let received = Arc::clone(&subjects);
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            if let Ok(mail) = read_mail(stream) {
-                // Long headers continue in the next line.
-                let mail = mail.replace("\r\n ", " ");
-                let subject = mail.lines().find_map(|line| line.strip_prefix("Subject: "));
-                received.lock().unwrap().push(subject.unwrap_or_default().to_owned());
-            }
-        }
-    });
-    subjects
-}
-
-/// Serves one SMTP session, and returns the mail.
-fn read_mail(mut stream: TcpStream) -> io::Result<String> {
-    let mut lines = BufReader::new(stream.try_clone()?);
-    stream.write_all(b"220 station\r\n")?;
-    let (mut mail, mut is_data) = (String::new(), false);
-    loop {
-        let mut line = String::new();
-        if lines.read_line(&mut line)? == 0 || line == "QUIT\r\n" {
-            return Ok(mail);
-        }
-        match (is_data, line.as_str()) {
-            (true, ".\r\n") | (false, "DATA\r\n") => is_data = !is_data,
-            (true, _) => {
-                mail += &line;
-                continue;
-            }
-            (false, _) => {}
-        }
-        stream.write_all(if is_data { b"354 go on\r\n" } else { b"250 ok\r\n" })?;
-    }
-}
-
 #[test]
 fn each_event_is_reported_once_by_mail_webhook_and_program() {
     let mut cluster = ThreeDirectors::new();
-    let mails = receive_mail(&cluster.station, 9025);
+    let mails = MailServer::start(&cluster.station, 9025);
     let webhook = Webhook::start(&cluster.station, 9001, None);
     let programs = Programs::new();
     let program = programs.add("record", PROGRAM);
@@ -102,7 +58,7 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
         expected.extend(events.iter().cloned());
         for event in &events {
             until(&format!("{event:?} is reported"), || {
-                let received = [mails.lock().unwrap().clone(), by_program(), by_webhook()];
+                let received = [mails.subjects(), by_program(), by_webhook()];
                 received.iter().all(|received| count(received, event) >= count(&expected, event))
             });
         }
@@ -160,8 +116,86 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
     };
     let events = sorted(by_webhook());
     assert_eq!(sorted(by_program()), events);
-    assert_eq!(sorted(mails.lock().unwrap().clone()), events);
+    assert_eq!(sorted(mails.subjects()), events);
     for event in &expected {
         assert_eq!(count(&events, event), count(&expected, event), "{event}: {events:#?}");
     }
+}
+
+/// A cluster that sends these occasions by mail and to a webhook, and has settled.
+fn start_with_alerts(on: &str) -> (ThreeDirectors, MailServer, Webhook) {
+    let mut cluster = ThreeDirectors::new();
+    let (mails, webhook) =
+        (MailServer::start(&cluster.station, 9025), Webhook::start(&cluster.station, 9001, None));
+    cluster.start_with(&format!(
+        "{}[[alert]]\non = {on}\nmail = 'ops@example.com'\nsmtp = 'smtp://{STATION}:9025'\n\
+         [[alert]]\non = {on}\nwebhook = 'http://{STATION}:9001/lvsd'\n",
+        config(CLUSTER, VIPS)
+    ));
+    cluster.until_settled();
+    thread::sleep(SETTLE_TIME);
+    (cluster, mails, webhook)
+}
+
+/// Waits until the mail server and the webhook have this number of messages.
+#[track_caller]
+fn until_received(mails: &MailServer, webhook: &Webhook, count: usize) {
+    until(&format!("{count} alerts have arrived"), || {
+        mails.mails().len().min(webhook.messages().len()) >= count
+    });
+}
+
+/// The node and the occasion of each message.
+fn received(webhook: &Webhook) -> Vec<String> {
+    let text = |it: &serde_json::Value| format!("{} {}", it["node"], it["occasion"]).replace('"', "");
+    webhook.messages().iter().map(text).collect()
+}
+
+#[test]
+fn each_alert_arrives_once_whichever_director_cannot_deliver_it() {
+    let (cluster, mails, webhook) = start_with_alerts("['down', 'up', 'refused']");
+    let mut expected = Vec::new();
+    for (index, name) in NAMES.iter().enumerate() {
+        drop_packets(&cluster.nodes[index], "output", &format!("ip daddr {STATION}"));
+        let mut expect = |message: String| {
+            expected.push(message);
+            until_received(&mails, &webhook, expected.len());
+        };
+        drop_packets(&cluster.realservers[0], "input", "tcp dport 80");
+        expect("litsha21 down".to_owned());
+        accept_all(&cluster.realservers[0]);
+        expect("litsha21 up".to_owned());
+        // Only this director knows of it.
+        assert!(!cluster.directors[index].reload("nonsense").status.success());
+        expect(format!("{name} refused"));
+        assert!(cluster.has_event(
+            index,
+            "alert_failed",
+            &format!("{} has delivered it", NAMES[(index + 1) % 3])
+        ));
+        accept_all(&cluster.nodes[index]);
+    }
+    // A director that believes in a failure would try again within this time.
+    thread::sleep(Duration::from_secs(15));
+    assert_eq!(received(&webhook), expected);
+    assert_eq!(mails.mails().len(), expected.len(), "{:#?}", mails.subjects());
+}
+
+#[test]
+fn a_disconnected_first_director_neither_hides_nor_invents_an_outage() {
+    let (cluster, mails, webhook) = start_with_alerts("['down', 'up', 'vip_moved']");
+    cluster.nodes[0].eth(0).cut();
+    until_received(&mails, &webhook, 1);
+    drop_packets(&cluster.realservers[0], "input", "tcp dport 80");
+    until_received(&mails, &webhook, 2);
+    accept_all(&cluster.realservers[0]);
+    until_received(&mails, &webhook, 3);
+    cluster.nodes[0].eth(0).restore();
+    until_received(&mails, &webhook, 4);
+    thread::sleep(SETTLE_TIME);
+    assert_eq!(
+        received(&webhook),
+        ["litsha21 vip_moved", "litsha22 down", "litsha22 up", "litsha21 vip_moved"]
+    );
+    assert_eq!(mails.mails().len(), 4, "{:#?}", mails.subjects());
 }

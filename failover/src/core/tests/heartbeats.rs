@@ -2,6 +2,7 @@
 
 use super::LONG;
 use super::net::{Net, node, three};
+use crate::wire::FORMAT_LEVEL;
 
 /// Runs for 50 keepalive intervals. Each of `expected` is a sender, a receiver and the heartbeats per interval.
 #[track_caller]
@@ -58,5 +59,5 @@ fn nodes_can_be_upgraded_and_downgraded() {
     assert_eq!(restart(0, &[0])[1..], [0, 0]);
     assert_eq!(restart(1, &[0, 1])[2], 0);
     assert_eq!(restart(0, &[1])[2], 0);
-    assert_eq!(restart(1, &[]), [2, 2, 2]);
+    assert_eq!(restart(1, &[]), [FORMAT_LEVEL; 3]);
 }
