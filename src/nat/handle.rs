@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use failover::VipId;
 use jiff::Timestamp;
@@ -11,6 +12,9 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use tokio::sync::watch;
 
 use super::rules::{Change, InstalledRule, Rule, RuleSet, changes};
+
+/// Longer than several runs of nft, each of which has a limit of its own once it has started.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Identifies a request. A revision includes all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,9 +163,7 @@ impl Rules {
 
     /// Waits until the rules are in the kernel, or until the first failure.
     pub async fn installed(&self, revision: Revision) -> Result<(), String> {
-        /// Longer than several runs of nft, each of which has a limit of its own once it has started.
-        const PATIENCE: std::time::Duration = std::time::Duration::from_secs(20);
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + INSTALL_TIMEOUT;
         let mut changed = self.0.outcome.subscribe();
         loop {
             match self.outcome(revision) {
@@ -172,7 +174,9 @@ impl Rules {
             match tokio::time::timeout_at(deadline, changed.changed()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err("the thread that keeps the rules has ended".to_owned()),
-                Err(_) => return Err(format!("nft has no result after {PATIENCE:?}: its disk may hang")),
+                Err(_) => {
+                    return Err(format!("nft has no result after {INSTALL_TIMEOUT:?}: its disk may hang"));
+                }
             }
         }
     }
