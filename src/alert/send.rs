@@ -37,10 +37,10 @@ impl Sender {
         let (deliveries, inbox) = mpsc::unbounded_channel();
         let (recipients, configured) = watch::channel(Vec::new());
         let incoming = calls.incoming();
-        let courier = Arc::new(Courier { node: node.to_owned(), events, calls, configured });
+        let transport = Arc::new(Transport { node: node.to_owned(), events, calls, configured });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         thread::Builder::new().name("alerts".into()).spawn(move || {
-            runtime.block_on(courier.run(inbox, incoming));
+            runtime.block_on(transport.run(inbox, incoming));
             // Its threads may wait for the resolver.
             runtime.shutdown_background();
         })?;
@@ -66,14 +66,14 @@ struct Relayed {
     message: Message,
 }
 
-struct Courier {
+struct Transport {
     node: String,
     events: Events,
     calls: Calls,
     configured: watch::Receiver<Vec<Recipient>>,
 }
 
-impl Courier {
+impl Transport {
     async fn run(
         self: Arc<Self>,
         mut inbox: mpsc::UnboundedReceiver<Delivery>,
@@ -83,9 +83,9 @@ impl Courier {
         let mut active = JoinSet::new();
         loop {
             while let Some(envelope) = queue.start_next() {
-                let courier = Arc::clone(&self);
+                let transport = Arc::clone(&self);
                 active.spawn(async move {
-                    courier.deliver(envelope.clone()).await;
+                    transport.deliver(envelope.clone()).await;
                     envelope.key()
                 });
             }

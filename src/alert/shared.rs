@@ -9,6 +9,7 @@ use failover::{NodeId, NodeState};
 
 use super::CHECK_INTERVAL;
 use super::cut_off::{CutOff, Reach};
+use super::message::Message;
 use super::queue::Delivery;
 use crate::config::Occasion;
 use crate::events::Kind;
@@ -89,6 +90,8 @@ pub(super) struct SharedMessages {
     /// By the id and the number of restarts.
     online_since: BTreeMap<(NodeId, u32), Instant>,
     cut_off: CutOff,
+    /// The services with an outage that this director has reported.
+    reported: BTreeSet<String>,
     waiting: Vec<Waiting>,
 }
 
@@ -97,6 +100,8 @@ struct Waiting {
     delivery: Delivery,
     /// The director that sends it, and since when this is known.
     sender: Option<(NodeId, Instant)>,
+    /// Whether it ends an outage that this director has reported. The others may never have seen that.
+    ends_own_report: bool,
 }
 
 impl SharedMessages {
@@ -125,11 +130,14 @@ impl SharedMessages {
         let is_relevant = |delivery: &Delivery| {
             settled.contains(&directors.me) || !matches!(delivery.message.occasion, Occasion::Event(_))
         };
-        let new = new.into_iter().filter(is_relevant).map(|delivery| Waiting { delivery, sender: None });
-        for Waiting { delivery, sender: earlier } in mem::take(&mut self.waiting).into_iter().chain(new) {
+        let new = self.admit(new.into_iter().filter(is_relevant));
+        for Waiting { delivery, sender: earlier, ends_own_report } in
+            mem::take(&mut self.waiting).into_iter().chain(new)
+        {
             let is_of_checks = is_of_checks(delivery.message.occasion);
             let is_excluded = |id: &NodeId| is_of_checks && cut_off.contains(id);
             if is_excluded(&directors.me) {
+                due.extend(ends_own_report.then_some(delivery));
                 continue;
             }
             // While the first director is behind, it is not known whether it has only noticed a failure first.
@@ -143,9 +151,24 @@ impl SharedMessages {
                 Some((node, _)) if node == directors.me => due.push(delivery),
                 Some((_, since))
                     if now.saturating_duration_since(since) > 2 * directors.deadtime + CHECK_INTERVAL => {}
-                sender => self.waiting.push(Waiting { delivery, sender }),
+                sender => self.waiting.push(Waiting { delivery, sender, ends_own_report }),
             }
         }
+        let outages = due.iter().filter(|it| it.message.occasion == Occasion::Down);
+        self.reported.extend(outages.map(|it| it.message.service.clone()));
         due
+    }
+
+    fn admit(&mut self, new: impl Iterator<Item = Delivery>) -> Vec<Waiting> {
+        let admit = |delivery: Delivery| {
+            let Message { occasion, service, .. } = &delivery.message;
+            let ends_own_report = *occasion == Occasion::Up && self.reported.contains(service);
+            Waiting { delivery, sender: None, ends_own_report }
+        };
+        let new: Vec<_> = new.map(admit).collect();
+        for ended in new.iter().filter(|it| it.ends_own_report) {
+            self.reported.remove(&ended.delivery.message.service);
+        }
+        new
     }
 }

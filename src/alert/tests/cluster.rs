@@ -129,6 +129,18 @@ fn a_director_that_reaches_less_than_another_one_reports_no_outages() {
 }
 
 #[test]
+fn a_director_ends_the_outage_that_it_has_reported_before_it_was_cut_off() {
+    let mut cluster = Cluster::new(&[Occasion::Down, Occasion::Up]);
+    let mut messages = Vec::new();
+    for second in 0..90 {
+        cluster.realservers[0] = if (21..60).contains(&second) { 0 } else { 2 };
+        let failing: &[_] = if (20..60).contains(&second) { &[("web1", "no route")] } else { &[] };
+        messages.extend(cluster.observe(0, second, &[sample("http", failing, 1)]));
+    }
+    assert_eq!(messages, ["down http", "up http"]);
+}
+
+#[test]
 fn an_isolated_director_reports_outages_only_after_its_return() {
     let mut cluster = Cluster::new(&[Occasion::Down, Occasion::Up, Occasion::Event(Kind::QuorumLost)]);
     let mut messages = Vec::new();
