@@ -1,5 +1,6 @@
 //! Notifies people of outages and events, by mail, by webhooks, and by programs that are called like alerts of mon.
 
+mod attempt;
 mod cut_off;
 mod downtime_log;
 mod event_filter;

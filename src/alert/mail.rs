@@ -20,8 +20,8 @@ use rustls::RootCertStore;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
+use super::attempt::{CONNECT_TIMEOUT, Retry, Undelivered};
 use super::message::Message;
-use super::recipient::{CONNECT_TIMEOUT, Retry, Undelivered};
 use crate::config::{Mail, Occasion};
 use crate::host_name;
 

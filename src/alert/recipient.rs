@@ -2,26 +2,20 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use healthcheck::child::{self, Program};
 use healthcheck::tls;
 use rustls::RootCertStore;
-use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::attempt::{ATTEMPT_TIMEOUT, Retry, Undelivered};
 use super::message::Message;
 use super::mon::{arguments, environment, input};
 use super::{mail, webhook};
 use crate::config::{Action, Alert};
-
-/// The time for one attempt. Many mail servers delay their answers on purpose.
-pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a connection may take. Then another director gets its turn.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The same on all directors that have this recipient. It does not reveal the secret in a URL.
 pub(super) type RecipientId = [u8; 32];
@@ -32,31 +26,6 @@ pub(super) struct Recipient {
     pub(super) alert: Arc<Alert>,
     /// The position of the address in the list of a mail.
     mailbox: usize,
-}
-
-/// Why an attempt has failed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Undelivered {
-    pub(super) why: String,
-    pub(super) retry: Retry,
-}
-
-/// Whether another attempt can succeed. If directors get different answers, the greatest one counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Retry {
-    Never,
-    /// Only if the refusal was an accident.
-    Briefly,
-    Later,
-    /// The recipient wants no message from any director for so long.
-    After(Duration),
-}
-
-impl Undelivered {
-    pub(super) fn new(error: &anyhow::Error, retry: Retry) -> Self {
-        Self { why: tls::describe(error.as_ref()).unwrap_or_else(|| format!("{error:#}")), retry }
-    }
 }
 
 impl Recipient {

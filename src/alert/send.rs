@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::attempt::{ATTEMPT_TIMEOUT, Retry, Undelivered};
 use super::message::Message;
 use super::queue::{Delivery, Envelope, MAX_WAITING, Queue};
-use super::recipient::{ATTEMPT_TIMEOUT, Recipient, RecipientId, Retry, Undelivered};
+use super::recipient::{Recipient, RecipientId};
 use super::shared::is_common;
 use crate::config::{Action, Alert};
 use crate::events::{Events, Kind};

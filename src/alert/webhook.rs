@@ -11,8 +11,8 @@ use reqwest::{Client, Response, StatusCode, Url};
 use rustls::RootCertStore;
 use serde_json::{Value, json};
 
+use super::attempt::{CONNECT_TIMEOUT, Retry, Undelivered};
 use super::message::Message;
-use super::recipient::{CONNECT_TIMEOUT, Retry, Undelivered};
 
 /// The time for the connection and the answer.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::StatusCode;
 
 use super::seconds;
-use crate::alert::recipient::Retry;
+use crate::alert::attempt::Retry;
 use crate::alert::send::pause;
 use crate::alert::webhook;
 
