@@ -1,9 +1,8 @@
 //! The output of `lvsd check` for valid and invalid files.
 //!
 //! The expected errors of `tests/config/bad/NAME.toml` are in `NAME.stderr`, as are the warnings for files in
-//! `tests/config/good`. `UPDATE=1 cargo test --test config` writes them again after an intended change.
+//! `tests/config/good`. `UPDATE=1 cargo test --test host config::` writes them again after an intended change.
 
-mod mutation;
 mod print;
 mod programs;
 mod saved;
@@ -11,28 +10,21 @@ mod saved;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
+
+use crate::root;
 
 fn check(directory: &Path, file: &str) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_lvsd"))
-        .arg("check")
-        .arg(file)
-        .current_dir(directory)
-        .output()
-        .expect("lvsd runs")
+    crate::lvsd_command().arg("check").arg(file).current_dir(directory).output().expect("lvsd runs")
 }
 
-fn toml_files(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn toml_files(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).expect("a readable directory");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("a directory entry").path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     files.sort();
     assert!(!files.is_empty(), "{}", directory.display());
     files
-}
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Reads the expected output for a file; empty if there is none. With `UPDATE`, writes `stderr` first.
@@ -64,12 +56,9 @@ fn every_good_file_and_every_example_is_valid() {
             let name = path.file_name().unwrap().to_str().unwrap();
             let output = check(path.parent().unwrap(), name);
             let stderr = String::from_utf8(output.stderr).unwrap();
-            // The key files of these files do not exist, and this machine may have no nft.
-            let depends_on_machine = |line: &str| {
-                line.contains("warning: keys ") || line.contains("warning: there is no program nft")
-            };
+            // The key files of these files do not exist.
             let stderr: String =
-                stderr.split_inclusive('\n').filter(|line| !depends_on_machine(line)).collect();
+                stderr.split_inclusive('\n').filter(|line| !line.contains("warning: keys ")).collect();
             // Files without warnings have no expected output.
             let expected = expected_stderr(&path, &stderr);
             assert_eq!((output.status.code(), stderr), (Some(0), expected), "{name}");

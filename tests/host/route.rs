@@ -1,16 +1,15 @@
 //! The output of `lvsd route config`.
 //!
-//! `UPDATE=1 cargo test --test route` writes the expected files again after an intended change.
+//! `UPDATE=1 cargo test --test host route::` writes the expected files again after an intended change.
 
 use std::path::Path;
-use std::process::Command;
 
 fn directory() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/route"))
 }
 
 fn lvsd(arguments: &str) -> (bool, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_lvsd"));
+    let mut command = crate::lvsd_command();
     let output =
         command.args(["route", "config"]).args(arguments.split(' ')).current_dir(directory()).output();
     let output = output.expect("lvsd runs");

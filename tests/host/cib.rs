@@ -3,13 +3,13 @@
 use std::fs;
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 /// A document of two directors and a witness.
-const GOOD: &str = include_str!("../src/cib/sample.toml");
+const GOOD: &str = include_str!("../../src/cib/sample.toml");
 
 fn lvsd(directory: &Path, arguments: &[&str], input: &[u8]) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_lvsd"));
+    let mut command = crate::lvsd_command();
     command.current_dir(directory).args(["--socket", "no-daemon", "cib"]).args(arguments);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("lvsd runs");

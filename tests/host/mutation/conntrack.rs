@@ -1,8 +1,8 @@
-//! Reads damaged conntrack entries: the checks of the fuzz target with fewer inputs.
+//! Reads damaged conntrack entries.
 
-#[path = "fuzz/src/conntrack.rs"]
+#[path = "../../fuzz/src/conntrack.rs"]
 #[expect(unreachable_pub, reason = "it is public in the fuzz crate")]
-mod conntrack;
+mod target;
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -16,7 +16,7 @@ fn seeds() -> Vec<Vec<u8>> {
 #[test]
 fn the_seeds_are_flows() {
     assert_eq!(seeds().len(), 4);
-    assert!(seeds().iter().all(|seed| conntrack::check(seed)));
+    assert!(seeds().iter().all(|seed| target::check(seed)));
 }
 
 /// Lengths and types of attributes more often than other bytes.
@@ -47,6 +47,6 @@ proptest! {
         if let Some(end) = end {
             entry.truncate(end.index(entry.len()));
         }
-        conntrack::check(&entry);
+        target::check(&entry);
     }
 }

@@ -29,7 +29,7 @@ fn status(health: Health) -> Status {
 }
 
 fn lvsd(socket: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_lvsd"));
+    let mut command = crate::lvsd_command();
     command.arg("--socket").arg(socket).arg("status").args(arguments);
     command
 }

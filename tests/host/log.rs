@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
-use std::process::Command;
 
 /// Starts a daemon without a configuration file, and returns what it writes to standard error.
 fn log(is_journal: bool, level: &str) -> String {
@@ -12,7 +11,7 @@ fn log(is_journal: bool, level: &str) -> String {
     let metadata = file.metadata().expect("metadata");
     let (device, inode) = (metadata.dev(), metadata.ino());
     let stream = if is_journal { format!("{device}:{inode}") } else { format!("{device}:{}", inode + 1) };
-    let mut command = Command::new(env!("CARGO_BIN_EXE_lvsd"));
+    let mut command = crate::lvsd_command();
     command.args(["run", "-c", "/nonexistent/lvsd.toml"]).stderr(file);
     command.env("STATE_DIRECTORY", directory.path()).env("JOURNAL_STREAM", stream).env("LVSD_LOG", level);
     assert_eq!(command.status().expect("lvsd runs").code(), Some(78));

@@ -1,7 +1,7 @@
 //! The commands `lvsd node`, `lvsd vip` and `lvsd log-level`.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -50,7 +50,7 @@ fn routed_vip() -> RoutedVip {
 }
 
 fn output(socket: &Path, arguments: &[&str]) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_lvsd"));
+    let mut command = crate::lvsd_command();
     command.arg("--socket").arg(socket).args(arguments);
     let Output { status, stdout, stderr } = command.output().expect("lvsd runs");
     let text = |bytes| String::from_utf8(bytes).expect("UTF-8 output");

@@ -1,14 +1,13 @@
 //! `lvsd check --print`.
 
 use std::path::Path;
-use std::process::Command;
 
 use lvsd::config::Config;
 
 use super::{root, toml_files};
 
 fn print(file: &Path) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_lvsd")).args(["check", "--print"]).arg(file).output();
+    let output = crate::lvsd_command().args(["check", "--print"]).arg(file).output();
     let output = output.expect("lvsd runs");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("UTF-8")

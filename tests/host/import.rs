@@ -1,25 +1,20 @@
 //! The output of `lvsd import` for files of other programs.
 //!
 //! The expected output for each case is in `tests/import`: `CASE.toml`, and `CASE.notes` with what is on standard error.
-//! `UPDATE=1 cargo test --test import` writes them again after an intended change.
+//! `UPDATE=1 cargo test --test host import::` writes them again after an intended change.
 
 #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 mod directives;
 mod kinds;
-mod mutation;
 mod samples;
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 fn lvsd(directory: &Path, arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_lvsd"))
-        .args(arguments)
-        .current_dir(directory)
-        .output()
-        .expect("lvsd runs")
+    crate::lvsd_command().args(arguments).current_dir(directory).output().expect("lvsd runs")
 }
 
 fn expected(name: &str, actual: &str) -> String {

@@ -1,17 +1,14 @@
-//! Converts damaged files: the checks of the fuzz target with fewer inputs.
+//! Converts damaged files.
 
-#[path = "../fuzz/src/import.rs"]
+#[path = "../../fuzz/src/import.rs"]
 #[expect(unreachable_pub, reason = "it is public in the fuzz crate")]
-mod import;
-
-#[path = "../damage/mod.rs"]
-mod damage;
+mod target;
 
 use std::path::Path;
 
 use proptest::prelude::*;
 
-use damage::damaged;
+use super::damage::damaged;
 
 fn seeds() -> Vec<Vec<u8>> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/import/files");
@@ -21,7 +18,7 @@ fn seeds() -> Vec<Vec<u8>> {
 
 #[test]
 fn the_seeds_can_be_converted() {
-    assert!(seeds().iter().filter(|seed| import::check(seed)).count() >= 7);
+    assert!(seeds().iter().filter(|seed| target::check(seed)).count() >= 7);
 }
 
 const SIGNS: &[u8] = b"{}[]()<>/\\\"'=&;:-_!? \n\t#.,$~@019ax";
@@ -31,6 +28,6 @@ proptest! {
 
     #[test]
     fn damaged_files_cause_no_panic(file in damaged(seeds(), SIGNS, 0..6)) {
-        import::check(&file);
+        target::check(&file);
     }
 }

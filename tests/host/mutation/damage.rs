@@ -7,7 +7,7 @@ use proptest::sample::{Index, select};
 
 /// Replaces some bytes, most often by one of `signs`, moves and repeats lines, and sometimes cuts the end off.
 #[expect(clippy::indexing_slicing, reason = "`Index` returns only valid indices")]
-pub(crate) fn damaged(
+pub(super) fn damaged(
     files: Vec<Vec<u8>>,
     signs: &'static [u8],
     bytes: Range<usize>,

@@ -9,7 +9,7 @@ use formats::xml::{Dialect, write};
 
 /// Whether `crm_verify` accepts the document, and its messages.
 fn verify(dialect: Dialect) -> (bool, String) {
-    let cib = Cib::read(include_bytes!("fuzz/seeds/cib/document.toml")).unwrap();
+    let cib = Cib::read(include_bytes!("../fuzz/seeds/cib/document.toml")).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("cib.xml");
     std::fs::write(&path, write(&cib, dialect)).unwrap();

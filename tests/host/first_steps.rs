@@ -1,10 +1,10 @@
 //! What lvsd says when its configuration file is missing.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 fn lvsd(directory: &Path, arguments: &[&str]) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_lvsd"));
+    let mut command = crate::lvsd_command();
     command.args(arguments).current_dir(directory).env("STATE_DIRECTORY", directory);
     let Output { status, stderr, .. } = command.output().expect("lvsd runs");
     (status.code(), String::from_utf8(stderr).expect("UTF-8 output"))

@@ -1,12 +1,13 @@
-//! Reads damaged configuration files: the checks of the fuzz target with fewer inputs.
+//! Reads damaged configuration files.
 
-#[path = "../fuzz/src/config.rs"]
+#[path = "../../fuzz/src/config.rs"]
 #[expect(unreachable_pub, reason = "it is public in the fuzz crate")]
-mod config;
+mod target;
 
 use std::panic::catch_unwind;
 
-use crate::{root, toml_files};
+use crate::config::toml_files;
+use crate::root;
 
 const CASES: u64 = 20_000;
 
@@ -29,7 +30,7 @@ fn damaged_files_cause_no_panic() {
     };
     let mut valid_count = 0;
     for seed in 1..=CASES {
-        let Ok(valid) = catch_unwind(|| config::check(&case(seed))) else {
+        let Ok(valid) = catch_unwind(|| target::check(&case(seed))) else {
             panic!("case {seed}:\n{}", String::from_utf8_lossy(&case(seed)));
         };
         valid_count += u64::from(valid);

@@ -1,15 +1,12 @@
-//! Reads damaged documents: the checks of the fuzz target with fewer inputs.
+//! Reads damaged documents.
 
-#![expect(clippy::unwrap_used, reason = "a test")]
-
-#[path = "fuzz/src/cib.rs"]
+#[path = "../../fuzz/src/cib.rs"]
 #[expect(unreachable_pub, reason = "it is public in the fuzz crate")]
-mod cib;
-mod damage;
+mod target;
 
 use proptest::prelude::*;
 
-use damage::damaged;
+use super::damage::damaged;
 
 fn seeds() -> Vec<Vec<u8>> {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fuzz/seeds/cib");
@@ -20,7 +17,7 @@ fn seeds() -> Vec<Vec<u8>> {
 #[test]
 fn the_seeds_are_documents() {
     assert_eq!(seeds().len(), 3);
-    assert!(seeds().iter().all(|seed| cib::check(seed)));
+    assert!(seeds().iter().all(|seed| target::check(seed)));
 }
 
 /// Syntax of TOML and XML.
@@ -31,6 +28,6 @@ proptest! {
 
     #[test]
     fn damaged_documents_cause_no_panic(document in damaged(seeds(), SIGNS, 0..4)) {
-        cib::check(&document);
+        target::check(&document);
     }
 }

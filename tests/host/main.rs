@@ -1,0 +1,31 @@
+//! Tests that need no guest. They are one program, because each further program takes seconds to link.
+
+mod cib;
+mod config;
+mod dependencies;
+mod first_steps;
+mod import;
+mod log;
+mod mutation;
+mod operator_commands;
+mod pacemaker;
+mod report;
+mod route;
+mod status;
+
+use std::path::Path;
+use std::process::Command;
+use std::{env, iter};
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Returns the command `lvsd`. Its warnings do not depend on whether this machine has nftables.
+fn lvsd_command() -> Command {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let path = env::join_paths(iter::once(root().join("tests/host/bin")).chain(env::split_paths(&path)));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_lvsd"));
+    command.env("PATH", path.expect("no colon in the path of the repository"));
+    command
+}
