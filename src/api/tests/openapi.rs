@@ -20,10 +20,12 @@ pub(super) fn check(description: &Value, method: &str, path: &str, answer: &[u8]
     schema["components"] = description["components"].clone();
     forbid_more_properties(&mut schema);
     let answer: Value = serde_json::from_slice(answer).unwrap();
-    let validator = jsonschema::validator_for(&schema).unwrap();
-    let errors: Vec<String> =
-        validator.iter_errors(&answer).map(|error| format!("{}: {error}", error.instance_path())).collect();
-    assert_eq!(errors, [""; 0], "{method} {path}: {answer}");
+    let (mut compiler, mut schemas) = (boon::Compiler::new(), boon::Schemas::new());
+    compiler.add_resource("urn:lvsd:answer", schema).unwrap();
+    let index = compiler.compile("urn:lvsd:answer", &mut schemas).unwrap();
+    if let Err(error) = schemas.validate(&answer, index) {
+        panic!("{method} {path}: {error:#}\n{answer}");
+    }
 }
 
 fn forbid_more_properties(schema: &mut Value) {
