@@ -101,6 +101,11 @@ fn the_votes_and_documents_of_all_releases_are_read() {
         let (stored, rejected) = documents(directory.path(), "litsha21");
         assert!(stored.accepted.is_some() && stored.committed.is_some(), "{rejected:?}");
         assert!(read_hard_state(&directory.path().join(HARD_STATE), "litsha21").is_some());
+        // Each override of a realserver has one action.
+        let actions =
+            fs::read_to_string(directory.path().join(COMMITTED)).unwrap().matches("action = ").count();
+        let overrides = crate::overrides::document::read(stored.committed.unwrap().cib());
+        assert_eq!(overrides.iter().count(), actions);
     }
 }
 
