@@ -61,7 +61,12 @@ use tokio::runtime::{Builder, Runtime};
 
 /// How often a test repeats something that fails rarely: `long` times with `scripts/test --long`.
 fn repetitions(usual: usize, long: usize) -> usize {
-    if env::var_os("LVSD_LONG_TESTS").is_some_and(|value| !value.is_empty()) { long } else { usual }
+    if is_long_run() { long } else { usual }
+}
+
+/// Whether this is `scripts/test --long`.
+fn is_long_run() -> bool {
+    env::var_os("LVSD_LONG_TESTS").is_some_and(|value| !value.is_empty())
 }
 
 /// The runtime of all servers in this process. One thread is enough for all network namespaces, since a socket stays in

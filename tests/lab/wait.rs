@@ -11,7 +11,12 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause after the first check of a condition. It is also the longest violation that [`throughout`] can miss.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
-/// Waits until the condition holds, and notices that after a tenth more time. Panics after [`TIMEOUT`].
+/// How much later [`until`] may notice a condition whose check is expensive. For an emulated guest, building one status is as much work as
+/// running three idle directors for this time.
+const EXPENSIVE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Waits until the condition holds, and notices that after a tenth more time, or after thirty times the time of a check, up to
+/// [`EXPENSIVE_PAUSE`]. Panics after [`TIMEOUT`].
 #[track_caller]
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begin = Instant::now();
@@ -21,7 +26,7 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
             return;
         }
         assert!(begin.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
-        pause(start, begin.elapsed() / 10);
+        pause(start, (begin.elapsed() / 10).max(EXPENSIVE_PAUSE.min(30 * start.elapsed())));
     }
 }
 

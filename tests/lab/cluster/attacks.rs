@@ -12,9 +12,9 @@ use nix::sys::socket::{AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType
 use super::flood::{Flood, Path};
 use super::three_directors::{BOTH_WAYS, ThreeDirectors, VIP};
 use crate::guarantee::guarantee;
+use crate::is_long_run;
 use crate::wait::until;
 
-const FLOOD: Duration = Duration::from_secs(8);
 /// The least datagrams per second of a flood. On a single processor, fewer are sent if the director reads them without pauses, since the
 /// sender has a lower priority.
 const MIN_RATE: u64 = 50_000;
@@ -32,6 +32,11 @@ const PEERS: [Path; 4] = [
     Path { from: "192.168.68.202:694", to: HEARTBEATS },
     Path { from: "192.168.68.203:694", to: HEARTBEATS },
 ];
+
+/// Several times the `deadtime` of one second, after which an owner without heartbeats loses its VIP.
+fn flood_duration() -> Duration {
+    Duration::from_secs(if is_long_run() { 8 } else { 4 })
+}
 
 /// Returns datagrams that a director must reject: forged, malformed and replayed ones.
 fn attack_datagrams(cluster: &ThreeDirectors) -> Vec<Vec<u8>> {
@@ -83,7 +88,7 @@ fn flood_owner(cluster: &mut ThreeDirectors, paths: &[Path]) -> FloodResult {
     let (before, lost_before) = (cluster_status(), lost());
     let (begin, ran) = (Instant::now(), time_of_cluster_thread(cluster));
     let flood = Flood::start(&cluster.station, paths, &datagrams);
-    thread::sleep(FLOOD);
+    thread::sleep(flood_duration());
     let ran = time_of_cluster_thread(cluster).saturating_sub(ran);
     let cpu_share = ran.div_duration_f64(begin.elapsed());
     let sent = flood.stop();
@@ -128,7 +133,7 @@ fn the_owner_survives_a_flood_from_an_unknown_address() {
     let mut cluster = ThreeDirectors::new();
     let result = flood_owner(&mut cluster, &UNKNOWN_SENDER);
     assert!(result.kept);
-    assert!(result.unknown_senders > result.rate * FLOOD.as_secs() / 2);
+    assert!(result.unknown_senders > result.rate * flood_duration().as_secs() / 2);
     assert!(KINDS.iter().all(|kind| result.count(kind) == 0));
 }
 

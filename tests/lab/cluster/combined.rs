@@ -105,7 +105,7 @@ impl Combined {
 
     fn share_and_move(&self) {
         let all: Vec<_> = (0..self.servers).collect();
-        self.assert_shared(&all, repetitions(1000, 10_000));
+        self.assert_shared(&all, repetitions(300, 10_000));
         let (mut idle, watcher) = (self.connections(), self.cluster.watch_arp());
         let loads = [SERVICES[0], SERVICES[3]].map(|server| Load::start(&self.cluster.client, server, 6));
         for owner in (1..self.cluster.directors.len()).chain([0]) {

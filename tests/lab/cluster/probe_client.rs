@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use socket2::{Domain, Socket, Type};
 
 use crate::background::BackgroundThread;
+use crate::is_long_run;
 use crate::network::Node;
 use crate::wait::until;
 
@@ -17,6 +18,9 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 /// Long enough for TCP to retransmit lost segments.
 const LONG_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(10);
+/// The pause of a client that only measures gaps, while it gets answers and no test waits for them. Requests are a large part of the time
+/// that an emulated guest needs.
+const IDLE_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) struct ProbeClient {
     progress: Arc<Progress>,
@@ -26,6 +30,8 @@ pub(crate) struct ProbeClient {
 #[derive(Default)]
 struct Progress {
     answers: AtomicUsize,
+    /// The number of answers for which a test waits.
+    awaited: AtomicUsize,
     longest_gap_millis: AtomicU64,
 }
 
@@ -40,20 +46,20 @@ pub(crate) struct ProbeResults {
 
 impl ProbeClient {
     pub(crate) fn start(client: &Node, server: &str) -> Self {
-        Self::with_timeout(client, server, TIMEOUT)
+        Self::with_timing(client, server, TIMEOUT, if is_long_run() { PAUSE } else { IDLE_PAUSE })
     }
 
     /// Starts a client that relies on TCP to retransmit lost segments.
     pub(crate) fn with_long_timeout(client: &Node, server: &str) -> Self {
-        Self::with_timeout(client, server, LONG_TIMEOUT)
+        Self::with_timing(client, server, LONG_TIMEOUT, PAUSE)
     }
 
-    fn with_timeout(client: &Node, server: &str, timeout: Duration) -> Self {
+    fn with_timing(client: &Node, server: &str, timeout: Duration, idle_pause: Duration) -> Self {
         let server: SocketAddr = server.parse().expect("an address");
         let progress = Arc::new(Progress::default());
         let (client, shared) = (client.clone(), Arc::clone(&progress));
         let thread = BackgroundThread::start(move |stopped| {
-            client.enter(|| send_requests(server, timeout, stopped, &shared))
+            client.enter(|| send_requests(server, timeout, idle_pause, stopped, &shared))
         });
         Self { progress, thread }
     }
@@ -62,6 +68,7 @@ impl ProbeClient {
     #[track_caller]
     pub(crate) fn wait_for_answers(&self, count: usize) {
         let enough = self.progress.answers.load(Ordering::Relaxed) + count;
+        self.progress.awaited.store(enough, Ordering::Relaxed);
         until("the service answers", || self.progress.answers.load(Ordering::Relaxed) >= enough);
     }
 
@@ -91,12 +98,14 @@ impl ProbeResults {
 fn send_requests(
     server: SocketAddr,
     timeout: Duration,
+    idle_pause: Duration,
     stopped: &AtomicBool,
     progress: &Progress,
 ) -> ProbeResults {
     let mut results = ProbeResults::default();
     while !stopped.load(Ordering::Relaxed) {
-        if request(server, timeout).is_ok() {
+        let is_answered = request(server, timeout).is_ok();
+        if is_answered {
             let now = Instant::now();
             let gap = results.answers.last().map(|last| now - *last).unwrap_or_default();
             let millis = u64::try_from(gap.as_millis()).unwrap_or(u64::MAX);
@@ -106,7 +115,8 @@ fn send_requests(
         } else {
             results.failed += 1;
         }
-        thread::sleep(PAUSE);
+        let is_awaited = results.count() < progress.awaited.load(Ordering::Relaxed);
+        thread::sleep(if is_answered && !is_awaited { idle_pause } else { PAUSE });
     }
     results
 }

@@ -16,7 +16,7 @@ use crate::runtime;
 const KEPT: usize = 50;
 const SNAP_LENGTH: usize = 256;
 /// Reading each packet at once would keep the guest busy.
-const READ_INTERVAL: Duration = Duration::from_millis(100);
+const READ_INTERVAL: Duration = Duration::from_millis(500);
 /// More than fits into the socket's buffer. The limit ends the loop during a flood.
 const READ_LIMIT: usize = 1000;
 

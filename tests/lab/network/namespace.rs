@@ -6,7 +6,7 @@ use std::{
         fd::{AsRawFd, RawFd},
         unix::fs::MetadataExt,
     },
-    panic, thread,
+    thread,
 };
 
 use nix::sched::{CloneFlags, setns, unshare};
@@ -22,7 +22,7 @@ impl Namespace {
     pub(crate) fn new() -> Self {
         let made = thread::spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET).expect("a new network namespace");
-            let handle = File::open("/proc/thread-self/ns/net").expect("the new namespace's handle");
+            let handle = current();
             // The kernel gives it the number of a former one, for which a killed lvsd may have left leases.
             let number = handle.metadata().expect("the namespace's number").ino();
             let _ = fs::remove_dir_all(format!("/sys/fs/bpf/lvsd/{number}"));
@@ -34,14 +34,12 @@ impl Namespace {
     }
 
     /// Runs a closure in the namespace. Sockets and processes that it creates stay there.
-    pub(crate) fn enter<T: Send>(&self, inside: impl FnOnce() -> T + Send) -> T {
-        thread::scope(|scope| {
-            let thread = scope.spawn(|| {
-                setns(&self.handle, CloneFlags::CLONE_NEWNET).expect("entering a namespace");
-                inside()
-            });
-            thread.join().unwrap_or_else(|cause| panic::resume_unwind(cause))
-        })
+    ///
+    /// The calling thread itself changes its namespace. In an emulated guest, starting a thread takes longer than most closures.
+    pub(crate) fn enter<T>(&self, inside: impl FnOnce() -> T) -> T {
+        let _former = FormerNamespace(current());
+        setns(&self.handle, CloneFlags::CLONE_NEWNET).expect("entering a namespace");
+        inside()
     }
 
     /// Sets a sysctl below `net`, written with slashes: `ipv4/ip_forward`.
@@ -54,6 +52,20 @@ impl Namespace {
         let value = self.enter(|| fs::read_to_string(format!("/proc/sys/net/{name}"))).ok()?;
         Some(value.trim_end().to_owned())
     }
+}
+
+/// The namespace to which the thread returns when this is dropped, also after a panic.
+struct FormerNamespace(File);
+
+impl Drop for FormerNamespace {
+    fn drop(&mut self) {
+        setns(&self.0, CloneFlags::CLONE_NEWNET).expect("leaving a namespace");
+    }
+}
+
+/// Opens the namespace of the calling thread.
+fn current() -> File {
+    File::open("/proc/thread-self/ns/net").expect("the handle of a namespace")
 }
 
 impl AsRawFd for Namespace {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
-use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::net::if_::if_nametoindex;
 
 use super::{
     Switch,
@@ -70,14 +70,8 @@ impl Node {
 
     pub(crate) fn has_address(&self, interface: &str, address: &str) -> bool {
         let address: IpAddr = address.parse().expect("an address");
-        let is_address = |entry: InterfaceAddress| {
-            let present = entry.address.as_ref().and_then(|present| {
-                let v4 = present.as_sockaddr_in().map(|v4| v4.ip().into());
-                v4.or_else(|| present.as_sockaddr_in6().map(|v6| v6.ip().into()))
-            });
-            entry.interface_name == interface && present == Some(address)
-        };
-        self.enter(|| getifaddrs().expect("the kernel lists addresses").any(is_address))
+        let index = self.enter(|| if_nametoindex(interface));
+        index.is_ok_and(|index| self.namespace().rtnl.has_address(index, address))
     }
 
     /// Adds a default route.
@@ -115,7 +109,7 @@ impl Node {
     }
 
     /// Runs a closure in the node's network namespace. This is much faster than a program.
-    pub(crate) fn enter<T: Send>(&self, inside: impl FnOnce() -> T + Send) -> T {
+    pub(crate) fn enter<T>(&self, inside: impl FnOnce() -> T) -> T {
         self.namespace().enter(inside)
     }
 

@@ -5,7 +5,8 @@ use std::{io, net::IpAddr, os::fd::AsRawFd, sync::Mutex};
 
 use ipnet::IpNet;
 use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload,
+    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_MULTIPART, NLM_F_REQUEST, NetlinkHeader,
+    NetlinkMessage, NetlinkPayload,
 };
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage as Message,
@@ -107,9 +108,9 @@ impl Rtnl {
         question.header.destination_prefix_length = length;
         question.header.flags = RouteFlags::FibMatch;
         question.attributes.push(RouteAttribute::Destination(destination.into()));
-        match self.request(0, Message::GetRoute(question)) {
+        match self.request(0, Message::GetRoute(question)).as_deref() {
             // Without such a route, the kernel finds the route to a larger network or none.
-            Ok(Some(Message::NewRoute(route))) if route.header.destination_prefix_length == length => {
+            Ok([Message::NewRoute(route)]) if route.header.destination_prefix_length == length => {
                 let gateways = route.attributes.iter().map(|attribute| match attribute {
                     RouteAttribute::Gateway(_) => 1,
                     RouteAttribute::MultiPath(next_hops) => next_hops.len(),
@@ -121,9 +122,21 @@ impl Rtnl {
         }
     }
 
+    /// Whether the interface with this index has the address. Tests ask that often, and `getifaddrs` would also describe all links.
+    pub(crate) fn has_address(&self, index: u32, address: IpAddr) -> bool {
+        let mut query = AddressMessage::default();
+        query.header.family = family(address);
+        let entries =
+            self.request(NLM_F_DUMP, Message::GetAddress(query)).expect("the kernel lists addresses");
+        entries.iter().any(|entry| {
+            matches!(entry, Message::NewAddress(entry)
+                if entry.header.index == index && entry.attributes.contains(&AddressAttribute::Address(address)))
+        })
+    }
+
     fn index(&self, name: &str) -> u32 {
-        match self.request(0, Message::GetLink(named(name))) {
-            Ok(Some(Message::NewLink(link))) => link.header.index,
+        match self.request(0, Message::GetLink(named(name))).as_deref() {
+            Ok([Message::NewLink(link)]) => link.header.index,
             other => panic!("link {name}: {other:?}"),
         }
     }
@@ -134,7 +147,7 @@ impl Rtnl {
         }
     }
 
-    fn request(&self, flags: u16, message: Message) -> io::Result<Option<Message>> {
+    fn request(&self, flags: u16, message: Message) -> io::Result<Vec<Message>> {
         let mut header = NetlinkHeader::default();
         header.flags = NLM_F_REQUEST | flags;
         let mut request = NetlinkMessage::new(header, NetlinkPayload::from(message));
@@ -144,11 +157,23 @@ impl Rtnl {
 
         let socket = self.0.lock().expect("the lock is not poisoned");
         socket.send(&bytes, 0)?;
-        let (answer, _) = socket.recv_from_full()?;
-        match NetlinkMessage::<Message>::deserialize(&answer).map_err(io::Error::other)?.payload {
-            NetlinkPayload::Error(error) if error.code.is_some() => Err(error.to_io()),
-            NetlinkPayload::InnerMessage(message) => Ok(Some(message)),
-            _ => Ok(None),
+        let mut messages = Vec::new();
+        loop {
+            let (datagram, _) = socket.recv_from_full()?;
+            let mut rest = &datagram[..];
+            while !rest.is_empty() {
+                let answer = NetlinkMessage::<Message>::deserialize(rest).map_err(io::Error::other)?;
+                rest = &rest[answer.header.length as usize..];
+                match answer.payload {
+                    NetlinkPayload::Error(error) if error.code.is_some() => return Err(error.to_io()),
+                    NetlinkPayload::InnerMessage(message) => messages.push(message),
+                    // An acknowledgement, or the end of a dump.
+                    _ => return Ok(messages),
+                }
+                if answer.header.flags & NLM_F_MULTIPART == 0 {
+                    return Ok(messages);
+                }
+            }
         }
     }
 }
