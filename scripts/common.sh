@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Functions for all scripts. Source this file first; it changes to the top directory of the repository.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -17,44 +18,97 @@ as_root() {
     if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
 }
 
+# end_processes PROCESS: ends a process and all that it has started. Ctrl-C does not reach those in the background.
+end_processes() {
+    local child
+    for child in $(pgrep -P "$1"); do end_processes "$child"; done
+    kill "$1" 2>/dev/null || true
+}
+
+# long_step TEXT MINUTES COMMAND...: runs a command that usually takes so long on a new machine with two processors, and prints every minute
+# that it still runs.
+long_step() {
+    local reporter status
+    say "$1 (usually up to $2 min)"
+    exec {reporter}> >(report_progress "$1" "$2")
+    "${@:3}"
+    status=$?
+    echo >&"$reporter"
+    exec {reporter}>&-
+    return $status
+}
+
+# report_progress TEXT MINUTES: ends with the first line of its input, or with the end of its input.
+report_progress() {
+    local minutes=0 status
+    while true; do
+        status=0
+        read -r -t 60 || status=$?
+        # The status of a timeout is above 128.
+        [ $status -gt 128 ] || return 0
+        printf '   %s: %d min so far, usually up to %d\n' "$1" $((++minutes)) "$2" >&2
+    done
+}
+
+# Automatic updates can hold apt's locks for a long time after the first start of a machine. In seconds.
+APT_LOCK_TIMEOUT=1800
+
+# apt_get ARGUMENT...: runs apt-get as root when no other process has its locks. Prints its output only if it fails.
+apt_get() {
+    local output limit=$((SECONDS + APT_LOCK_TIMEOUT)) holder former=''
+    # apt waits only for the locks of dpkg, and not for those of its lists and downloads. After a short timeout, the user learns why.
+    until output=$(as_root env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=5 "$@" 2>&1); do
+        holder=$(sed -n 's/^E: Could not get lock //p' <<<"$output" | sed -n 1p)
+        if [ -z "$holder" ] || [ $SECONDS -ge $limit ]; then
+            tail -n 20 <<<"$output" >&2
+            return 1
+        fi
+        [ "$holder" = "$former" ] || say "waiting up to $((APT_LOCK_TIMEOUT / 60)) min for apt's lock $holder"
+        former=$holder
+        sleep 2
+    done
+}
+
+missing_packages() {
+    local package
+    for package in "$@"; do
+        dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || echo "$package"
+    done
+}
+
 # need_packages PACKAGE...: installs missing Debian packages, without starting their services.
 need_packages() {
-    local missing=() package
-    for package in "$@"; do
-        dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing+=("$package")
-    done
+    local missing
+    mapfile -t missing < <(missing_packages "$@")
     [ ${#missing[@]} -gt 0 ] || return 0
     command -v apt-get >/dev/null || die "these Debian packages are missing: ${missing[*]}"
-
-    say "installing ${missing[*]}"
-    local log
-    log=$(mktemp)
-    if ! (install_packages "${missing[@]}") >"$log" 2>&1; then
-        tail -n 20 "$log" >&2
-        die "apt could not install ${missing[*]}"
-    fi
-    rm "$log"
+    long_step "installing ${missing[*]}" 1 install_packages "${missing[@]}" || die "apt could not install ${missing[*]}"
 }
 
-# install_packages PACKAGE...: needs a subshell.
-install_packages() {
-    local policy=/usr/sbin/policy-rc.d
+# install_packages PACKAGE...: keeps services from starting with Debian's policy file, unless this machine has its own.
+install_packages() (
+    policy=/usr/sbin/policy-rc.d hooks=()
+    # Stages run side by side, and must not take the policy file of another stage for that of this machine.
+    mkdir -p "$CACHES" && exec 7>"$CACHES/packages" && flock 7 || exit 1
     if [ ! -e $policy ]; then
-        trap "as_root rm -f $policy" EXIT
-        printf '#!/bin/sh\nexit 101\n' | as_root install -m 755 /dev/stdin $policy
+        trap 'as_root rm -f $policy' EXIT
+        # The file exists only while apt has its lock, since it would also affect an automatic update.
+        hooks=(-o "DPkg::Pre-Invoke::=printf '#!/bin/sh\nexit 101\n' >$policy && chmod 755 $policy" -o "DPkg::Post-Invoke::=rm $policy")
     fi
-    as_root apt-get update &&
-        as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "$@"
-}
+    apt_get update && apt_get "${hooks[@]}" install -y --no-install-recommends "$@"
+)
 
 need_cargo() {
     command -v cargo >/dev/null || die "Rust is missing; install it with rustup (https://rustup.rs), 1.88 or newer"
     need_packages gcc libc6-dev
 }
 
-# need_tool NAME@VERSION [OPTION...]: installs a missing cargo subcommand, with these options of `cargo install`.
+# need_tool NAME@VERSION MINUTES [OPTION...]: compiles a missing cargo subcommand, with these options of `cargo install`.
 need_tool() {
-    ! command -v "${1%@*}" >/dev/null || return 0
-    say "installing $1"
-    cargo install --quiet --locked "$@"
+    command -v "${1%@*}" >/dev/null || long_step "compiling $1" "$2" cargo install --quiet --locked "$1" "${@:3}"
+}
+
+# project_files: lists the files of the project, also in a copy without git.
+project_files() {
+    find . \( -name .git -o -name target -o -path ./tests/fuzz/corpus \) -prune -o ! -type d -printf '%P\n'
 }

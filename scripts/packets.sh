@@ -1,50 +1,66 @@
-# Runs the packet tests in guests. Source this file after stages.sh.
-
-# The files that can affect packet tests. Some tests run the examples of the documentation.
-PACKET_FILES='Cargo|src/|config/|formats/|ipvs/|failover/|healthcheck/|tests/lab/|\.config/|configs/|docs/|scripts/(lab|test|common|packets|stages|guest/)'
+# shellcheck shell=bash
+# Runs the packet tests in guests. Source this file after stages.sh and build.sh. Tests are selected with the filters of nextest.
+: "${results:?}"
 
 # Tests of what several processors do at the same time: leases, synchronisation and the kernel. One of them opens more connections
-# than an emulated guest can manage in real time.
-CONCURRENT='(test(/^(cluster::lease|sync)::/) - test(=sync::no_request_fails_while_a_vip_moves_many_times))
-    + test(kernel::) + binary(kernel)'
+# than an emulated guest can manage in real time, and another one repeats a part of a longer test.
+CONCURRENT='(test(/^(cluster::lease|sync)::/) - test(=sync::no_request_fails_while_a_vip_moves_many_times)
+    - test(=cluster::lease::a_killed_or_frozen_owner_stops_answering)) + test(kernel::) + binary(kernel)'
 
-# virtual_time_tests [NAME...]: runs all other tests, or those with these names. Each processor of this machine emulates a guest with a
-# virtual clock, which runs its share of the tests, one at a time.
+core_names() { grep '^[a-z]' tests/lab/core.txt | sort -u; }
+
+# shellcheck disable=SC2034 # for scripts/test
+CORE=$(core_names | sed 's/.*/test(=&)/' | paste -sd +)
+
+# list_tests FILTER: prints the names of these packet tests.
+list_tests() {
+    cargo nextest list --profile guest --run-ignored all --message-format oneline "${BUILT[@]}" -E "$1" | cut -d ' ' -f 2
+}
+
+# core_tests: runs the core packet tests in virtual time, where no load on this machine can make them fail.
+core_tests() {
+    local unknown
+    unknown=$(list_tests "$CORE" | sort | comm -13 - <(core_names))
+    [ -z "$unknown" ] || die "tests/lab/core.txt: there is no test $unknown; write its new name there"
+    virtual_time_tests "$CORE"
+}
+
+# core_tests_on KERNEL: runs them with another value of LVSD_LAB_KERNEL, on processors that other stages leave idle.
+core_tests_on() {
+    renice 19 "$BASHPID" >/dev/null
+    LVSD_LAB_KERNEL=$1 core_tests
+}
+
+# packet_tests FILTER: runs each of these tests with the clock that suits it.
+packet_tests() {
+    local status=0
+    virtual_time_tests "($1) - ($CONCURRENT)" || status=1
+    real_time_tests "($1) & ($CONCURRENT)" || status=1
+    return $status
+}
+
+# virtual_time_tests FILTER: each processor of this machine emulates a guest with a virtual clock, which runs its share of the tests, one at
+# a time. KVM has no virtual clock, and one such guest is fast enough for all tests.
 virtual_time_tests() {
     local tests guests guest pids=() status=0
-    tests=$(count_tests -E "not ($CONCURRENT)" "$@") || return 1
+    [ "$(scripts/lab --accelerator)" != kvm ] || { real_time_tests "$1"; return; }
+    tests=$(list_tests "$1" | wc -l) || return 1
     # A guest needs up to 3 GB, also the one for real time.
     guests=$(awk '/^MemAvailable/ { guests = int($2 / 3e6) - 1; print (guests > 1 ? guests : 1) }' /proc/meminfo)
     guests=$(printf '%s\n' "$tests" "$guests" "$(nproc)" | sort -n | sed -n 1p)
     for ((guest = 1; guest <= guests; guest++)); do
-        in_memory LVSD_LAB_CLOCK=virtual --partition "slice:$guest/$guests" -E "not ($CONCURRENT)" "$@" & pids+=($!)
+        in_memory LVSD_LAB_CLOCK=virtual --partition "slice:$guest/$guests" -E "$1" &
+        pids+=($!)
     done
     for guest in "${pids[@]}"; do wait "$guest" || status=1; done
     return $status
 }
 
-# real_time_tests [NAME...]: runs these tests in a guest with two processors.
+# real_time_tests FILTER: runs these tests in a guest with two processors.
 real_time_tests() {
     local tests
-    tests=$(count_tests -E "$CONCURRENT" "$@") || return 1
-    [ "$tests" = 0 ] || in_memory LVSD_LAB_CLOCK= -E "$CONCURRENT" "$@"
-}
-
-# changed_tests: lists the names of the changed tests, or nothing if something has changed that other tests can use.
-changed_tests() {
-    local file names=()
-    while read -r file; do
-        [[ $file = tests/lab/* ]] && grep -qsF '#[test]' "$file" && ! grep -qF 'pub(' "$file" || return 0
-        file=${file#tests/lab/}
-        file=${file%.rs}
-        names+=("${file//\//::}::")
-    done < <(changed_files "$PACKET_FILES")
-    printf '%s\n' "${names[@]}"
-}
-
-count_tests() {
-    # shellcheck disable=SC2086 # several options
-    cargo nextest list --profile guest --run-ignored all --message-format oneline $BUILT "$@" | wc -l
+    tests=$(list_tests "$1" | wc -l) || return 1
+    [ "$tests" = 0 ] || in_memory LVSD_LAB_CLOCK= -E "$1"
 }
 
 # in_memory VARIABLE ARGUMENT...: runs tests in a guest that has only copies of the files that it needs. Some tests need systemd.

@@ -54,9 +54,9 @@ stop_unless_started() {
 
 # choose_machine ACCELERATOR: sets MACHINE to QEMU's options for the processors, and PRIORITY to the command that starts QEMU.
 choose_machine() {
-    # QEMU emulates string instructions byte by byte. Without these features, the kernel clears and copies memory in
-    # words.
-    local emulated=(-cpu max,-erms,-fsrm)
+    # Newer features are slow in an emulator: five levels of page tables, AVX with its large state, and fast string instructions, which
+    # QEMU runs byte by byte. With RDRAND, the guest does not wait for entropy.
+    local emulated=(-cpu qemu64,+rdrand)
     # As root, the guest gets a high priority, since directors miss heartbeats if other processes delay one of its processors.
     PRIORITY=(nice -n -20)
     if [ "$1" = kvm ]; then
@@ -94,6 +94,8 @@ boot() {
     # Tests of the kernel's own cryptography take a second. Clearing all memory that it allocates, and counting the memory of each
     # cgroup, take a twentieth of the time.
     parameters+=" cryptomgr.notests init_on_alloc=0 cgroup_disable=memory"
+    # Debian also enables TOMOYO and the hooks of BPF. Without a policy, they and the other features only lengthen system calls.
+    parameters+=" lsm=landlock,lockdown,yama,apparmor audit=0 psi=0 nowatchdog hardened_usercopy=off randomize_kstack_offset=off"
     # Calibrating the timer of the local APIC takes four seconds with a virtual clock.
     [ "${LVSD_LAB_CLOCK:-}" != virtual ] || parameters+=" nolapic_timer"
     rm -f "$directory"/{out,err,status,console,pid}
@@ -107,8 +109,8 @@ boot() {
     fi
     [ ! -e "$directory/disk" ] || disk=(-drive "file=$directory/disk,format=raw,if=virtio,cache=unsafe")
     stop_unless_started "$directory" &>/dev/null & watcher=$!
-    # The guest ends with this script.
-    setpriv --pdeathsig TERM timeout --foreground "${LVSD_LAB_TIMEOUT:-5000}" "${PRIORITY[@]}" \
+    # The guest ends with this script. Huge pages speed up the table in which QEMU looks for translated code.
+    GLIBC_TUNABLES=glibc.malloc.hugetlb=1 setpriv --pdeathsig TERM timeout --foreground "${LVSD_LAB_TIMEOUT:-5000}" "${PRIORITY[@]}" \
         qemu-system-x86_64 "${MACHINE[@]}" -m "${LVSD_LAB_MEMORY:-3072}" \
         -nodefaults -no-user-config -display none -no-reboot -nic "$forward" -pidfile "$directory/pid" \
         -kernel "$KERNEL" -initrd "$INITRD" \

@@ -1,6 +1,9 @@
 # Copies files of this machine into the guest's memory. There, they take no time to read, and the guest needs no other access to this
 # machine.
 
+# The Debian packages that every guest needs.
+LAB_PACKAGES="busybox-static cpio kmod nftables qemu-system-x86 xz-utils zstd"
+
 # The Debian packages that packet tests use. Their dependencies are added.
 TEST_PACKAGES="bird2 busybox-static curl e2fsprogs frr ipvsadm iproute2 iputils-arping iputils-ping keepalived kmod ldirectord libnss-systemd
     mon mount nftables nginx-light openssl procps systemd tcpdump util-linux"
@@ -19,21 +22,29 @@ package_files() {
     find /etc -xdev -path /etc/alternatives/\* -prune -o -print 2>/dev/null || true
 }
 
-# test_files: lists the files of this machine that packet tests use.
+# test_modules: lists the modules of the kernel that packet tests use.
+test_modules() {
+    find "$MODULES" -type f | grep -vE '/kernel/(arch|fs|drivers/([^n]|net/.*/)|net/(bluetooth|mac80211|sunrpc|wireless))'
+    find "$MODULES" -name loop.ko
+}
+
+# test_files: lists the other files of this machine that packet tests use.
 test_files() {
     package_files
-    find "$MODULES" -type f | grep -vE '/kernel/(arch|fs|sound|drivers/([^n]|n[^e]|net/.*/)|net/(bluetooth|mac80211|sunrpc|wireless))'
-    find "$MODULES" -name loop.ko
-    git ls-files --cached --others --exclude-standard | sed "s,^,$PWD/,"
+    project_files | while IFS= read -r file; do printf '%s\n' "$PWD/$file"; done
     find "$PWD"/target/lab "$PWD"/target/samples/{keepalived,ldirectord,mon}
     jq -r '."rust-binaries"[] | select(."binary-name" | IN("lab", "kernel", "lvsd")) | ."binary-path"' target/lab/binaries.json
     echo "$PWD/target/debug/lvsd"
     command -v cargo-nextest
 }
 
-# archive_test_files: sets TEST_FILES to an archive of these files, which is made once for each build.
+# archive_test_files: sets TEST_MODULES and TEST_FILES to archives of both lists. They are made once for each kernel, and for each build.
 archive_test_files() {
-    TEST_FILES=target/test-files
+    TEST_MODULES=$CACHE/test-modules TEST_FILES=target/test-files
+    if [ ! -e "$TEST_MODULES" ]; then
+        test_modules | archive >"$TEST_MODULES.new"
+        mv "$TEST_MODULES.new" "$TEST_MODULES"
+    fi
     if [ ! $TEST_FILES -nt target/lab/binaries.json ]; then
         # It contains password hashes and keys of this machine.
         (umask 077 && test_files | archive as_root >$TEST_FILES.new)

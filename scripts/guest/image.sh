@@ -1,5 +1,11 @@
 # Builds and caches what the guest boots from: Debian's kernel with its modules, and a small initrd.
 
+# The values of LVSD_LAB_KERNEL: name, the package that depends on the kernel, and its suite if that is not the one of this machine.
+KERNELS="6.1 linux-image-amd64
+6.12 linux-image-6.12-amd64
+oldest linux-image-amd64 bullseye
+newest linux-image-amd64 trixie-backports"
+
 # The modules that are needed to mount the host's root.
 BOOT_MODULES="virtio_pci virtio_console virtio_blk 9pnet_virtio 9p overlay ext4"
 
@@ -13,34 +19,32 @@ rpm bookworm openssh-server,python3,dnf,rpm,nftables"
 
 # prepare_image: sets CACHE, KERNEL, INITRD and MODULES; builds what is missing or damaged.
 #
-# Each version of this script and of `init` has its own directory, so that other working trees can run their guests at
+# Each kernel, and each version of this script and of `init`, has its own directory, so that other working trees can run their guests at
 # the same time. Directories that were not used for a week are removed.
 prepare_image() {
-    CACHE=$CACHES/$(cat scripts/guest/image.sh scripts/guest/init | sha256sum | cut -c1-16)
+    local name package suite
+    read -r name package suite < <(awk -v name="${LVSD_LAB_KERNEL:-6.1}" '$1 "" == name' <<<"$KERNELS") ||
+        die "LVSD_LAB_KERNEL: there is no kernel $LVSD_LAB_KERNEL; use one of: $(cut -d ' ' -f 1 <<<"$KERNELS" | paste -sd ' ')"
+    CACHE=$CACHES/$(cat - scripts/guest/image.sh scripts/guest/init <<<"$name" | sha256sum | cut -c1-16)
     mkdir -p "$CACHE"
     exec 8>"$CACHES/lock"
     flock 8
     touch "$CACHE"
     find "$CACHES" -mindepth 1 -maxdepth 1 -type d -regex '.*/[0-9a-f]+' -mtime +7 -exec rm -rf {} +
-    (cd "$CACHE" && sha256sum --status -c checksums 2>/dev/null) || build_image
+    (cd "$CACHE" && sha256sum --status -c checksums 2>/dev/null) ||
+        long_step "building the guest with the kernel $name, a download of about 100 MB" 1 build_image "$package" "$suite"
     exec 8>&-
     KERNEL=$CACHE/vmlinux INITRD=$CACHE/initrd MODULES=$CACHE/root/lib/modules
 }
 
+# build_image PACKAGE SUITE: builds it with a kernel of KERNELS.
 build_image() {
-    say "building the guest (downloads Debian's kernel, about 70 MB, once)"
     rm -rf "$CACHE"
     mkdir "$CACHE"
-    local package version initrd=$CACHE/initrd.d module file
-    as_root apt-get update -qq >/dev/null 2>&1 || true
-    package=$(apt-cache depends linux-image-amd64 | awk '/Depends: linux-image-[0-9]/ { print $2; exit }')
-    [ -n "$package" ] || die "apt knows no kernel (linux-image-amd64); run apt-get update to see why"
-    (cd "$CACHE" && apt-get download -q "$package" >/dev/null 2>&1) || die "cannot download $package"
-    dpkg-deb -x "$CACHE"/linux-image-*.deb "$CACHE/root"
-    rm "$CACHE"/linux-image-*.deb
-    version=${package#linux-image-}
-    extract_kernel "$CACHE/root/boot/vmlinuz-$version" >"$CACHE/vmlinux"
-    rm -rf "$CACHE/root/boot" "$CACHE/root/usr"
+    local version initrd=$CACHE/initrd.d module file
+    download_kernel "$1" "$2"
+    unpack_kernel
+    version=$(ls "$CACHE/root/lib/modules")
     depmod -b "$CACHE/root" "$version"
 
     mkdir -p "$initrd"/{bin,dev,proc,sys,host,top,root,modules}
@@ -61,26 +65,61 @@ build_image() {
         -type f -exec sha256sum {} +) >"$CACHE/checksums"
 }
 
+# download_kernel PACKAGE SUITE: downloads the packages of a kernel to $CACHE/apt. The lists of another suite stay in that directory.
+download_kernel() {
+    local apt=$CACHE/apt options=() mirror image parts
+    mkdir -p "$apt"/{lists/partial,empty}
+    if [ -z "$2" ]; then
+        # Other sources of this machine may fail.
+        apt_get update || true
+    else
+        mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+        echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} $2 main" >"$apt/list"
+        options=(-o "Dir::Etc::sourcelist=$apt/list" -o "Dir::Etc::sourceparts=$apt/empty" -o "Dir::State::lists=$apt/lists"
+            -o "Dir::Cache=$apt" -o Dir::State::status=/dev/null)
+        apt-get "${options[@]}" update >"$apt/log" 2>&1 || die "apt cannot read the suite $2: $(tail -n 5 "$apt/log")"
+    fi
+    image=$(LC_ALL=C apt-cache "${options[@]}" depends "$1" | awk '/Depends: linux-image-[0-9]/ { print $2 }' | sed -n 1p)
+    [ -n "$image" ] || die "apt knows no kernel $1; run apt-get update to see why"
+    # Newer kernels come in several packages.
+    mapfile -t parts < <(LC_ALL=C apt-cache "${options[@]}" depends "$image" | awk '/Depends: linux-(base|binary|modules)-/ { print $2 }')
+    (cd "$apt" && apt-get "${options[@]}" download -q "$image" "${parts[@]}" >log 2>&1) ||
+        die "cannot download $image: $(tail -n 5 "$apt/log")"
+}
+
+# unpack_kernel: turns these packages into $CACHE/vmlinux and $CACHE/root/lib/modules, without the drivers of real hardware.
+unpack_kernel() {
+    local package files=$CACHE/apt/files modules=$CACHE/root/lib/modules
+    for package in "$CACHE"/apt/*.deb; do dpkg-deb -x "$package" "$files"; done
+    extract_kernel "$(find "$files" -type f -name 'vmlinuz*' -size +1M | sed -n 1p)" >"$CACHE/vmlinux"
+    mkdir -p "$CACHE/root/lib"
+    if [ -d "$files/lib/modules" ]; then mv "$files/lib/modules" "$modules"; else mv "$files/usr/lib/modules" "$modules"; fi
+    rm -rf "$CACHE/apt" "$modules"/*/kernel/{sound,drivers/net/{ethernet,wireless}}
+    find "$modules"/*/kernel/drivers -mindepth 1 -maxdepth 1 ! -name block ! -name char ! -name net ! -name virtio -exec rm -r {} +
+    # busybox cannot load compressed modules, and an emulated guest is slow at it.
+    find "$modules" -name '*.ko.xz' -exec xz --decompress {} +
+}
+
 # extract_kernel FILE: decompresses a kernel, which would take an emulated guest six seconds.
 extract_kernel() {
-    local offset
-    offset=$(LC_ALL=C grep -aobUP '\xfd7zXZ' "$1" | cut -d : -f 1 | sed -n 1p)
-    [ -n "$offset" ] || die "the kernel is not compressed with xz"
-    # More data follows the kernel, which xz does not read.
-    xz --decompress --single-stream < <(tail -c "+$((offset + 1))" "$1")
+    local start length
+    # Source: Documentation/arch/x86/boot.rst. The payload follows the setup sectors, and ends with four bytes for its size.
+    start=$((($(od -An -tu1 -j $((0x1f1)) -N 1 "$1") + 1) * 512 + $(od -An -tu4 -j $((0x248)) -N 4 "$1")))
+    length=$(($(od -An -tu4 -j $((0x24c)) -N 4 "$1") - 4))
+    # Debian's zstd also reads the format xz.
+    dd if="$1" bs=1M iflag=skip_bytes,count_bytes skip=$start count=$length status=none | zstd --decompress
 }
 
 # prepare_disk FILE: writes a disk with a new Debian 12 and the packages above, which are not installed.
 prepare_disk() {
     exec 8>"$CACHES/lock"
     flock 8
-    [ -e "$CACHE/debian" ] || build_disk
+    [ -e "$CACHE/debian" ] || long_step "installing Debian on a disk of the guest" 3 build_disk
     exec 8>&-
     cp --sparse=always "$CACHE/debian" "$1"
 }
 
 build_disk() {
-    say "installing Debian on a disk of the guest"
     need_packages e2fsprogs mmdebstrap
     local root=$CACHE/debian.d name suite packages jobs=() job
     as_root rm -rf "$root"

@@ -2,6 +2,7 @@
 
 mod cib;
 mod config;
+mod core_tests;
 mod dependencies;
 mod first_steps;
 mod import;

@@ -38,15 +38,18 @@ fn file(deadtime: &str) -> String {
 type Fault = fn(&mut ThreeDirectors) -> Recovery;
 type Recovery = Box<dyn FnOnce(&mut ThreeDirectors)>;
 
+const KILLED: (&str, Fault) = ("SIGKILL", |cluster| {
+    cluster.stop(0, Signal::SIGKILL);
+    Box::new(|cluster| cluster.start_again(0))
+});
+const FROZEN: (&str, Fault) = ("SIGSTOP for 2 s", |cluster| stopped(cluster, 2000));
+
 const FAULTS: &[(&str, Fault)] = &[
     ("all links cut", |cluster| {
         cluster.cut_off(0);
         Box::new(|cluster| cluster.reconnect(0))
     }),
-    ("SIGKILL", |cluster| {
-        cluster.stop(0, Signal::SIGKILL);
-        Box::new(|cluster| cluster.start_again(0))
-    }),
+    KILLED,
     ("SIGKILL, and five starts with a broken file", |cluster| {
         cluster.stop(0, Signal::SIGKILL);
         cluster.directors[0].write("[cluster\n");
@@ -59,7 +62,7 @@ const FAULTS: &[(&str, Fault)] = &[
         })
     }),
     ("SIGSTOP for 0.2 s", |cluster| stopped(cluster, 200)),
-    ("SIGSTOP for 2 s", |cluster| stopped(cluster, 2000)),
+    FROZEN,
     ("frozen cgroup", |cluster| {
         let cgroup = "/sys/fs/cgroup/lvsd-frozen";
         fs::create_dir_all(cgroup).expect("a cgroup");
@@ -127,11 +130,21 @@ fn pin(cluster: &ThreeDirectors, owner: &str, others: &str) {
 
 #[test]
 fn two_directors_never_answer_despite_faults_of_the_owner() {
+    withstand(FAULTS);
+}
+
+/// Only the kernel's filter ends the answers of such an owner. These faults need no second processor.
+#[test]
+fn a_killed_or_frozen_owner_stops_answering() {
+    withstand(&[KILLED, FROZEN]);
+}
+
+fn withstand(faults: &[(&str, Fault)]) {
     let mut cluster = ThreeDirectors::new();
     cluster.start_with(&file("500ms"));
     cluster.station.add_address("eth0", "fd00:71::99/64");
     let mut table = Vec::new();
-    for (name, begin) in FAULTS {
+    for (name, begin) in faults {
         for round in 1..=repetitions(1, 3) {
             println!("{name}, round {round}");
             cluster.until_settled();

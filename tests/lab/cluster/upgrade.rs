@@ -1,21 +1,39 @@
-//! Three directors are upgraded from the latest release and back, one after the other, while clients are connected.
+//! Three directors are upgraded from a release and back, one after the other, while clients are connected.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::sys::signal::Signal;
+use regex::Regex;
 use serde_json::Value;
 
 use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
 use crate::director::LVSD;
 use crate::guarantee::guarantee;
+use crate::repetitions;
 use crate::sync::constant_rate::ConstantRateClient;
 use crate::sync::held::{Connections, Server};
 use crate::sync::raise_file_limit;
 use crate::wait::until;
 
-/// `build_release` in scripts/stages.sh compiles it.
-const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/lab/release");
+/// The latest release and, for `scripts/test --long`, an earlier one. `RELEASES` in scripts/build.sh has the same commits.
+const RELEASES: [Release; 2] = [
+    Release { commit: "4222e03", drain_answer: "on all directors" },
+    // Its nodes cannot read overrides in the document.
+    Release { commit: "c600372", drain_answer: "earlier release" },
+];
+
+struct Release {
+    commit: &'static str,
+    /// What an upgraded director answers to `lvsd realserver drain` while another director has the release.
+    drain_answer: &'static str,
+}
+
+impl Release {
+    fn program(&self) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("target/lab/releases").join(self.commit)
+    }
+}
 
 const COUNT: usize = 90;
 const LEAVING: &str = ", \"192.168.71.222\"";
@@ -70,6 +88,14 @@ impl Stored {
     }
 }
 
+/// Removes the version of a document, and the node and the time in milliseconds from each override.
+fn without_origin(document: &str) -> String {
+    Regex::new(r#"(?m)^version = ".*"$|, node = "\w+"|\d{13}"#)
+        .unwrap()
+        .replace_all(document, "")
+        .into_owned()
+}
+
 /// Returns the term and the vote that a director has stored.
 fn vote(cluster: &ThreeDirectors, index: usize) -> (u64, Option<u64>) {
     let text = fs::read_to_string(cluster.nodes[index].directory().join("vote.json")).unwrap();
@@ -95,9 +121,9 @@ fn until_no_problems(cluster: &ThreeDirectors) {
 }
 
 /// Starts directors with the release, and changes their document.
-fn start_release(cluster: &mut ThreeDirectors) {
+fn start_release(cluster: &mut ThreeDirectors, program: &Path) {
     cluster.prepare(NAMES.len(), &file());
-    cluster.directors.iter_mut().for_each(|director| director.install(Path::new(RELEASE)));
+    cluster.directors.iter_mut().for_each(|director| director.install(program));
     cluster.launch();
     cluster.until_owner(1);
     cluster.run(1, ["vip", "move", "web", NAMES[0]]);
@@ -111,10 +137,15 @@ fn start_release(cluster: &mut ThreeDirectors) {
 #[test]
 fn an_upgrade_and_a_downgrade_lose_nothing() {
     raise_file_limit();
+    RELEASES[..repetitions(1, RELEASES.len())].iter().for_each(upgrade_and_downgrade);
+}
+
+fn upgrade_and_downgrade(release: &Release) {
+    let (former, current) = (release.program(), PathBuf::from(LVSD));
     let mut cluster = ThreeDirectors::new();
     let servers = cluster.realservers[..3].iter();
     let _servers: Vec<_> = servers.map(|node| Server::start(node, &["0.0.0.0:1080".to_owned()])).collect();
-    start_release(&mut cluster);
+    start_release(&mut cluster, &former);
     let mut connections = Connections::open(&cluster.client, &format!("{VIP}:1080"), COUNT);
     let established = |index: usize| {
         cluster.nodes[index].run(["cat", "/proc/net/ip_vs_conn"]).matches("ESTABLISHED").count()
@@ -126,7 +157,7 @@ fn an_upgrade_and_a_downgrade_lose_nothing() {
         assert!(output.status.success(), "{output:?}");
     }
     until_no_problems(&cluster);
-    let stored = [0, 1, 2].map(|index| Stored::read(&cluster, index));
+    let mut stored = [0, 1, 2].map(|index| Stored::read(&cluster, index));
     for Stored { table, .. } in &stored {
         let drained = ["221", "222"].map(|host| format!("-r 192.168.71.{host}:1080 -m -w 0"));
         assert!(drained.iter().all(|realserver| table.contains(realserver)), "{table}");
@@ -140,13 +171,13 @@ fn an_upgrade_and_a_downgrade_lose_nothing() {
         assert_eq!(begins[index].or(begin), begin, "the history of {}", NAMES[index]);
         begins[index] = begin;
     };
-    for (program, what) in [(LVSD, "upgrade"), (RELEASE, "downgrade")] {
+    for (program, what) in [(&current, "upgrade"), (&former, "downgrade")] {
         for index in [2, 1, 0] {
             let what = format!("the {what} of {}", NAMES[index]);
             let load = ConstantRateClient::start(&cluster.client, &format!("{VIP}:80"), 20);
             stop(&mut cluster, index);
             let (term, cast) = vote(&cluster, index);
-            cluster.directors[index].install(Path::new(program));
+            cluster.directors[index].install(program);
             cluster.start_again(index);
             until_no_problems(&cluster);
 
@@ -155,14 +186,21 @@ fn an_upgrade_and_a_downgrade_lose_nothing() {
             guarantee(results.failures.is_empty(), || format!("{what}: {:?}", results.failures));
             let alive = connections.count_alive();
             guarantee(alive == COUNT, || format!("{alive} of {COUNT} connections are alive after {what}"));
-            if program == LVSD && index == 1 {
-                let output = cluster.directors[index].lvsd(["realserver", "drain", "held", "192.168.71.221"]);
-                assert!(String::from_utf8_lossy(&output.stdout).contains("earlier release"), "{output:?}");
-            }
             let now = vote(&cluster, index);
             assert!(now.0 > term || now == (term, cast.or(now.1)), "{now:?} instead of {:?}", (term, cast));
             for (index, stored) in stored.iter().enumerate() {
                 assert_eq!(Stored::read(&cluster, index), *stored, "{} after {what}", NAMES[index]);
+            }
+            if *program == current && index == 1 {
+                let output = cluster.directors[index].lvsd(["realserver", "drain", "held", "192.168.71.221"]);
+                assert!(String::from_utf8_lossy(&output.stdout).contains(release.drain_answer), "{output:?}");
+                // If the drain is in the document, its node and its time have changed.
+                let document = Stored::read(&cluster, index).document;
+                assert_eq!(without_origin(&document), without_origin(&stored[index].document));
+                stored.iter_mut().for_each(|stored| stored.document.clone_from(&document));
+                for (index, stored) in stored.iter().enumerate() {
+                    assert_eq!(Stored::read(&cluster, index), *stored, "{} after the drain", NAMES[index]);
+                }
             }
         }
     }

@@ -1,0 +1,85 @@
+# shellcheck shell=bash
+# Compiles what the tests need. Source this file after common.sh. Commands are joined by `&&`, since a stage sees only the last exit status.
+
+NEXTEST=0.9.143
+# SHA-256 of the program that its authors publish for x86-64.
+NEXTEST_SUM=9f388c60ce3660f80968b73bc26bd5c24658958a3aaff5ed0d0d59bba3a79d6f
+
+# The latest release, and an earlier one for `scripts/test --long`. tests/lab/cluster/upgrade.rs upgrades directors from them.
+# shellcheck disable=SC2034 # for scripts/test
+RELEASES=(4222e03b99d2de3a2eac528c307bcb9be39cf54a c60037230c5e95abbb1802cde0dd63fa1bfc6797)
+
+# The options with which nextest runs the results of `build`, without cargo.
+# shellcheck disable=SC2034 # for the scripts that source this file
+BUILT=(--binaries-metadata target/lab/binaries.json --cargo-metadata target/lab/metadata.json)
+
+# need_nextest: downloads the test runner, since compiling it takes about as long as compiling lvsd.
+need_nextest() {
+    command -v cargo-nextest >/dev/null || download_nextest || need_tool cargo-nextest@$NEXTEST 10
+}
+
+download_nextest() (
+    need_packages ca-certificates curl
+    say "downloading cargo-nextest $NEXTEST"
+    directory=$(mktemp -d)
+    trap 'rm -r "$directory"' EXIT
+    curl --silent --show-error --fail --location --max-time 300 --output "$directory/archive" https://get.nexte.st/$NEXTEST/linux &&
+        tar --extract --to-stdout --file "$directory/archive" cargo-nextest >"$directory/program" &&
+        sha256sum --quiet --check <<<"$NEXTEST_SUM $directory/program" &&
+        install -D "$directory/program" "${CARGO_HOME:-$HOME/.cargo}/bin/cargo-nextest"
+)
+
+# build: compiles the program and all tests. Optimising the unit tests of the root crate would take longer than it saves.
+build() {
+    mkdir -p target/lab && rm -f target/lab/binaries.json &&
+        list_binaries --test '*' >target/lab/programs.json &&
+        list_binaries --lib --config profile.dev.package.lvsd.opt-level=0 >target/lab/units.json &&
+        jq -s '.[1] * .[0]' target/lab/{programs,units}.json >target/lab/binaries.json &&
+        cargo metadata --quiet --format-version 1 --filter-platform "$(rustc --print host-tuple)" >target/lab/metadata.json
+}
+
+list_binaries() { cargo nextest list --cargo-quiet --cargo-profile dev --list-type binaries-only --message-format json "$@"; }
+
+# The options of cargo for another commit. Its crates are not optimised, and the libraries are those of `build`: they have the same profile,
+# and with `--examples` the features that tests add, although there are no examples.
+OTHER_COMMIT=(--quiet --profile dev --bin lvsd --examples --config=profile.dev.package.lvsd{,-config,-failover,-formats,-healthcheck,-ipvs}.opt-level=0)
+
+# build_releases COMMIT...: provides their programs in target/lab/releases. All working trees share them.
+build_releases() {
+    local commit program
+    mkdir -p target/lab/releases
+    for commit in "$@"; do
+        program=$CACHES/releases/$commit/lvsd
+        [ -x "$program" ] || compile_release "$commit" "$program" || return 1
+        ln -sf "$program" "target/lab/releases/${commit:0:7}"
+    done
+}
+
+# compile_release COMMIT FILE: compiles the code of a release with today's libraries, as far as it accepts their versions.
+compile_release() (
+    # A shallow clone does not have the commit.
+    git cat-file -e "$1^{commit}" 2>/dev/null || git fetch --quiet --depth 1 origin "$1" ||
+        die "the test of upgrades needs the commit $1; run it in a clone of the repository"
+    here=$PWD source=$(mktemp -d)
+    trap 'rm -rf "$source"' EXIT
+    # Cargo compiles only files that are newer than its results.
+    git archive "$1" | tar -xm -C "$source" && cp Cargo.lock "$source" && cd "$source" || exit 1
+    # Other profiles or other dependencies of tests would make cargo compile most libraries again.
+    { sed '/^\[dev-dependencies\]/,/^$/d; /^\[profile/,$d' Cargo.toml &&
+        sed -n '/^\[dev-dependencies\]/,/^$/p; /^\[profile/,$p' "$here/Cargo.toml"; } >manifest && mv manifest Cargo.toml || exit 1
+    # Without assertions, the crates of the release do not replace today's in the shared directory.
+    CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$here/target CARGO_TARGET_DIR=target \
+        cargo build "${OTHER_COMMIT[@]}" --config profile.dev.debug-assertions=false &&
+        install -D -s target/debug/lvsd "$2.new" && mv "$2.new" "$2"
+)
+
+# install_commit: installs the last commit as users do, and runs it. The libraries are linked into a new directory, since cargo would take
+# the program of another commit for this one.
+install_commit() (
+    directory=$PWD/target/installed
+    rm -rf "$directory" && mkdir -p "$directory/debug" || exit 1
+    trap 'rm -rf "$directory"' EXIT
+    cp -a target/debug/.fingerprint "$directory/debug" && cp -al target/debug/{build,deps} "$directory/debug" &&
+        CARGO_TARGET_DIR=$directory cargo install "${OTHER_COMMIT[@]}" --locked --root "$directory" --git "file://$PWD" lvsd &&
+        "$directory/bin/lvsd" --version && "$directory/bin/lvsd" check configs/nat.toml
+)
