@@ -3,7 +3,7 @@
 const ARCHITECTURE: &str = include_str!("../../ARCHITECTURE.md");
 const CORE: &str = include_str!("../lab/core.txt");
 
-/// Its packet test needs the history of the repository.
+/// The packet test of this invariant needs the history of the repository.
 const UPGRADE: &str = "What was released keeps working";
 
 #[test]

@@ -91,7 +91,7 @@ impl Combined {
     #[track_caller]
     fn assert_shared(&self, servers: &[usize], connections: usize) {
         // `wlc` evens out earlier differences first.
-        for &service in SERVICES.iter().take(if connections < 1000 { 2 } else { 4 }) {
+        for &service in SERVICES.iter().take(if connections < 300 { 2 } else { 4 }) {
             let mut counts: BTreeMap<String, usize> = BTreeMap::new();
             for name in self.cluster.client.requests(service, connections) {
                 *counts.entry(name).or_default() += 1;

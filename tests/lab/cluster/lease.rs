@@ -133,7 +133,7 @@ fn two_directors_never_answer_despite_faults_of_the_owner() {
     withstand(FAULTS);
 }
 
-/// Only the kernel's filter ends the answers of such an owner. These faults need no second processor.
+/// Only the kernel's filter ends the answers of an owner that is killed or frozen. These faults need no second processor.
 #[test]
 fn a_killed_or_frozen_owner_stops_answering() {
     withstand(&[KILLED, FROZEN]);

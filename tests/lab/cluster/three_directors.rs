@@ -15,10 +15,11 @@ use lvsd::status::cluster::{LinkState, NodeState};
 use lvsd::status::{ServiceState, Status};
 use nix::sys::signal::Signal;
 
-use super::arp_watcher::{ArpWatcher, INTERVAL};
+use super::arp_watcher::{ArpWatcher, INTERVAL, LONGER_INTERVAL};
 use super::clock::ClockStep;
 use super::probe_client::ProbeClient;
 use crate::director::Director;
+use crate::is_long_run;
 use crate::network::{Lab, Node};
 use crate::responder::Responder;
 use crate::wait::until;
@@ -254,7 +255,8 @@ impl ThreeDirectors {
 
     /// Starts to send ARP requests for the VIP from the station.
     pub(crate) fn watch_arp(&self) -> ArpWatcher {
-        ArpWatcher::start(&self.station, "192.168.71.99", VIP, INTERVAL)
+        let interval = if is_long_run() { INTERVAL } else { LONGER_INTERVAL };
+        ArpWatcher::start(&self.station, "192.168.71.99", VIP, interval)
     }
 
     /// Starts to send requests to the service from the client.
