@@ -48,6 +48,8 @@ OTHER_COMMIT=(--quiet --profile dev --bin lvsd --examples --config=profile.dev.p
 build_releases() {
     local commit program
     mkdir -p target/lab/releases
+    # The archive for the guests may lack these programs.
+    rm -f target/test-files
     for commit in "$@"; do
         program=$CACHES/releases/$commit/lvsd
         [ -x "$program" ] || compile_release "$commit" "$program" || return 1

@@ -2,10 +2,9 @@
 # Runs the packet tests in guests. Source this file after stages.sh and build.sh. Tests are selected with the filters of nextest.
 : "${results:?}"
 
-# Tests of what several processors do at the same time: leases, synchronisation and the kernel. One of them opens more connections
-# than an emulated guest can manage in real time, and another one repeats a part of a longer test.
-CONCURRENT='(test(/^(cluster::lease|sync)::/) - test(=sync::no_request_fails_while_a_vip_moves_many_times)
-    - test(=cluster::lease::a_killed_or_frozen_owner_stops_answering)) + test(kernel::) + binary(kernel)'
+# The tests that look for races between processors: in leases, in the transfer of connections and in the kernel.
+CONCURRENT='test(/^cluster::lease::(an_owner_that_restarts|filters_of_others|two_directors_never)/)
+    + test(/^sync::(connections|every_connection|new_connections|udp)_/) + test(kernel::) + binary(kernel)'
 
 core_names() { grep '^[a-z]' tests/lab/core.txt | sort -u; }
 
@@ -17,7 +16,20 @@ list_tests() {
     cargo nextest list --profile guest --run-ignored all --message-format oneline "${BUILT[@]}" -E "$1" | cut -d ' ' -f 2
 }
 
-# core_tests: runs the core packet tests in virtual time, where no load on this machine can make them fail.
+has_kvm() { [ "$(scripts/lab --accelerator)" = kvm ]; }
+
+# virtual_time_stage STAGE...: runs a stage of packet tests in the background, since a virtual clock waits while other stages run. With KVM,
+# the guest has the real clock, and needs the machine for itself.
+virtual_time_stage() {
+    if has_kvm; then
+        finish_background
+        stage "$@"
+    else
+        meanwhile "$@"
+    fi
+}
+
+# core_tests: runs the tests of tests/lab/core.txt.
 core_tests() {
     local unknown
     unknown=$(list_tests "$CORE" | sort | comm -13 - <(core_names))
@@ -25,9 +37,10 @@ core_tests() {
     virtual_time_tests "$CORE"
 }
 
-# core_tests_on KERNEL: runs them with another value of LVSD_LAB_KERNEL, on processors that other stages leave idle.
+# core_tests_on KERNEL: runs them with another value of LVSD_LAB_KERNEL, with a low priority. They then use the processor that becomes idle
+# when one guest of a longer stage ends before the other.
 core_tests_on() {
-    renice 19 "$BASHPID" >/dev/null
+    has_kvm || renice 10 "$BASHPID" >/dev/null || true
     LVSD_LAB_KERNEL=$1 core_tests
 }
 
@@ -43,7 +56,7 @@ packet_tests() {
 # a time. KVM has no virtual clock, and one such guest is fast enough for all tests.
 virtual_time_tests() {
     local tests guests guest pids=() status=0
-    [ "$(scripts/lab --accelerator)" != kvm ] || { real_time_tests "$1"; return; }
+    ! has_kvm || { real_time_tests "$1"; return; }
     tests=$(list_tests "$1" | wc -l) || return 1
     # A guest needs up to 3 GB, also the one for real time.
     guests=$(awk '/^MemAvailable/ { guests = int($2 / 3e6) - 1; print (guests > 1 ? guests : 1) }' /proc/meminfo)

@@ -22,13 +22,7 @@ package_files() {
     find /etc -xdev -path /etc/alternatives/\* -prune -o -print 2>/dev/null || true
 }
 
-# test_modules: lists the modules of the kernel that packet tests use.
-test_modules() {
-    find "$MODULES" -type f | grep -vE '/kernel/(arch|fs|drivers/([^n]|net/.*/)|net/(bluetooth|mac80211|sunrpc|wireless))'
-    find "$MODULES" -name loop.ko
-}
-
-# test_files: lists the other files of this machine that packet tests use.
+# test_files: lists the files of this machine that packet tests use.
 test_files() {
     package_files
     project_files | while IFS= read -r file; do printf '%s\n' "$PWD/$file"; done
@@ -38,7 +32,8 @@ test_files() {
     command -v cargo-nextest
 }
 
-# archive_test_files: sets TEST_MODULES and TEST_FILES to archives of both lists. They are made once for each kernel, and for each build.
+# archive_test_files: sets TEST_MODULES and TEST_FILES to archives of `test_modules` and of these files.
+# They are made once for each kernel, and for each build.
 archive_test_files() {
     TEST_MODULES=$CACHE/test-modules TEST_FILES=target/test-files
     if [ ! -e "$TEST_MODULES" ]; then

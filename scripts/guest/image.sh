@@ -96,8 +96,16 @@ unpack_kernel() {
     if [ -d "$files/lib/modules" ]; then mv "$files/lib/modules" "$modules"; else mv "$files/usr/lib/modules" "$modules"; fi
     rm -rf "$CACHE/apt" "$modules"/*/kernel/{sound,drivers/net/{ethernet,wireless}}
     find "$modules"/*/kernel/drivers -mindepth 1 -maxdepth 1 ! -name block ! -name char ! -name net ! -name virtio -exec rm -r {} +
+    # Packet tests need a scheduler that lvsd knows and the kernel lacks. Debian's Linux 6.1 lacks this one.
+    rm -f "$modules"/*/kernel/net/netfilter/ipvs/ip_vs_twos.ko*
     # busybox cannot load compressed modules, and an emulated guest is slow at it.
     find "$modules" -name '*.ko.xz' -exec xz --decompress {} +
+}
+
+# test_modules: lists the modules of the kernel that packet tests use.
+test_modules() {
+    find "$MODULES" -type f | grep -vE '/kernel/(arch|fs|drivers/([^n]|net/.*/)|net/(bluetooth|mac80211|sunrpc|wireless))'
+    find "$MODULES" -name loop.ko
 }
 
 # extract_kernel FILE: decompresses a kernel, which would take an emulated guest six seconds.
@@ -130,7 +138,9 @@ build_disk() {
     for job in "${jobs[@]}"; do wait "$job" || die "cannot install Debian"; done
     as_root mkdir "$root/roots"
     while read -r name _; do as_root mv "$root.$name" "$root/roots/$name"; done <<<"$MACHINES"
-    as_root mke2fs -q -t ext4 -d "$root" "$CACHE/debian.new" 4G
+    # These look for disks, terminals and the like at each `systemctl daemon-reload`, for three seconds. mon has only an init script.
+    as_root find "$root/usr/lib/systemd/system-generators" -type f ! -name systemd-sysv-generator -delete
+    as_root mke2fs -q -t ext4 -O ^metadata_csum -d "$root" "$CACHE/debian.new" 4G
     as_root rm -rf "$root"
     as_root chown "$(id -u)" "$CACHE/debian.new"
     mv "$CACHE/debian.new" "$CACHE/debian"
