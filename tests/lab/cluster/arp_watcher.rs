@@ -17,11 +17,8 @@ use nix::sys::socket::{AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType
 use crate::background::BackgroundThread;
 use crate::network::Node;
 
-/// The interval between two requests while an owner has faults in `lease`, and in all tests with `scripts/test --long`.
+/// The usual interval between two requests.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(10);
-
-/// The interval of other tests. Each request wakes all directors, which takes an emulated guest about 5 ms.
-pub(crate) const LONGER_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The interval between two requests after an announcement, and for how long.
 const INTERVAL_AFTER_ANNOUNCEMENT: Duration = Duration::from_millis(2);

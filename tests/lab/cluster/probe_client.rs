@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use socket2::{Domain, Socket, Type};
 
 use crate::background::BackgroundThread;
-use crate::is_long_run;
 use crate::network::Node;
 use crate::wait::until;
 
@@ -18,9 +17,6 @@ const TIMEOUT: Duration = Duration::from_millis(300);
 /// Long enough for TCP to retransmit lost segments.
 const LONG_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(10);
-/// The pause of a client that only measures gaps, while it gets answers and no test waits for them. Requests are a large part of the time
-/// that an emulated guest needs.
-const IDLE_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) struct ProbeClient {
     progress: Arc<Progress>,
@@ -46,7 +42,12 @@ pub(crate) struct ProbeResults {
 
 impl ProbeClient {
     pub(crate) fn start(client: &Node, server: &str) -> Self {
-        Self::with_timing(client, server, TIMEOUT, if is_long_run() { PAUSE } else { IDLE_PAUSE })
+        Self::with_idle_pause(client, server, PAUSE)
+    }
+
+    /// Starts a client that makes this pause between requests while it gets answers and no test waits for them.
+    pub(crate) fn with_idle_pause(client: &Node, server: &str, idle_pause: Duration) -> Self {
+        Self::with_timing(client, server, TIMEOUT, idle_pause)
     }
 
     /// Starts a client that relies on TCP to retransmit lost segments.

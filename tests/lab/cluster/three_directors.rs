@@ -10,12 +10,13 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
 use lvsd::status::cluster::{LinkState, NodeState};
 use lvsd::status::{ServiceState, Status};
 use nix::sys::signal::Signal;
 
-use super::arp_watcher::{ArpWatcher, INTERVAL, LONGER_INTERVAL};
+use super::arp_watcher::{ArpWatcher, INTERVAL};
 use super::clock::ClockStep;
 use super::probe_client::ProbeClient;
 use crate::director::Director;
@@ -26,6 +27,11 @@ use crate::wait::until;
 
 pub(crate) const VIP: &str = "192.168.71.205";
 pub(crate) const NAMES: [&str; 3] = ["litsha21", "litsha22", "litsha23"];
+
+/// The time between two ARP requests for the VIP, and between two requests that only measure gaps, except with `scripts/test --long`. Each
+/// request wakes all directors, which takes an emulated guest about 5 ms.
+const SLOW_ARP_INTERVAL: Duration = Duration::from_millis(25);
+const SLOW_PROBE_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) struct ThreeDirectors {
     pub(crate) client: Node,
@@ -255,13 +261,18 @@ impl ThreeDirectors {
 
     /// Starts to send ARP requests for the VIP from the station.
     pub(crate) fn watch_arp(&self) -> ArpWatcher {
-        let interval = if is_long_run() { INTERVAL } else { LONGER_INTERVAL };
+        let interval = if is_long_run() { INTERVAL } else { SLOW_ARP_INTERVAL };
         ArpWatcher::start(&self.station, "192.168.71.99", VIP, interval)
     }
 
     /// Starts to send requests to the service from the client.
     pub(crate) fn probe(&self) -> ProbeClient {
-        ProbeClient::start(&self.client, &format!("{VIP}:80"))
+        let server = format!("{VIP}:80");
+        if is_long_run() {
+            ProbeClient::start(&self.client, &server)
+        } else {
+            ProbeClient::with_idle_pause(&self.client, &server, SLOW_PROBE_PAUSE)
+        }
     }
 }
 
