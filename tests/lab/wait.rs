@@ -1,6 +1,7 @@
 //! Waits for conditions.
 
 use std::{
+    env,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -11,14 +12,15 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause after the first check of a condition. It is also the longest violation that [`throughout`] can miss.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
-/// How much later [`until`] may notice a condition whose check is expensive. For an emulated guest, building one status is as much work as
-/// running three idle directors for this time.
-const EXPENSIVE_PAUSE: Duration = Duration::from_millis(200);
+/// The longest pause after an expensive check in virtual time. There, waiting is cheap: building one status is as much work as running three
+/// idle directors for this time.
+const VIRTUAL_PAUSE: Duration = Duration::from_millis(200);
 
-/// Waits until the condition holds, and notices that after a tenth more time, or after thirty times the time of a check, up to
-/// [`EXPENSIVE_PAUSE`]. Panics after [`TIMEOUT`].
+/// Waits until the condition holds, and notices that after a tenth more time. In virtual time, it can also take thirty times as long as a
+/// check, up to [`VIRTUAL_PAUSE`]. Panics after [`TIMEOUT`].
 #[track_caller]
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let is_virtual = env::var_os("LVSD_LAB_CLOCK").is_some_and(|clock| clock == "virtual");
     let begin = Instant::now();
     loop {
         let start = Instant::now();
@@ -26,7 +28,8 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
             return;
         }
         assert!(begin.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
-        pause(start, (begin.elapsed() / 10).max(EXPENSIVE_PAUSE.min(30 * start.elapsed())));
+        let shortest = if is_virtual { VIRTUAL_PAUSE.min(30 * start.elapsed()) } else { Duration::ZERO };
+        pause(start, shortest.max(begin.elapsed() / 10));
     }
 }
 

@@ -197,7 +197,9 @@ fn upgrade_and_downgrade(release: &Release) {
                 // If the drain is in the document, its node and its time have changed.
                 let document = Stored::read(&cluster, index).document;
                 assert_eq!(without_origin(&document), without_origin(&stored[index].document));
-                stored.iter_mut().for_each(|stored| stored.document.clone_from(&document));
+                for stored in &mut stored {
+                    stored.document.clone_from(&document);
+                }
                 for (index, stored) in stored.iter().enumerate() {
                     assert_eq!(Stored::read(&cluster, index), *stored, "{} after the drain", NAMES[index]);
                 }
