@@ -2,7 +2,8 @@
 # Runs the packet tests in guests. Source this file after stages.sh and build.sh. Tests are selected with the filters of nextest.
 : "${results:?}"
 
-# The tests that look for races between processors: in leases, in the transfer of connections and in the kernel.
+# The tests that look for races between processors: in leases, in the transfer of connections and in the kernel. The test of
+# foreign filters looks for no race, but costs less in real time.
 CONCURRENT='test(/^cluster::lease::(an_owner_that_restarts|filters_of_others|two_directors_never)/)
     + test(/^sync::(connections|every_connection|new_connections|udp)_/) + test(kernel::) + binary(kernel)'
 
@@ -37,8 +38,8 @@ core_tests() {
     virtual_time_tests "$CORE"
 }
 
-# core_tests_on KERNEL: runs them with another value of LVSD_LAB_KERNEL, with a low priority. They then use the processor that becomes idle
-# when one guest of a longer stage ends before the other.
+# core_tests_on KERNEL: runs the core tests with another value of LVSD_LAB_KERNEL. With their low priority, they use the processor that
+# becomes idle when one guest of a longer stage ends before the other.
 core_tests_on() {
     has_kvm || renice 10 "$BASHPID" >/dev/null || true
     LVSD_LAB_KERNEL=$1 core_tests
