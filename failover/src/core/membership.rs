@@ -126,11 +126,15 @@ impl Membership {
         }
         let restarted = session != peer.session;
         if restarted {
-            let was_connected = peer.is_alive && peer.reports(env.settings.me);
-            peer.reconnecting_until =
-                was_connected.then(|| env.now + release_deadline(env.settings.deadtime));
+            // A process can end before it has heard this node. The next process gets the rest of its time, but no more: a node that does
+            // nothing but restart must lose its VIPs.
+            peer.reconnecting_until = match (peer.is_alive, peer.reports(env.settings.me)) {
+                (true, true) => Some(env.now + release_deadline(env.settings.deadtime)),
+                (true, false) => peer.reconnecting_until.filter(|until| env.now < *until),
+                (false, _) => None,
+            };
             peer.start_session(session);
-            if !was_connected {
+            if peer.reconnecting_until.is_none() {
                 peer.connection = Connection::Starting;
             }
         }

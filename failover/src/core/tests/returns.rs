@@ -285,3 +285,33 @@ fn preempt_delay_does_not_protect_an_owner_that_serves_nobody() {
     net.run(ms(2_100));
     assert_eq!(net.owners(), [1]);
 }
+
+/// Kills the owner, and starts it again with its lease. The new process has sent a heartbeat, but has heard no node yet.
+fn restart_owner(net: &mut Net) {
+    let lease = net.lease(0);
+    net.kill(0);
+    net.run(ms(20));
+    net.start_with(0, lease);
+}
+
+#[test]
+fn an_owner_that_restarts_twice_within_its_lease_keeps_the_vip() {
+    let mut net = settled(&three());
+    net.granted.clear();
+    restart_owner(&mut net);
+    net.run(LONG);
+    assert_ne!(net.view(1).leader, Some(node(0)), "another node judges the owner");
+    restart_owner(&mut net);
+    restart_owner(&mut net);
+    assert_stays(&mut net, 0, "the lease has not ended");
+    assert!(net.granted.iter().all(|(_, _, owner)| *owner == Some(node(0))), "{:?}", net.granted);
+}
+
+#[test]
+fn an_owner_that_only_restarts_loses_the_vip() {
+    let mut net = settled(&three());
+    for _ in 0..100 {
+        restart_owner(&mut net);
+    }
+    assert_eq!(net.view(1).vips[0].owner, Some(node(1)));
+}
