@@ -260,6 +260,8 @@ fn a_password_file_must_be_private_and_have_one_line() {
                 monitor = { type = 'http', user = 'monitor', password_file = 'password' }\n";
     let read = |content: &[u8], mode: u32| {
         let file = directory.path().join("password");
+        // Only root could overwrite a file with the mode 0o400.
+        drop(fs::remove_file(&file));
         fs::write(&file, content).unwrap();
         fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
         let config = Config::parse(&path, text.as_bytes()).map_err(|report| report.headline())?;

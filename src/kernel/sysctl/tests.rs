@@ -105,8 +105,8 @@ fn a_sysctl_that_cannot_be_read_is_not_written() {
 
 #[test]
 fn a_value_that_the_kernel_does_not_keep_is_an_error() {
-    // Writing 0 to this file resets it to its default value.
-    let timer_slack = Path::new("/proc/self/timerslack_ns");
+    // Writing 0 to this file resets it to its default value. Only root may use the file of another thread.
+    let timer_slack = format!("/proc/{}/timerslack_ns", nix::unistd::gettid());
     let root = tempfile::tempdir().unwrap();
     fs::create_dir_all(root.path().join("net/ipv4")).unwrap();
     std::os::unix::fs::symlink(timer_slack, root.path().join("net/ipv4/ip_forward")).unwrap();
