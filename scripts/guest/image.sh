@@ -9,12 +9,17 @@ newest linux-image-amd64 trixie-backports"
 # The modules that are needed to mount the host's root.
 BOOT_MODULES="virtio_pci virtio_console virtio_blk 9pnet_virtio 9p overlay ext4"
 
-# Packages that the new Debian in the guest can install without a network: what lvsd needs, and what its tests use.
-DEBIAN_PACKAGES="nftables iputils-ping ipvsadm keepalived mon msmtp-mta podman crun"
+# Packages that the new Debian in the guest can install without a network: what lvsd needs, and what it replaces. The
+# installation of mon runs chfn, which can fail in a chroot.
+DEBIAN_DOWNLOADS="nftables iputils-ping ipvsadm mon"
+
+# Packages that the new Debian has for the tests. An emulated guest would need two minutes to install them.
+DEBIAN_TOOLS="crun,curl,keepalived,libtime-period-perl,mon-client,msmtp-mta,podman,systemd-container"
 
 # The roots of machines in the guest (scripts/guest/machines.sh): name, suite of Debian, and what the machines have besides systemd. The
-# second one installs packages as systems with RPM do.
-MACHINES="debian13 trixie curl,openssh-server,python3-apt
+# last one installs packages as systems with RPM do.
+MACHINES="debian12 bookworm curl
+debian13 trixie curl,openssh-server,python3-apt
 rpm bookworm openssh-server,python3,dnf,rpm,nftables"
 
 # prepare_image: sets CACHE, KERNEL, INITRD and MODULES; builds what is missing or damaged.
@@ -118,7 +123,7 @@ extract_kernel() {
     dd if="$1" bs=1M iflag=skip_bytes,count_bytes skip=$start count=$length status=none | zstd --decompress
 }
 
-# prepare_disk FILE: writes a disk with a new Debian 12 and the packages above, which are not installed.
+# prepare_disk FILE: writes a disk with a new Debian 12, and with the roots of MACHINES in /roots.
 prepare_disk() {
     exec 8>"$CACHES/lock"
     flock 8
@@ -130,16 +135,19 @@ prepare_disk() {
 build_disk() {
     need_packages e2fsprogs mmdebstrap
     local root=$CACHE/debian.d name suite packages jobs=() job
-    as_root rm -rf "$root"
-    install_debian bookworm "$root" systemd-container,curl "$DEBIAN_PACKAGES" & jobs+=($!)
+    # An earlier attempt may have failed.
+    as_root rm -rf "$root" "$root".*
+    install_debian bookworm "$root" "$DEBIAN_TOOLS" "$DEBIAN_DOWNLOADS" & jobs+=($!)
     while read -r name suite packages; do
-        install_debian "$suite" "$root.$name" "$packages" "nftables" & jobs+=($!)
+        install_debian "$suite" "$root.$name" "$packages" "nftables iputils-ping" & jobs+=($!)
     done <<<"$MACHINES"
     for job in "${jobs[@]}"; do wait "$job" || die "cannot install Debian"; done
     as_root mkdir "$root/roots"
     while read -r name _; do as_root mv "$root.$name" "$root/roots/$name"; done <<<"$MACHINES"
     # These look for disks, terminals and the like at each `systemctl daemon-reload`, for three seconds. mon has only an init script.
     as_root find "$root/usr/lib/systemd/system-generators" -type f ! -name systemd-sysv-generator -delete
+    # The tests start these tools themselves. Debian enables podman-restart, but the documented commands must do so.
+    as_root find "$root"/etc/{systemd/system,rc?.d} -type l \( -name '*keepalived*' -o -name 'podman*' \) -delete
     as_root mke2fs -q -t ext4 -O ^metadata_csum -d "$root" "$CACHE/debian.new" 4G
     as_root rm -rf "$root"
     as_root chown "$(id -u)" "$CACHE/debian.new"
@@ -149,8 +157,8 @@ build_disk() {
 # install_debian SUITE DIRECTORY PACKAGES DOWNLOADS: installs a minimal Debian with systemd and these packages. Others are only downloaded.
 # mmdebstrap passes a file descriptor to a shell that knows only those below 10.
 install_debian() {
-    local list
-    as_root mmdebstrap --quiet --variant=minbase --include="systemd-sysv,udev,dbus,kmod,iproute2,netbase,$3" --skip=cleanup/apt \
+    local list unit
+    as_root mmdebstrap --quiet --variant=minbase --include="systemd-sysv,dbus,kmod,iproute2,netbase,$3" --skip=cleanup/apt \
         --customize-hook="chroot \$1 apt-get install --download-only --no-install-recommends -y $4" \
         "$1" "$2" >"$2.log" 2>&1 8>&- 9>&- || { tail "$2.log" >&2; return 1; }
     # apt reads the descriptions of all packages each time, which takes several seconds in an emulated guest. Keep only those of the
@@ -161,5 +169,8 @@ install_debian() {
             as_root tee "$list.new" >/dev/null
         as_root mv "$list.new" "$list"
     done
-    as_root rm -f "$2"/var/cache/apt/*.bin
+    # dpkg-preconfigure looks for questions to ask, for a second in each installation.
+    as_root rm -f "$2"/var/cache/apt/*.bin "$2/etc/apt/apt.conf.d/70debconf"
+    # Nobody logs in at a terminal, and no timer is due. logind would get a message about each unit at each `systemctl daemon-reload`.
+    for unit in systemd-logind.service getty.target timers.target; do as_root ln -s /dev/null "$2/etc/systemd/system/$unit"; done
 }

@@ -19,10 +19,9 @@ add_host() {
     ip -n "$1" link set eth0 up
 }
 
-# create_machine NAME ROOT: installs a machine from a root that scripts/guest/image.sh lists, or from that of the guest (debian12).
+# create_machine NAME ROOT: installs a machine from a root that scripts/guest/image.sh lists.
 create_machine() {
     local directory=$MACHINES_DIRECTORY/$1 root=/roots/$2
-    [ "$2" != debian12 ] || root=/
     mkdir -p "$directory"/{new,work,root}
     mount -t overlay -o "lowerdir=$root,upperdir=$directory/new,workdir=$directory/work" overlay "$directory/root"
     echo "$1" >"$directory/root/etc/hostname"
