@@ -1,6 +1,7 @@
 //! A director: lvsd on a node, with its own configuration file.
 
 use std::{
+    env,
     ffi::{OsStr, OsString},
     fs,
     io::{self, Read, Write},
@@ -53,7 +54,9 @@ impl Director {
 
     /// Writes the file without starting lvsd.
     pub(crate) fn new(node: &Node, config: &str) -> Self {
-        node.capture();
+        if env::var_os("LVSD_LAB_NO_CAPTURE").is_none() {
+            node.capture();
+        }
         let director = Self {
             node: node.clone(),
             daemon: None,

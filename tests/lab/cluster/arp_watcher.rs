@@ -1,6 +1,6 @@
 //! Detects two owners of an address: a host that is no director sends ARP requests, or neighbour solicitations for
-//! IPv6, and counts those that two hosts answer. Two owners are most likely when one has just announced the address, so
-//! requests are more frequent then.
+//! IPv6, and counts those that two hosts answer. Two owners are most likely when a new one has just announced the address,
+//! so requests are more frequent then.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,7 +20,7 @@ use crate::network::Node;
 /// The usual interval between two requests.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(10);
 
-/// The interval between two requests after an announcement, and for how long.
+/// The interval between two requests after the announcement of a new owner, and for how long.
 const INTERVAL_AFTER_ANNOUNCEMENT: Duration = Duration::from_millis(2);
 const AFTER_ANNOUNCEMENT: Duration = Duration::from_millis(200);
 
@@ -56,7 +56,7 @@ struct Request {
 /// What a frame of the owner means.
 enum Sighting {
     /// It answers the request with this number.
-    Answer(usize, [u8; 6]),
+    Answer(usize),
     Announcement,
 }
 
@@ -104,16 +104,19 @@ fn watch(own: IpAddr, vip: IpAddr, interval: Duration, end: &AtomicBool) -> Repl
     let sender = PacketSocket::open().expect("a packet socket");
     let index = nix::net::if_::if_nametoindex("eth0").expect("an interface");
     let mut requests: Vec<Request> = Vec::new();
-    // Returns whether an owner has announced the address.
-    let listen = |requests: &mut Vec<Request>| {
+    let mut last_announcer = None;
+    // Returns whether a new owner has announced the address. An owner repeats its announcement for ten seconds.
+    let mut listen = |requests: &mut Vec<Request>| {
         let (mut frame, mut announced) = ([0; 128], false);
         while let Ok((length, _)) = recvfrom::<LinkAddr>(receiver.as_raw_fd(), &mut frame) {
             match sighting(&frame[..length.min(frame.len())], vip) {
                 // A reply to an earlier watcher can have a higher number.
-                Some(Sighting::Answer(number, by)) => {
+                Some((by, Sighting::Answer(number))) => {
                     requests.get_mut(number).map(|request| request.by.insert(by));
+                    // If the last announcer takes the address back, it is a new owner again.
+                    last_announcer.take_if(|announcer| *announcer != by);
                 }
-                Some(Sighting::Announcement) => announced = true,
+                Some((by, Sighting::Announcement)) => announced |= last_announcer.replace(by) != Some(by),
                 None => {}
             }
         }
@@ -171,8 +174,8 @@ fn neighbour_solicitation(mac: [u8; 6], own: Ipv6Addr, vip: Ipv6Addr) -> Vec<u8>
         .concat()
 }
 
-/// Returns what a frame says about the owner of the VIP.
-fn sighting(frame: &[u8], vip: IpAddr) -> Option<Sighting> {
+/// Returns the MAC address and the meaning of a frame from an owner of the VIP.
+fn sighting(frame: &[u8], vip: IpAddr) -> Option<([u8; 6], Sighting)> {
     let is_from_owner = match vip {
         IpAddr::V4(vip) => frame.len() >= 42 && frame[12..14] == [8, 6] && frame[28..32] == vip.octets(),
         IpAddr::V6(vip) => {
@@ -183,8 +186,5 @@ fn sighting(frame: &[u8], vip: IpAddr) -> Option<Sighting> {
         }
     };
     let mac = |at: usize| <[u8; 6]>::try_from(&frame[at..at + 6]).expect("six bytes");
-    is_from_owner.then(|| match request(mac(0)) {
-        Some(number) => Sighting::Answer(number, mac(6)),
-        None => Sighting::Announcement,
-    })
+    is_from_owner.then(|| (mac(6), request(mac(0)).map_or(Sighting::Announcement, Sighting::Answer)))
 }

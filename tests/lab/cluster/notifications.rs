@@ -41,7 +41,7 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
         config(CLUSTER, &VIPS.replace("prefer = { litsha21 = 200 }", "")),
         program.display()
     );
-    cluster.start_with(&good);
+    start(&mut cluster, &good);
 
     let by_program = || -> Vec<String> {
         let lines = fs::read_to_string(programs.result("events")).unwrap_or_default();
@@ -122,16 +122,26 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
     }
 }
 
+/// Starts the directors without this machine's certificates. No recipient uses TLS, and each attempt would read them all.
+fn start(cluster: &mut ThreeDirectors, config: &str) {
+    cluster.prepare(3, config);
+    cluster.directors.iter_mut().for_each(|director| director.set_env("SSL_CERT_FILE", "/dev/null".as_ref()));
+    cluster.launch();
+}
+
 /// A cluster that sends these occasions by mail and to a webhook, and has settled.
 fn start_with_alerts(on: &str) -> (ThreeDirectors, MailServer, Webhook) {
     let mut cluster = ThreeDirectors::new();
     let (mails, webhook) =
         (MailServer::start(&cluster.station, 9025), Webhook::start(&cluster.station, 9001, None));
-    cluster.start_with(&format!(
-        "{}[[alert]]\non = {on}\nmail = 'ops@example.com'\nsmtp = 'smtp://{STATION}:9025'\n\
+    start(
+        &mut cluster,
+        &format!(
+            "{}[[alert]]\non = {on}\nmail = 'ops@example.com'\nsmtp = 'smtp://{STATION}:9025'\n\
          [[alert]]\non = {on}\nwebhook = 'http://{STATION}:9001/lvsd'\n",
-        config(CLUSTER, VIPS)
-    ));
+            config(CLUSTER, VIPS)
+        ),
+    );
     cluster.until_settled();
     thread::sleep(SETTLE_TIME);
     (cluster, mails, webhook)
