@@ -63,11 +63,14 @@ apt_get() {
             tail -n 20 <<<"$output" >&2
             return 1
         fi
-        [ "$holder" = "$former" ] || say "waiting up to $((APT_LOCK_TIMEOUT / 60)) min for apt's lock $holder"
+        [ "$holder" = "$former" ] || say "waiting up to $((APT_LOCK_TIMEOUT / 60)) min for apt's lock $holder" 2>&"${terminal:-2}"
         former=$holder
         sleep 2
     done
 }
+
+# update_lists: updates apt's lists. A source of this machine that has nothing to do with lvsd may fail.
+update_lists() { apt_get update || true; }
 
 missing_packages() {
     local package
@@ -95,7 +98,7 @@ install_packages() (
         # The file exists only while apt has its lock, since it would also affect an automatic update.
         hooks=(-o "DPkg::Pre-Invoke::=printf '#!/bin/sh\nexit 101\n' >$policy && chmod 755 $policy" -o "DPkg::Post-Invoke::=rm $policy")
     fi
-    apt_get update && apt_get "${hooks[@]}" install -y --no-install-recommends "$@"
+    update_lists && apt_get "${hooks[@]}" install -y --no-install-recommends "$@"
 )
 
 need_cargo() {

@@ -25,9 +25,11 @@ stage() (
     printf '%-6s %5d s %7d s %5d s  %s\n' $result $((SECONDS - start)) "$processor" "$3" "$1$remark" >>"$results/summary"
 )
 
-# run_line COMMAND: runs a line of bash. In the background, its output goes to a file.
+# run_line COMMAND: runs a line of bash. In the background, its output goes to a file, and `terminal` is the descriptor for messages that
+# cannot wait.
 run_line() (
-    [ -z "${stage_output:-}" ] || exec >"$stage_output" 2>&1
+    # shellcheck disable=SC2034 # for apt_get
+    [ -z "${stage_output:-}" ] || exec {terminal}>&2 >"$stage_output" 2>&1
     eval "$1"
 )
 

@@ -9,8 +9,8 @@ newest linux-image-amd64 trixie-backports"
 # The modules that are needed to mount the host's root.
 BOOT_MODULES="virtio_pci virtio_console virtio_blk 9pnet_virtio 9p overlay ext4"
 
-# Packages that the new Debian in the guest can install without a network: what lvsd needs, and what it replaces. The
-# installation of mon runs chfn, which can fail in a chroot.
+# Packages that the new Debian in the guest can install without a network: what lvsd needs, and what it replaces. mon is
+# not in DEBIAN_TOOLS, since its installation runs chfn, which can fail in a chroot.
 DEBIAN_DOWNLOADS="nftables iputils-ping ipvsadm mon"
 
 # Packages that the new Debian has for the tests. An emulated guest would need two minutes to install them.
@@ -75,8 +75,7 @@ download_kernel() {
     local apt=$CACHE/apt options=() mirror image parts
     mkdir -p "$apt"/{lists/partial,empty}
     if [ -z "$2" ]; then
-        # Other sources of this machine may fail.
-        apt_get update || true
+        update_lists
     else
         mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
         echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} $2 main" >"$apt/list"
@@ -132,11 +131,13 @@ prepare_disk() {
     cp --sparse=always "$CACHE/debian" "$1"
 }
 
-build_disk() {
+build_disk() (
     need_packages e2fsprogs mmdebstrap
-    local root=$CACHE/debian.d name suite packages jobs=() job
-    # An earlier attempt may have failed.
-    as_root rm -rf "$root" "$root".*
+    root=$CACHE/debian.d jobs=()
+    # The files belong to root, and would keep another user from removing the cache. An earlier attempt may have been killed.
+    remove_roots() { as_root rm -rf --one-file-system "$root" "$root".*; }
+    trap 'wait; remove_roots' EXIT
+    remove_roots
     install_debian bookworm "$root" "$DEBIAN_TOOLS" "$DEBIAN_DOWNLOADS" & jobs+=($!)
     while read -r name suite packages; do
         install_debian "$suite" "$root.$name" "$packages" "nftables iputils-ping" & jobs+=($!)
@@ -144,15 +145,14 @@ build_disk() {
     for job in "${jobs[@]}"; do wait "$job" || die "cannot install Debian"; done
     as_root mkdir "$root/roots"
     while read -r name _; do as_root mv "$root.$name" "$root/roots/$name"; done <<<"$MACHINES"
-    # These look for disks, terminals and the like at each `systemctl daemon-reload`, for three seconds. mon has only an init script.
+    # systemd's generators look for disks and terminals at each `systemctl daemon-reload`, for three seconds. mon has only an init script.
     as_root find "$root/usr/lib/systemd/system-generators" -type f ! -name systemd-sysv-generator -delete
     # The tests start these tools themselves. Debian enables podman-restart, but the documented commands must do so.
     as_root find "$root"/etc/{systemd/system,rc?.d} -type l \( -name '*keepalived*' -o -name 'podman*' \) -delete
     as_root mke2fs -q -t ext4 -O ^metadata_csum -d "$root" "$CACHE/debian.new" 4G
-    as_root rm -rf "$root"
     as_root chown "$(id -u)" "$CACHE/debian.new"
     mv "$CACHE/debian.new" "$CACHE/debian"
-}
+)
 
 # install_debian SUITE DIRECTORY PACKAGES DOWNLOADS: installs a minimal Debian with systemd and these packages. Others are only downloaded.
 # mmdebstrap passes a file descriptor to a shell that knows only those below 10.

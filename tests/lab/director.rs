@@ -54,7 +54,7 @@ impl Director {
 
     /// Writes the file without starting lvsd.
     pub(crate) fn new(node: &Node, config: &str) -> Self {
-        if env::var_os("LVSD_LAB_NO_CAPTURE").is_none() {
+        if env::var_os("LVSD_LAB_CAPTURE").is_none_or(|value| value != "0") {
             node.capture();
         }
         let director = Self {

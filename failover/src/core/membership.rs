@@ -126,8 +126,8 @@ impl Membership {
         }
         let restarted = session != peer.session;
         if restarted {
-            // A process can end before it has heard this node. The next process gets the rest of its time, but no more: a node that does
-            // nothing but restart must lose its VIPs.
+            // The peer's daemon can end again before it has heard this node. The next daemon keeps the former deadline, since a peer
+            // that only restarts must lose its VIPs.
             peer.reconnecting_until = match (peer.is_alive, peer.reports(env.settings.me)) {
                 (true, true) => Some(env.now + release_deadline(env.settings.deadtime)),
                 (true, false) => peer.reconnecting_until.filter(|until| env.now < *until),

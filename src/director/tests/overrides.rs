@@ -1,5 +1,7 @@
 //! The commands of operators for realservers.
 
+use tokio::time::timeout;
+
 use super::*;
 
 impl Director {
@@ -95,7 +97,9 @@ async fn a_command_says_why_it_applies_only_to_this_director() {
         let (mut director, _) = machine.join_as_a(Report::clone(&cluster_state(TEXT, change).report)).await;
         let (service, realserver) =
             director.config.realservers().map(|(it, rs)| (it.name.clone(), rs.name.clone())).next().unwrap();
-        let message = director.set(service.as_str(), realserver.as_str(), Action::Drain).await.unwrap();
+        let command = director.set(service.as_str(), realserver.as_str(), Action::Drain);
+        // The fake cluster answers no proposal.
+        let message = timeout(Duration::from_secs(30), command).await.expect("nothing is proposed").unwrap();
         assert!(message.contains("ONLY on this director") && message.contains(why), "{message}");
         assert!(weights(&machine).contains(&0));
     }

@@ -243,6 +243,6 @@ fn replays_are_rejected_and_a_foreign_address_is_not_taken_over() {
         |index: usize| cluster.has_event(index, "vip_conflict", "which is not a director; not acquired");
     until("both other directors report the conflict", || reported(1) && reported(2));
     assert!(!cluster.has_vip(1) && !cluster.has_vip(2));
-    let status = cluster.status(1);
-    assert_eq!(status.vips[0].owner, None, "{:?}", status.vips);
+    // A status can be older than the latest event.
+    until("the status shows no owner", || cluster.status(1).vips[0].owner.is_none());
 }

@@ -40,6 +40,7 @@ type Recovery = Box<dyn FnOnce(&mut ThreeDirectors)>;
 
 const KILLED: (&str, Fault) = ("SIGKILL", |cluster| {
     cluster.stop(0, Signal::SIGKILL);
+    until_replaced(cluster);
     Box::new(|cluster| cluster.start_again(0))
 });
 const FROZEN: (&str, Fault) = ("SIGSTOP for 2 s", |cluster| stopped(cluster, 2000));
@@ -56,6 +57,7 @@ const FAULTS: &[(&str, Fault)] = &[
         for _ in 0..5 {
             cluster.directors[0].startup_error(&[]);
         }
+        until_replaced(cluster);
         Box::new(|cluster| {
             cluster.directors[0].write(&file("500ms"));
             cluster.start_again(0);
@@ -89,6 +91,7 @@ const FAULTS: &[(&str, Fault)] = &[
             cluster.nodes[0].run(["tc", "filter", "show", "dev", "eth0", "egress"]).contains("lvsd_lease")
         });
         cluster.stop(0, Signal::SIGKILL);
+        until_replaced(cluster);
         Box::new(|cluster| cluster.start_again(0))
     }),
     ("nft flush ruleset", |cluster| {
@@ -105,6 +108,11 @@ const FAULTS: &[(&str, Fault)] = &[
         Box::new(|cluster| drop(cluster.nodes[0].run(["ip", "link", "del", "flaps"])))
     }),
 ];
+
+/// Waits for the next owner. Until its lease ends, a killed owner serves clients, so their answers prove no takeover.
+fn until_replaced(cluster: &ThreeDirectors) {
+    until("another director has the VIP", || cluster.has_vip(1) || cluster.has_vip(2));
+}
 
 fn stopped(cluster: &mut ThreeDirectors, milliseconds: u64) -> Recovery {
     cluster.directors[0].signal(Signal::SIGSTOP);

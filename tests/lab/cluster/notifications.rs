@@ -122,7 +122,7 @@ fn each_event_is_reported_once_by_mail_webhook_and_program() {
     }
 }
 
-/// Starts the directors without this machine's certificates. No recipient uses TLS, and each attempt would read them all.
+/// Starts the directors without this machine's certificates. No recipient uses TLS, and lvsd reads all certificates for each alert.
 fn start(cluster: &mut ThreeDirectors, config: &str) {
     cluster.prepare(3, config);
     cluster.directors.iter_mut().for_each(|director| director.set_env("SSL_CERT_FILE", "/dev/null".as_ref()));

@@ -28,11 +28,13 @@ pub(super) fn print(node: &Node) {
     show(node, "ip", &["route"]);
     show(node, "ip", &["-6", "route"]);
     show(node, "ip", &["neighbour"]);
-    // Only directors have a capture and an IPVS table.
-    if let Some(pcap) = node.captured() {
+    let is_director = node.directory().join("lvsd.toml").exists();
+    if is_director {
         show(node, "ipvsadm", &["-L", "-n"]);
         show(node, "ipvsadm", &["-L", "-n", "--stats"]);
         show(node, "ipvsadm", &["-L", "-n", "-c"]);
+    }
+    if let Some(pcap) = node.captured() {
         let file = node.directory().join("packets.pcap");
         if fs::write(&file, pcap).is_ok() {
             show(node, "tcpdump", &["-n", "-t", "-r", &file.to_string_lossy()]);
