@@ -14,6 +14,7 @@ use std::sync::atomic::AtomicU64;
 
 use nix::libc;
 use nix::sys::mman::{MapFlags, ProtFlags, mmap};
+use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 
 use assembly::Instruction;
 
@@ -253,6 +254,8 @@ fn information<const N: usize>(object: BorrowedFd<'_>) -> io::Result<[u32; N]> {
 
 /// Calls a command that returns a file descriptor. It is closed in child processes.
 fn open<T>(command: Command, attributes: &T) -> io::Result<OwnedFd> {
+    // Kernels before 5.11 count maps and programs as locked memory. The limit may be high enough if this is not permitted.
+    let _ = setrlimit(Resource::RLIMIT_MEMLOCK, RLIM_INFINITY, RLIM_INFINITY);
     let fd = call(command, attributes)?;
     // SAFETY: the kernel has just opened it for this call.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })

@@ -18,7 +18,6 @@ use std::time::Duration;
 use std::{fs, io};
 
 use failover::BootTime;
-use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 
 use super::address::Addresses;
 use super::bpf::{Map, MapKind, Program};
@@ -292,8 +291,6 @@ fn create_pinned() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
 }
 
 fn create_maps() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
-    // Kernels before 5.11 count maps as locked memory. The limit may be high enough if this is not permitted.
-    let _ = setrlimit(Resource::RLIMIT_MEMLOCK, RLIM_INFINITY, RLIM_INFINITY);
     let operation = "create a BPF map (this needs Linux 5.8 and CAP_BPF)";
     let addresses = Map::create(ADDRESSES).map_err(Error::new(operation))?;
     Ok((addresses, Map::create(LEASES).map_err(Error::new(operation))?))
