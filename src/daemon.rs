@@ -222,14 +222,7 @@ fn discover(config: Config, store: &Store, node: &str) -> Config {
     if config.discovered.is_empty() || role == Some(Role::Witness) {
         return config;
     }
-    let found = discovery::complete(state::read_discovered(store.directory()), &config.discovered);
-    config.with_discovered(&found).unwrap_or_else(|_| {
-        // The realservers of one source contradict the file or another source. The director reports that later.
-        found.into_iter().fold(config, |config, source| {
-            let discovered = config.discovered.clone().into_iter().chain([source]).collect();
-            config.with_discovered(&discovered).unwrap_or(config)
-        })
-    })
+    discovery::add_usable(config, state::read_discovered(store.directory()))
 }
 
 /// Opens IPVS, nftables and the interfaces. A witness needs them only to remove what it has left there as a director.

@@ -54,7 +54,7 @@ pub use plan::{Current, Preview, ReloadPlan, plan};
 pub use request::{MoveTarget, Refusal, Request};
 
 use cluster::{ClusterMember, NextEvent};
-use discovery::RejectedLookups;
+use discovery::{LookupWarnings, RejectedLookups};
 use loading::{Job, Jobs, Step};
 use vip_programs::VipPrograms;
 
@@ -100,6 +100,9 @@ pub struct Director {
     jobs: Jobs,
     discovery: Discovery,
     rejected_lookups: RejectedLookups,
+    lookup_warnings: LookupWarnings,
+    /// The warnings about checks through VIPs that have no slot.
+    path_limits: Vec<String>,
     /// Those of this director and of its cluster that have not ended.
     overrides: Overrides,
     health: HealthTracker,
@@ -164,6 +167,8 @@ impl Director {
             jobs: Jobs::default(),
             discovery: Discovery::default(),
             rejected_lookups: RejectedLookups::new(),
+            lookup_warnings: LookupWarnings::new(),
+            path_limits: Vec::new(),
             overrides: Overrides::default(),
             health: HealthTracker::default(),
             checks,

@@ -1,5 +1,6 @@
 //! Finds realservers in DNS or in files, and follows changes.
 
+mod found;
 pub mod list;
 mod srv;
 
@@ -9,9 +10,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::config::{Discovered, Server, Source, names};
+use crate::config::{Config, Discovered, Server, Source, names};
+use found::MAX_SERVERS;
+use srv::Targets;
+
+pub use found::{Error, Found};
 
 /// How often a host name is looked up. The system's resolver does not tell how long an answer is valid.
 const HOST_INTERVAL: Duration = Duration::from_secs(10);
@@ -21,27 +27,33 @@ const FILE_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The realservers of a source, or why they are unknown.
-pub type Lookup = (Source, Result<Vec<Server>, String>);
+pub type Lookup = (Source, Result<Found, Error>);
 
 /// Also returns the time until the next lookup. Blocks for as long as the system's resolver, which can be many seconds.
-fn look_up(source: &Source) -> (Result<Vec<Server>, String>, Duration) {
+fn look_up(source: &Source, targets: &mut Targets) -> (Result<Found, Error>, Duration) {
     let (found, interval) = match source {
-        Source::Host(name) => {
-            let servers = |addresses: Vec<_>| addresses.into_iter().map(|it| Server::new(it, None)).collect();
-            (names::addresses(name).map(servers).map_err(|error| error.to_string()), HOST_INTERVAL)
-        }
-        Source::File(path) => (list::read(path).map_err(|error| error.to_string()), FILE_INTERVAL),
-        Source::Srv(name) => match srv::look_up(name) {
-            Ok((servers, valid)) => (Ok(servers), valid.clamp(FILE_INTERVAL, HOST_INTERVAL)),
-            Err(error) => (Err(format!("{error:#}")), HOST_INTERVAL),
+        Source::Host(name) => (look_up_host(name), HOST_INTERVAL),
+        Source::File(path) => (list::read(path).map(Found::from).map_err(Into::into), FILE_INTERVAL),
+        Source::Srv(name) => match srv::look_up(name, targets) {
+            Ok((found, valid)) => (Ok(found), valid.clamp(FILE_INTERVAL, HOST_INTERVAL)),
+            Err(error) => (Err(error), HOST_INTERVAL),
         },
     };
-    let distinct = found.and_then(|mut servers| {
-        servers.sort_unstable();
-        servers.dedup_by_key(|server| (server.address, server.port));
-        if servers.is_empty() { Err("it has no realservers".to_owned()) } else { Ok(servers) }
+    let distinct = found.map_err(Error::from).and_then(|mut found| {
+        if found.servers.is_empty() {
+            return Err(Error::Failed(found.warning.unwrap_or_else(|| "it has no realservers".to_owned())));
+        }
+        found.servers.sort_unstable();
+        found.servers.dedup_by_key(|server| (server.address, server.port));
+        Ok(found)
     });
     (distinct, interval)
+}
+
+fn look_up_host(name: &str) -> anyhow::Result<Found> {
+    let addresses = names::addresses(name)?;
+    ensure!(addresses.len() <= MAX_SERVERS, Error::TooMany);
+    Ok(addresses.into_iter().map(|address| Server::new(address, None)).collect::<Vec<_>>().into())
 }
 
 /// Looks up several sources at the same time.
@@ -53,7 +65,7 @@ pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: D
         pending.insert(source);
         let (source, results) = (source.clone(), results.clone());
         thread::spawn(move || {
-            let (result, _) = look_up(&source);
+            let (result, _) = look_up(&source, &mut Targets::new());
             // Nobody waits after the deadline.
             drop(results.send((source, result)));
         });
@@ -64,21 +76,49 @@ pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: D
         pending.remove(&lookup.0);
         lookups.push(lookup);
     }
-    lookups
-        .extend(pending.into_iter().map(|source| (source.clone(), Err(format!("no answer in {timeout:?}")))));
+    lookups.extend(
+        pending
+            .into_iter()
+            .map(|source| (source.clone(), Err(Error::Failed(format!("no answer in {timeout:?}"))))),
+    );
     lookups
 }
 
-/// Adds the sources that `known` lacks, as far as they are found in time.
-#[must_use]
-pub fn complete(mut known: Discovered, sources: &Discovered) -> Discovered {
+/// Adds the sources that `known` lacks, as far as they are found in time. Returns their lookups.
+pub fn look_up_missing(known: &mut Discovered, sources: &Discovered) -> Vec<Lookup> {
     // A start or a command does not wait longer.
     const TIMEOUT: Duration = Duration::from_secs(5);
     known.retain(|_, servers| !servers.is_empty());
     let missing = sources.keys().filter(|source| !known.contains_key(source));
-    let found = look_up_all(missing, TIMEOUT);
-    known.extend(found.into_iter().filter_map(|(source, result)| Some((source, result.ok()?))));
+    let mut lookups = look_up_all(missing, TIMEOUT);
+    lookups.sort();
+    known.extend(
+        lookups.iter().filter_map(|(source, result)| Some((source.clone(), result.clone().ok()?.servers))),
+    );
+    lookups
+}
+
+/// The same without the lookups.
+#[must_use]
+pub fn complete(mut known: Discovered, sources: &Discovered) -> Discovered {
+    look_up_missing(&mut known, sources);
     known
+}
+
+/// Adds the realservers of `saved` and of new sources. Leaves out a source that contradicts the file or another source, or that exceeds
+/// the size of the table. The director reports such a source later.
+#[must_use]
+pub fn add_usable(config: Config, mut saved: Discovered) -> Config {
+    let new: BTreeMap<_, _> = look_up_missing(&mut saved, &config.discovered).into_iter().collect();
+    config.with_discovered(&saved).unwrap_or_else(|_| {
+        // A new or large source must not displace the realservers of other services.
+        let mut sources = Vec::from_iter(saved);
+        sources.sort_by_key(|(source, servers)| (new.contains_key(source), servers.len()));
+        sources.into_iter().fold(config, |config, source| {
+            let discovered = config.discovered.clone().into_iter().chain([source]).collect();
+            config.with_discovered(&discovered).unwrap_or(config)
+        })
+    })
 }
 
 /// Looks up sources again and again. Each one has a thread, since the system's resolver blocks.
@@ -119,9 +159,9 @@ impl Discovery {
 }
 
 fn follow(source: &Source, ended: &mpsc::Receiver<Infallible>, results: &UnboundedSender<Lookup>) {
-    let mut last = None;
+    let (mut last, mut targets) = (None, Targets::new());
     loop {
-        let (result, interval) = look_up(source);
+        let (result, interval) = look_up(source, &mut targets);
         let is_reported =
             |(at, reported): &(Instant, _)| *reported == result && at.elapsed() < REPORT_INTERVAL;
         if !last.as_ref().is_some_and(is_reported) {

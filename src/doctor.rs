@@ -4,6 +4,7 @@
 
 mod code;
 mod host;
+mod limits;
 pub mod managers;
 mod mtu;
 mod network;
@@ -13,11 +14,11 @@ mod services;
 #[cfg(test)]
 mod tests;
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
 
+use crate::config::text::shell_word;
 use crate::config::{Config, Name, VirtualService};
 use crate::health::PathMonitors;
 use crate::kernel::{Host, KernelState};
@@ -27,6 +28,7 @@ use crate::status::{Diagnosis, Finding, Problem, Status};
 
 use code::Code;
 
+pub use limits::reached_limits;
 pub use services::doubts_paths;
 
 /// What the configuration, the status and the settings of the kernel show. The problems of the status are not among them.
@@ -132,18 +134,9 @@ impl Examination {
     }
 }
 
-/// A word for the shell.
-fn quoted(word: &str) -> Cow<'_, str> {
-    if word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-:".contains(&byte)) {
-        word.into()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''")).into()
-    }
-}
-
 /// The path of the configuration, for the shell.
 fn file(config: &Config) -> String {
-    quoted(&config.path.to_string_lossy()).into_owned()
+    shell_word(&config.path.to_string_lossy()).into_owned()
 }
 
 /// The command for a finding that only a change of the configuration corrects.

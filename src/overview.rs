@@ -41,6 +41,7 @@ pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status,
     };
     let (problems, starts) = problems::find(snapshot, &status, starts);
     let health = problems.first().map_or(Health::Ok, |problem| problem.severity);
-    let findings = doctor::findings(snapshot.config, &status, &snapshot.host);
+    let mut findings = doctor::findings(snapshot.config, &status, &snapshot.host);
+    findings.extend(doctor::reached_limits(snapshot.config, snapshot.path_limits, &snapshot.checks));
     (Status { health, problems, findings, ..status }, starts)
 }

@@ -114,6 +114,8 @@ impl Services {
 
 #[cfg(test)]
 mod tests {
+    mod properties;
+
     use super::*;
 
     const FILE: &str = "\

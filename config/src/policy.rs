@@ -1,5 +1,6 @@
 //! How a service reacts to failures: `on_failure`, `expire_after`, `min_serving`, `slow_start` and `depends`.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -182,11 +183,13 @@ impl<'a> Dependencies<'a> {
     /// Reports services that depend on each other.
     pub(crate) fn check_cycles(&self, problems: &Problems) -> Result<(), Reported> {
         let mut outcome = Ok(());
-        let mut visited = BTreeSet::new();
+        // With the index that each service has or had in the path.
+        let mut visited = BTreeMap::new();
         for start in self.edges.keys() {
             // The services from `start` to the current one, each with the dependencies that are not visited yet.
             let mut path: Vec<(&str, &[At<Name>])> = Vec::new();
-            if visited.insert(start.as_str()) {
+            if let Entry::Vacant(entry) = visited.entry(start.as_str()) {
+                entry.insert(0);
                 path.push((start, self.edges_of(start)));
             }
             while let Some((_, left)) = path.last_mut() {
@@ -196,11 +199,14 @@ impl<'a> Dependencies<'a> {
                 };
                 *left = rest;
                 let name = next.value.as_str();
-                if let Some(start) = path.iter().position(|&(service, _)| service == name) {
+                let is_in_path =
+                    |index: &&usize| path.get(**index).is_some_and(|&(service, _)| service == name);
+                if let Some(&start) = visited.get(name).filter(is_in_path) {
                     let cycle = path.iter().skip(start).map(|&(service, _)| service).chain([name]);
                     let what = format!("these services depend on each other: {}", cycle_text(cycle));
                     outcome = Err(problems.add(next.span, what, "take this one out, or another one"));
-                } else if visited.insert(name) {
+                } else if let Entry::Vacant(entry) = visited.entry(name) {
+                    entry.insert(path.len());
                     path.push((name, self.edges_of(name)));
                 }
             }

@@ -143,7 +143,7 @@ pub(crate) fn realservers(
             complete = Err(problems.add_collision(realserver.span, earlier, what, help));
         }
     }
-    let is_discovered = values.iter().any(|value| is_discovered(value.get_ref()));
+    let is_discovered = values.iter().any(|value| sources.named_by(value.get_ref()).is_some());
     Ok(RealserverList { valid, complete, is_discovered })
 }
 
@@ -198,6 +198,26 @@ impl<'c> Sources<'c> {
         self.used.into_inner()
     }
 
+    /// The source of an element of `realservers`, unless the element is an address.
+    fn named_by(&self, value: &DeValue<'_>) -> Option<Source> {
+        let key = |key: &str| value.as_table()?.get(key)?.get_ref().as_str();
+        if let Some(file) = key("file") {
+            return Some(Source::File(self.directory.path(file)));
+        }
+        let (name, _) = value::host(value.as_str().or_else(|| key("address"))?)?;
+        Some(Source::of_name(name))
+    }
+
+    /// The number of realservers that an element of `realservers` stands for; 1 while they are unknown.
+    pub(crate) fn count(&self, value: &DeValue<'_>) -> usize {
+        if self.known.is_empty() {
+            return 1;
+        }
+        self.named_by(value)
+            .and_then(|source| self.known.get(&source))
+            .map_or(1, |servers| servers.len().max(1))
+    }
+
     /// The realservers of a source, with the port `port`. One in a file takes precedence, but not one in an SRV record.
     fn specs(&self, source: Source, port: Option<u16>, span: Span) -> Vec<RealserverSpec> {
         let servers = self.known.get(&source).cloned().unwrap_or_default();
@@ -222,17 +242,6 @@ impl<'c> Sources<'c> {
         let specs = servers.iter().map(spec).collect();
         self.used.borrow_mut().insert(source, servers);
         specs
-    }
-}
-
-/// Whether the realservers are found by a host name or in a file.
-fn is_discovered(value: &DeValue<'_>) -> bool {
-    let is_host = |value: &DeValue<'_>| value.as_str().is_some_and(|text| value::host(text).is_some());
-    match value.as_table() {
-        Some(table) => {
-            table.contains_key("file") || table.get("address").is_some_and(|it| is_host(it.get_ref()))
-        }
-        None => is_host(value),
     }
 }
 

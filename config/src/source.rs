@@ -14,6 +14,9 @@ use crate::text::find_raw;
 /// The maximum size of the file in bytes. A hundred thousand realservers take less.
 pub const MAX_BYTES: usize = 16 * 1024 * 1024;
 
+/// The most separators of values and lines. The parser takes about 200 bytes for each. 16 MiB of realservers have fewer.
+const MAX_SEPARATORS: usize = 4_000_000;
+
 /// In a larger file, only the first syntax error is reported: the parser allocates each error, and a binary file has
 /// millions.
 const MAX_RECOVERABLE_BYTES: usize = 1024 * 1024;
@@ -43,6 +46,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Report> {
 
 /// Parses TOML. Duplicate keys are reported, but the rest of the file is still checked.
 pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable<'a>, Reported> {
+    if text.bytes().filter(|byte| matches!(byte, b',' | b'=' | b'[' | b'{' | b'\n')).count() > MAX_SEPARATORS
+    {
+        let what = format!("the file has more values and lines than the limit of {MAX_SEPARATORS}");
+        return Err(problems.add_to_file(what, "move realservers into a [[pool]] or a `file`"));
+    }
     let parsed = DeTable::parse(text);
     if let Some(span) = first_raw_byte(text, parsed.as_ref().ok().map(Spanned::get_ref)) {
         return Err(problems.add(

@@ -78,9 +78,28 @@ pub fn readable(text: &str) -> String {
     text.chars().map(|character| raw_byte(character).map_or(character, char::from)).collect()
 }
 
+/// Quotes an argument of a command that lvsd suggests, if a POSIX shell would change it.
+#[must_use]
+pub fn shell_word(word: &str) -> Cow<'_, str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:".contains(&byte);
+    if !word.is_empty() && word.bytes().all(is_plain) {
+        word.into()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''")).into()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_word_with_special_characters_is_quoted() {
+        let table = [("/a.toml", "/a.toml"), ("[::1]:80", "'[::1]:80'"), ("it's", r"'it'\''s'"), ("", "''")];
+        for (word, expected) in table {
+            assert_eq!(shell_word(word), expected);
+        }
+    }
 
     #[test]
     fn all_encodings_have_the_same_text() {

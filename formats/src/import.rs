@@ -16,6 +16,8 @@ mod mon;
 mod monitor;
 mod pattern;
 mod programs;
+mod range;
+mod size;
 mod source;
 mod unread;
 mod words;
@@ -29,6 +31,7 @@ use clap::ValueEnum;
 use draft::{Draft, Node};
 use machine::Machine;
 use source::Source;
+use unread::MAX_UNKNOWN;
 
 pub use source::{Error, Note};
 
@@ -94,13 +97,23 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
     let machine = Machine::new(hosts, offline);
     match format {
         Format::Ipvsadm => ipvsadm::read(sources, &machine, &mut draft)?,
-        Format::Ldirectord => ldirectord::read(sources, &machine, &mut draft),
+        Format::Ldirectord => ldirectord::read(sources, &machine, &mut draft)?,
         Format::Keepalived => keepalived::read(sources, &machine, &mut draft)?,
         Format::Heartbeat => heartbeat::read(sources, &machine, &mut draft)?,
         Format::Cib => cib::read(sources, &machine, &mut draft)?,
         Format::Mon => mon::read(sources, &machine, &mut draft)?,
     }
+    // The readers count each file by itself, since the files of several directors mostly have the same services.
+    size::check(draft.services.iter().map(|service| (&service.at, service.realservers.len())))?;
     let first = sources.first().map_or_else(|| Source::new("", "").at(0), |source| source.at(0));
+    if draft.unknown > MAX_UNKNOWN {
+        let what = format!("there are more unknown directives than the limit of {MAX_UNKNOWN}");
+        return Err(Error::new(
+            &first,
+            what,
+            "is it the right format? The import of a part of the file names them",
+        ));
+    }
     if draft.is_empty() {
         let help = match format {
             _ if draft.notes.is_empty() => {

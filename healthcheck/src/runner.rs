@@ -55,6 +55,8 @@ pub struct Counters {
     pub in_flight: usize,
     /// How many hold a connection.
     pub held: usize,
+    /// Whether `in_flight` has reached the limit, so that further checks start late.
+    pub is_at_limit: bool,
 }
 
 /// A histogram of times.
@@ -287,7 +289,12 @@ where
             Command::Overview(sender) => {
                 let targets = self.checker.targets().map(|(key, health)| (key.clone(), health)).collect();
                 let (in_flight, held) = (self.in_flight(), self.held.len());
-                let counters = Counters { in_flight, held, ..self.counters.clone() };
+                let counters = Counters {
+                    in_flight,
+                    held,
+                    is_at_limit: in_flight >= self.limit,
+                    ..self.counters.clone()
+                };
                 // The caller may have been cancelled.
                 drop(sender.send(Overview { targets, counters }));
             }

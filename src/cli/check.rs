@@ -1,26 +1,31 @@
 //! `lvsd check`: validates a configuration file.
 
+mod sources;
+
 use std::env;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
+use failover::BootTime;
 use failover::keys::ReadError;
 
 use crate::cluster::not_enforced_text;
-use crate::config::{Cluster, Config, Realserver, Role, Source, read_keys};
+use crate::config::{Cluster, Config, Realserver, Role, read_keys};
 use crate::daemon;
-use crate::discovery::list;
 use crate::kernel::address::Addresses;
 use crate::kernel::{error_text, lease_filter, missing_interface, rtnetlink};
 use crate::nat::{RuleSet, nft};
+use crate::reconcile::path_checks::{assign_slots, limit_warnings};
 use crate::reconcile::paths::Paths;
+use crate::state::PathSlots;
+use sources::Remarks;
 
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
 #[must_use]
 pub(super) fn check(path: &Path, print: bool) -> ExitCode {
-    match super::load_discovered(path) {
-        Ok(config) => {
+    match sources::load(path) {
+        Ok((config, lookups)) => {
             let text = if print {
                 formats::print::print(&config)
             } else {
@@ -28,12 +33,12 @@ pub(super) fn check(path: &Path, print: bool) -> ExitCode {
             };
             // Nobody reads an error if standard output is closed.
             let _ = io::stdout().write_all(text.as_bytes());
-            print_warnings(path, &config);
-            let lists: Vec<String> = config.discovered.keys().filter_map(list_problem).collect();
-            for problem in &lists {
+            let Remarks { warnings, errors } = Remarks::about(&config, &lookups);
+            print_warnings(path, &config, warnings);
+            for problem in &errors {
                 let _ = writeln!(io::stderr(), "{problem}");
             }
-            if !lists.is_empty() || config.cluster.as_ref().is_some_and(refuses_keys) {
+            if !errors.is_empty() || config.cluster.as_ref().is_some_and(refuses_keys) {
                 ExitCode::FAILURE
             } else {
                 ExitCode::SUCCESS
@@ -46,34 +51,15 @@ pub(super) fn check(path: &Path, print: bool) -> ExitCode {
     }
 }
 
-/// Why a file with realservers cannot be used now. The daemon may still know those of an earlier version.
-fn list_problem(source: &Source) -> Option<String> {
-    const LINES: &str =
-        "write 192.0.2.10, 192.0.2.10:80 or [2001:db8::10]:80 in each line; comments begin with #";
-    let Source::File(path) = source else { return None };
-    let file = path.display();
-    Some(match list::read(path).err()? {
-        list::Error::Line(number, line) => {
-            format!("{file}:{number}: {line:?} is not an address\n    help: {LINES}")
-        }
-        list::Error::Io(cause) => {
-            format!(
-                "{file}: cannot read the file: {cause}\n    help: correct `file` in `realservers`, or create it"
-            )
-        }
-        other => format!("{file}: {other}\n    help: {LINES}"),
-    })
-}
-
-fn print_warnings(path: &Path, config: &Config) {
+fn print_warnings(path: &Path, config: &Config, sources: Vec<String>) {
     let mut stderr = io::stderr().lock();
     let rules = !RuleSet::new(config).is_empty();
     let nft = (rules && !nft::is_installed()).then(|| nft::Error::NotInstalled.to_string());
     let keys = config.cluster.iter().flat_map(key_warnings);
     let host = host_warnings(config);
-    for warning in
-        config.warnings().into_iter().chain(nft).chain(keys).chain(lease_warning(config)).chain(host)
-    {
+    let paths = limit_warnings(config, &assign_slots(config, &PathSlots::new(), BootTime::now()));
+    let file = config.warnings().into_iter().chain(sources).chain(paths);
+    for warning in file.chain(nft).chain(keys).chain(lease_warning(config)).chain(host) {
         let _ = writeln!(stderr, "{}: warning: {warning}", path.display());
     }
 }

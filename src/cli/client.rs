@@ -1,13 +1,13 @@
 //! An HTTP client for the daemon's control socket.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use healthcheck::tls;
 use reqwest::header::{ACCEPT, FROM};
-use reqwest::{Client, Method, RequestBuilder};
+use reqwest::{Client, Method, RequestBuilder, Response};
 use rustls::RootCertStore;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -23,6 +23,7 @@ const INVALID_ANSWER: &str =
 
 pub(super) struct Daemon {
     client: Client,
+    socket: PathBuf,
 }
 
 impl Daemon {
@@ -31,7 +32,7 @@ impl Daemon {
         // The socket does not use TLS. Without a configuration, reqwest would load the certificates of this machine.
         let tls = tls::client(RootCertStore::empty())?;
         let client = Client::builder().unix_socket(socket).tls_backend_preconfigured(tls).build();
-        Ok(Self { client: client.context("set up the client")? })
+        Ok(Self { client: client.context("set up the client")?, socket: socket.to_owned() })
     }
 
     pub(super) async fn get<T: DeserializeOwned>(
@@ -39,7 +40,7 @@ impl Daemon {
         path: &str,
         query: &impl Serialize,
     ) -> anyhow::Result<T> {
-        let response = self.request(Method::GET, path, query).send().await?;
+        let response = self.send(self.request(Method::GET, path, query)).await?;
         let is_success = response.status().is_success();
         let answer = response.bytes().await.context("the answer of the daemon is incomplete")?;
         if is_success {
@@ -50,14 +51,14 @@ impl Daemon {
 
     /// Returns the body of an answer, whatever its status is.
     pub(super) async fn text(&self, path: &str) -> anyhow::Result<String> {
-        let response = self.request(Method::GET, path, &()).send().await?;
+        let response = self.send(self.request(Method::GET, path, &())).await?;
         response.text().await.context("the answer of the daemon is incomplete")
     }
 
     /// Returns a page as text. Fails with the text if there is no such page.
     pub(super) async fn page(&self, path: &str) -> anyhow::Result<String> {
         let request = self.request(Method::GET, path, &()).header(ACCEPT, "text/plain");
-        let response = request.send().await?;
+        let response = self.send(request).await?;
         let is_success = response.status().is_success();
         let text = response.text().await.context("the answer of the daemon is incomplete")?;
         if is_success { Ok(text) } else { bail!(text.trim_end().to_owned()) }
@@ -70,7 +71,7 @@ impl Daemon {
         query: &impl Serialize,
         body: Vec<u8>,
     ) -> anyhow::Result<T> {
-        let response = self.request(Method::POST, path, query).body(body).send().await?;
+        let response = self.send(self.request(Method::POST, path, query).body(body)).await?;
         response.json().await.context(INVALID_ANSWER)
     }
 
@@ -81,8 +82,19 @@ impl Daemon {
         path: &str,
         query: &impl Serialize,
     ) -> anyhow::Result<Reply> {
-        let response = self.request(Method::POST, path, query).header(FROM, user).send().await?;
+        let response = self.send(self.request(Method::POST, path, query).header(FROM, user)).await?;
         response.json().await.context(INVALID_ANSWER)
+    }
+
+    async fn send(&self, request: RequestBuilder) -> anyhow::Result<Response> {
+        request.send().await.map_err(|error| {
+            let (error, socket) = (anyhow::Error::new(error.without_url()), self.socket.display());
+            if has_cause(&error, &[io::ErrorKind::PermissionDenied]) {
+                anyhow!("this user has no permission for the socket {socket}; run the command as root, for example with sudo")
+            } else {
+                error.context(format!("ask the daemon at {socket}"))
+            }
+        })
     }
 
     fn request(&self, method: Method, path: &str, query: &impl Serialize) -> RequestBuilder {
@@ -122,8 +134,12 @@ pub(super) async fn within<T>(
 
 /// Whether the request failed because no daemon listens on the socket.
 pub(super) fn is_absent(error: &anyhow::Error) -> bool {
+    has_cause(error, &[io::ErrorKind::NotFound, io::ErrorKind::ConnectionRefused])
+}
+
+fn has_cause(error: &anyhow::Error, kinds: &[io::ErrorKind]) -> bool {
     error
         .chain()
         .filter_map(|cause| cause.downcast_ref::<io::Error>())
-        .any(|cause| matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused))
+        .any(|cause| kinds.contains(&cause.kind()))
 }

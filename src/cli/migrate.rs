@@ -14,6 +14,7 @@ use ipnet::IpNet;
 use super::operator::{self, VipCommand};
 use super::{client, run};
 use crate::config::Interface;
+use crate::config::text::shell_word;
 use crate::kernel::address::Addresses;
 use crate::kernel::{InterfaceAddress, lease_filter, missing_interface};
 use crate::status::Status;
@@ -73,7 +74,8 @@ fn replace(config: &Path, unit: &str) -> anyhow::Result<()> {
         return Err(error.context(format!("{unit} runs again")));
     }
     println!(
-        "lvsd has replaced {unit}; `lvsd status` shows its state, and `lvsd migrate --back {unit}` undoes this"
+        "lvsd has replaced {unit}; `lvsd status` shows its state, and `lvsd migrate --back {}` undoes this",
+        shell_word(unit)
     );
     Ok(())
 }

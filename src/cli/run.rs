@@ -10,6 +10,7 @@ use anyhow::anyhow;
 use super::{DEFAULT_CONFIG, colour, file_error};
 use crate::cluster;
 use crate::config::Config;
+use crate::config::text::shell_word;
 use crate::daemon::{self, Options};
 use crate::log;
 use crate::state::Store;
@@ -61,7 +62,9 @@ fn first_steps(path: &Path) -> String {
     let (argument, start) = if path == Path::new(DEFAULT_CONFIG) {
         (String::new(), "systemctl start lvsd".to_owned())
     } else {
-        (format!(" {}", path.display()), format!("lvsd run -c {}", path.display()))
+        let path = path.to_string_lossy();
+        let path = shell_word(&path);
+        (format!(" {path}"), format!("lvsd run -c {path}"))
     };
     format!(
         "Create it with your own interface and addresses, for example:

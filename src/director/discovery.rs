@@ -13,8 +13,8 @@ use crate::events::{Cause, Kind};
 /// A result that was not applied, so that the realservers of its source stay as they are.
 #[derive(Debug)]
 pub(super) struct RejectedLookup {
-    pub(super) why: String,
-    pub(super) since: Timestamp,
+    why: String,
+    since: Timestamp,
     /// The realservers, if a reload accepts them.
     servers: Option<Vec<Server>>,
 }
@@ -27,6 +27,9 @@ impl RejectedLookup {
 }
 
 pub(super) type RejectedLookups = BTreeMap<Source, RejectedLookup>;
+
+/// The sources whose latest result has a warning, with its start.
+pub(super) type LookupWarnings = BTreeMap<Source, (Timestamp, String)>;
 
 /// Refuses a result that lacks most of the realservers of a family.
 fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
@@ -46,19 +49,40 @@ fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
 impl Director {
     /// Uses the realservers of a source if there are not many fewer than before.
     pub(super) fn on_lookup(&mut self, (source, result): Lookup) {
+        self.set_lookup_warning(&source, result.as_ref().ok().and_then(|found| found.warning.clone()));
         let Some(current) = self.config.discovered.get(&source) else {
             // A reload has removed it.
             return;
         };
-        let rejection = match result {
+        let rejection = match result.map(|found| found.servers) {
             Ok(servers) if servers == *current => None,
             Ok(servers) => match check_loss(current, &servers) {
                 Err(why) => Some((why, Some(servers))),
                 Ok(()) => return self.load(Job::Discovery { source, servers }),
             },
-            Err(why) => Some((why, None)),
+            Err(why) => Some((why.to_string(), None)),
         };
         self.set_rejection(source, rejection);
+    }
+
+    fn set_lookup_warning(&mut self, source: &Source, warning: Option<String>) {
+        let (since, before) = self.lookup_warnings.remove(source).unzip();
+        let Some(warning) = warning.filter(|_| self.config.discovered.contains_key(source)) else { return };
+        if before.as_ref() != Some(&warning) {
+            self.events.record(Kind::LookupFailed, source.to_string(), warning.clone(), Cause::Discovery);
+        }
+        self.lookup_warnings.insert(source.clone(), (since.unwrap_or_else(Timestamp::now), warning));
+    }
+
+    /// The rejections and warnings of all sources, for the status.
+    pub(super) fn lookup_problems(&self) -> Vec<(&Source, Timestamp, String)> {
+        let rejections = self
+            .rejected_lookups
+            .iter()
+            .map(|(source, it)| (source, it.since, format!("{}; its realservers stay as they are", it.why)));
+        let warnings =
+            self.lookup_warnings.iter().map(|(source, (since, what))| (source, *since, what.clone()));
+        rejections.chain(warnings).collect()
     }
 
     /// Notes why the latest result of a source is not used, with the realservers if a reload accepts them.

@@ -172,8 +172,8 @@ fn complete(
         let new = config.discovered.keys().filter(|source| !known.contains_key(source));
         for (source, result) in look_up_all(new, LOOKUP_TIMEOUT) {
             match result {
-                Ok(servers) => drop(known.insert(source, servers)),
-                Err(why) => return Err(Refusal::Undiscovered { from: source, why }),
+                Ok(found) => drop(known.insert(source, found.servers)),
+                Err(why) => return Err(Refusal::Undiscovered { from: source, why: why.to_string() }),
             }
         }
         config = config.with_discovered(&known).map_err(Refusal::File)?;

@@ -7,12 +7,22 @@ use super::Director;
 use crate::checks::BrokenPaths;
 use crate::events::{Cause, Kind};
 use crate::health::Key;
+use crate::reconcile::path_checks::limit_warnings;
 
 impl Director {
     /// Checks what the configuration requires.
     pub(super) async fn watch(&mut self) {
         self.path_monitors = self.reconciler.path_monitors(&self.config);
         self.checks.watch(&self.config, &self.health, self.reconciler.observed(), &self.path_monitors).await;
+    }
+
+    /// Records which checks of a new configuration have no slot.
+    pub(super) fn report_path_limits(&mut self, cause: Cause) {
+        let warnings = limit_warnings(&self.config, &self.reconciler.state().path_slots);
+        for warning in warnings.iter().filter(|warning| !self.path_limits.contains(warning)) {
+            self.events.record(Kind::Warned, self.config.path.display().to_string(), warning.clone(), cause);
+        }
+        self.path_limits = warnings;
     }
 
     pub(super) async fn follow_paths(&mut self) {

@@ -96,12 +96,14 @@ impl Director {
             self.store.save_discovered(&config.discovered);
         }
         self.discovery.follow(&config.discovered);
+        self.lookup_warnings.retain(|source, _| config.discovered.contains_key(source));
         // A reload accepts what was rejected before.
         self.rejected_lookups
             .retain(|source, lookup| config.discovered.get(source).is_some_and(|it| !lookup.is_applied(it)));
         (self.config, self.overrides, self.health, self.routed_vips) =
             (config, overrides, health, routed_vips);
         self.health.retain(&self.config);
+        self.report_path_limits(cause);
         self.file = ActiveConfig::of(&self.config, Timestamp::now());
         self.watch().await;
         self.alerts.reload(&self.config);

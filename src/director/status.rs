@@ -58,11 +58,8 @@ impl Director {
             config,
             file: &self.file,
             rejected: self.rejected.as_ref(),
-            rejected_lookups: self
-                .rejected_lookups
-                .iter()
-                .map(|(source, it)| (source, it.since, &*it.why))
-                .collect(),
+            lookup_problems: self.lookup_problems(),
+            path_limits: &self.path_limits,
             overrides: &self.overrides,
             health: &self.health,
             targets,

@@ -1,6 +1,7 @@
 //! The director with a fake kernel.
 
 mod golden;
+mod limits;
 mod overrides;
 mod routed_vips;
 
@@ -346,8 +347,8 @@ async fn realservers_of_a_file_are_followed() {
     let mut director = machine.start_with(&text).await.unwrap();
     assert!(machine.table()[&id(1)].destinations.is_empty());
 
-    let servers = |numbers: &[u8]| -> Vec<Server> {
-        numbers.iter().map(|number| Server::new(format!("10.0.0.{number}").parse().unwrap(), None)).collect()
+    let servers = |numbers: &[u8]| {
+        numbers.iter().map(|number| Server::new([10, 0, 0, *number].into(), None)).collect::<Vec<_>>().into()
     };
     director.use_lookup((source.clone(), Ok(servers(&[1, 2, 3])))).await;
     assert_eq!(machine.table(), desired_table(&[(1, &[1, 2, 3])]));
@@ -363,7 +364,7 @@ async fn realservers_of_a_file_are_followed() {
     assert_eq!(machine.table(), desired_table(&[(1, &[1])]));
     assert!(director.rejected_lookups.is_empty());
 
-    director.use_lookup((source.clone(), Err("unreadable".to_owned()))).await;
+    director.use_lookup((source.clone(), Err(anyhow!("unreadable").into()))).await;
     assert_eq!(director.rejected_lookups.len(), 1);
     director.use_lookup((source, Ok(servers(&[1])))).await;
     assert!(director.rejected_lookups.is_empty());

@@ -3,7 +3,10 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::net::SocketAddr;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
+
+use nix::libc::O_NONBLOCK;
 
 use crate::config::{Server, text};
 
@@ -20,6 +23,8 @@ pub enum Error {
     Io(#[from] io::Error),
     #[error("it has more than 8 MiB")]
     TooLarge,
+    #[error("it is a pipe, which cannot be read repeatedly")]
+    Pipe,
     #[error("it has no realservers")]
     Empty,
     #[error("line {0} is not an address: {1:?}")]
@@ -27,8 +32,13 @@ pub enum Error {
 }
 
 pub fn read(path: &Path) -> Result<Vec<Server>, Error> {
+    // Without the flag, opening a pipe waits for a writer.
+    let file = File::options().read(true).custom_flags(O_NONBLOCK).open(path)?;
+    if file.metadata()?.file_type().is_fifo() {
+        return Err(Error::Pipe);
+    }
     let mut bytes = Vec::new();
-    if File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
+    if file.take(MAX_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_BYTES {
         return Err(Error::TooLarge);
     }
     parse(&text::decode(&bytes))

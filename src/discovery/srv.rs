@@ -1,11 +1,11 @@
 //! Looks up SRV records (RFC 2782). The system's resolver has no function for them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{anyhow, bail, ensure};
 use domain::base::iana::Rcode;
 use domain::base::{Message, Name, ParsedName, Rtype};
 use domain::rdata::{A, Aaaa, Srv};
@@ -13,6 +13,7 @@ use domain::resolv::StubResolver;
 use domain::resolv::stub::Answer;
 use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
 
+use super::found::{Error, Found, MAX_SERVERS};
 use crate::config::{Preference, Server, names};
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -20,8 +21,14 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// Some servers leave out records that do not fit into a datagram, without saying so. It has 1232 bytes, and a record at most 300.
 const MAYBE_SHORTENED: usize = 900;
 
+/// How many targets a warning names.
+const MAX_NAMED: usize = 5;
+
+/// The addresses of the targets of an answer, by their names in lower case.
+pub(super) type Targets = HashMap<String, Vec<IpAddr>>;
+
 /// Returns the realservers, and for how long the answer is valid.
-pub(super) fn look_up(name: &str) -> anyhow::Result<(Vec<Server>, Duration)> {
+pub(super) fn look_up(name: &str, last: &mut Targets) -> anyhow::Result<(Found, Duration)> {
     let name: Name<Vec<u8>> = name.parse()?;
     let mut conf = ResolvConf::new();
     for line in fs::read_to_string(RESOLV_CONF).unwrap_or_default().lines() {
@@ -31,9 +38,7 @@ pub(super) fn look_up(name: &str) -> anyhow::Result<(Vec<Server>, Duration)> {
     conf.finalize();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(query(&name, &conf))?;
-    servers(answer.for_slice_ref(), |host| {
-        names::addresses(host).with_context(|| format!("its target {host}"))
-    })
+    servers(answer.for_slice_ref(), last, |host| names::addresses(host).ok())
 }
 
 /// Asks one name server after the other, as the system's resolver does. [`StubResolver`] would take any of them, and accept a refusal.
@@ -59,11 +64,13 @@ async fn query(name: &Name<Vec<u8>>, conf: &ResolvConf) -> anyhow::Result<Answer
     result
 }
 
-/// `addresses_of` is for targets whose addresses the answer lacks. If one fails, all fails: a part must not replace the whole.
+/// `addresses_of` is for targets whose addresses the answer lacks. If that fails, a target keeps its `last` addresses, since the cause may
+/// be an outage of DNS.
 fn servers(
     answer: Message<&[u8]>,
-    addresses_of: impl Fn(&str) -> anyhow::Result<Vec<IpAddr>>,
-) -> anyhow::Result<(Vec<Server>, Duration)> {
+    last: &mut Targets,
+    addresses_of: impl Fn(&str) -> Option<Vec<IpAddr>>,
+) -> anyhow::Result<(Found, Duration)> {
     match answer.header().rcode() {
         Rcode::NOERROR if answer.header().tc() => {
             bail!("the answer is truncated; permit TCP to the name server")
@@ -80,6 +87,7 @@ fn servers(
         known.entry(record.owner().deref_octets()).or_default().extend(v4.or(v6));
     }
     let (mut servers, mut valid) = (Vec::new(), Duration::MAX);
+    let (mut targets, mut unresolved) = (Targets::new(), BTreeSet::new());
     for record in answer.answer()?.limit_to::<Srv<ParsedName<_>>>() {
         let record = record?;
         let srv = record.data();
@@ -88,18 +96,40 @@ fn servers(
         if srv.target().is_root() {
             continue;
         }
-        let addresses = match known.get(srv.target()).filter(|addresses| !addresses.is_empty()) {
-            Some(addresses) => addresses.clone(),
-            None => addresses_of(&format!("{}.", srv.target()))?,
-        };
+        let addresses =
+            targets.entry(srv.target().to_string().to_ascii_lowercase()).or_insert_with_key(|target| {
+                let given = known.remove(srv.target()).filter(|addresses| !addresses.is_empty());
+                let mut addresses =
+                    given.or_else(|| addresses_of(&format!("{target}."))).unwrap_or_else(|| {
+                        unresolved.insert(target.clone());
+                        last.get(target).cloned().unwrap_or_default()
+                    });
+                // Some servers repeat the addresses of a target for each of its records.
+                addresses.sort_unstable();
+                addresses.dedup();
+                addresses
+            });
+        ensure!(servers.len() + addresses.len() <= MAX_SERVERS, Error::TooMany);
         let preference = Some(Preference { priority: srv.priority(), weight: srv.weight() });
-        servers.extend(addresses.into_iter().map(|address| Server {
+        servers.extend(addresses.iter().map(|&address| Server {
             address,
             port: Some(srv.port()),
             preference,
         }));
     }
-    Ok((servers, valid))
+    *last = targets;
+    Ok((Found { servers, warning: warning(&unresolved) }, valid))
+}
+
+fn warning(unresolved: &BTreeSet<String>) -> Option<String> {
+    let names = unresolved.iter().take(MAX_NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
+    let targets = match unresolved.len() {
+        0 => return None,
+        1 => format!("target {names}"),
+        2..=MAX_NAMED => format!("targets {names}"),
+        count => format!("targets {names} and {} more", count - MAX_NAMED),
+    };
+    Some(format!("no address is found for its {targets}; correct or delete the records"))
 }
 
 #[cfg(test)]
@@ -126,22 +156,49 @@ mod tests {
         message.finish()
     }
 
-    fn read(answer: &[u8]) -> anyhow::Result<(Vec<Server>, Duration)> {
-        let hosts =
-            |host: &str| (host == "b.example.").then(|| vec![[192, 0, 2, 2].into()]).context("unknown");
-        servers(Message::from_octets(answer)?, hosts)
+    fn read(answer: &[u8]) -> anyhow::Result<(Found, Duration)> {
+        let hosts = |host: &str| (host == "b.example.").then(|| vec![[192, 0, 2, 2].into()]);
+        servers(Message::from_octets(answer)?, &mut Targets::new(), hosts)
     }
 
     #[test]
-    fn each_target_needs_an_address() {
+    fn a_target_without_an_address_is_named_and_the_others_are_used() {
         let server = |number: u8| Server {
             address: [192, 0, 2, number].into(),
             port: Some(8080),
             preference: Some(Preference { priority: number.into(), weight: 5 }),
         };
-        let expected = (vec![server(1), server(2)], Duration::from_secs(4));
+        let expected = (vec![server(1), server(2)].into(), Duration::from_secs(4));
         assert_eq!(read(&answer(&["a.example", "b.example", "."])).unwrap(), expected);
-        assert!(read(&answer(&["a.example", "c.example"])).is_err());
+        let (found, _) = read(&answer(&["a.example", "c.example"])).unwrap();
+        assert_eq!(found.servers, [server(1)]);
+        assert!(found.warning.unwrap().contains("its target c.example;"));
+    }
+
+    #[test]
+    fn a_target_keeps_its_addresses_until_its_record_is_deleted() {
+        let mut last = Targets::new();
+        let mut read = |target, addresses: Option<Vec<IpAddr>>| {
+            let answer = answer(&["a.example", target]);
+            let (found, _) =
+                servers(Message::from_octets(&*answer).unwrap(), &mut last, |_| addresses.clone()).unwrap();
+            (found.servers.len(), found.warning.is_some())
+        };
+        assert_eq!(read("b.example", Some(vec![[192, 0, 2, 2].into()])), (2, false));
+        assert_eq!(read("B.example", None), (2, true));
+        assert_eq!(read(".", None), (1, false));
+        assert_eq!(read("b.example", None), (1, true));
+    }
+
+    #[test]
+    fn records_times_addresses_have_a_limit() {
+        let addresses = |_: &str| Some((0..1000_u32).map(|number| number.to_be_bytes().into()).collect());
+        for (records, expected) in [(10, Ok(10_000)), (11, Err(Error::TooMany)), (1000, Err(Error::TooMany))]
+        {
+            let answer = answer(&vec!["b.example"; records]);
+            let result = servers(Message::from_octets(&*answer).unwrap(), &mut Targets::new(), addresses);
+            assert_eq!(result.map(|(found, _)| found.servers.len()).map_err(Error::from), expected);
+        }
     }
 
     proptest! {
@@ -151,7 +208,7 @@ mod tests {
             for (index, byte) in changes.into_iter().take(4) {
                 *index.get_mut(&mut answer) = byte;
             }
-            prop_assert!(!read(&answer).is_ok_and(|(servers, _)| servers.len() > 4));
+            prop_assert!(!read(&answer).is_ok_and(|(found, _)| found.servers.len() > 4));
         }
     }
 }

@@ -1,3 +1,5 @@
+mod properties;
+
 use std::fs;
 
 use super::*;
@@ -33,8 +35,9 @@ fn a_lookup_returns_sorted_realservers_or_an_error_for_each_source() {
         fs::write(&path, text).unwrap();
         Source::File(path)
     };
-    let servers =
-        |list: &[&str]| Ok(list.iter().map(|address| Server::new(address.parse().unwrap(), None)).collect());
+    let servers = |list: &[&str]| {
+        Ok(list.iter().map(|address| Server::new(address.parse().unwrap(), None)).collect::<Vec<_>>())
+    };
     // (source, result)
     let table = [
         (file("list", b"192.0.2.11\n192.0.2.10\n192.0.2.11\n"), servers(&["192.0.2.10", "192.0.2.11"])),
@@ -48,7 +51,9 @@ fn a_lookup_returns_sorted_realservers_or_an_error_for_each_source() {
     ];
     let mut lookups = look_up_all(table.iter().map(|(source, _)| source), Duration::from_secs(60));
     lookups.sort();
-    let mut expected = table.map(|(source, result)| (source, result.map_err(str::to_owned)));
+    let mut expected = table.map(|(source, result)| {
+        (source, result.map(Found::from).map_err(|why| Error::Failed(why.to_owned())))
+    });
     expected.sort();
     assert_eq!(lookups, expected);
 }
@@ -67,9 +72,35 @@ async fn a_followed_file_reports_each_change_once() {
         fs::rename(&new, &path).unwrap();
         assert_eq!(
             discovery.next().await,
-            (source.clone(), Ok(vec![Server::new(address.parse().unwrap(), None)]))
+            (source.clone(), Ok(vec![Server::new(address.parse().unwrap(), None)].into()))
         );
     }
     discovery.follow(&Discovered::new());
     assert!(discovery.threads.is_empty());
+}
+
+#[test]
+fn a_new_source_does_not_displace_a_saved_source_at_the_limit_of_the_table() {
+    let directory = tempfile::tempdir().unwrap();
+    let addresses =
+        |net, count| (0..count).map(move |it: u32| format!("10.{net}.{}.{}", it / 250, it % 250 + 1));
+    let vip: Vec<_> = addresses(0, 1000).map(|address| address + "/16").collect();
+    let service = |port| {
+        format!(
+            "[[service]]\nname = 's{port}'\nvip = 'web'\nport = {port}\nforward = 'dr'\nmonitor = 'none'\nrealservers = [{{ file = '{port}' }}]\n"
+        )
+    };
+    let text = format!(
+        "[[vip]]\nname = 'web'\ninterface = 'eth0'\naddresses = {vip:?}\n{}{}",
+        service(1),
+        service(2)
+    );
+    let config = Config::parse(&directory.path().join("lvsd.toml"), text.as_bytes()).unwrap();
+    let list = |count| addresses(1, count).collect::<Vec<_>>().join("\n");
+    for (new, expected) in [(400, [400, 600]), (401, [0, 600])] {
+        fs::write(directory.path().join("1"), list(new)).unwrap();
+        let saved = [(Source::File(directory.path().join("2")), parse(&list(600)).unwrap())];
+        let services = add_usable(config.clone(), saved.into()).services;
+        assert_eq!(services.iter().map(|it| it.realservers.len()).collect::<Vec<_>>(), expected);
+    }
 }

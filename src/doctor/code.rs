@@ -32,6 +32,10 @@ pub(super) enum Code {
     NatAnswersDropped,
     #[strum(message = "either none is served, or they notice nothing")]
     PathsUnverified,
+    #[strum(message = "nothing, but lvsd cannot tell whether these realservers serve them")]
+    PathsLimited,
+    #[strum(message = "they get a failed realserver for longer")]
+    ChecksLimited,
     #[strum(message = "they lose realservers that work, because their checks fail")]
     ChecksFromVip,
     #[strum(message = "none reaches this address")]
@@ -90,6 +94,8 @@ impl Code {
                 | Self::TunnelMtu
                 | Self::AnswersDropped
                 | Self::PathsUnverified
+                | Self::PathsLimited
+                | Self::ChecksLimited
                 | Self::SchedulerUsesOneRealserver
                 | Self::ConnReuseMode
                 | Self::PeerVersion

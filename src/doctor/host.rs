@@ -6,7 +6,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 use ipvs::{Family, Forward, Protocol, ServiceId};
 
-use super::{Code, Examination, edit, quoted};
+use super::{Code, Examination, edit};
+use crate::config::text::shell_word;
 use crate::config::{Config, Interface};
 use crate::kernel::host::{Host, next_hop, reverse_path_drops};
 use crate::status::Finding;
@@ -92,7 +93,7 @@ fn arp_ignore(config: &Config, host: &Host) -> Vec<Finding> {
 
 /// An argument of sysctl(8).
 fn setting(interface: &Interface, assignment: &str) -> String {
-    format!("net.ipv4.conf.{}.{assignment}", quoted(&interface.as_str().replace('.', "/")))
+    format!("net.ipv4.conf.{}.{assignment}", shell_word(&interface.as_str().replace('.', "/")))
 }
 
 /// `packets` are those that a strict `rp_filter` drops.

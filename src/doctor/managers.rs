@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 
 use nix::net::if_::if_nametoindex;
 
-use super::{Code, quoted};
+use super::Code;
+use crate::config::text::shell_word;
 use crate::events::{Event, Kind};
 use crate::status::{Finding, Status};
 
@@ -98,7 +99,7 @@ fn networkd(interface: &str) -> Option<Finding> {
     }
     let command = format!(
         "mkdir -p {0} && printf '[Network]\\nKeepConfiguration=static\\n' > {0}/lvsd.conf && networkctl reload",
-        quoted(&etc)
+        shell_word(&etc)
     );
     let what =
         "systemd-networkd manages it without KeepConfiguration, so it removes the vips when it restarts";
@@ -120,7 +121,7 @@ fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
         "NetworkManager manages it, and lvsd had to restore {} at {}; the command also ends DHCP there",
         removal.object, removal.at
     );
-    let command = format!("nmcli device set {} managed no", quoted(interface));
+    let command = format!("nmcli device set {} managed no", shell_word(interface));
     Some(Code::NetworkManagerRemovesVips.finding(format!("interface {interface}"), what, command))
 }
 
@@ -134,7 +135,7 @@ fn firewalld(status: &Status) -> Vec<Finding> {
     for interface in interfaces(status) {
         let zone =
             ask(&[&format!("--get-zone-of-interface={interface}")]).or_else(|| ask(&["--get-default-zone"]));
-        let option = format!("--zone={}", quoted(zone.unwrap_or_default().trim()));
+        let option = format!("--zone={}", shell_word(zone.unwrap_or_default().trim()));
         let Some(zone) = ask(&[&option, "--list-all"]) else { continue };
         if value(&zone, "target:") == Some("ACCEPT") || value(&zone, "rule ").is_some() {
             continue;

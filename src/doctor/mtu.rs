@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use healthcheck::measure::answers_ping;
 
-use super::{Examination, quoted};
+use super::Examination;
+use crate::config::text::shell_word;
 use crate::kernel::host::next_hop;
 
 /// Common MTUs, down to the smallest one of IPv6.
@@ -38,7 +39,7 @@ impl Examination {
     pub(super) fn limit_packets(&self, BlackHole { address, mtu }: BlackHole) -> String {
         let route = mtu.zip(next_hop(address, None)).and_then(|(mtu, hop)| {
             let via = hop.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();
-            let interface = quoted(self.kernel.interface(hop.interface)?.as_str());
+            let interface = shell_word(self.kernel.interface(hop.interface)?.as_str());
             Some(format!("ip route replace {address}{via} dev {interface} mtu {mtu}"))
         });
         route.unwrap_or_else(|| format!("tracepath {address}"))

@@ -7,7 +7,8 @@ use failover::packet::PacketError;
 use healthcheck::NAT_SOURCES;
 use ipvs::{Endpoint, Forward};
 
-use super::{Code, Examination, edit, quoted};
+use super::{Code, Examination, edit};
+use crate::config::text::shell_word;
 use crate::config::{Interface, VirtualService};
 use crate::kernel::{ADVERTISED_INTERFACE, connections, error_text, mac_text, who_has};
 use crate::status::{Diagnosis, Finding};
@@ -72,7 +73,7 @@ impl Examination {
             }
             let what = format!("{} uses {vip}, too; remove the address there", mac_text(mac));
             let command =
-                format!("ip neighbour show dev {} | grep {}", quoted(interface.as_str()), mac_text(mac));
+                format!("ip neighbour show dev {} | grep {}", shell_word(interface.as_str()), mac_text(mac));
             Code::AddressConflict.finding(format!("interface {interface}"), what, command)
         };
         Ok(claims.iter().map(finding).collect())

@@ -11,7 +11,8 @@ use ipvs::{Encapsulation, Forward, GreChecksum, GueChecksum, Protocol, ServiceId
 use tokio::task::JoinSet;
 
 use super::host::rp_filter;
-use super::{Code, Examination, edit, file, quoted};
+use super::{Code, Examination, edit, file};
+use crate::config::text::shell_word;
 use crate::config::{Interface, Realserver, VirtualService};
 use crate::health::{Key, monitors};
 use crate::kernel::host::next_hop;
@@ -261,7 +262,7 @@ impl Examination {
         option: Option<String>,
     ) -> String {
         let option = option.map(|option| format!(" {option}")).unwrap_or_default();
-        let (name, address) = (quoted(realserver.name.as_str()), realserver.endpoint.address());
+        let (name, address) = (shell_word(realserver.name.as_str()), realserver.endpoint.address());
         format!(
             "lvsd realserver setup {} {name} -c {}{option} | ssh root@{address} sh",
             service.name,

@@ -3,7 +3,8 @@
 use tokio::task::JoinSet;
 
 use super::mtu::BlackHole;
-use super::{Code, Examination, file, quoted};
+use super::{Code, Examination, file};
+use crate::config::text::shell_word;
 use crate::status::cluster::{LinkState, Node};
 use crate::status::format::truncated;
 use crate::status::{Finding, Status};
@@ -49,7 +50,7 @@ impl Examination {
         heard(&self.status).filter(|node| node.config_match == Some(false)).map(|node| {
             let file = file(&self.config);
             // Only the operator knows which one is right.
-            let command = format!("{} {} | diff {file} -", ssh(node), quoted(&format!("cat {file}")));
+            let command = format!("{} {} | diff {file} -", ssh(node), shell_word(&format!("cat {file}")));
             let what =
                 "its file differs from this director's; copy the right one to all nodes, and reload it";
             Code::PeerFile.finding(format!("node {}", node.name), what, command)

@@ -2,7 +2,8 @@
 
 use ipvs::ServiceId;
 
-use super::{Code, Examination, edit, quoted};
+use super::{Code, Examination, edit};
+use crate::config::text::shell_word;
 use crate::config::{Config, VirtualService};
 use crate::kernel::Host;
 use crate::reconcile::paths::{Obstacle, Why};
@@ -53,7 +54,7 @@ impl Examination {
                 Why::NotLocal => {
                     let near = self.kernel.addresses.iter().find(|own| own.net.contains(address));
                     let interface = near.map_or("lo", |own| own.interface.as_str());
-                    (Code::AddressMissing, format!("ip address add {address} dev {}", quoted(interface)))
+                    (Code::AddressMissing, format!("ip address add {address} dev {}", shell_word(interface)))
                 }
                 Why::SourceIsVip(_) => (Code::ChecksFromVip, format!("ip route get {address}")),
                 // The router may be the realserver itself. Only its path tells.

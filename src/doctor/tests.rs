@@ -30,14 +30,6 @@ fn a_peer_with_another_version_or_clock_is_found() {
 }
 
 #[test]
-fn a_word_with_special_characters_is_quoted() {
-    let table = [("/etc/lvsd.toml", "/etc/lvsd.toml"), ("[::1]:80", "'[::1]:80'"), ("it's", r"'it'\''s'")];
-    for (word, expected) in table {
-        assert_eq!(quoted(word), expected);
-    }
-}
-
-#[test]
 fn only_findings_that_concern_the_move_of_a_vip_predict_a_loss() {
     let mut status = rich();
     let service = &mut status.services[0];

@@ -50,7 +50,15 @@ pub(super) fn duration(state: &KernelState, buckets: u32) -> Duration {
 pub fn connections<T>(mut select: impl FnMut(ConnectionEntry<'_>) -> Option<T>) -> impl Iterator<Item = T> {
     let deadline = Instant::now() + MAX_LISTING;
     let lines = File::open(CONNECTIONS).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
-    let lines = lines.map_while(Result::ok).take_while(move |_| Instant::now() < deadline);
+    let lines = lines.map_while(Result::ok).take_while(move |_| {
+        let is_in_time = Instant::now() < deadline;
+        if !is_in_time {
+            tracing::warn!(
+                "listing the connections has reached the limit of {MAX_LISTING:?}; the rest is skipped"
+            );
+        }
+        is_in_time
+    });
     lines.filter_map(move |line| select(ConnectionEntry::parse_bytes(&line)?))
 }
 

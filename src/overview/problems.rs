@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use rustc_hash::FxHashMap;
 
 use super::snapshot::Snapshot;
+use crate::config::text::shell_word;
 use crate::doctor;
 use crate::reconcile::paths::Why;
 use crate::status::{Health, Problem, Status, Vip};
@@ -124,7 +125,7 @@ impl<'a> List<'a> {
     fn conflicts(&mut self, vip: &Vip) {
         for conflict in &vip.conflicts {
             let what = format!("{} uses {}, too; find that host", conflict.mac, conflict.address);
-            let command = format!("arping -c 3 -I {} {}", vip.interface, conflict.address);
+            let command = format!("arping -c 3 -I {} {}", shell_word(&vip.interface), conflict.address);
             self.add(Health::Degraded, format!("vip {}", vip.name), what, command, conflict.at);
         }
     }

@@ -30,7 +30,9 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) file: &'a ActiveConfig,
     /// When and why the latest version of the file was rejected.
     pub(crate) rejected: Option<&'a (Timestamp, String)>,
-    pub(crate) rejected_lookups: Vec<(&'a Source, Timestamp, &'a str)>,
+    pub(crate) lookup_problems: Vec<(&'a Source, Timestamp, String)>,
+    /// The warnings about checks through VIPs that have no slot.
+    pub(crate) path_limits: &'a [String],
 
     pub(crate) overrides: &'a Overrides,
     pub(crate) health: &'a HealthTracker,

@@ -208,6 +208,34 @@ pub fn assign_slots(config: &Config, former: &PathSlots, now: BootTime) -> PathS
     slots
 }
 
+/// Warns about the checks that have no slot.
+#[must_use]
+pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<String> {
+    let mut missing = BTreeMap::new();
+    for check in wanted(config).filter(|check| check.slot(slots).is_none()) {
+        let is_asked = check.monitor.origin.via.is_some();
+        let (_, count) = missing.entry(is_asked).or_insert((check, 0_usize));
+        *count += 1;
+    }
+    let warning = |(is_asked, (first, count)): (bool, (PathCheck<'_>, usize))| {
+        let which =
+            format!("{count} of them, beginning with {}/{}", first.service.name, first.realserver.name);
+        if is_asked {
+            format!(
+                "checks with via = \"vip\" have reached the limit of {} marks: lvsd uses the realserver's own address for {which}; \
+                 take `via` out of some monitors",
+                Slot::COUNT
+            )
+        } else {
+            format!(
+                "the default tests through the vip have reached the limit of {ADVISORY_SLOTS} marks: lvsd leaves out {which}; add a \
+                 monitor with via = \"vip\" to test a service, or write via = \"realserver\" to do without"
+            )
+        }
+    };
+    missing.into_iter().map(warning).collect()
+}
+
 /// The IPVS services of the checks, and the sources that need a local route. They do not depend on who owns a VIP, so that
 /// a takeover changes nothing.
 pub(super) fn requirements(config: &Config, slots: &PathSlots) -> (Table, BTreeSet<IpAddr>) {

@@ -13,6 +13,7 @@ use super::history::realserver_name;
 use super::summary::Traffic;
 use super::wording::Level;
 use super::{Problem, Realserver, RoutedVip, Service, Status, Vip};
+use crate::config::text::shell_word;
 
 /// How many names an error lists.
 const MAX_NAMES: usize = 20;
@@ -46,7 +47,7 @@ impl Object {
     /// The command that explains it.
     #[must_use]
     pub fn command(&self) -> String {
-        format!("lvsd explain {self}")
+        format!("lvsd explain {} {}", self.kind.into_str(), shell_word(&self.name))
     }
 
     /// Whether a problem or an event is about this object or a part of it.

@@ -328,6 +328,8 @@ fn parse_queue_length(sockets: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    mod properties;
+
     use super::{parse_queue_length, payload};
 
     #[test]

@@ -198,6 +198,8 @@ impl Reader<'_> {
 
 #[cfg(test)]
 mod tests {
+    mod properties;
+
     use super::*;
 
     #[test]

@@ -28,7 +28,7 @@ const BULK: u32 = 0x20;
 /// In bytes per second, so that a copy of the table leaves room for other traffic on a link of 1 Gbit/s.
 const MAX_RATE: u32 = 25_000_000;
 /// In bytes. A summary of 10,000 realservers with connections has about 400 kB.
-const MAX_TEXT: usize = 8 << 20;
+pub(super) const MAX_TEXT: usize = 8 << 20;
 
 /// Receives messages. [`receive`](Self::receive) can be cancelled without a loss.
 pub(super) struct Reader {

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::message::Message;
-use super::stream::{self, Reader, Writer};
+use super::stream::{self, MAX_TEXT, Reader, Writer};
 use super::{Peer, PeerError, Settings};
 use crate::status::Status;
 use crate::status::summary::Summary;
@@ -38,6 +38,11 @@ impl Summaries {
             && let Ok(summary) =
                 serde_json::to_vec(&Summary { own_servers: own_servers.clone(), ..Summary::of(status) })
         {
+            if summary.len() > MAX_TEXT && self.own.borrow().len() <= MAX_TEXT {
+                tracing::warn!(
+                    "the summary of the status exceeds the limit of {MAX_TEXT} bytes; other directors do not get it"
+                );
+            }
             self.own.send_replace(summary.into());
         }
     }

@@ -6,6 +6,7 @@ mod core_tests;
 mod dependencies;
 mod first_steps;
 mod import;
+mod limits;
 mod log;
 mod mutation;
 mod operator_commands;

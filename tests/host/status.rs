@@ -1,6 +1,8 @@
 //! The output and the exit status of `lvsd status`.
 
+use std::fs::{self, Permissions};
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
@@ -82,6 +84,29 @@ fn status_without_a_daemon_fails() {
     let (code, stdout, stderr) = output(lvsd(Path::new("/nonexistent/lvsd.sock"), &[]));
     assert_eq!((code, stdout.as_str()), (Some(1), ""));
     assert!(stderr.contains("no daemon answers at /nonexistent/lvsd.sock"), "{stderr}");
+}
+
+#[test]
+fn a_user_without_access_is_told_the_socket_and_the_remedy() {
+    with_daemon(status(Health::Ok), |socket| {
+        fs::set_permissions(socket, Permissions::from_mode(0o000)).unwrap();
+        for arguments in [&["status"][..], &["events"], &["reload"], &["plan", "configs/nat.toml"]] {
+            let mut command = crate::lvsd_command();
+            if nix::unistd::geteuid().is_root() {
+                // Only this capability lets root write regardless of permissions.
+                command = Command::new("setpriv");
+                command.args([
+                    "--bounding-set=-dac_override",
+                    "--inh-caps=-dac_override",
+                    env!("CARGO_BIN_EXE_lvsd"),
+                ]);
+            }
+            command.current_dir(crate::root()).arg("--socket").arg(socket).args(arguments);
+            let (code, _, stderr) = output(command);
+            assert_eq!(code, Some(1), "{stderr}");
+            assert!(stderr.contains(socket.to_str().unwrap()) && stderr.contains("sudo"), "{stderr}");
+        }
+    });
 }
 
 #[test]

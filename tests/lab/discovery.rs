@@ -58,7 +58,7 @@ fn srv_records_are_followed_without_a_failed_request() {
     let topology = Topology::new();
     let realservers: [Realserver; 5] = topology.realservers(Forward::Nat);
     // Each has the port 443, and its number as weight.
-    let records = |priorities: &[u16]| {
+    let records = |priorities: &[u16]| -> Vec<_> {
         let records = (1..).zip(&realservers).zip(priorities);
         records
             .map(|((weight, it), priority)| (*priority, weight, 443, it.address.parse().unwrap()))
@@ -95,8 +95,16 @@ fn srv_records_are_followed_without_a_failed_request() {
         until(&format!("the weights are {expected:?}"), || weights() == expected);
         load.wait_for_rounds(15);
     }
+    let has_failed = |why: &str| {
+        director.events().iter().any(|event| event.kind == "lookup_failed" && event.what.contains(why))
+    };
+    name_server.set([records(&[10; 3]), vec![(10, 9, 443, [0; 4].into())]].concat());
+    until("a target without an address is named", || has_failed("rs0.example.com"));
+    until("the other targets serve", || weights() == [1, 2, 3]);
+    name_server.set(records(&[10, 10, 20]));
+    until("the third target is a backup again", || weights() == [1, 2]);
     drop(name_server);
-    until("the lookup fails", || director.events().iter().any(|event| event.kind == "lookup_failed"));
+    until("the lookup fails", || has_failed("no name server"));
     let outcome = load.stop();
     assert!(outcome.failures.is_empty(), "{outcome:?}");
     director.stop(Signal::SIGKILL);

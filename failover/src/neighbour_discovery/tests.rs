@@ -1,3 +1,5 @@
+mod properties;
+
 use etherparse::icmpv6::Icmpv6PayloadSlice;
 use etherparse::{Icmpv6Type, NetSlice, SlicedPacket, TransportSlice};
 

@@ -1,3 +1,5 @@
+mod properties;
+
 use super::{Greeting, MAX_BODY, Opener, Sealer, StreamError};
 use crate::keys::KeyRing;
 use crate::types::NodeId;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use config::text;
+use config::text::{self, shell_word};
 use failover::cib::{Cib, Colocation, Constraint, Order, Resource};
 use failover::{NoQuorumPolicy, Role, Score};
 
@@ -25,8 +25,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
         let line_ends = text.match_indices('\n').map(|(offset, _)| offset).collect();
         File { source, line_ends, salvaged, machine }.read(draft)?;
     }
-    ldirectord::read(services, machine, draft);
-    Ok(())
+    ldirectord::read(services, machine, draft)
 }
 
 struct File<'a> {
@@ -59,7 +58,11 @@ impl File<'_> {
         }
         let mut groups: Vec<Group> = cib.declaration.vips.iter().map(|vip| self.group(vip, draft)).collect();
         for (vip, node) in &cib.moves {
-            let advice = format!("left out: when lvsd runs, `lvsd vip move {vip} {node}` does the same");
+            let advice = format!(
+                "left out: when lvsd runs, `lvsd vip move {} {}` does the same",
+                shell_word(vip),
+                shell_word(node)
+            );
             draft.note(&self.place(&format!("{MOVE}{vip}")), format!("move of {vip}"), advice);
         }
         colocate(&mut groups, cib);
@@ -102,7 +105,7 @@ impl File<'_> {
         for name in standby {
             let advice = format!(
                 "left out: when lvsd runs, `lvsd node standby {}` does the same",
-                name.to_lowercase()
+                shell_word(&name.to_lowercase())
             );
             draft.note(&self.place(name), format!("standby of {name}"), advice);
         }

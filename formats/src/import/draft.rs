@@ -38,6 +38,8 @@ pub(super) struct Draft {
     pub(super) downtime: Keys,
     pub(super) host: Keys,
     pub(super) notes: Vec<Note>,
+    /// The number of directives that no vocabulary has.
+    pub(super) unknown: usize,
     /// Whether this is all that a director has, so that the next file is that of another one.
     pub(super) has_read_director: bool,
 }

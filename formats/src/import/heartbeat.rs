@@ -79,7 +79,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     for source in of_kind(FileKind::Haresources) {
         haresources::read(source, setup, machine, draft)?;
     }
-    ldirectord::read(of_kind(FileKind::Ldirectord), machine, draft);
+    ldirectord::read(of_kind(FileKind::Ldirectord), machine, draft)?;
     Ok(())
 }
 

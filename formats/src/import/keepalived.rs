@@ -43,7 +43,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     let directors = directors(sources, machine, draft)?;
     for director in &directors {
         let mut shared = globals(director, draft);
-        draft.add_services(&director.origin, virtual_server::read(director, machine));
+        draft.add_services(&director.origin, virtual_server::read(director, machine)?);
         let monitors = vrrp::read(director, machine, draft)?;
         shared
             .set_if_some("monitor", (!monitors.is_empty()).then(|| monitors.into_iter().collect::<Value>()));

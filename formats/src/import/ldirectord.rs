@@ -16,19 +16,30 @@ use super::directive::{Block, Directive};
 use super::draft::{Alert, Draft, Realserver, Service};
 use super::machine::{Machine, is_host_name};
 use super::mail::{self, MailSettings};
-use super::source::Source;
+use super::size;
+use super::source::{Error, Source};
 use real::Real;
 use syntax::{number, text, word, yes};
 
 pub(super) use syntax::is_ldirectord;
 
+const REAL: [&str; 2] = ["real", "real6"];
 const MAIL: [&str; 3] = ["emailalert", "emailalertfreq", "smtp"];
 
-pub(super) fn read<'a>(sources: impl IntoIterator<Item = &'a Source>, machine: &Machine, draft: &mut Draft) {
+pub(super) fn read<'a>(
+    sources: impl IntoIterator<Item = &'a Source>,
+    machine: &Machine,
+    draft: &mut Draft,
+) -> Result<(), Error> {
     for source in sources {
         let globals = syntax::parse(source);
         let blocks: Vec<_> =
             globals.iter().filter(|it| ["virtual", "virtual6"].contains(&it.name())).collect();
+        let lines =
+            blocks.iter().flat_map(|server| server.block.iter()).filter(|it| REAL.contains(&it.name()));
+        size::check(
+            lines.filter_map(|line| Some((&line.at, Real::parse(line).ok()?.addresses(machine).ok()?.len()))),
+        )?;
         // If some services have their own mail, each one gets an alert.
         let has_own_mail =
             blocks.iter().any(|block| MAIL.iter().any(|name| block.block.peek(name).is_some()));
@@ -51,6 +62,7 @@ pub(super) fn read<'a>(sources: impl IntoIterator<Item = &'a Source>, machine: &
         draft.add_services(&source.at(0).to_string(), services);
         vocabulary::VOCABULARY.report(&globals, draft);
     }
+    Ok(())
 }
 
 /// Reads a block that begins with `virtual`.
@@ -102,7 +114,7 @@ impl<'a> Reader<'a> {
         service.name = self.own("servicename").map(|it| text(it).to_owned());
         service.comments.extend(self.own("comment").map(|it| text(it).to_owned()));
         service.quiesces = self.setting("quiescent", yes).unwrap_or_default();
-        for line in ["real", "real6"].into_iter().flat_map(|name| self.server.block.all(name)) {
+        for line in REAL.into_iter().flat_map(|name| self.server.block.all(name)) {
             match self.realservers(&service, line) {
                 Ok(realservers) => service.realservers.extend(realservers),
                 Err(reason) => line.leave_out(reason),
@@ -188,7 +200,7 @@ impl<'a> Reader<'a> {
                 monitors: self.monitor(&target).into_iter().collect(),
             })
         };
-        real.addresses(self.machine)?.into_iter().map(realserver).collect()
+        real.addresses(self.machine)?.map(realserver).collect()
     }
 
     /// Reads `HOST[:PORT] [METHOD]`.

@@ -16,6 +16,7 @@ use super::directive::{Block, Directive};
 use super::draft::{Draft, Realserver, Service};
 use super::ipvsadm;
 use super::machine::{Machine, is_host_name};
+use super::size;
 use super::source::{Error, Source};
 
 pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
@@ -27,7 +28,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     }
     for source in files {
         let file = File { top: syntax::parse(source), machine };
-        let mut watched = file.watched();
+        let mut watched = file.watched()?;
         rules::attach(&mut watched, &mut draft.services, &mut draft.notes);
         watched.retain(|service| !service.realservers.is_empty());
         draft.add_services(&source.at(0).to_string(), watched);
@@ -73,9 +74,13 @@ type Member<'a> = (&'a Directive, &'a str);
 
 impl File<'_> {
     /// A service without an address for each `service` of each `watch`.
-    fn watched(&self) -> Vec<Service> {
+    fn watched(&self) -> Result<Vec<Service>, Error> {
         let groups = self.top.iter().filter(|it| it.name() == "hostgroup");
         let groups: HashMap<&str, &Directive> = groups.map(|group| (group.peek(1), group)).collect();
+        size::check(self.top.all("watch").map(|watch| {
+            let hosts = groups.get(watch.word(1)).map_or(1, |group| members(group).len());
+            (&watch.at, hosts.saturating_mul(watch.block.all("service").count().max(1)))
+        }))?;
         let mut services = Vec::new();
         for watch in self.top.all("watch") {
             let name = watch.word(1);
@@ -85,7 +90,7 @@ impl File<'_> {
                 watch.block.all("service").filter_map(|service| self.service(name, service, &members)),
             );
         }
-        services
+        Ok(services)
     }
 
     fn service(&self, group: &str, watched: &Directive, members: &[Member<'_>]) -> Option<Service> {

@@ -6,6 +6,9 @@ use super::directive::{Block, Directive, Remark};
 use super::draft::Draft;
 use super::source::Note;
 
+/// Files with more unknown directives are of another format, and nobody would read their notes.
+pub(super) const MAX_UNKNOWN: usize = 100_000;
+
 /// What can be said about the directives of a program. It only selects the words: a directive that it lacks is reported, too.
 ///
 /// Its lists are separated by commas. An entry is the name of a directive, or a whole line, which takes precedence.
@@ -47,6 +50,9 @@ impl Reporter<'_> {
 
     fn block(&mut self, block: &Block) {
         for directive in block.iter() {
+            if self.draft.unknown > MAX_UNKNOWN {
+                return;
+            }
             let Some(rest) = directive.unread() else {
                 if let Some(remark) = self.about_unread(directive, block) {
                     self.add(directive, remark);
@@ -70,7 +76,7 @@ impl Reporter<'_> {
         }
     }
 
-    fn about_unread(&self, directive: &Directive, block: &Block) -> Option<Remark> {
+    fn about_unread(&mut self, directive: &Directive, block: &Block) -> Option<Remark> {
         let name = directive.name();
         if let Some(later) = block.replacement(directive) {
             return (!later.is_same(directive)).then(|| Remark::LeftOut(format!("{} replaces it", later.at)));
@@ -78,6 +84,7 @@ impl Reporter<'_> {
         if let Some(remark) = self.entries.get(directive.text().as_str()).or_else(|| self.entries.get(name)) {
             return Some(remark.clone());
         }
+        self.draft.unknown += 1;
         let is_short = name.len() < 64 && self.draft.notes.len() < Self::MAX_SUGGESTIONS;
         let known = self.entries.keys().filter(|_| is_short);
         let distances =

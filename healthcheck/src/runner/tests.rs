@@ -99,6 +99,7 @@ async fn changes_are_sent_and_the_overview_has_everything() {
         [(Code::L4Ok, 1), (Code::L4Connection, 3)]
     );
     assert_eq!((overview.counters.lateness.count, overview.counters.in_flight), (4, 0));
+    assert!(!overview.counters.is_at_limit);
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,7 +120,7 @@ async fn no_more_checks_than_the_limit_run_and_the_others_are_late() {
     assert_eq!(most.load(Ordering::Relaxed), 3);
     let overview = handle.overview().await.unwrap();
     assert!(overview.targets.values().all(|target| target.health == Health::Up), "every check runs");
-    assert_eq!(overview.counters.in_flight, 3);
+    assert_eq!((overview.counters.in_flight, overview.counters.is_at_limit), (3, true));
     assert!(overview.counters.lateness.sum > 60 * SECOND, "{:?}", overview.counters.lateness);
 }
 

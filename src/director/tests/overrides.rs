@@ -70,7 +70,14 @@ async fn a_lookup_that_omits_a_realserver_ends_no_override() {
     let text = file(&[(1, &[1])]).replace("\"10.0.0.1\"", "{ file = \"list\" }") + "drain_timeout = '0s'";
     let mut director = machine.start_with(&text).await.unwrap();
     let found = |numbers: &[u8]| {
-        (source.clone(), Ok(numbers.iter().map(|it| Server::new(realserver(*it).address(), None)).collect()))
+        (
+            source.clone(),
+            Ok(numbers
+                .iter()
+                .map(|it| Server::new(realserver(*it).address(), None))
+                .collect::<Vec<_>>()
+                .into()),
+        )
     };
     director.use_lookup(found(&[1, 2])).await;
     director.set("s1", "10.0.0.2", Action::Drain).await.unwrap();

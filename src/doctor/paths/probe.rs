@@ -162,3 +162,6 @@ fn announced_size(header: &[u8]) -> Option<u16> {
         };
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,8 +6,8 @@ use nix::libc;
 use proptest::prelude::*;
 
 use super::{
-    AddressEntry, Changes, Error, Operation, address_body, link_body as get_link_body, parse_address,
-    parse_destination, parse_link, parse_route, route_body,
+    AddressEntry, Changes, Error, Operation, address_body, is_multipath, link_body as get_link_body,
+    parse_address, parse_destination, parse_link, parse_local_route, parse_mtu, parse_route, route_body,
 };
 use crate::config::Interface;
 use crate::kernel::address::FOREVER;
@@ -206,6 +206,7 @@ proptest! {
             let _ = answer.take(&datagram);
             for body in answer.bodies.iter().map(Vec::as_slice).chain(datagram.get(16..)) {
                 let _ = (parse_address(body), parse_link(body), parse_route(body), parse_destination(body));
+                let _ = (parse_mtu(body), parse_local_route(body), is_multipath(body));
             }
         }
         Changes::default().add(&datagram);

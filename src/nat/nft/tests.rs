@@ -1,4 +1,5 @@
 mod kernel;
+mod properties;
 
 use super::{TableChange, last_change};
 

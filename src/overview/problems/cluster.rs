@@ -1,6 +1,7 @@
 //! Finds the problems of a cluster that an operator has to resolve.
 
 use super::{Kind, List, SHOW_LOG};
+use crate::config::text::shell_word;
 use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
 use crate::status::{Health, Vip};
 
@@ -60,7 +61,9 @@ impl List<'_> {
 
     fn node(&mut self, node: &Node, file: &str) {
         let object = || format!("node {}", node.name);
-        let compare_files = || format!("ssh {} cat {file} | diff {file} -", node.name);
+        let file = shell_word(file);
+        // The shell of the other node reads the path a second time.
+        let compare_files = || format!("ssh {} cat {} | diff {file} -", node.name, shell_word(&file));
         let silence = match node.state {
             NodeState::Dead => Some("dead: silent on all links"),
             NodeState::Suspect => Some("suspect: silent for longer than warntime"),

@@ -3,6 +3,7 @@
 use std::mem::discriminant;
 
 use super::{Kind, List, SHOW_LOG};
+use crate::config::text::shell_word;
 use crate::kernel::KernelState;
 use crate::overview::snapshot::Snapshot;
 use crate::reconcile::paths::{Obstacle, Why};
@@ -23,7 +24,7 @@ impl List<'_> {
                     let state = if link.up { "not connected" } else { "down" };
                     Some((
                         format!("{} is {state}", vip.interface),
-                        format!("ip link show dev {}", vip.interface),
+                        format!("ip link show dev {}", shell_word(&vip.interface)),
                     ))
                 }
             };
@@ -61,11 +62,12 @@ impl List<'_> {
             }
             for it in &service.realservers {
                 if matches!(it.state, RealserverState::Down | RealserverState::Held) {
-                    let object = format!("realserver {}/{}", service.name, it.name);
+                    let name = format!("{}/{}", service.name, it.name);
+                    let object = format!("realserver {name}");
                     let what = format!("{}: {}", it.state.into_str(), it.reason);
                     let command = match it.broken_path().filter(|path| path.check.code.starts_with("L4")) {
                         Some(_) => setup(service, it),
-                        None => format!("lvsd explain {object}"),
+                        None => format!("lvsd explain realserver {}", shell_word(&name)),
                     };
                     self.add(Health::Degraded, object, what, command, it.since);
                 }
@@ -114,9 +116,8 @@ impl List<'_> {
             let what = "the changed file was refused; the previous configuration is still active".to_owned();
             self.add(Health::Degraded, "file".to_owned(), what, "lvsd check", *since);
         }
-        for (source, since, why) in &snapshot.rejected_lookups {
-            let what = format!("{why}; its realservers stay as they are");
-            self.add(Health::Degraded, format!("source {source}"), what, "lvsd events", *since);
+        for (source, since, what) in &snapshot.lookup_problems {
+            self.add(Health::Degraded, format!("source {source}"), what.clone(), "lvsd events", *since);
         }
         for (monitor, record) in snapshot.health.failing_monitors() {
             let result =
@@ -135,5 +136,5 @@ impl List<'_> {
 }
 
 fn setup(service: &Service, realserver: &Realserver) -> String {
-    format!("lvsd realserver setup {} {}", service.name, realserver.name)
+    format!("lvsd realserver setup {} {}", service.name, shell_word(&realserver.name))
 }

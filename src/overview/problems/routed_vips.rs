@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Kind, List};
+use crate::config::text::shell_word;
 use crate::kernel::InterfaceAddress;
 use crate::status::cluster::{Cluster, Node, NodeState};
 use crate::status::{Health, RouteState, RoutedVip};
@@ -105,7 +106,7 @@ impl List<'_> {
                      sending to a router; use an address that is in no network of the directors",
                     net.trunc()
                 );
-                let command = format!("ip address show {interface}");
+                let command = format!("ip address show {}", shell_word(interface.as_str()));
                 self.discover(
                     Kind::OnLink(address),
                     Health::Degraded,

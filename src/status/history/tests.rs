@@ -1,3 +1,5 @@
+mod properties;
+
 use jiff::SignedDuration;
 use sha2::{Digest as _, Sha256};
 

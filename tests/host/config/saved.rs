@@ -43,16 +43,21 @@ fn all_files_can_have_any_encoding() {
 }
 
 #[test]
-fn a_list_that_cannot_be_used_is_an_error_with_its_reason() {
+fn a_wrong_list_is_an_error_and_a_missing_or_empty_list_a_warning() {
     let config = format!("{SERVICE}realservers = [{{ file = \"list\" }}]\n");
-    let table: [(&str, &[u8], &str); 3] = [
-        ("list", b"192.0.2.10\n192.0.2.2211\n", "list:2: \"192.0.2.2211\" is not an address\n    help: "),
-        ("list", b"# none\n", "list: it has no realservers\n    help: "),
-        ("other", b"", "list: cannot read the file: No such file or directory"),
+    let table: [(&str, &[u8], &str, bool); 3] = [
+        (
+            "list",
+            b"192.0.2.10\n192.0.2.2211\n",
+            "list:2: \"192.0.2.2211\" is not an address\n    help: ",
+            false,
+        ),
+        ("list", b"# none\n", "list: it has no realservers", true),
+        ("other", b"", "list: No such file or directory", true),
     ];
-    for (name, list, message) in table {
+    for (name, list, message, is_warning) in table {
         let (is_valid, output) = check(&[("f", config.as_bytes()), (name, list)]);
-        assert!(!is_valid && output.contains(message), "{output}");
+        assert!(is_valid == is_warning && output.contains(message), "{output}");
     }
 }
 

@@ -1,9 +1,9 @@
-//! A name server that answers each question with the same SRV records.
+//! A name server that has the same SRV records for each name, and no other records.
 
 use std::net::Ipv4Addr;
 
 use domain::base::iana::Rcode;
-use domain::base::{Message, MessageBuilder, Name};
+use domain::base::{Message, MessageBuilder, Name, Rtype};
 use domain::rdata::{A, Srv};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use crate::network::Node;
 use crate::runtime;
 
-/// Priority, weight, port and the address of the target.
+/// Priority, weight, port and the address of the target. A target with 0.0.0.0 has no address.
 type Record = (u16, u16, u16, Ipv4Addr);
 
 /// Answers until it is dropped.
@@ -50,11 +50,15 @@ fn answer(query: &[u8], records: &[Record]) -> Vec<u8> {
         format!("rs{}.example.com", address.octets()[3]).parse::<Name<Vec<u8>>>().unwrap()
     };
     let mut answer = MessageBuilder::new_vec().start_answer(&query, Rcode::NOERROR).unwrap();
+    if query.sole_question().unwrap().qtype() != Rtype::SRV {
+        answer.header_mut().set_rcode(Rcode::NXDOMAIN);
+        return answer.finish();
+    }
     for &(priority, weight, port, address) in records {
         answer.push((&name, 1, Srv::new(priority, weight, port, target(address)))).unwrap();
     }
     let mut answer = answer.additional();
-    for &(.., address) in records {
+    for &(.., address) in records.iter().filter(|(.., address)| !address.is_unspecified()) {
         answer.push((target(address), 1, A::new(address))).unwrap();
     }
     answer.finish()

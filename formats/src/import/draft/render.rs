@@ -42,6 +42,11 @@ impl Draft {
             file.push_str(&table);
         }
         let file = text::readable(&file);
+        if file.len() > config::MAX_BYTES {
+            let advice =
+                "lvsd refuses it, since the limit is 16 MiB: move realservers into a [[pool]] or a `file`";
+            self.note(first, "the result", advice);
+        }
         // The settings can contradict each other in a way that only the other program accepts.
         let report = Config::parse(Path::new(PATH), file.as_bytes()).err();
         for (line, problem) in report.iter().flat_map(config::Report::by_line) {

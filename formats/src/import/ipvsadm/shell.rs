@@ -77,7 +77,9 @@ impl<'a> Shell<'a> {
             match Kind::of(directive) {
                 _ if flow.is_break() => directive.excuse(NOT_RUN),
                 _ if self.steps > MAX_STEPS => {
-                    directive.leave_out(format!("the script is too long; {RUN_IT}"));
+                    directive.leave_out(format!(
+                        "the script is too long: the limit is {MAX_STEPS} commands; {RUN_IT}"
+                    ));
                     flow = ControlFlow::Break(End::Exit);
                 }
                 Kind::Function(name) => _ = self.functions.insert(name, directive),

@@ -14,6 +14,8 @@ const MAX_DEPTH: usize = 20;
 
 /// The maximum number of lines, including those before each replacement.
 const MAX_LINES: usize = 1_000_000;
+/// The same for bytes. Included files count each time that they are read.
+const MAX_BYTES: usize = 64 * 1024 * 1024;
 
 /// The directives that include files. They differ only in which errors they report.
 const INCLUDES: [&str; 6] = ["include", "includea", "includeb", "includem", "includer", "includew"];
@@ -37,6 +39,7 @@ pub(super) fn preprocess(source: &Source, id: &str, notes: &mut Vec<Note>) -> Re
         directory: PathBuf::new(),
         includes: 0,
         count: 0,
+        bytes: 0,
         notes,
     };
     preprocessor.file(source)?;
@@ -54,6 +57,8 @@ struct Preprocessor<'a> {
     includes: usize,
     /// See [`MAX_LINES`].
     count: usize,
+    /// See [`MAX_BYTES`].
+    bytes: usize,
     notes: &'a mut Vec<Note>,
 }
 
@@ -95,13 +100,25 @@ impl Preprocessor<'_> {
             self.notes.push(Note::new(at, format!("include {pattern}"), advice));
         }
         for file in files {
-            self.file(&Source::read(&file)?)?;
+            let source = Source::read(&file)?;
+            self.count_bytes(at, source.text.len())?;
+            self.file(&source)?;
+        }
+        Ok(())
+    }
+
+    fn count_bytes(&mut self, at: &Location, bytes: usize) -> Result<(), Error> {
+        self.bytes += bytes;
+        if self.bytes > MAX_BYTES {
+            let help = "use fewer or shorter definitions, sequences and included files";
+            return Err(Error::new(at, "the file expands to more than the limit of 64 MiB", help));
         }
         Ok(())
     }
 
     /// Adds a line after all replacements.
     fn line(&mut self, at: &Location, line: &str, depth: usize) -> Result<(), Error> {
+        self.count_bytes(at, line.len())?;
         let line = line.trim();
         let endless = |what: &str| Error::new(at, what, "shorten it");
         self.count += 1;
@@ -151,7 +168,9 @@ impl Preprocessor<'_> {
             let before = line.get(..start)?;
             let after = line.get(start + 1..)?;
             let (name, rest) = if let Some(braced) = after.strip_prefix('{') {
-                braced.split_once('}')?
+                // No name has a dollar sign, so the searches of a line do not overlap.
+                let (name, rest) = braced.split_at(braced.find(['}', '$'])?);
+                (name, rest.strip_prefix('}')?)
             } else {
                 let end = after.find(|it: char| !is_name_character(it)).unwrap_or(after.len());
                 let (name, rest) = after.split_at(end);
@@ -187,19 +206,21 @@ impl Preprocessor<'_> {
         };
         let (kind, rest) = line.split_once('(').ok_or_else(invalid)?;
         let (arguments, rest) = rest.split_once(')').ok_or_else(invalid)?;
-        let values = match kind {
-            "~LST" => list(arguments),
-            "~SEQ" => numbers(arguments).map(|(name, numbers)| {
-                numbers.map(|number| vec![(name.to_owned(), number.to_string())]).collect()
-            }),
-            "~SEQx" => numbers(arguments).map(|(name, numbers)| {
-                numbers.map(|number| vec![(name.to_owned(), format!("{number:x}"))]).collect()
-            }),
-            _ => None,
+        let values: Box<dyn Iterator<Item = Assignments<'_>>> = match kind {
+            "~LST" => Box::new(list(arguments).ok_or_else(invalid)?),
+            "~SEQ" | "~SEQx" => {
+                let (name, numbers) = numbers(arguments).ok_or_else(invalid)?;
+                let text = move |number: i64| {
+                    if kind == "~SEQx" { format!("{number:x}") } else { number.to_string() }
+                };
+                Box::new(numbers.map(move |number| vec![(name, text(number))]))
+            }
+            _ => return Err(invalid()),
         };
-        for assignments in values.ok_or_else(invalid)? {
+        for assignments in values {
             for (name, value) in assignments {
-                self.definitions.insert(name, vec![value]);
+                self.count_bytes(at, name.len())?;
+                self.definitions.insert(name.to_owned(), vec![value]);
             }
             self.line(at, rest, depth + 1)?;
         }
@@ -233,13 +254,13 @@ fn numbers(arguments: &str) -> Option<(&str, Box<dyn Iterator<Item = i64>>)> {
     }
     let is_inside = move |number: &i64| if step < 0 { *number >= end } else { *number <= end };
     let next = move |number: &i64| number.checked_add(step).filter(|_| step != 0);
-    Some((name, Box::new(std::iter::successors(Some(start), next).take_while(is_inside).take(MAX_LINES))))
+    Some((name, Box::new(std::iter::successors(Some(start), next).take_while(is_inside))))
 }
 
-type Assignments = Vec<(String, String)>;
+type Assignments<'a> = Vec<(&'a str, String)>;
 
 /// Reads `NAME, VALUE, ...` or `{NAME, NAME}, {VALUE, VALUE}, ...`.
-fn list(arguments: &str) -> Option<Vec<Assignments>> {
+fn list(arguments: &str) -> Option<impl Iterator<Item = Assignments<'_>>> {
     let groups: Vec<Vec<&str>> = if arguments.trim_start().starts_with('{') {
         let groups = arguments.split('{').skip(1);
         groups
@@ -248,11 +269,9 @@ fn list(arguments: &str) -> Option<Vec<Assignments>> {
     } else {
         arguments.split(',').map(|value| vec![value.trim()]).collect()
     };
-    let (names, values) = groups.split_first()?;
-    let assign = |values: &Vec<&str>| {
-        names.iter().zip(values).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
-    };
-    Some(values.iter().map(assign).collect())
+    let mut groups = groups.into_iter();
+    let names = groups.next()?;
+    Some(groups.map(move |values| names.iter().copied().zip(values.into_iter().map(str::to_owned)).collect()))
 }
 
 /// Finds files as glob(3) does, with one list in braces. A relative pattern begins in `directory`.

@@ -15,13 +15,16 @@ use super::{Director, group};
 use crate::import::directive::Directive;
 use crate::import::draft::{Realserver, Service};
 use crate::import::machine::Machine;
+use crate::import::size;
+use crate::import::source::Error;
 
 /// The timeout in seconds if a service needs persistence, and the file has none.
 const DEFAULT_PERSISTENCE: u32 = 360;
 
-pub(super) fn read(director: &Director, machine: &Machine) -> Vec<Service> {
+pub(super) fn read(director: &Director, machine: &Machine) -> Result<Vec<Service>, Error> {
     let groups = director.tree.iter().filter(|directive| directive.name() == "virtual_server_group");
     let groups: HashMap<&str, &Directive> = groups.map(|group| (group.peek(1), group)).collect();
+    check_size(director, &groups, machine)?;
     let mut services = Vec::new();
     for server in director.tree.all("virtual_server") {
         note_address_scripts(server);
@@ -41,7 +44,27 @@ pub(super) fn read(director: &Director, machine: &Machine) -> Vec<Service> {
             Vec::new()
         }));
     }
-    services
+    Ok(services)
+}
+
+fn check_size(
+    director: &Director,
+    groups: &HashMap<&str, &Directive>,
+    machine: &Machine,
+) -> Result<(), Error> {
+    let addresses = |line: &Directive| match line.name() {
+        "fwmark" => 1,
+        text => group::range(text, machine).map_or(1, |range| range.len()),
+    };
+    let mut sizes = HashMap::new();
+    size::check(director.tree.all("virtual_server").map(|server| {
+        let group = groups.get_key_value(server.peek(2)).filter(|_| server.peek(1) == "group");
+        let services: usize = group.map_or(1, |(name, group)| {
+            *sizes.entry(name).or_insert_with(|| group.block.iter().map(addresses).sum())
+        });
+        let realservers = server.block.iter().filter(|line| line.name() == "real_server").count();
+        (&server.at, services.saturating_mul(realservers.max(1)))
+    }))
 }
 
 /// Without VRRP, keepalived adds the address of a service by a script.
@@ -105,9 +128,8 @@ impl Reader<'_> {
         for line in group.block.iter() {
             let found = match line.word(0) {
                 "fwmark" => self.mark(line.word(1), line.word(2)).map(|id| vec![id]),
-                text => group::range(text, self.machine).and_then(|addresses| {
-                    addresses.into_iter().map(|address| self.id(address, line.word(1))).collect()
-                }),
+                text => group::range(text, self.machine)
+                    .and_then(|addresses| addresses.map(|address| self.id(address, line.word(1))).collect()),
             };
             match found {
                 Ok(found) => ids.extend(found),

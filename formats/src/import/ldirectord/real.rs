@@ -1,15 +1,13 @@
 //! The value of `real`.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 use ipvs::{Destination, Encapsulation, Forward, Thresholds, Weight};
 
 use super::syntax::text;
 use crate::import::directive::Directive;
 use crate::import::machine::Machine;
-
-/// The most realservers that a range can have.
-const MAX_RANGE: u128 = 1024;
+use crate::import::range;
 
 /// `FIRST[->LAST][:PORT] METHOD [WEIGHT] ["REQUEST", "RECEIVE"] [l:LOWER] [u:UPPER]`
 pub(super) struct Real<'a> {
@@ -52,19 +50,13 @@ impl<'a> Real<'a> {
         Ok(Self { first, last, port, destination: Destination { forward, weight, thresholds }, check })
     }
 
-    pub(super) fn addresses(&self, machine: &Machine) -> Result<Vec<IpAddr>, String> {
+    pub(super) fn addresses(
+        &self,
+        machine: &Machine,
+    ) -> Result<impl ExactSizeIterator<Item = IpAddr> + use<>, String> {
         let first = address(self.first, machine)?;
         let last = self.last.map_or(Ok(first), |last| address(last, machine))?;
-        let fits = |first: u128, last: u128| last.checked_sub(first).is_some_and(|length| length < MAX_RANGE);
-        match (first, last) {
-            (IpAddr::V4(first), IpAddr::V4(last)) if fits(first.to_bits().into(), last.to_bits().into()) => {
-                Ok((first.to_bits()..=last.to_bits()).map(|bits| Ipv4Addr::from(bits).into()).collect())
-            }
-            (IpAddr::V6(first), IpAddr::V6(last)) if fits(first.to_bits(), last.to_bits()) => {
-                Ok((first.to_bits()..=last.to_bits()).map(|bits| Ipv6Addr::from(bits).into()).collect())
-            }
-            _ => Err(format!("a range has 1 to {MAX_RANGE} addresses of one family")),
-        }
+        range::between(first, last)
     }
 }
 

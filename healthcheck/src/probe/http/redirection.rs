@@ -45,12 +45,13 @@ pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Resul
 
 #[cfg(test)]
 mod tests {
+    mod properties;
+
     use super::*;
     use crate::{HttpVersion, Statuses};
 
-    #[test]
-    fn a_redirection_to_https_selects_its_port_and_server_name() {
-        let http = Http {
+    fn http() -> Http {
+        Http {
             tls: None,
             version: HttpVersion::Http11,
             method: "GET".to_owned(),
@@ -62,8 +63,13 @@ mod tests {
             body: None,
             max_body: 1,
             redirects: 1,
-        };
-        let (next, port) = follow(&http, ([192, 0, 2, 1], 8080).into(), b"https://www.example/a b").unwrap();
+        }
+    }
+
+    #[test]
+    fn a_redirection_to_https_selects_its_port_and_server_name() {
+        let (next, port) =
+            follow(&http(), ([192, 0, 2, 1], 8080).into(), b"https://www.example/a b").unwrap();
         let tls = Tls { server_name: Some("www.example".to_owned()), trust: Trust::Anybody };
         assert_eq!((next.tls, next.path.as_str(), port), (Some(tls), "/a%20b", 443));
     }

@@ -9,6 +9,7 @@ use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 use super::Options;
 use super::machine::Machine;
 use super::needs::{self, Need, Needs};
+use crate::config::text::shell_word;
 use crate::config::{Config, Vip, VirtualService};
 
 /// The realservers and the fallback of a service.
@@ -72,10 +73,11 @@ impl<'a> Servers<'a> {
             let peer = peer.unwrap_or(first);
             ensure!(
                 self.needs_of(peer)? == self.needs_of(server)?,
-                "{place}: the realservers {} and {} need different settings; name one: lvsd realserver setup {} {1}",
+                "{place}: the realservers {} and {} need different settings; name one: lvsd realserver setup {} {}",
                 peer.name,
                 server.name,
-                self.service.name
+                self.service.name,
+                shell_word(server.name)
             );
         }
         Ok(all)

@@ -163,3 +163,24 @@ fn a_problem_starts_when_it_is_first_detected() {
     second.cluster(&cluster, &vips, false, FILE);
     assert_eq!(second.problems.iter().map(|it| it.since).collect::<Vec<_>>(), [before(60), now()]);
 }
+
+#[test]
+fn suggested_commands_pass_paths_and_interfaces_unchanged() {
+    const ODD: &str = "a$(echo)'\"; b";
+    let (mut cluster, _) = without_problems();
+    cluster.nodes[1].config_match = Some(false);
+    let mut vips = rich().vips;
+    for vip in &mut vips {
+        vip.interface = ODD.into();
+    }
+    let none = ProblemStarts::default();
+    let mut list = List::new(&none, now());
+    list.cluster(&cluster, &vips, false, ODD);
+    let programs = r#"ssh() { shift; eval "$*"; }; cat() { echo "$1"; }; diff() { read -r it; echo "$it$1"; }; arping() { echo "$4"; }"#;
+    for (part, times) in [("| diff", 2), ("arping", 1)] {
+        let command = &list.problems.iter().find(|it| it.command.contains(part)).expect(part).command;
+        let output =
+            std::process::Command::new("sh").arg("-c").arg(format!("{programs}; {command}")).output();
+        assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), ODD.repeat(times) + "\n", "{command}");
+    }
+}

@@ -1,0 +1,61 @@
+//! What a file expands to. Pools, VIPs with many addresses and sources multiply what a short file describes.
+
+mod regexes;
+
+use rustc_hash::FxHashMap;
+use toml::de::DeValue;
+
+use crate::pool::Sources;
+use crate::report::Reported;
+use crate::section::{Section, Value};
+
+/// The maximum size of the table. A realserver is an entry for each address of each of its services.
+pub const MAX_ENTRIES: usize = 1_000_000;
+
+/// Counts the entries without building them. The readers of the tables report invalid values later.
+pub(crate) fn check(root: &Section<'_>, sources: &Sources<'_>) -> Result<(), Reported> {
+    let tables = |key| elements(root.get(key)).iter();
+    let realservers =
+        |table| list(table, "realservers").iter().map(|it| sources.count(it.get_ref())).sum::<usize>();
+    let pools: Vec<_> = tables("pool").map(|pool| (pool, realservers(pool))).collect();
+    // Of tables with equal names, the readers use the first.
+    let pool_sizes: FxHashMap<_, _> =
+        pools.iter().rev().filter_map(|(pool, size)| Some((text(pool, "name")?, *size))).collect();
+    let vip_sizes: FxHashMap<_, _> = tables("vip")
+        .rev()
+        .filter_map(|vip| Some((text(vip, "name")?, list(vip, "addresses").len())))
+        .collect();
+    let entries = |service| {
+        let shared = text(service, "pool").and_then(|name| pool_sizes.get(name)).unwrap_or(&0);
+        let addresses = text(service, "vip").and_then(|name| vip_sizes.get(name)).unwrap_or(&1);
+        (service, (realservers(service) + shared).max(1).saturating_mul(*addresses.max(&1)))
+    };
+    // Pools are expanded even if no service uses them.
+    for (kind, sizes) in [("services", tables("service").map(entries).collect()), ("pools", pools)] {
+        let total = sizes.iter().fold(0, |sum: usize, (_, size)| sum.saturating_add(*size));
+        if total > MAX_ENTRIES
+            && let Some((largest, size)) = sizes.iter().rev().max_by_key(|(_, size)| *size)
+        {
+            let what =
+                format!("the {kind} have {total} entries, {size} of them here; the limit is {MAX_ENTRIES}");
+            let help = "a realserver is an entry for each address of each of its services: use fewer, or combine services with `fwmark`";
+            return Err(root.problems.add(largest.span().into(), what, help));
+        }
+    }
+    regexes::check(root)
+}
+
+fn elements<'a>(value: Option<&'a Value<'a>>) -> &'a [Value<'a>] {
+    match value.map(Value::get_ref) {
+        Some(DeValue::Array(array)) => array,
+        _ => &[],
+    }
+}
+
+fn list<'a>(table: &'a Value<'a>, key: &str) -> &'a [Value<'a>] {
+    elements(table.get_ref().as_table().and_then(|table| table.get(key)))
+}
+
+fn text<'a>(table: &'a Value<'a>, key: &str) -> Option<&'a str> {
+    table.get_ref().as_table()?.get(key)?.get_ref().as_str()
+}

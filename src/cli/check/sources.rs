@@ -1,0 +1,77 @@
+//! What `lvsd check` finds about host names, SRV records and files with realservers.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use crate::config::{Config, Report, Source};
+use crate::discovery::{self, Error, Found, Lookup, list};
+use crate::state::{self, Store};
+
+/// A source that is wrong is an error. A source that is absent is a warning, since the director may have it.
+#[derive(Default)]
+pub(super) struct Remarks {
+    pub(super) warnings: Vec<String>,
+    pub(super) errors: Vec<String>,
+}
+
+pub(super) fn load(path: &Path) -> Result<(Config, Vec<Lookup>), Report> {
+    let config = Config::load(path)?;
+    if config.discovered.is_empty() {
+        return Ok((config, Vec::new()));
+    }
+    let mut known = state::read_discovered(&Store::default_directory());
+    let lookups = discovery::look_up_missing(&mut known, &config.discovered);
+    Ok((config.with_discovered(&known)?, lookups))
+}
+
+impl Remarks {
+    pub(super) fn about(config: &Config, lookups: &[Lookup]) -> Self {
+        let mut remarks = Self::default();
+        for lookup in lookups {
+            remarks.add_name(lookup);
+        }
+        // Files are read even if the daemon has saved the realservers of an earlier version.
+        for source in config.discovered.keys() {
+            if let Source::File(path) = source {
+                remarks.add_file(path);
+            }
+        }
+        remarks
+    }
+
+    fn add_name(&mut self, lookup: &Lookup) {
+        match lookup {
+            (Source::File(_), _) | (_, Ok(Found { warning: None, .. })) => {}
+            (name, Ok(Found { warning: Some(why), .. }) | Err(Error::Failed(why))) => {
+                self.warnings.push(format!("{name}: {why}"))
+            }
+            (name, Err(error @ Error::TooMany)) => {
+                self.errors
+                    .push(format!("{name}: {error}\n    help: divide the records among several names"));
+            }
+        }
+    }
+
+    fn add_file(&mut self, path: &Path) {
+        const LINES: &str =
+            "write 192.0.2.10, 192.0.2.10:80 or [2001:db8::10]:80 in each line; comments begin with #";
+        const PATH: &str = "correct `file` in `realservers`, or create a file that lvsd can read";
+        let Err(error) = list::read(path) else { return };
+        let file = path.display();
+        match &error {
+            list::Error::Empty => self.warnings.push(format!("{file}: {error}; {LINES}")),
+            list::Error::Io(cause)
+                if matches!(cause.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) =>
+            {
+                self.warnings.push(format!("{file}: {error}; {PATH}"));
+            }
+            list::Error::Io(_) | list::Error::Pipe => {
+                self.errors.push(format!("{file}: {error}\n    help: {PATH}"))
+            }
+            list::Error::TooLarge => self.errors.push(format!("{file}: {error}\n    help: {LINES}")),
+            list::Error::Line(number, line) => {
+                self.errors.push(format!("{file}:{number}: {line:?} is not an address\n    help: {LINES}"));
+            }
+        }
+    }
+}

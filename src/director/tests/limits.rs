@@ -1,0 +1,54 @@
+//! What the director reports when a source or the checks through VIPs reach a limit.
+
+use super::*;
+use crate::discovery::{Error, Found};
+
+fn addresses(count: u16) -> Vec<String> {
+    (0..count).map(|it| format!("10.0.{}.{}", it / 250, it % 250 + 1)).collect()
+}
+
+fn found(count: u16) -> Found {
+    addresses(count).iter().map(|it| Server::new(it.parse().unwrap(), None)).collect::<Vec<_>>().into()
+}
+
+async fn problems(director: &mut Director) -> Vec<String> {
+    let status = new_status(director).await;
+    status.problems.iter().filter(|it| it.object.starts_with("source ")).map(|it| it.what.clone()).collect()
+}
+
+#[tokio::test]
+async fn a_source_that_grows_too_large_changes_nothing_and_blocks_nothing() {
+    let machine = Machine::new();
+    let services: Vec<(u8, &[u8])> =
+        (1..=101).map(|it| (it, if it == 1 { &[1][..] } else { &[2] })).collect();
+    let text = file(&services)
+        .replace("\"10.0.0.1\"", "{ file = 'small' }")
+        .replace("\"10.0.0.2\"", "{ file = 'large' }");
+    let source = |name| Source::File(machine.directory.path().join(name));
+    let mut director = machine.start_with(&text).await.unwrap();
+    director.use_lookup((source("large"), Ok(found(2)))).await;
+    let table = [(Ok(found(10_000)), "the limit is 1000000"), (Err(Error::TooMany), "the limit of 10000 ")];
+    for (small, (result, limit)) in (1..).zip(table) {
+        director.use_lookup((source("large"), result)).await;
+        director.use_lookup((source("small"), Ok(found(small)))).await;
+        director.reload_file(false).await.unwrap();
+        assert_eq!([1, 2].map(|it| machine.table()[&id(it)].destinations.len()), [usize::from(small), 2]);
+        assert!(problems(&mut director).await[0].contains(limit));
+    }
+}
+
+#[tokio::test]
+async fn a_result_with_a_warning_is_used_and_reported_once() {
+    let machine = Machine::new();
+    let source = Source::File(machine.directory.path().join("list"));
+    let text = file(&[(1, &[1])]).replace("\"10.0.0.1\"", "{ file = 'list' }");
+    let mut director = machine.start_with(&text).await.unwrap();
+    for warning in [Some("no address"), Some("no address"), None] {
+        director
+            .use_lookup((source.clone(), Ok(Found { warning: warning.map(Into::into), ..found(2) })))
+            .await;
+        assert_eq!(machine.table(), desired_table(&[(1, &[1, 2])]));
+        assert_eq!(problems(&mut director).await, warning.as_slice());
+    }
+    assert_eq!(machine.kinds().iter().filter(|kind| **kind == Kind::LookupFailed).count(), 1);
+}
