@@ -1,5 +1,5 @@
-//! Refuses requests for unknown host names. Otherwise a web site could let its name resolve to a director, and read the status through
-//! the browser of an operator (DNS rebinding).
+//! Refuses requests of browsers for unknown host names. Otherwise a web site could let its name resolve to a director, and read the status
+//! through the browser of an operator (DNS rebinding).
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::Request;
 use axum::http::uri::Authority;
-use axum::http::{StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::IntoResponse;
 use rustls::client::verify_server_name;
@@ -51,7 +51,7 @@ pub(super) fn require(router: Router, names: KnownNames) -> Router {
         let names = Arc::clone(&names);
         async move {
             // Each browser sends a name.
-            match host(&request).filter(|_| !FOR_ALL_NAMES.contains(&request.uri().path())) {
+            match host(&request).filter(|_| !is_for_all_names(&request)) {
                 Some(host) if !names.contains(&host).await => {
                     let text = format!(
                         "lvsd does not know the host name {host:?}. Use an address, or add names = [{host:?}] to [status] in \
@@ -63,6 +63,14 @@ pub(super) fn require(router: Router, names: KnownNames) -> Router {
             }
         }
     }))
+}
+
+/// Browsers send `Accept-Language`. A page can empty this header, but cannot remove it. `Sec-Fetch-*` would not do: browsers leave those
+/// headers out with plain HTTP.
+fn is_for_all_names(request: &Request) -> bool {
+    let is_program = !request.headers().contains_key(header::ACCEPT_LANGUAGE);
+    matches!(*request.method(), Method::GET | Method::HEAD)
+        && (is_program || FOR_ALL_NAMES.contains(&request.uri().path()))
 }
 
 /// In lower case, without the port and without a final dot.

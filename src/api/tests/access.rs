@@ -55,7 +55,7 @@ async fn only_health_probes_need_no_password() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn without_a_password_only_known_names_get_the_page() {
+async fn without_a_password_browsers_get_the_page_only_by_known_names() {
     let names = ["lb.example.com", "*.Example.org"].map(str::to_owned).into();
     let (address, _end) = start(Access { names, ..Access::default() }).await;
     let client = client(|it| it);
@@ -76,10 +76,34 @@ async fn without_a_password_only_known_names_get_the_page() {
         ("example.com", "/v1/alerts", 503),
     ];
     for (host, path, status) in table {
-        let answer = client.get(format!("http://{address}{path}")).header("Host", host).send().await.unwrap();
+        let request = client.get(format!("http://{address}{path}")).header("Host", host);
+        let answer = request.header("Accept-Language", "en").send().await.unwrap();
         assert_eq!(answer.status(), status, "{host}{path}");
         let text = answer.text().await.unwrap();
         assert_eq!(text.contains(&format!("add names = [{host:?}] to [status]")), status == 421, "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn programs_read_by_any_name() {
+    let (address, _end) = start(Access::default()).await;
+    let client = client(|it| it);
+    // (method, path, language, status)
+    let table = [
+        ("GET", "/", None, 200),
+        ("GET", "/v1/status", None, 200),
+        ("GET", "/v1/events", None, 200),
+        ("HEAD", "/v1/status", None, 200),
+        ("GET", "/v1/status", Some(""), 421),
+        ("POST", "/v1/reload", None, 421),
+    ];
+    for (method, path, language, status) in table {
+        let mut request = client.request(method.parse().unwrap(), format!("http://{address}{path}"));
+        if let Some(language) = language {
+            request = request.header("Accept-Language", language);
+        }
+        let answer = request.header("Host", "example.com").send().await.unwrap();
+        assert_eq!(answer.status(), status, "{method} {path} {language:?}");
     }
 }
 
@@ -115,7 +139,8 @@ async fn a_renewed_certificate_is_used_at_once() {
     assert!(client(|it| it).get(format!("http://{address}/readyz")).send().await.is_err(), "without TLS");
 
     for (host, status) in [("status.example.com", 200), ("example.com", 421)] {
-        let answer = first.get(format!("https://{address}/")).header("Host", host).send().await.unwrap();
+        let request = first.get(format!("https://{address}/")).header("Host", host);
+        let answer = request.header("Accept-Language", "en").send().await.unwrap();
         assert_eq!(answer.status(), status, "{host}");
     }
 

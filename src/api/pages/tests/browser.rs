@@ -9,6 +9,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
+use crate::api::host::{self, KnownNames};
 use crate::status::sample::many;
 
 use webdriver::Browser;
@@ -107,4 +108,27 @@ async fn a_page_notices_that_its_director_lost_power() {
     assert_eq!(browser.run("return document.getElementById('stale').hidden").await, json!(true));
     power.send_replace(false);
     browser.wait_for("!document.getElementById('stale').hidden").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
+async fn a_page_cannot_pass_for_a_program() {
+    let status = Router::new().route("/v1/status", get(async || "secret"));
+    let names = KnownNames { patterns: vec!["known.test".to_owned()], certificate: None };
+    // The page of a web site has the same origin, but not lvsd's content security policy.
+    let site = get(async || Html("<body>"));
+    let router = host::require(status, names).route("/", site);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(crate::api::serve(listener, router, crate::api::REMOTE, None, std::future::pending()));
+
+    let browser = Browser::start(DESKTOP).await;
+    for (name, is_known) in [("known.test", true), ("unknown.test", false)] {
+        browser.open(&format!("http://{name}:{port}/")).await;
+        let answers = browser.run(include_str!("browser/requests.js")).await;
+        for (way, answer) in answers.as_object().unwrap() {
+            let expected = if is_known { "secret" } else { "lvsd does not know the host name" };
+            assert!(answer.as_str().unwrap().starts_with(expected), "{name}, {way}: {answer}");
+        }
+    }
 }

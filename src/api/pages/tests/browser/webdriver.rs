@@ -45,6 +45,8 @@ impl Browser {
             "--disable-background-networking".to_owned(),
             "--disable-component-update".to_owned(),
             "--disable-sync".to_owned(),
+            "--no-proxy-server".to_owned(),
+            "--host-resolver-rules=MAP *.test 127.0.0.1".to_owned(),
             format!("--user-data-dir={}", profile.path().display()),
             format!("--window-size={width},{height}"),
         ];
