@@ -11,10 +11,10 @@ use std::time::Instant;
 
 use failover::{Connectivity, NotReady};
 use healthcheck::{
-    Advice, Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, PathHealth, Reason, Reply,
-    ServingSet, Status, Substitute, TableEntry,
+    Advice, Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, Override, PathHealth,
+    Reason, Reply, ServingSet, Status, Substitute, TableEntry,
 };
-use ipvs::{Endpoint, Forward, ServiceId, Table};
+use ipvs::{Endpoint, Flags, Forward, Protocol, ServiceId, Table};
 
 use serde::{Deserialize, Serialize};
 
@@ -98,11 +98,30 @@ fn wish(
     realserver: &Realserver,
     record: Option<&HealthRecord>,
     overrides: &Overrides,
-) -> (Option<healthcheck::Override>, u32) {
+) -> (Option<Override>, u32) {
     let in_force = overrides.get(service, realserver);
     let advice = record.map(|record| record.advice).unwrap_or_default();
     let weight = in_force.weight().unwrap_or_else(|| advice.weight(realserver.destination.weight.get()));
-    (in_force.state().or_else(|| advice.as_override()), weight)
+    let is_down = record.is_some_and(|record| record.health == Health::Down);
+    let state = match in_force.state().or_else(|| advice.as_override()) {
+        Some(Override::Maintenance) if !can_quiesce(service, is_down) => Some(Override::Disable),
+        state => state,
+    };
+    (state, weight)
+}
+
+/// Whether all clients are served while a realserver stays in the table with weight 0.
+fn can_quiesce(service: &VirtualService, is_down: bool) -> bool {
+    let definition = &service.definition;
+    // A flow of UDP never ends, and a persistent client returns to its realserver.
+    let is_udp =
+        service.ids.iter().any(|id| matches!(id, ServiceId::Address { protocol: Protocol::Udp, .. }));
+    let strands_clients = is_udp || is_down && definition.persistence.is_some();
+    let refuses_clients = match definition.scheduler.as_str() {
+        "sh" | "mh" => !definition.flags.contains(Flags::FALLBACK),
+        name => name == "dh",
+    };
+    !strands_clients && !refuses_clients
 }
 
 /// The state of a service as a whole.

@@ -19,7 +19,7 @@ pub enum Share {
 /// One answer. What it does not mention stays as it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reply {
-    /// `75%` or `weight:10`.
+    /// `75%`, `weight:75%` or `weight:10`.
     pub share: Option<Share>,
     /// `ready`, `drain` or `maint`.
     pub state: Option<State>,
@@ -35,7 +35,7 @@ pub enum State {
     Ready,
     /// No new ones.
     Drain,
-    /// None.
+    /// No new ones, and the realserver counts as disabled.
     Maintenance,
 }
 
@@ -53,8 +53,10 @@ impl Reply {
                 "up" => reply.is_up = Some(true),
                 "down" | "fail" | "failed" | "stopped" => reply.is_up = Some(false),
                 _ => {
-                    let percent = word.strip_suffix('%').and_then(number).map(Share::Percent);
-                    let weight = || word.strip_prefix("weight:").and_then(number).map(Share::Weight);
+                    let value = word.strip_prefix("weight:");
+                    let percent =
+                        value.unwrap_or(word).strip_suffix('%').and_then(number).map(Share::Percent);
+                    let weight = || value.and_then(number).map(Share::Weight);
                     reply.share = percent.or_else(weight).or(reply.share);
                 }
             }
@@ -133,13 +135,13 @@ impl Advice {
         u32::try_from(wanted).unwrap_or(u32::MAX).min(MAX_WEIGHT.max(configured))
     }
 
-    /// The command of an operator that has the same effect.
+    /// What takes the realserver out of service.
     #[must_use]
     pub const fn as_override(self) -> Option<Override> {
         match self.state {
             State::Ready => None,
             State::Drain => Some(Override::Drain),
-            State::Maintenance => Some(Override::Disable),
+            State::Maintenance => Some(Override::Maintenance),
         }
     }
 }
@@ -164,12 +166,18 @@ impl fmt::Display for Advice {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
 
     #[test]
     fn answers_change_what_they_mention() {
         // (answers, the advice, the weight instead of 10)
-        let table: [(&[&str], _, _); 12] = [
+        let table: [(&[&str], _, _); 15] = [
+            (&["weight:50%\n"], "50%", 5),
+            (&["weight:7", "Weight:0%"], "0%", 0),
+            (&["weight:% weight: weight:-5% weight:weight:5"], "ready", 10),
             (&["75%\n"], "75%", 8),
             (&["UP, 200%\r\n"], "200%", 20),
             (&["50%", "drain"], "50% drain", 5),
@@ -188,6 +196,33 @@ mod tests {
             assert_eq!((advice.to_string().as_str(), advice.weight(10)), (text, weight), "{answers:?}");
             assert_eq!(Advice::default().after(Reply::parse(text)), advice);
             assert_eq!(advice.weight(0), 0);
+        }
+    }
+
+    /// Words of agents, damaged numbers, and any other text within a line.
+    const WORD: &str =
+        "(?i:ready|drain|maint|up|down|fail|stopped)|(weight:)?[0-9]{0,12}(\\.[0-9]{0,3})?%?|[^\r\n#]{0,8}";
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(1000) })]
+
+        #[test]
+        fn a_line_has_the_effect_of_its_words(
+            words in prop::collection::vec(WORD, 0..8),
+            separator in "[ \t,]{1,2}",
+            rest in "([\r\n#] (down|maint|1%) (?s:.){0,8})?",
+            configured in prop_oneof![0..300_u32, any::<u32>()],
+        ) {
+            let line = words.join(&separator) + &rest;
+            let of_words = words.iter().map(|word| Reply::parse(word)).fold(Advice::default(), Advice::after);
+            prop_assert_eq!(Advice::default().after(Reply::parse(&line)), of_words);
+            for advice in [of_words, Advice::default().after(Reply::parse_output(&line))] {
+                // A restart reads this text.
+                prop_assert_eq!(Advice::default().after(Reply::parse(&advice.to_string())), advice);
+                let wants_none = matches!(advice.share, Some(Share::Percent(0) | Share::Weight(0)));
+                prop_assert_eq!(advice.weight(configured) == 0, configured == 0 || wants_none);
+                prop_assert!(advice.weight(configured) <= configured.max(MAX_WEIGHT));
+            }
         }
     }
 }

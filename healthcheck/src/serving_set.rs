@@ -80,11 +80,13 @@ impl MinServing {
     }
 }
 
-/// An operator's command for a realserver. It takes precedence over the health checks.
+/// What an operator, or a realserver itself, has asked for. It takes precedence over the health checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Override {
     /// No new connections.
     Drain,
+    /// No new connections, and the realserver counts as disabled.
+    Maintenance,
     /// No connections.
     Disable,
 }
@@ -177,6 +179,9 @@ impl MemberState {
         let waiting = if has_entry { TableEntry::Quiesced } else { TableEntry::Absent };
         let (entry, status, reason) = match (member.overridden, member.health, member.weight) {
             (Some(Override::Drain), _, _) => (TableEntry::Quiesced, Status::Draining, Reason::Overridden),
+            (Some(Override::Maintenance), _, _) => {
+                (TableEntry::Quiesced, Status::Disabled, Reason::Overridden)
+            }
             (Some(Override::Disable), _, _) => (TableEntry::Absent, Status::Disabled, Reason::Overridden),
             (None, Health::Down, _) => (failed, Status::Down, Reason::Failing),
             (None, Health::Unknown, 0) => (TableEntry::Quiesced, Status::Probing, Reason::NoWeight),

@@ -191,3 +191,31 @@ fn a_realserver_with_a_broken_path_is_removed_only_if_another_one_serves() {
         assert_eq!(states.collect::<Vec<_>>(), expected, "{name}");
     }
 }
+
+#[test]
+fn maintenance_keeps_connections_unless_other_clients_would_fail() {
+    use healthcheck::TableEntry::{Absent, Quiesced};
+    let table = [
+        ("scheduler = 'rr'", Health::Up, Quiesced),
+        ("scheduler = 'rr'", Health::Down, Quiesced),
+        ("persistent = '5m'", Health::Up, Quiesced),
+        ("persistent = '5m'", Health::Down, Absent),
+        ("protocol = 'udp'", Health::Up, Absent),
+        ("scheduler = 'mh'\nflags = ['mh-fallback']", Health::Up, Quiesced),
+        ("scheduler = 'mh'", Health::Up, Absent),
+        ("scheduler = 'sh'", Health::Up, Absent),
+        ("scheduler = 'dh'", Health::Up, Absent),
+    ];
+    for (keys, to, entry) in table {
+        let config = config(&service("web", 1, "").replace("scheduler = \"rr\"", keys));
+        let (web, realserver) = config.realservers().next().unwrap();
+        let mut change = down(Key::Realserver(web.name.clone(), realserver.name.clone()));
+        (change.from, change.to) = (Health::Unknown, to);
+        change.findings.advice = Advice::default().after(Reply::parse("maint"));
+        let (mut health, now) = (HealthTracker::default(), Instant::now());
+        health.record(&change, now);
+        health.update(now, &config, &Overrides::default(), None);
+        let member = health.decisions()[&web.name].members[&realserver.name];
+        assert_eq!((member.entry, member.status), (entry, Status::Disabled), "{keys} {to:?}");
+    }
+}

@@ -5,6 +5,7 @@ mod config;
 mod core_tests;
 mod dependencies;
 mod first_steps;
+mod haproxy;
 mod import;
 mod limits;
 mod log;

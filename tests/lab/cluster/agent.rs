@@ -6,6 +6,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 
 use super::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
+use crate::guarantee::guarantee;
 use crate::runtime;
 use crate::wait::until;
 
@@ -37,7 +38,12 @@ fn all_directors_follow_an_agent_until_it_dies() {
         cluster.client.requests(&format!("{VIP}:80"), 6).contains(&"rs1".to_owned())
     };
 
+    until("the realserver serves", || serves(&cluster));
+    let mut connections = (0..20).map(|_| cluster.client.connect(&format!("{VIP}:80")).unwrap());
+    let mut open = connections.find(|connection| connection.realserver == "rs1").unwrap();
+
     for (line, state, weight, reason) in [
+        ("weight:0%\n", RealserverState::Up, 0, "it says 0%"),
         ("50%\n", RealserverState::Up, 5, "it says 50%"),
         ("drain\n", RealserverState::Draining, 0, "it says 50% drain"),
         ("maint\n", RealserverState::Disabled, 0, "it says 50% maint"),
@@ -46,6 +52,7 @@ fn all_directors_follow_an_agent_until_it_dies() {
         answer.send_replace(line);
         until_all(&cluster, state, weight, reason);
         assert_eq!(serves(&cluster), weight > 0, "{line}");
+        guarantee(open.request().is_ok(), || format!("{line:?} has ended an open connection"));
     }
     answer.send_replace("up\n");
     cluster.stop(2, Signal::SIGTERM);
