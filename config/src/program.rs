@@ -89,7 +89,7 @@ impl Runnable {
         let Self { path, user, warning } = at.value;
         let unanswered = user.as_ref().filter(|user| users::is_unanswered(&user.name)).map(|user| {
             format!(
-                "a directory service does not answer, so {} may lack groups until the next reload",
+                "a directory service does not answer, so {} may lack groups until the service answers",
                 user.name
             )
         });

@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
-use std::sync::{LazyLock, Once};
+use std::sync::{LazyLock, Once, OnceLock};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
@@ -53,6 +53,25 @@ const GRACE: Duration = Duration::from_secs(1);
 /// Programs must not inherit files of this process. Rust opens files with `O_CLOEXEC`. The files that this process
 /// inherited itself get that flag when it starts the first program.
 static SET_CLOEXEC: Once = Once::new();
+
+/// Finds a user by name, and waits for at most the given time.
+pub type UserLookup = fn(&str, Duration) -> Option<User>;
+
+static USER_LOOKUP: OnceLock<UserLookup> = OnceLock::new();
+
+/// Lets programs start with the groups that their users have at that time. Only the first call counts.
+pub fn set_user_lookup(lookup: UserLookup) {
+    USER_LOOKUP.get_or_init(|| lookup);
+}
+
+/// `None` if the user is not found in time, or if the name now belongs to another user.
+async fn with_current_groups(user: Option<&User>, timeout: Duration) -> Option<User> {
+    let (user, lookup) = (user.filter(|_| can_change_user())?, USER_LOOKUP.get()?);
+    let name = user.name.clone();
+    // A directory service that hangs must leave the program enough time.
+    let found = time::timeout(timeout / 2, spawn_blocking(move || lookup(&name, timeout / 10))).await;
+    found.ok()?.ok()?.filter(|found| found.uid == user.uid)
+}
 
 /// A program to run.
 #[derive(Clone, Copy, Debug)]
@@ -238,6 +257,8 @@ pub async fn run(program: Program<'_>, timeout: Duration, slots: &Semaphore) -> 
     let Ok(Ok(_slot)) = timeout_at(deadline, slots.acquire()).await else {
         return Run { end: End::NoSlot(timeout), output: Vec::new() };
     };
+    let user = with_current_groups(program.user, timeout).await;
+    let program = Program { user: user.as_ref().or(program.user), ..program };
     let (command, has_input) = (program.command(), !program.input.is_empty());
     // A start waits for the disk that has setpriv.
     let started = timeout_at(deadline, spawn_blocking(move || Running::start(command?, has_input))).await;

@@ -127,21 +127,26 @@ fn a_directory_service_that_never_answers_fails_no_program() {
     let directory = topology.director.directory();
     fs::create_dir(directory.join("userdb")).unwrap();
     fs::write(directory.join("nsswitch.conf"), "passwd: files systemd\ngroup: files systemd\n").unwrap();
-    fs::write(directory.join("group"), fs::read_to_string("/etc/group").unwrap() + "checks:x:4711:daemon\n")
-        .unwrap();
+    let groups = fs::read_to_string("/etc/group").unwrap();
+    fs::write(directory.join("group"), &groups).unwrap();
     let mounts = format!(
         "cd {}; mkdir -p /run/systemd/userdb; mount --bind userdb /run/systemd/userdb; mount --bind group /etc/group; \
          mount --bind nsswitch.conf /etc/nsswitch.conf",
         directory.display()
     );
     start_after(&mut director, &mounts);
+    until("the user lacks the group", || has_event(&director, "realserver_down", ""));
+    until_serving(&topology, 0);
+    // A new group needs no reload.
+    fs::write(directory.join("group"), groups + "checks:x:4711:daemon\n").unwrap();
     until_serving(&topology, 2);
+    let recovered = jiff::Timestamp::now();
 
     // The kernel accepts connections for it.
     let _service = UnixListener::bind(directory.join("userdb/com.example.Slow")).unwrap();
     let works = |director: &Director| {
         throughout(Duration::from_secs(15), "the checks pass", || {
-            !has_event(director, "realserver_down", "")
+            !director.events().iter().any(|event| event.kind == "realserver_down" && event.at > recovered)
         });
         assert_cycle(&topology.client.requests(SERVER, 4), &["rs1", "rs2"]);
         assert!(has_event(director, "warned", "a directory service does not answer"));

@@ -6,7 +6,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use healthcheck::child::takes_group_names;
+use healthcheck::child::{set_user_lookup, takes_group_names};
 use healthcheck::{Group, User};
 use nix::errno::Errno;
 use nix::unistd::{self, Gid};
@@ -17,6 +17,8 @@ use crate::names;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// For how long a user is not looked up again. Thousands of monitors of a file can name the same one.
 const FRESH: Duration = Duration::from_secs(1);
+/// For how long programs start with the same groups. Each lookup can cost a process and a request to a directory service.
+const GROUPS_FRESH: Duration = Duration::from_secs(10);
 
 static LOOKUPS: Mutex<BTreeMap<String, Lookup>> = Mutex::new(BTreeMap::new());
 static ANSWERED: Condvar = Condvar::new();
@@ -32,9 +34,16 @@ struct Lookup {
 }
 
 pub(crate) fn find(name: &str) -> Answer {
+    set_user_lookup(|name, timeout| answer(name, GROUPS_FRESH, timeout.min(TIMEOUT)).ok().flatten());
+    answer(name, FRESH, TIMEOUT)
+}
+
+/// Starts a lookup unless an answer is younger than `fresh`. Waits until the lookup has run for `timeout`, so that a lookup that hangs
+/// delays only the first callers.
+fn answer(name: &str, fresh: Duration, timeout: Duration) -> Answer {
     let mut all = lookups();
     let is_current =
-        |it: &Lookup| it.is_running || it.at.elapsed() < FRESH && matches!(it.answer, Some(Ok(Some(_))));
+        |it: &Lookup| it.is_running || it.at.elapsed() < fresh && matches!(it.answer, Some(Ok(Some(_))));
     if !all.get(name).is_some_and(is_current) {
         let wanted = name.to_owned();
         thread::Builder::new()
@@ -44,7 +53,7 @@ pub(crate) fn find(name: &str) -> Answer {
         let answer = all.remove(name).and_then(|last| last.answer);
         all.insert(name.to_owned(), Lookup { at: Instant::now(), is_running: true, answer });
     }
-    let left = all.get(name).map_or(TIMEOUT, |it| TIMEOUT.saturating_sub(it.at.elapsed()));
+    let left = all.get(name).map_or(timeout, |it| timeout.saturating_sub(it.at.elapsed()));
     let waited = ANSWERED.wait_timeout_while(all, left, |all| all.get(name).is_some_and(|it| it.is_running));
     let (all, _) = waited.unwrap_or_else(PoisonError::into_inner);
     all.get(name).and_then(|it| it.answer.clone()).unwrap_or(Err(Errno::ETIMEDOUT))
@@ -52,7 +61,7 @@ pub(crate) fn find(name: &str) -> Answer {
 
 /// Whether [`find`] has returned an earlier or incomplete answer.
 pub(super) fn is_unanswered(name: &str) -> bool {
-    lookups().get(name).is_some_and(|it| it.is_running)
+    lookups().get(name).is_some_and(|it| it.is_running && it.at.elapsed() >= TIMEOUT)
 }
 
 fn lookups() -> MutexGuard<'static, BTreeMap<String, Lookup>> {
