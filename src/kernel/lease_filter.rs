@@ -291,7 +291,8 @@ fn create_pinned() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
 }
 
 fn create_maps() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
-    let operation = "create a BPF map (this needs Linux 5.8 and CAP_BPF)";
+    let operation =
+        "create a BPF map (this needs Linux 5.8 and CAP_BPF; before Linux 5.11, also `ulimit -l unlimited`)";
     let addresses = Map::create(ADDRESSES).map_err(Error::new(operation))?;
     Ok((addresses, Map::create(LEASES).map_err(Error::new(operation))?))
 }
@@ -301,8 +302,9 @@ fn load_programs(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> Result<(Programs
     let forwarders = Map::create(FORWARDERS).map_err(Error::new("create a BPF map"))?;
     let maps = Maps { addresses: addresses.as_fd(), leases: leases.as_fd(), forwarders: forwarders.as_fd() };
     let load = |instructions: Vec<_>| {
-        Program::load(&instructions)
-            .map_err(Error::new("load a BPF program (this needs Linux 5.8, CAP_BPF and CAP_NET_ADMIN)"))
+        let operation = "load a BPF program (this needs Linux 5.8, CAP_BPF and CAP_NET_ADMIN; before Linux 5.11, also \
+                         `ulimit -l unlimited`)";
+        Program::load(&instructions).map_err(Error::new(operation))
     };
     let programs =
         [(Hook::Ingress, load(program::arriving(maps))?), (Hook::Egress, load(program::leaving(maps))?)];
