@@ -8,13 +8,16 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use failover::BootTime;
+use healthcheck::Expiry;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::config::Config;
 use crate::director::vip_programs;
 use crate::events::Events;
-use crate::state::{self, Found, Store};
+use crate::reconcile::path_checks::assign_slots;
+use crate::state::{self, Found, PathSlots, Store};
 use crate::status::history::History;
 use crate::status::metrics;
 use crate::status::sample::rich;
@@ -23,8 +26,9 @@ use crate::{alert, api, checks, cli};
 type Facts = BTreeSet<String>;
 type List = (&'static str, fn() -> Facts);
 
-/// What a later release had to break, and why.
-const BROKEN: [(&str, &str); 9] = [
+/// What a later release had to break, and why. A changed default has the option or the keys that give the former behaviour: restoring the
+/// default would break the users of the later release.
+const BROKEN: [(&str, &str); 13] = [
     ("get /v1/events [].kind = \"cib_refused\"", FORMER_KIND),
     ("get /v1/events [].kind = \"operator_said\"", FORMER_KIND),
     ("get /v1/events [].kind = \"vip_barred\"", FORMER_KIND),
@@ -34,10 +38,20 @@ const BROKEN: [(&str, &str); 9] = [
     ("lvsd_events_total kind=overridden", OVERRIDDEN),
     ("lvsd_check_duration_seconds gauge", CHECK_DURATION),
     ("lvsd_check_duration_seconds service realserver", CHECK_DURATION),
+    ("c600372: `lvsd realserver` applies to one director", LOCAL),
+    ("c600372: a dead realserver keeps its connections", NO_EXPIRY),
+    ("c600372: checks add no IPVS services, and leave `accept_local` alone", NO_PATH_CHECKS),
+    ("c600372: a director that is a realserver gets no address, sysctls or rules", NO_PREPARATION),
 ];
 const FORMER_KIND: &str = "a field has one value; `former_kind` has this one";
 const OVERRIDDEN: &str = "what it reported can no longer happen";
 const CHECK_DURATION: &str = "two releases use the name for different metrics, and the later one counts";
+const LOCAL: &str = "--local";
+/// In each `[[service]]`.
+const NO_EXPIRY: &str = "expire_after = 'never'\nexpire_quiesced_after = 'never'";
+/// In a monitor of each realserver.
+const NO_PATH_CHECKS: &str = "via = 'realserver'";
+const NO_PREPARATION: &str = "[host]\nprepare_realserver = false";
 
 const LISTS: [List; 4] = [
     ("commands.txt", || command_facts(&cli::command(), "lvsd")),
@@ -97,6 +111,23 @@ fn every_default_of_a_release_stays() {
             Config { text: Vec::new(), path: PathBuf::new(), program_warnings: Vec::new(), ..config }
         });
         assert_eq!(format!("{implicit:#?}"), format!("{explicit:#?}"), "{}", release.display());
+    }
+}
+
+#[test]
+fn each_former_default_can_be_chosen() {
+    for action in ["drain", "disable", "enable"] {
+        cli::command().try_get_matches_from(["lvsd", "realserver", action, "web", "rs1", LOCAL]).unwrap();
+    }
+    for check in ["type = 'tcp'", "type = 'ping'", "type = 'exec', command = ['/bin/true']"] {
+        let file = format!(
+            "[[service]]\nname = 'web'\naddress = '192.0.2.10'\nport = 80\nforward = 'dr'\nrealservers = ['192.0.2.21']\n\
+             monitor = {{ {check}, {NO_PATH_CHECKS} }}\n{NO_EXPIRY}\n{NO_PREPARATION}"
+        );
+        let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();
+        assert_eq!(config.services[0].policy.expiry, Expiry { removed: None, quiesced: None });
+        assert!(assign_slots(&config, &PathSlots::new(), BootTime::now()).is_empty());
+        assert_eq!(config.host.prepare_realserver, Some(false));
     }
 }
 

@@ -16,6 +16,8 @@ const HOST: Schema = Schema {
         "send_redirects",
         "masquerade",
         "conn_reuse_mode",
+        "expire_nodest_conn",
+        "prepare_realserver",
         "tcp_timeout",
         "tcp_fin_timeout",
         "udp_timeout",
@@ -33,6 +35,10 @@ pub struct Host {
     pub masquerade: Vec<Traffic>,
     /// `net.ipv4.vs.conn_reuse_mode`.
     pub conn_reuse_mode: Option<u32>,
+    /// `net.ipv4.vs.expire_nodest_conn`.
+    pub expire_nodest_conn: Option<bool>,
+    /// Whether lvsd sets up a director that is also a realserver by direct routing.
+    pub prepare_realserver: Option<bool>,
     /// Those that are 0 stay as they are.
     pub timeouts: Timeouts,
 }
@@ -45,6 +51,8 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
     let send_redirects = section.optional("send_redirects", value::boolean);
     let masquerade = masquerade(&section);
     let conn_reuse_mode = section.optional("conn_reuse_mode", value::integer(0..=3));
+    let expire_nodest_conn = section.optional("expire_nodest_conn", value::boolean);
+    let prepare_realserver = section.optional("prepare_realserver", value::boolean);
     let [tcp, tcp_fin, udp] = ["tcp_timeout", "tcp_fin_timeout", "udp_timeout"]
         .map(|key| section.optional(key, timeout).map(Option::unwrap_or_default));
     Ok(Host {
@@ -52,6 +60,8 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
         send_redirects: send_redirects?,
         masquerade: masquerade?,
         conn_reuse_mode: conn_reuse_mode?,
+        expire_nodest_conn: expire_nodest_conn?,
+        prepare_realserver: prepare_realserver?,
         timeouts: Timeouts { tcp: tcp?, tcp_fin: tcp_fin?, udp: udp? },
     })
 }

@@ -291,12 +291,24 @@ fn alert(alert: &Alert) -> Keys {
 }
 
 /// The defaults of these keys depend on the services and on the kernel.
-fn host(Host { ip_forward, send_redirects, masquerade, conn_reuse_mode, timeouts: times }: &Host) -> Keys {
+fn host(
+    Host {
+        ip_forward,
+        send_redirects,
+        masquerade,
+        conn_reuse_mode,
+        expire_nodest_conn,
+        prepare_realserver,
+        timeouts: times,
+    }: &Host,
+) -> Keys {
     let mut keys = Keys::default()
         .with_some("ip_forward", *ip_forward)
         .with_some("send_redirects", *send_redirects)
         .with_some("masquerade", list(masquerade.iter().map(traffic)))
-        .with_some("conn_reuse_mode", *conn_reuse_mode);
+        .with_some("conn_reuse_mode", *conn_reuse_mode)
+        .with_some("expire_nodest_conn", *expire_nodest_conn)
+        .with_some("prepare_realserver", *prepare_realserver);
     timeouts(&mut keys, *times);
     keys
 }

@@ -417,6 +417,22 @@ async fn the_end_of_a_drain_is_not_reported_as_drift() {
 }
 
 #[tokio::test]
+async fn only_the_file_keeps_expire_nodest_conn_and_a_start_reports_no_drift() {
+    for (host, expected) in [("", false), ("[host]\nexpire_nodest_conn = true", true)] {
+        let machine = Machine::new();
+        // The second start finds the state of the first.
+        for _ in 0..2 {
+            machine.kernel.world().actual.sysctls.insert(Sysctl::ExpireNodestConn, true.into());
+            let mut director = machine.start_with(&(file(&[(1, &[1])]) + host)).await.unwrap();
+            director.reconciler.on_change(&director.config, director.health.decisions());
+            director.finish_jobs().await;
+            assert_eq!(machine.kernel.world().actual.sysctls[&Sysctl::ExpireNodestConn], expected.into());
+        }
+        assert!(!machine.kinds().contains(&Kind::DriftRepaired), "{host}");
+    }
+}
+
+#[tokio::test]
 async fn sysctls_are_restored_after_the_last_drain() {
     let machine = Machine::new();
     let mut director = machine.start(&[(1, &[1])]).await.unwrap();

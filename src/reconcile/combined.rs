@@ -57,6 +57,10 @@ impl Combined {
                 }
             }
         }
+        if config.host.prepare_realserver == Some(false) {
+            // The other directors must still know that their checks through the VIP cannot reach this server.
+            return Self { servers: combined.servers, ..Self::default() };
+        }
         // The packets of clients arrive there, although the route to them leads elsewhere.
         let own = kernel
             .addresses

@@ -327,7 +327,7 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
     let forwarding = || config.services.iter().filter(|service| !service.ids.is_empty());
     if forwarding().next().is_some() {
         // With 1, each deletion would end the connections of realservers that may return, and of those that `mh` needs in another order.
-        sysctls.insert(Sysctl::ExpireNodestConn, false.into());
+        sysctls.insert(Sysctl::ExpireNodestConn, config.host.expire_nodest_conn.unwrap_or(false).into());
     }
     let mut realservers = forwarding().flat_map(|service| &service.realservers);
     let is_direct =

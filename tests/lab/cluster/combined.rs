@@ -361,6 +361,12 @@ fn a_machine_that_leaves_the_service_drains_and_keeps_nothing() {
         &without_second.replace("forward", "drain_timeout = '0s'\nforward").replace(", via = 'vip'", ""),
     );
     until("the second machine is only a director", || remains(&combined, 1).is_empty());
+    let with_second = file(CLUSTER, &[0, 1, 2]).replace(", via = 'vip'", "");
+    assert!(combined.cluster.directors[1].reload(&with_second).status.success());
+    assert!(combined.cluster.nodes[1].has_address("lo", VIP));
+    let by_hand = with_second + "[host]\nprepare_realserver = false\n";
+    assert!(combined.cluster.directors[1].reload(&by_hand).status.success());
+    until("the preparation is left to the operator", || remains(&combined, 1).is_empty());
     assert!(!combined.cluster.has_event(1, "drift_repaired", ""));
     combined.cluster.run(2, ["release"]);
     assert_eq!(remains(&combined, 2), "");
