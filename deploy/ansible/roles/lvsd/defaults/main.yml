@@ -11,6 +11,9 @@ lvsd_config: lvsd.toml
 # The keys of a cluster on the controller. `ansible-vault encrypt` protects them there.
 lvsd_authkeys: ""
 
+# Files with secrets on the controller, which the configuration names. Directors get them in /etc/lvsd.
+lvsd_secrets: []
+
 # Whether this host has `role = "witness"` in the configuration.
 lvsd_witness: false
 

@@ -10,7 +10,7 @@ galaxy_info:
     - name: Ubuntu
       versions: [all]
     - name: EL
-      versions: [all]
+      versions: ["9"]
     - name: opensuse
       versions: [all]
 dependencies: []

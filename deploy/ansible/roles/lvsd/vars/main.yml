@@ -1,4 +1,4 @@
-lvsd_unit: "{{ 'lvsd-witness' if lvsd_witness else 'lvsd' }}"
+lvsd_unit: "{{ 'lvsd-witness' if lvsd_witness | bool else 'lvsd' }}"
 lvsd_package_copy: /var/cache/lvsd{{ (lvsd_package | splitext)[1] }}
 
 # The status before all changes. Empty if lvsd did not run.
@@ -16,7 +16,7 @@ lvsd_node_state: "{{ (lvsd_before.cluster | default({}, true)).nodes | default([
   selectattr('name', 'eq', lvsd_before.node | default('')) | map(attribute='state') | first | default('') }}"
 
 # Whether VIPs have to leave a director before it restarts. If an operator has put it into standby, it stays so.
-lvsd_needs_standby: "{{ (lvsd_needs_upgrade or lvsd_restart) and not lvsd_witness and lvsd_node_state not in ['', 'standby'] }}"
+lvsd_needs_standby: "{{ (lvsd_needs_upgrade or lvsd_restart | bool) and not lvsd_witness | bool and lvsd_node_state not in ['', 'standby'] }}"
 
 # What keeps the next director waiting: problems that did not exist before, and whether this director can take over VIPs. The directors that
 # still have the former configuration are reported as problems, too.
