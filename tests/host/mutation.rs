@@ -7,3 +7,4 @@ mod config;
 mod conntrack;
 mod damage;
 mod import;
+mod texts;

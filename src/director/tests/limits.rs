@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::discovery::{Error, Found};
+use crate::status::Health;
 
 fn addresses(count: u16) -> Vec<String> {
     (0..count).map(|it| format!("10.0.{}.{}", it / 250, it % 250 + 1)).collect()
@@ -51,4 +52,21 @@ async fn a_result_with_a_warning_is_used_and_reported_once() {
         assert_eq!(problems(&mut director).await, warning.as_slice());
     }
     assert_eq!(machine.kinds().iter().filter(|kind| **kind == Kind::LookupFailed).count(), 1);
+}
+
+#[tokio::test]
+async fn paths_without_a_mark_are_a_finding_and_no_problem() {
+    let text = |count| {
+        let keys = "name = 's'\nvip = 'vip'\nport = 80\nforward = 'dr'\nmonitor = 'tcp'";
+        format!("{}[[service]]\n{keys}\nrealservers = {:?}", file(&[]), addresses(count))
+    };
+    let machine = Machine::new();
+    let mut director = machine.start_with(&text(568)).await.unwrap();
+    for (count, findings) in [(568, 1), (567, 0)] {
+        machine.reload_with(&mut director, &text(count), true).await.unwrap();
+        let status = new_status(&mut director).await;
+        assert_eq!(status.findings.iter().filter(|it| it.code == "paths_limited").count(), findings);
+        assert_eq!(status.health, Health::Ok, "{:?}", status.problems);
+    }
+    assert_eq!(machine.events.since(0).iter().filter(|it| it.what.contains("limit of 567")).count(), 1);
 }
