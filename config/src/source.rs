@@ -68,6 +68,8 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
     }
     let (file, mut errors) = DeTable::parse_recoverable(text);
     errors.sort_by_key(start);
+    // Each list that is still open at the end of the file has the same error.
+    errors.dedup_by(|a, b| (a.span(), a.message()) == (b.span(), b.message()));
     let mut readable = Ok(());
     let mut line_end = 0;
     for error in &errors {

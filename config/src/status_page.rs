@@ -12,6 +12,7 @@ use crate::credentials::credentials;
 use crate::files::Directory;
 use crate::report::{Reported, quoted};
 use crate::section::{Schema, Section};
+use crate::text::shell_word;
 use crate::value::{self, Fault};
 
 const STATUS: Schema = Schema {
@@ -41,8 +42,9 @@ impl StatusPage {
             if let Err(error) = files.read() {
                 warnings.push(format!("the page cannot be served: {error:#}"));
             } else if is_readable {
-                let key = files.key.display();
-                warnings.push(format!("everyone can read the private key; run `chmod o= {key}`"));
+                let key = files.key.to_string_lossy();
+                warnings
+                    .push(format!("everyone can read the private key; run `chmod o= {}`", shell_word(&key)));
             }
         } else if self.credentials.is_some() && !self.listen.ip().is_loopback() {
             warnings.push("the network can read the password; add a `certificate`".to_owned());

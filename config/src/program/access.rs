@@ -11,6 +11,8 @@ use nix::errno::Errno;
 use nix::libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, S_ISVTX};
 use nix::unistd::geteuid;
 
+use crate::text::shell_word;
+
 /// How many directories and symbolic links may lead to a program.
 const MAX_COMPONENTS: usize = 1000;
 
@@ -97,7 +99,7 @@ impl Component {
     fn obstacle(&self, command: &str) -> Obstacle<'_> {
         let is_file = self.mode & S_IFMT == S_IFREG;
         let at = self.path.to_string_lossy();
-        let remedy = if is_file { format!("{command} {at:?}") } else { COPY.to_owned() };
+        let remedy = if is_file { format!("{command} {}", shell_word(&at)) } else { COPY.to_owned() };
         Obstacle { at, remedy }
     }
 

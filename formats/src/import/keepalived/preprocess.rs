@@ -148,18 +148,16 @@ impl Preprocessor<'_> {
         if line.starts_with("~SEQ") || line.starts_with("~LST") {
             return self.sequence(at, line, depth);
         }
-        match self.replace_first(line) {
-            Some(lines) => lines.iter().try_for_each(|line| self.line(at, line, depth + 1)),
-            None => match line.split_once(char::is_whitespace) {
-                Some((directive, pattern)) if INCLUDES.contains(&directive) => {
-                    self.include(at, pattern.trim())
-                }
-                _ => {
-                    self.result.lines.push((at.clone(), line.to_owned()));
-                    Ok(())
-                }
-            },
+        if let Some(lines) = self.replace_first(line) {
+            return lines.iter().try_for_each(|line| self.line(at, line, depth + 1));
         }
+        if let Some(pattern) =
+            INCLUDES.iter().find_map(|name| line.strip_prefix(name)?.strip_prefix(char::is_whitespace))
+        {
+            return self.include(at, pattern.trim());
+        }
+        self.result.lines.push((at.clone(), line.to_owned()));
+        Ok(())
     }
 
     /// Replaces the first parameter of a line that is defined: `$NAME` before white space, or `${NAME}`.
