@@ -29,6 +29,7 @@ mod random;
 mod rise_fall;
 #[cfg(feature = "io")]
 mod runner;
+mod secret;
 mod serving_set;
 mod slow_start;
 #[cfg(feature = "io")]
@@ -47,6 +48,7 @@ pub use probe::Prober;
 pub use rise_fall::{Health, RiseFall, Streak};
 #[cfg(feature = "io")]
 pub use runner::{CheckerHandle, Counters, HeldConnection, Histogram, Overview};
+pub use secret::Secret;
 pub use serving_set::{
     Decision, Member, MemberState, MinServing, OnFailure, Override, Policy, Reason, ServingSet, Status,
     Substitute, TableEntry,

@@ -1,0 +1,39 @@
+//! Values that must not be printed by accident.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+/// A password, a token, or a value that contains one. It has neither `Display` nor `Serialize`, and `Debug` hides the value.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Secret<T = String> {
+    value: T,
+    file: Option<PathBuf>,
+}
+
+impl<T> Secret<T> {
+    /// A secret without a file of its own.
+    pub const fn new(value: T) -> Self {
+        Self { value, file: None }
+    }
+
+    /// A secret that was read from `file`.
+    pub const fn from_file(value: T, file: PathBuf) -> Self {
+        Self { value, file: Some(file) }
+    }
+
+    /// The value, for the code that sends it.
+    pub const fn expose(&self) -> &T {
+        &self.value
+    }
+
+    /// The file that holds only this secret.
+    pub fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
+    }
+}
+
+impl<T> fmt::Debug for Secret<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secret").finish_non_exhaustive()
+    }
+}
