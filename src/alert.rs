@@ -1,20 +1,27 @@
 //! Notifies people of outages and events, by mail, by webhooks, and by programs that are called like alerts of mon.
 
 mod attempt;
+mod callee;
+mod configured;
 mod cut_off;
 mod downtime_log;
 mod event_filter;
+mod incident;
 mod mail;
 mod message;
 mod mon;
+mod open_incidents;
 mod outage;
 mod policy;
 mod queue;
+mod reason;
 mod recipient;
+mod relay;
 mod send;
 mod shared;
 #[cfg(test)]
 pub(crate) mod tests;
+mod trial;
 mod webhook;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -26,7 +33,9 @@ use crate::events::{Events, Kind};
 use crate::sync::Calls;
 use downtime_log::DowntimeLog;
 use event_filter::EventFilter;
+use incident::{Incident, is_follow_up, is_selected};
 use message::Message;
+use open_incidents::OpenIncidents;
 use outage::{Downtime, OutageTracker};
 use policy::{AlertState, Suppressed};
 use queue::Delivery;
@@ -47,6 +56,7 @@ pub struct Alerts {
     configured: Vec<(Arc<Alert>, HashMap<Name, AlertState>)>,
     outages: HashMap<Name, OutageTracker>,
     event_filter: EventFilter,
+    incidents: OpenIncidents,
     shared: SharedMessages,
     /// Whether there was a sample since the alerts were enabled.
     is_started: bool,
@@ -67,6 +77,7 @@ impl Alerts {
             configured: Vec::new(),
             outages: HashMap::new(),
             event_filter: EventFilter::default(),
+            incidents: OpenIncidents::default(),
             shared: SharedMessages::default(),
             is_started: false,
             downtime_log: None,
@@ -112,7 +123,7 @@ impl Alerts {
             }
         }
         if let Some(sender) = &self.sender {
-            sender.configure(self.configured.iter().map(|(alert, _)| alert));
+            sender.configure(config);
         }
     }
 
@@ -123,6 +134,19 @@ impl Alerts {
             None => (Arc::new(alert.clone()), HashMap::new()),
         };
         self.configured = alerts.iter().map(with_state).collect();
+        self.incidents.retain(self.configured.iter().map(|(alert, _)| alert));
+    }
+
+    /// Sends a test message to each recipient. Returns a line about each: as an error, unless all have accepted the message.
+    pub fn test(&self) -> impl Future<Output = Result<String, String>> + use<> {
+        let task = match &self.sender {
+            _ if self.configured.is_empty() => {
+                Err("the active file has no [[alert]]; add one, and run `lvsd reload`")
+            }
+            None => Err("the thread for alerts has not started; run `lvsd reload`"),
+            Some(sender) => Ok(sender.test(&self.node)),
+        };
+        async move { task?.await.map_err(|_| "a reload has removed the alerts during the test")? }
     }
 
     /// When the next samples are due.
@@ -156,6 +180,7 @@ impl Alerts {
     ) -> Vec<Delivery> {
         let mut due = self.outage_deliveries(now, samples);
         due.extend(self.event_deliveries(now));
+        self.incidents.update(&mut due, samples, now);
         let Some(directors) = directors else { return due };
         let (common, mut own): (_, Vec<_>) = due.into_iter().partition(|it| is_common(it.message.occasion));
         own.extend(self.shared.select(common, directors, now.instant));
@@ -185,11 +210,11 @@ impl Alerts {
                 let due = state.update(alert, outages, sample.suppressed_by.as_deref(), now);
                 // An outage is more important than the start.
                 let mut occasions = due.into_iter().chain(startup.then_some(Occasion::Startup));
-                let occasion = occasions.find(|occasion| alert.on.contains(occasion))?;
+                let occasion = occasions.find(|occasion| is_selected(alert, *occasion))?;
                 Some(Message::outage(occasion, sample, outages, now))
             };
             let messages = samples.iter().filter(|sample| is_wanted(&sample.service)).filter_map(message);
-            let messages = message::limit(messages.collect());
+            let messages = message::limit(alert, messages.collect());
             deliveries.extend(Delivery::all(alert, messages));
         }
         deliveries
@@ -198,12 +223,20 @@ impl Alerts {
     /// Returns the messages about new events.
     fn event_deliveries(&mut self, now: &Moment) -> Vec<Delivery> {
         let events = self.event_filter.select(&self.events, now.instant);
-        let alerts = self.configured.iter().map(|(alert, _)| alert);
-        let alerts = alerts.filter(|alert| alert.period.contains(now.wall.datetime()));
-        let deliveries = alerts.flat_map(|alert| {
-            let events = events.iter().filter(|event| alert.on.contains(&Occasion::Event(event.kind)));
-            let (common, own) = events.map(Message::event).partition(|it| is_common(it.occasion));
-            [common, own].into_iter().flat_map(|messages| Delivery::all(alert, message::limit(messages)))
+        let deliveries = self.configured.iter().flat_map(|(alert, _)| {
+            let is_in_period = alert.period.contains(now.wall.datetime());
+            let events = events.iter().filter(|(_, event)| is_selected(alert, Occasion::Event(event.kind)));
+            let messages = events.filter_map(|(is_news, event)| {
+                let message = Message::event(event);
+                // The state of an incident is right only if its receiver gets each start and each end.
+                let is_needed =
+                    *is_news || alert.action.has_incidents() && Incident::of(&message).end().is_some();
+                (is_needed && (is_in_period || is_follow_up(alert, &message))).then_some(message)
+            });
+            let (common, own) = messages.partition(|it| is_common(it.occasion));
+            [common, own]
+                .into_iter()
+                .flat_map(|messages| Delivery::all(alert, message::limit(alert, messages)))
         });
         deliveries.collect()
     }

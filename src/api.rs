@@ -232,6 +232,9 @@ fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiR
             "Ends the effect of `/v1/vip/unmanage`",
             |ManageQuery { vip, force }, reply| Request::ManageVip { vip, force, reply },
         )
+        .command("/v1/alert/test", "Sends a test message to each recipient of alerts", |Empty {}, reply| {
+            Request::TestAlerts { reply }
+        })
         .merge(cib::router())
         .merge(doctor::router())
         .merge(log::router())

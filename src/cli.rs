@@ -121,6 +121,11 @@ enum Command {
         #[command(subcommand)]
         command: operator::VipCommand,
     },
+    /// Test the recipients of alerts.
+    Alert {
+        #[command(subcommand)]
+        command: operator::AlertCommand,
+    },
     /// Configure the daemon that advertises routed VIPs.
     Route {
         #[command(subcommand)]
@@ -206,6 +211,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Realserver { command } => realserver::run(&socket, command),
         Command::Node { command } => operator::node(&socket, command),
         Command::Vip { command } => operator::vip(&socket, command),
+        Command::Alert { command } => operator::alert(&socket, command),
         Command::Route { command } => route::route(command, node.as_deref()),
         Command::Cib { command } => cib::cib(&socket, command),
         Command::Explain(options) => explain::explain(&socket, options),

@@ -46,7 +46,7 @@ use crate::events::Events;
 use crate::kernel::{Destinations, error_text};
 use crate::nat::conntrack::transfer::{self, ServiceFlow};
 
-pub use calls::{Call, Calls};
+pub use calls::{Call, Calls, Pseudonyms};
 pub use daemons::remove;
 pub use report::{Direction, Moved, PeerReport, Report, State};
 pub use summaries::Summaries;
@@ -372,7 +372,7 @@ impl Worker {
                     let Err(error) = summaries.send(writer).await;
                     tracing::debug!(%error, %peer, "a director receives no more summaries");
                 } else if first == Message::Call {
-                    if let Err(error) = calls.answer(reader, writer).await {
+                    if let Err(error) = calls.answer(peer, reader, writer).await {
                         tracing::debug!(%error, %peer, "a director gets no answer to its call");
                     }
                 } else {

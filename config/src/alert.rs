@@ -1,15 +1,17 @@
 //! `[[alert]]`: who is notified of failures. `[downtime]`: where outages are logged.
 
+mod mail;
+#[cfg(test)]
+mod tests;
+mod url;
+mod webhook;
+
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use lettre::message::Mailbox;
-use lettre::{AsyncSmtpTransport, Tokio1Executor};
-use reqwest::Url;
 use strum::VariantArray;
-use toml::Spanned;
 use toml::de::DeValue;
 
 use crate::event_kind::Kind;
@@ -22,6 +24,9 @@ use crate::section::{Schema, Section, collect_all, read};
 use crate::service::VirtualService;
 use crate::value::{self, Fault, wrong_type};
 
+pub use mail::Mail;
+pub use webhook::{Webhook, WebhookFormat};
+
 const ALERT: Schema = Schema {
     title: "[[alert]]",
     help: "write [[alert]], with its keys on the lines below",
@@ -32,9 +37,13 @@ const ALERT: Schema = Schema {
         "append_every",
         "user",
         "webhook",
+        "format",
+        "routing_key",
+        "headers",
         "mail",
         "from",
         "smtp",
+        "password_file",
         "services",
         "after",
         "every",
@@ -60,8 +69,17 @@ const DOWNTIME: Schema = Schema {
 };
 
 /// The keys that belong to one way of notifying, and that way.
-const DETAILS: [(&str, &str); 5] =
-    [("args", "run"), ("append_every", "run"), ("user", "run"), ("from", "mail"), ("smtp", "mail")];
+const DETAILS: [(&str, &str); 9] = [
+    ("args", "run"),
+    ("append_every", "run"),
+    ("user", "run"),
+    ("from", "mail"),
+    ("smtp", "mail"),
+    ("password_file", "mail"),
+    ("format", "webhook"),
+    ("routing_key", "webhook"),
+    ("headers", "webhook"),
+];
 
 /// The events that an alert reports by default, unless it is only for some services.
 const DEFAULT_EVENTS: [Kind; 18] = [
@@ -124,6 +142,8 @@ pub enum Occasion {
     /// lvsd starts to check the service.
     Startup,
     Event(Kind),
+    /// `lvsd alert test`, which ignores `on`.
+    Test,
 }
 
 impl Occasion {
@@ -133,13 +153,17 @@ impl Occasion {
             Self::Down => "down",
             Self::Up => "up",
             Self::Startup => "startup",
+            Self::Test => "test",
             Self::Event(kind) => kind.into_str(),
         }
     }
 
-    /// All except [`Kind::AlertFailed`], since an alert that fails would report itself.
+    /// The values of `on`. Events about alerts are left out, since an alert would report itself.
     fn all() -> impl Iterator<Item = Self> {
-        let events = Kind::VARIANTS.iter().filter(|kind| **kind != Kind::AlertFailed).copied();
+        let events = Kind::VARIANTS
+            .iter()
+            .filter(|kind| !matches!(kind, Kind::AlertFailed | Kind::AlertRelayed))
+            .copied();
         [Self::Down, Self::Up, Self::Startup].into_iter().chain(events.map(Self::Event))
     }
 }
@@ -150,18 +174,23 @@ pub enum Action {
     /// Runs a program with the arguments and the environment of mon's alerts. Its own arguments come last.
     Program(Program),
     /// Posts JSON.
-    Webhook(Url),
+    Webhook(Webhook),
     Mail(Mail),
 }
 
-/// How mail is sent.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Mail {
-    pub to: Vec<Mailbox>,
-    /// With `None`, lvsd chooses one that the server is likely to accept.
-    pub from: Option<Mailbox>,
-    /// As in [`AsyncSmtpTransport::from_url`].
-    pub server: String,
+impl Action {
+    /// Whether the recipient opens an incident for a problem, and resolves the incident at the end.
+    #[must_use]
+    pub const fn has_incidents(&self) -> bool {
+        self.needs_repetition()
+            || matches!(self, Self::Webhook(Webhook { format: WebhookFormat::PagerDuty { .. }, .. }))
+    }
+
+    /// Whether the recipient resolves an incident that is not repeated.
+    #[must_use]
+    pub const fn needs_repetition(&self) -> bool {
+        matches!(self, Self::Webhook(Webhook { format: WebhookFormat::Alertmanager, .. }))
+    }
 }
 
 /// When a failure is reported.
@@ -290,54 +319,10 @@ fn action(section: &Section<'_>, directory: Directory<'_>) -> Result<Action, Rep
     let allowed = collect_all::<(), ()>(allowed);
     let action = match action {
         "run" => program(section, directory).map(Action::Program),
-        "webhook" => section.required("webhook", "", webhook).map(Action::Webhook),
-        _ => mail(section).map(Action::Mail),
+        "webhook" => webhook::webhook(section, directory).map(Action::Webhook),
+        _ => mail::mail(section, directory).map(Action::Mail),
     };
     allowed.and(action)
-}
-
-fn mail(section: &Section<'_>) -> Result<Mail, Reported> {
-    const TO: &str = "write mail = \"oncall@example.com\", or a list of addresses";
-    const LOCAL_SERVER: &str = "smtp://127.0.0.1";
-    let to = match section.get("mail").map(Spanned::get_ref) {
-        Some(DeValue::Array(_)) => section.each("mail", TO, mailbox(TO)).map(Option::unwrap_or_default),
-        _ => section.required("mail", "", mailbox(TO)).map(|address| vec![address]),
-    };
-    let from = section.optional("from", mailbox("write from = \"lvsd@example.com\""));
-    let server = section.optional("smtp", smtp_server);
-    let to = to?;
-    if to.is_empty() {
-        return Err(section.problems.add(section.key_or_table_span("mail"), "this alert tells nobody", TO));
-    }
-    Ok(Mail { to, from: from?, server: server?.unwrap_or_else(|| LOCAL_SERVER.to_owned()) })
-}
-
-fn mailbox(help: &'static str) -> impl Fn(&DeValue<'_>) -> Result<Mailbox, Fault> {
-    move |value| {
-        let text = value::text(value, help)?;
-        text.parse().map_err(|_| Fault::new(format!("{} is not a mail address", quoted(text)), help))
-    }
-}
-
-fn smtp_server(value: &DeValue<'_>) -> Result<String, Fault> {
-    const HELP: &str = "write smtp = \"smtps://USER:PASSWORD@mail.example.com\" for TLS, \
-                        \"smtp://mail.example.com?tls=required\" for STARTTLS, or \"smtp://192.0.2.25\" for neither";
-    let text = value::text(value, HELP)?;
-    match AsyncSmtpTransport::<Tokio1Executor>::from_url(text) {
-        Ok(_) => Ok(text.to_owned()),
-        // The error of the library names neither the value nor the remedy.
-        Err(_) => Err(Fault::new("this is not the URL of a mail server", HELP)),
-    }
-}
-
-fn webhook(value: &DeValue<'_>) -> Result<Url, Fault> {
-    const HELP: &str = "write a URL, for example \"https://alerts.example.com/lvsd\"";
-    let text = value::text(value, HELP)?;
-    match Url::parse(text) {
-        Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(url),
-        Ok(url) => Err(Fault::new(format!("{} is neither http nor https", quoted(url.scheme())), HELP)),
-        Err(cause) => Err(Fault::new(format!("{} is not a URL: {cause}", quoted(text)), HELP)),
-    }
 }
 
 fn service_names(

@@ -59,6 +59,8 @@ pub enum Kind {
     /// An override of a realserver began or ended at this director, wherever the command ran.
     OverrideChanged,
     AlertFailed,
+    /// This director made an attempt to deliver an alert of another one.
+    AlertRelayed,
     /// The configuration is valid but risky.
     Warned,
     NodeUp,

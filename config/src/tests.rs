@@ -307,7 +307,11 @@ fn a_minimal_alert_has_the_defaults() {
     assert!(![Occasion::Startup, Occasion::Event(Kind::Applied)].into_iter().any(reports));
     let expected = Alert {
         on: alert.on.clone(),
-        action: Action::Webhook("https://alerts.example.com/".parse().unwrap()),
+        action: Action::Webhook(super::Webhook {
+            url: super::Secret::new("https://alerts.example.com/".parse().unwrap()),
+            format: super::WebhookFormat::Lvsd,
+            headers: Vec::new(),
+        }),
         services: None,
         after: After::Failures(1),
         every: None,

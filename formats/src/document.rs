@@ -70,6 +70,16 @@ impl From<&Path> for Value {
     }
 }
 
+/// As the user has written it: a secret with a file of its own stays there.
+impl<T: AsRef<str>> From<&config::Secret<T>> for Value {
+    fn from(secret: &config::Secret<T>) -> Self {
+        match secret.file() {
+            Some(file) => Keys::default().with("file", file).into(),
+            None => secret.expose().as_ref().into(),
+        }
+    }
+}
+
 impl From<Keys> for Value {
     fn from(keys: Keys) -> Self {
         Self::Table(keys)

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use config::{
     Action, After, Alert, Cluster, Compare, Config, Dependency, Fallback, Host, Name, Program, Realserver,
-    Role, RoutedVip, Snat, StatusPage, TieBreak, Traffic, Vip, VipProgram, VirtualService, port_text,
+    Role, RoutedVip, Snat, StatusPage, TieBreak, Traffic, Vip, VipProgram, VirtualService, Webhook,
+    WebhookFormat, port_text,
 };
 use healthcheck::{MinServing, OnFailure};
 use ipvs::{Family, Forward, ServiceId};
@@ -245,6 +246,15 @@ fn fallback(Fallback { endpoint, destination }: Fallback) -> Keys {
     keys
 }
 
+fn webhook(Webhook { url, format, headers }: &Webhook) -> Keys {
+    let mut keys = Keys::default().with("webhook", url).with("format", format.name());
+    if let WebhookFormat::PagerDuty { routing_key } = format {
+        keys.set("routing_key", routing_key);
+    }
+    let headers: Keys = headers.iter().map(|(name, value)| (name, value)).collect();
+    keys.with_some("headers", (!headers.is_empty()).then_some(headers))
+}
+
 fn alert(alert: &Alert) -> Keys {
     let Alert {
         on,
@@ -262,11 +272,12 @@ fn alert(alert: &Alert) -> Keys {
     let mut keys = Keys::default().with("on", on.iter().map(|occasion| occasion.name()).collect::<Value>());
     keys.extend(&match action {
         Action::Program(run) => program(run).with("append_every", *append_every),
-        Action::Webhook(url) => Keys::default().with("webhook", url.as_str()),
-        Action::Mail(config::Mail { to, from, server }) => Keys::default()
+        Action::Webhook(it) => webhook(it),
+        Action::Mail(config::Mail { to, from, server, password }) => Keys::default()
             .with("mail", Value::texts(to))
             .with_some("from", from.as_ref().map(ToString::to_string))
-            .with("smtp", server.as_str()),
+            .with("smtp", server)
+            .with_some("password_file", password.as_ref().and_then(config::Secret::file)),
     });
     let after = match *after {
         After::Failures(count) => Value::from(count),

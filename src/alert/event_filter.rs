@@ -48,13 +48,12 @@ impl EventFilter {
         self.last_id = events.latest(1).first().map_or(0, |event| event.id);
     }
 
-    /// Returns the new events without repetitions, and without the ends of problems whose starts are not known.
-    pub(super) fn select(&mut self, events: &Events, now: Instant) -> Vec<Event> {
+    /// Returns the new events, and whether each is selected. Repetitions are not, nor the ends of problems whose starts are not known.
+    pub(super) fn select(&mut self, events: &Events, now: Instant) -> Vec<(bool, Event)> {
         self.selected.retain(|_, at| now.saturating_duration_since(*at) < REPETITION_INTERVAL);
-        let mut new = events.since(self.last_id);
+        let new = events.since(self.last_id);
         self.last_id = new.last().map_or(self.last_id, |event| event.id);
-        new.retain(|event| self.is_selected(event, now));
-        new
+        new.into_iter().map(|event| (self.is_selected(&event, now), event)).collect()
     }
 
     fn is_selected(&mut self, Event { kind, object, what, .. }: &Event, now: Instant) -> bool {

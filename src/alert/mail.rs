@@ -5,6 +5,7 @@ use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 
 use anyhow::Context as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use healthcheck::tls::Verifier;
 use jiff::tz::TimeZone;
 use lettre::address::{Address, Envelope};
@@ -13,7 +14,6 @@ use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, CertificateStore, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::transport::smtp::{self, SMTP_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT};
-use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use rustc_hash::FxBuildHasher;
 use rustls::RootCertStore;
@@ -22,11 +22,9 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::attempt::{CONNECT_TIMEOUT, Retry, Undelivered};
 use super::message::Message;
-use crate::config::{Mail, Occasion};
+use super::reason::{decoded, publishable};
+use crate::config::Mail;
 use crate::host_name;
-
-/// The maximum length of a subject, in characters.
-const MAX_SUBJECT: usize = 200;
 
 /// Sends the mail to the address at this position of its list.
 pub(super) async fn send(
@@ -39,8 +37,22 @@ pub(super) async fn send(
     transfer(mail, mailbox, node, message, trusted).await.map_err(|error| {
         // Greylisting answers with 4xx: RFC 6647.
         let is_permanent = error.downcast_ref().is_some_and(smtp::Error::is_permanent);
-        Undelivered::new(&error, if is_permanent { Retry::Never } else { Retry::Later })
+        let failure = Undelivered::new(&error, if is_permanent { Retry::Never } else { Retry::Later });
+        Undelivered { why: publishable(&failure.why, &secrets(mail)), ..failure }
     })
+}
+
+/// The user and the password.
+fn login(mail: &Mail) -> Option<(String, String)> {
+    let url = mail.server.expose();
+    let password = mail.password.as_ref().map(|password| password.expose().clone());
+    Some((decoded(url.username()), password.or_else(|| url.password().map(decoded))?))
+}
+
+/// The password, also as the mechanisms PLAIN and LOGIN send it.
+fn secrets(mail: &Mail) -> Vec<String> {
+    let Some((user, password)) = login(mail) else { return Vec::new() };
+    vec![BASE64_STANDARD.encode(format!("\0{user}\0{password}")), BASE64_STANDARD.encode(&password), password]
 }
 
 async fn transfer(
@@ -50,15 +62,15 @@ async fn transfer(
     message: &Message,
     trusted: RootCertStore,
 ) -> anyhow::Result<()> {
-    let url = Url::parse(&mail.server)?;
+    let url = mail.server.expose();
     let to = &mail.to.get(mailbox).context("there is no such recipient")?.email;
     let host = host_name::qualified().await;
     let from = match &mail.from {
         Some(from) => from.clone(),
-        None => default_sender(node, host.as_deref(), &url, to)?.into(),
+        None => default_sender(node, host.as_deref(), url, to)?.into(),
     };
     let envelope = Envelope::new(Some(from.email.clone()), vec![to.clone()])?;
-    let subject = subject(message);
+    let subject = message.subject();
     // The same for all attempts, so that recipients can recognise a repetition.
     let id = format!("<{}.{:x}@{node}>", message.at.as_nanosecond(), FxBuildHasher.hash_one(&subject));
     let mut letter = lettre::Message::builder()
@@ -70,7 +82,7 @@ async fn transfer(
         letter = letter.to(recipient.clone());
     }
     let letter = letter.body(body(node, message)).context("write the message")?;
-    let mut server = connect(&url, host, trusted).await?;
+    let mut server = connect(mail, host, trusted).await?;
     server.send(&envelope, &letter.formatted()).await?;
     server.abort().await;
     Ok(())
@@ -78,10 +90,11 @@ async fn transfer(
 
 /// Connects to the mail server that a URL of [`lettre::AsyncSmtpTransport::from_url`] describes. That function has its own rules for certificates.
 async fn connect(
-    url: &Url,
+    mail: &Mail,
     own_name: Option<String>,
     trusted: RootCertStore,
 ) -> anyhow::Result<AsyncSmtpConnection> {
+    let url = mail.server.expose();
     let host = host(url);
     let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
     let is_encrypted = url.scheme() == "smtps";
@@ -115,9 +128,8 @@ async fn connect(
         let name = ServerName::try_from(host)?;
         Verifier::new(trusted).verify_server_cert(certificate, chain, &name, &[], UnixTime::now())?;
     }
-    if let Some(password) = url.password() {
-        let [user, password] = [url.username(), password].map(|text| percent_decode_str(text).decode_utf8());
-        let credentials = Credentials::new(user?.into_owned(), password?.into_owned());
+    if let Some((user, password)) = login(mail) {
+        let credentials = Credentials::new(user, password);
         connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await?;
     }
     Ok(connection)
@@ -139,7 +151,7 @@ pub(super) fn default_sender(
         host(server) == "localhost" || host(server).parse().is_ok_and(|it: IpAddr| it.is_loopback());
     let domain = if is_local || node.contains('.') {
         node
-    } else if let Ok(login) = percent_decode_str(server.username()).decode_utf8_lossy().parse() {
+    } else if let Ok(login) = decoded(server.username()).parse() {
         return Ok(login);
     } else {
         own_name.unwrap_or_else(|| to.domain())
@@ -147,23 +159,8 @@ pub(super) fn default_sender(
     Address::new("lvsd", domain).with_context(|| format!("{domain:?} cannot be a domain; set `from`"))
 }
 
-/// What has happened, in one line.
-pub(super) fn subject(message: &Message) -> String {
-    let Message { occasion, service, text, .. } = message;
-    let summary = &text.summary;
-    let subject = match occasion {
-        _ if message.services > 1 => summary.clone(),
-        Occasion::Down => format!("{service}: realservers fail: {summary}"),
-        Occasion::Up => format!("{service}: all realservers work again; failed before: {summary}"),
-        Occasion::Startup => format!("{service}: lvsd has started to check it"),
-        Occasion::Event(_) => format!("{service}: {summary}"),
-    };
-    let printable = |character: char| if character.is_control() { ' ' } else { character };
-    subject.chars().take(MAX_SUBJECT).map(printable).collect()
-}
-
 pub(super) fn body(node: &str, message: &Message) -> String {
-    let mut body = format!("{}\n\n", subject(message));
+    let mut body = format!("{}\n\n", message.subject());
     if !message.text.detail.is_empty() {
         let _ = writeln!(body, "{}\n", message.text.detail.trim_end());
     }

@@ -7,16 +7,26 @@ use serde::{Deserialize, Serialize};
 
 use super::event_filter::ended_problem;
 use super::outage::{Failure, FailureText, History, Moment, OutageTracker, ServiceSample};
-use crate::config::{Name, Occasion};
+use crate::config::{Alert, Name, Occasion};
 use crate::events::Event;
+use crate::status::format::printable;
 
 /// The number of messages that one alert sends at once.
 pub(super) const MAX_MESSAGES: usize = 10;
 /// The number of services or objects that a digest names in its summary.
 const MAX_NAMED: usize = 10;
+/// The maximum length of a subject, in characters.
+const MAX_SUBJECT: usize = 200;
 
 /// The group of messages that are not about one service.
-const GROUP: &str = "lvsd";
+pub(super) const GROUP: &str = "lvsd";
+
+/// The director that reports a message.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin<'a> {
+    pub(super) node: &'a str,
+    pub(super) cluster: Option<&'a str>,
+}
 
 /// A notification about one service or event, or a digest of many. Directors pass it to each other as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,12 +46,15 @@ pub(super) struct Message {
     pub(super) text: FailureText,
     pub(super) at: Timestamp,
     pub(super) history: History,
+    /// Whether the message only keeps an incident open.
+    #[serde(default)]
+    pub(super) is_repetition: bool,
 }
 
 /// A realserver that fails, as webhooks get it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Failing {
-    name: String,
+    pub(super) name: String,
     code: String,
     detail: String,
 }
@@ -70,6 +83,7 @@ impl Message {
             text: outage.map(|outage| outage.text.clone()).unwrap_or_default(),
             at: now.timestamp(),
             history: tracker.history,
+            is_repetition: false,
         }
     }
 
@@ -86,7 +100,48 @@ impl Message {
             failing: Vec::new(),
             text: FailureText { summary: summary.to_owned(), detail: detail.to_owned() },
             at: event.at,
+            is_repetition: false,
             history: History::default(),
+        }
+    }
+
+    pub(super) fn test(at: Timestamp) -> Self {
+        let summary = "an operator has run lvsd alert test; nothing has failed".to_owned();
+        Self {
+            occasion: Occasion::Test,
+            service: "test".to_owned(),
+            group: GROUP.to_owned(),
+            services: 0,
+            realservers: Vec::new(),
+            failing: Vec::new(),
+            text: FailureText { summary, detail: String::new() },
+            at,
+            history: History::default(),
+            is_repetition: false,
+        }
+    }
+
+    /// What has happened, in one line.
+    pub(super) fn subject(&self) -> String {
+        let Self { occasion, service, text, .. } = self;
+        let summary = &text.summary;
+        let subject = match occasion {
+            _ if self.services > 1 => summary.clone(),
+            Occasion::Down => format!("{service}: realservers fail: {summary}"),
+            Occasion::Up => format!("{service}: all realservers work again; failed before: {summary}"),
+            Occasion::Startup => format!("{service}: lvsd has started to check it"),
+            Occasion::Event(_) | Occasion::Test => format!("{service}: {summary}"),
+        };
+        let printable = |character: char| if character.is_control() { ' ' } else { character };
+        subject.chars().take(MAX_SUBJECT).map(printable).collect()
+    }
+
+    /// Replaces the control characters in the texts, except for the ends of the lines of the detail.
+    pub(super) fn make_printable(&mut self) {
+        self.text.detail = printable(&self.text.detail);
+        let failures = self.failing.iter_mut().flat_map(|it| [&mut it.code, &mut it.detail]);
+        for line in failures.chain([&mut self.text.summary]) {
+            *line = printable(line).replace('\n', " ");
         }
     }
 
@@ -95,14 +150,14 @@ impl Message {
         match self.occasion {
             Occasion::Up => true,
             Occasion::Event(kind) => ended_problem(kind).is_some(),
-            Occasion::Down | Occasion::Startup => false,
+            Occasion::Down | Occasion::Startup | Occasion::Test => false,
         }
     }
 }
 
-/// Replaces all messages beyond [`MAX_MESSAGES`] by a digest. Outages come first.
-pub(super) fn limit(mut messages: Vec<Message>) -> Vec<Message> {
-    if messages.len() > MAX_MESSAGES {
+/// Replaces all messages beyond [`MAX_MESSAGES`] by a digest. Outages come first. Incidents have no digest, since each has its own end.
+pub(super) fn limit(alert: &Alert, mut messages: Vec<Message>) -> Vec<Message> {
+    if messages.len() > MAX_MESSAGES && !alert.action.has_incidents() {
         messages.sort_by_key(|message| message.occasion);
         let rest = messages.split_off(MAX_MESSAGES - 1);
         messages.extend(digest(&rest));
@@ -147,6 +202,7 @@ fn digest(messages: &[Message]) -> Option<Message> {
         failing: Vec::new(),
         text: FailureText { summary, detail: messages.iter().map(line).collect() },
         at: first.at,
+        is_repetition: false,
         history: History::default(),
     })
 }

@@ -34,6 +34,7 @@ pub(super) fn environment(message: &Message) -> Vec<(String, String)> {
     // `MON_OPSTATUS` is 0 for failed, 1 for good and 7 for untested. `MON_RETVAL` is the exit status of a monitor.
     let (alert_type, status, exit_status) = match message.occasion {
         Occasion::Startup => ("startup", "7", "0"),
+        Occasion::Test => ("test", "7", "0"),
         _ if message.is_recovery() => ("up", "1", "0"),
         _ => ("failure", "0", "1"),
     };

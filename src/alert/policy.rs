@@ -110,9 +110,10 @@ impl AlertState {
 
     /// Whether a message about the end of an outage is due, which is possible only at the first sample after it.
     fn on_recovery(&mut self, alert: &Alert, outage: &Outage, now: &Moment) -> bool {
-        self.outage.take() == Some(outage.number)
-            && (self.sent > 0 || alert.always_up)
+        let is_wanted = (self.sent > 0 || alert.always_up)
             && outage.duration(now) >= alert.up_after
-            && alert.period.contains(now.wall.datetime())
+            && alert.period.contains(now.wall.datetime());
+        // Another director, or the daemon before a restart, may have opened an incident.
+        self.outage.take() == Some(outage.number) && (is_wanted || alert.action.has_incidents())
     }
 }

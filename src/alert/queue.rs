@@ -1,16 +1,20 @@
 //! The messages that wait for their recipients.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::incident::Incident;
 use super::message::Message;
 use super::recipient::{Recipient, RecipientId};
 use crate::config::Alert;
 
+/// How many messages can wait for one recipient.
 pub(super) const MAX_WAITING: usize = 1000;
+/// The same for a receiver of incidents, which gets no digests.
+const MAX_WAITING_INCIDENTS: usize = 20_000;
 /// How many messages for one recipient are under way at a time. A recipient that is slow or refuses them delays no other one.
-const MAX_PER_RECIPIENT: usize = 2;
+pub(super) const MAX_PER_RECIPIENT: usize = 2;
 
 /// A message of an alert.
 #[derive(Clone, Debug)]
@@ -53,33 +57,56 @@ impl Envelope {
     }
 }
 
-/// The messages that wait, and the keys of those under way.
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(super) struct Queue(HashMap<RecipientId, Lane>);
+
+/// The messages of one recipient.
+#[derive(Debug, Default)]
+struct Lane {
     waiting: VecDeque<Envelope>,
-    active: HashSet<Key>,
+    /// The incidents with a repetition in `waiting`.
+    repeated: BTreeSet<Incident>,
+    /// The services of the messages that are under way.
+    active: HashSet<String>,
+}
+
+impl Lane {
+    fn remove(&mut self, index: usize) -> Option<Envelope> {
+        let envelope = self.waiting.remove(index)?;
+        if envelope.message.is_repetition {
+            self.repeated.remove(&Incident::of(&envelope.message));
+        }
+        Some(envelope)
+    }
 }
 
 impl Queue {
-    /// Adds a message. Removes and returns the oldest one if too many wait.
+    /// Adds a message, unless the same repetition still waits. Removes and returns the oldest one of its recipient if too many wait.
     pub(super) fn push(&mut self, envelope: Envelope) -> Option<Envelope> {
-        self.waiting.push_back(envelope);
-        if self.waiting.len() > MAX_WAITING { self.waiting.pop_front() } else { None }
+        let Envelope { recipient, message, .. } = &envelope;
+        let limit = if recipient.alert.action.has_incidents() { MAX_WAITING_INCIDENTS } else { MAX_WAITING };
+        let lane = self.0.entry(*recipient.id()).or_default();
+        if !message.is_repetition || lane.repeated.insert(Incident::of(message)) {
+            lane.waiting.push_back(envelope);
+        }
+        if lane.waiting.len() > limit { lane.remove(0) } else { None }
     }
 
     /// Removes the next message that may start, and marks its key as active.
     pub(super) fn start_next(&mut self) -> Option<Envelope> {
-        let may_start = |envelope: &Envelope| {
-            let is_same = |(recipient, _): &&Key| recipient == envelope.recipient.id();
-            self.active.iter().filter(is_same).count() < MAX_PER_RECIPIENT
-                && !self.active.contains(&envelope.key())
-        };
-        let envelope = self.waiting.remove(self.waiting.iter().position(may_start)?)?;
-        self.active.insert(envelope.key());
-        Some(envelope)
+        self.0.values_mut().filter(|lane| lane.active.len() < MAX_PER_RECIPIENT).find_map(|lane| {
+            let index = lane.waiting.iter().position(|it| !lane.active.contains(&it.message.service))?;
+            let envelope = lane.remove(index)?;
+            lane.active.insert(envelope.message.service.clone());
+            Some(envelope)
+        })
     }
 
-    pub(super) fn finish(&mut self, key: &Key) {
-        self.active.remove(key);
+    pub(super) fn finish(&mut self, (recipient, service): &Key) {
+        let Some(lane) = self.0.get_mut(recipient) else { return };
+        lane.active.remove(service);
+        if lane.active.is_empty() && lane.waiting.is_empty() {
+            self.0.remove(recipient);
+        }
     }
 }

@@ -12,17 +12,22 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::attempt::{ATTEMPT_TIMEOUT, Retry, Undelivered};
-use super::message::Message;
+use super::message::{Message, Origin};
 use super::mon::{arguments, environment, input};
+use super::reason::REDACTED;
 use super::{mail, webhook};
-use crate::config::{Action, Alert};
+use crate::config::{Action, Alert, Webhook, WebhookFormat};
 
-/// The same on all directors that have this recipient. It does not reveal the secret in a URL.
+/// Shorter arguments of a program are not hidden in its output, because they occur everywhere.
+const MIN_HIDDEN: usize = 8;
+
+/// A SHA-256, which is the same on all directors that have the recipient.
 pub(super) type RecipientId = [u8; 32];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Recipient {
     id: RecipientId,
+    identity: RecipientId,
     pub(super) alert: Arc<Alert>,
     /// The position of the address in the list of a mail.
     mailbox: usize,
@@ -35,11 +40,19 @@ impl Recipient {
             Action::Program(program) => {
                 vec![format!("{}\0{}", program.path.display(), program.arguments.join("\0"))]
             }
-            Action::Webhook(url) => vec![url.to_string()],
+            Action::Webhook(webhook) => vec![format!("{}{}", webhook.url.expose(), options(webhook))],
             Action::Mail(mail) => mail.to.iter().map(|mailbox| mailbox.email.to_string()).collect(),
+        };
+        let means = match &alert.action {
+            Action::Program(program) => {
+                program.user.as_ref().map(|user| user.name.clone()).unwrap_or_default()
+            }
+            Action::Webhook(_) => String::new(),
+            Action::Mail(mail) => mail.server.expose().to_string(),
         };
         let alert = Arc::clone(alert);
         let recipient = move |(mailbox, name)| Self {
+            identity: Sha256::digest(format!("{means}\0{name}")).into(),
             id: Sha256::digest(name).into(),
             alert: Arc::clone(&alert),
             mailbox,
@@ -47,16 +60,33 @@ impl Recipient {
         names.into_iter().enumerate().map(recipient)
     }
 
+    /// Identifies the program with its arguments, the webhook or the mail address.
     pub(super) const fn id(&self) -> &RecipientId {
         &self.id
     }
 
-    /// `node` is the director that reports the message.
-    pub(super) async fn notify(&self, node: &str, message: &Message) -> Result<(), Undelivered> {
+    /// Also depends on the user of a program, and on the mail server.
+    pub(super) const fn identity(&self) -> &RecipientId {
+        &self.identity
+    }
+
+    /// Whether both are the same program with different users.
+    pub(super) fn differs_in_user(&self, other: &Self) -> bool {
+        matches!(self.alert.action, Action::Program(_))
+            && self.id == other.id
+            && self.identity != other.identity
+    }
+
+    pub(super) fn is_known_to_earlier_releases(&self) -> bool {
+        !matches!(&self.alert.action, Action::Webhook(webhook) if !options(webhook).is_empty())
+    }
+
+    pub(super) async fn notify(&self, origin: Origin<'_>, message: &Message) -> Result<(), Undelivered> {
         let sent = match &self.alert.action {
             Action::Program(program) => {
                 let arguments = arguments(&self.alert, message, &program.arguments);
                 let (environment, input) = (environment(message), input(message));
+                let hidden = program.arguments.iter().filter(|argument| argument.len() >= MIN_HIDDEN);
                 let program = Program {
                     path: &program.path,
                     arguments: &arguments,
@@ -64,17 +94,21 @@ impl Recipient {
                     input: input.as_bytes(),
                     user: program.user.as_ref(),
                 };
-                // The queue limits the number of programs already.
+                // Each caller limits the number of programs already.
                 let run = child::run(program, ATTEMPT_TIMEOUT, &Semaphore::new(1)).await;
+                let result =
+                    run.into_result().map_err(|why| hidden.fold(why, |why, it| why.replace(it, REDACTED)));
                 // It may have notified somebody before it failed.
-                return run.into_result().map_err(|why| Undelivered { why, retry: Retry::Never });
+                return result.map_err(|why| Undelivered { why, retry: Retry::Never });
             }
-            Action::Webhook(url) => {
-                let post = async { webhook::post(url, &webhook::body(node, message), trusted().await).await };
+            Action::Webhook(webhook) => {
+                let body = webhook::body(&webhook.format, origin, message);
+                let post = async { webhook::post(webhook, &body, trusted().await).await };
                 timeout(ATTEMPT_TIMEOUT, post).await
             }
             Action::Mail(mail) => {
-                let send = async { mail::send(mail, self.mailbox, node, message, trusted().await).await };
+                let send =
+                    async { mail::send(mail, self.mailbox, origin.node, message, trusted().await).await };
                 timeout(ATTEMPT_TIMEOUT, send).await
             }
         };
@@ -88,10 +122,27 @@ impl fmt::Display for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.alert.action {
             Action::Program(program) => program.path.display().fmt(f),
-            Action::Webhook(url) => write!(f, "the webhook at {}", url.host_str().unwrap_or_default()),
+            Action::Webhook(Webhook { url, .. }) => {
+                write!(f, "the webhook at {}", url.expose().host_str().unwrap_or_default())
+            }
             Action::Mail(mail) => mail.to.get(self.mailbox).map_or(Ok(()), |mailbox| mailbox.email.fmt(f)),
         }
     }
+}
+
+/// What distinguishes webhooks with the same URL. Empty for the defaults, which keeps the ids of earlier releases.
+fn options(Webhook { format, headers, .. }: &Webhook) -> String {
+    let mut options: Vec<String> =
+        headers.iter().map(|(name, value)| format!("\0{name}: {}", value.expose())).collect();
+    options.sort();
+    match format {
+        WebhookFormat::Lvsd => {}
+        WebhookFormat::PagerDuty { routing_key } => {
+            options.push(format!("\0{} {}", format.name(), routing_key.expose()))
+        }
+        _ => options.push(format!("\0{}", format.name())),
+    }
+    options.concat()
 }
 
 /// The certificates that this machine trusts now.

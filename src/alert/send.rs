@@ -1,21 +1,22 @@
 //! The thread that delivers messages. What this director cannot deliver, the others try for it.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 
 use super::attempt::{ATTEMPT_TIMEOUT, Retry, Undelivered};
-use super::message::Message;
-use super::queue::{Delivery, Envelope, MAX_WAITING, Queue};
-use super::recipient::{Recipient, RecipientId};
-use super::shared::is_common;
-use crate::config::{Action, Alert};
+use super::configured::Configured;
+use super::queue::{Delivery, Envelope, Queue};
+use super::relay::{self, Request};
+use super::{callee, trial};
+use crate::config::Config;
 use crate::events::{Events, Kind};
-use crate::sync::{Call, Calls};
+use crate::sync::Calls;
 
 /// The seconds between the attempts. The last value repeats.
 const PAUSES: [u64; 6] = [1, 5, 15, 30, 60, 120];
@@ -29,28 +30,34 @@ const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(Duration::from_sec
 /// Dropping it ends the thread, with all messages that it has.
 pub(super) struct Sender {
     deliveries: mpsc::UnboundedSender<Delivery>,
-    recipients: watch::Sender<Vec<Recipient>>,
+    configured: watch::Sender<Arc<Configured>>,
+    runtime: Handle,
 }
 
 impl Sender {
     pub(super) fn start(node: &str, events: Events, calls: Calls) -> io::Result<Self> {
         // The thread moves messages to its bounded queue at once.
         let (deliveries, inbox) = mpsc::unbounded_channel();
-        let (recipients, configured) = watch::channel(Vec::new());
-        let incoming = calls.incoming();
-        let transport = Arc::new(Transport { node: node.to_owned(), events, calls, configured });
+        let (configured, current) = watch::channel(Arc::default());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.spawn(callee::serve(calls.incoming(), current.clone(), events.clone()));
+        let transport = Arc::new(Transport { node: node.to_owned(), events, calls, configured: current });
+        let handle = runtime.handle().clone();
         thread::Builder::new().name("alerts".into()).spawn(move || {
-            runtime.block_on(transport.run(inbox, incoming));
+            runtime.block_on(transport.run(inbox));
             // Its threads may wait for the resolver.
             runtime.shutdown_background();
         })?;
-        Ok(Self { deliveries, recipients })
+        Ok(Self { deliveries, configured, runtime: handle })
     }
 
-    /// Only the recipients of these alerts get messages from now on.
-    pub(super) fn configure<'a>(&self, alerts: impl Iterator<Item = &'a Arc<Alert>>) {
-        self.recipients.send_replace(alerts.flat_map(Recipient::all).collect());
+    /// Only the recipients of this configuration get messages from now on.
+    pub(super) fn configure(&self, config: &Config) {
+        self.configured.send_replace(Arc::new(Configured::new(config)));
+    }
+
+    pub(super) fn test(&self, node: &str) -> JoinHandle<Result<String, String>> {
+        self.runtime.spawn(trial::run(node.to_owned(), Arc::clone(&self.configured.borrow())))
     }
 
     pub(super) fn send(&self, delivery: Delivery) {
@@ -59,61 +66,59 @@ impl Sender {
     }
 }
 
-/// Asks another director for one attempt. Its answer is a `Result<(), Undelivered>`.
-#[derive(Serialize, Deserialize)]
-struct Relayed {
-    recipient: RecipientId,
-    node: String,
-    message: Message,
-}
-
 struct Transport {
     node: String,
     events: Events,
     calls: Calls,
-    configured: watch::Receiver<Vec<Recipient>>,
+    configured: watch::Receiver<Arc<Configured>>,
 }
 
 impl Transport {
-    async fn run(
-        self: Arc<Self>,
-        mut inbox: mpsc::UnboundedReceiver<Delivery>,
-        mut calls: mpsc::Receiver<Call>,
-    ) {
+    async fn run(self: Arc<Self>, mut inbox: mpsc::UnboundedReceiver<Delivery>) {
         let mut queue = Queue::default();
         let mut active = JoinSet::new();
+        // The recipients whose last repetition has failed. Only the first such failure is reported.
+        let mut failing = HashSet::new();
         loop {
             while let Some(envelope) = queue.start_next() {
                 let transport = Arc::clone(&self);
-                active.spawn(async move {
-                    transport.deliver(envelope.clone()).await;
-                    envelope.key()
-                });
+                active.spawn(async move { (transport.deliver(envelope.clone()).await, envelope) });
             }
             tokio::select! {
                 delivery = inbox.recv() => {
                     let Some(delivery) = delivery else { return };
                     for oldest in delivery.envelopes().filter_map(|envelope| queue.push(envelope)) {
-                        self.report(&oldest, &format!("more than {MAX_WAITING} messages were waiting"));
+                        self.report(&oldest, "too many messages were waiting");
                     }
                 }
-                Some(call) = calls.recv() => drop(tokio::spawn(Arc::clone(&self).answer(call))),
-                Some(Ok(key)) = active.join_next() => queue.finish(&key),
+                Some(Ok((result, envelope))) = active.join_next() => {
+                    queue.finish(&envelope.key());
+                    let id = *envelope.recipient.id();
+                    match result {
+                        Ok(()) => drop(failing.remove(&id)),
+                        Err(_) if envelope.message.is_repetition && !failing.insert(id) => {}
+                        Err(why) => self.report(&envelope, &why),
+                    }
+                }
             }
         }
     }
 
-    async fn deliver(&self, mut envelope: Envelope) {
-        for attempts in 1.. {
-            // A reload may have corrected the mail server.
-            match self.find(envelope.recipient.id(), |it| *it == envelope.recipient) {
-                Some(current) => envelope.recipient = current,
-                None => return self.report(&envelope, "the file does not have this recipient any more"),
-            }
-            let Err(Undelivered { why, retry }) = self.attempt(&envelope).await else { return };
-            let Some(pause) = pause(retry, attempts, envelope.since.elapsed()) else {
-                return self.report(&envelope, &why);
+    /// Returns the reason if it gives up.
+    async fn deliver(&self, mut envelope: Envelope) -> Result<(), String> {
+        let mut attempts = 0;
+        loop {
+            let configured = Arc::clone(&self.configured.borrow());
+            envelope.recipient = configured
+                .current(&envelope.recipient)
+                .ok_or("the file does not have this recipient any more")?;
+            let Err(Undelivered { why, retry }) = self.attempt(&envelope, &configured).await else {
+                return Ok(());
             };
+            attempts += 1;
+            // The next repetition replaces a failed one.
+            let retry = if envelope.message.is_repetition { Retry::Never } else { retry };
+            let Some(pause) = pause(retry, attempts, envelope.since.elapsed()) else { return Err(why) };
             if attempts == BRIEF_ATTEMPTS {
                 self.report(&envelope, &format!("{why}; trying again for up to an hour"));
             }
@@ -122,20 +127,22 @@ impl Transport {
     }
 
     /// Tries it here, and then at each other director.
-    async fn attempt(&self, envelope: &Envelope) -> Result<(), Undelivered> {
+    async fn attempt(&self, envelope: &Envelope, configured: &Configured) -> Result<(), Undelivered> {
         let Envelope { recipient, message, .. } = envelope;
-        let Err(mut failure) = recipient.notify(&self.node, message).await else { return Ok(()) };
-        // A program may act on the director that an event is about.
-        let is_local = matches!(recipient.alert.action, Action::Program(_)) && !is_common(message.occasion);
-        if is_local || matches!(failure.retry, Retry::After(_)) {
+        let Err(mut failure) = recipient.notify(configured.origin(&self.node), message).await else {
+            return Ok(());
+        };
+        if !relay::is_allowed(&recipient.alert, message.occasion) || matches!(failure.retry, Retry::After(_))
+        {
             return Err(failure);
         }
-        let relayed =
-            Relayed { recipient: *recipient.id(), node: self.node.clone(), message: Message::clone(message) };
-        let Ok(request) = serde_json::to_vec(&relayed) else { return Err(failure) };
+        let Some(pseudonyms) = self.calls.pseudonyms() else { return Err(failure) };
+        let request = Request::new(&self.node, recipient, message, configured, &pseudonyms);
+        let Ok(request) = serde_json::to_vec(&request) else { return Err(failure) };
         for peer in self.calls.peers() {
             let answer = self.calls.call(&peer, &request, CALL_TIMEOUT).await;
             match answer.and_then(|answer| serde_json::from_slice(&answer).ok()) {
+                Some(Ok(())) if message.is_repetition => return Ok(()),
                 Some(Ok(())) => {
                     self.report(
                         envelope,
@@ -143,24 +150,15 @@ impl Transport {
                     );
                     return Ok(());
                 }
-                Some(Err(deferred @ Undelivered { retry: Retry::After(_), .. })) => return Err(deferred),
+                Some(Err(Undelivered { retry: retry @ Retry::After(_), .. })) => {
+                    let why = format!("{}; the recipient has asked {} for a pause", failure.why, peer.name);
+                    return Err(Undelivered { why, retry });
+                }
                 Some(Err(other)) => failure.retry = failure.retry.max(other.retry),
                 None => {}
             }
         }
         Err(failure)
-    }
-
-    /// Makes an attempt for another director, but only to a recipient of this one's file.
-    async fn answer(self: Arc<Self>, (request, reply): Call) -> Option<()> {
-        let Relayed { recipient, node, message } = serde_json::from_slice(&request).ok()?;
-        let recipient = self.find(&recipient, |it| it.alert.on.contains(&message.occasion))?;
-        reply.send(serde_json::to_vec(&recipient.notify(&node, &message).await).ok()?).ok()
-    }
-
-    /// Several alerts of the file can have the same recipient.
-    fn find(&self, id: &RecipientId, is_preferred: impl Fn(&Recipient) -> bool) -> Option<Recipient> {
-        self.configured.borrow().iter().filter(|it| it.id() == id).min_by_key(|it| !is_preferred(it)).cloned()
     }
 
     /// Records that this director has not delivered the message.

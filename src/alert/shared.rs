@@ -9,7 +9,7 @@ use failover::{NodeId, NodeState};
 
 use super::CHECK_INTERVAL;
 use super::cut_off::{CutOff, Reach};
-use super::message::Message;
+use super::incident::{Incident, is_end, is_follow_up};
 use super::queue::Delivery;
 use crate::config::Occasion;
 use crate::events::Kind;
@@ -50,7 +50,7 @@ pub(super) fn is_common(occasion: Occasion) -> bool {
 fn is_of_checks(occasion: Occasion) -> bool {
     match occasion {
         Occasion::Down | Occasion::Up => true,
-        Occasion::Startup => false,
+        Occasion::Startup | Occasion::Test => false,
         Occasion::Event(kind) => OF_CHECKS.contains(&kind),
     }
 }
@@ -90,8 +90,8 @@ pub(super) struct SharedMessages {
     /// By the id and the number of restarts.
     online_since: BTreeMap<(NodeId, u32), Instant>,
     cut_off: CutOff,
-    /// The services with an outage that this director has reported.
-    reported: BTreeSet<String>,
+    /// The outages and other incidents that this director has reported.
+    reported: BTreeSet<Incident>,
     waiting: Vec<Waiting>,
 }
 
@@ -100,8 +100,8 @@ struct Waiting {
     delivery: Delivery,
     /// The director that sends it, and since when this is known.
     sender: Option<(NodeId, Instant)>,
-    /// Whether it ends an outage that this director has reported. The others may never have seen that.
-    ends_own_report: bool,
+    /// Whether it ends or repeats what this director has reported. The others may never have seen that.
+    follows_own_report: bool,
 }
 
 impl SharedMessages {
@@ -126,18 +126,20 @@ impl SharedMessages {
         let settled = self.online_since.iter().filter(|(_, since)| has_settled(since));
         let settled: Vec<NodeId> = settled.map(|((id, _), _)| *id).collect();
 
-        let mut due = Vec::new();
         let is_relevant = |delivery: &Delivery| {
             settled.contains(&directors.me) || !matches!(delivery.message.occasion, Occasion::Event(_))
         };
-        let new = self.admit(new.into_iter().filter(is_relevant));
-        for Waiting { delivery, sender: earlier, ends_own_report } in
+        let (new, mut due): (Vec<_>, Vec<_>) = new.into_iter().partition(is_relevant);
+        // After a restart of all directors, nobody else resolves the incidents of the cluster.
+        due.retain(|it| is_follow_up(&it.alert, &it.message));
+        let new = self.admit(new.into_iter());
+        for Waiting { delivery, sender: earlier, follows_own_report } in
             mem::take(&mut self.waiting).into_iter().chain(new)
         {
             let is_of_checks = is_of_checks(delivery.message.occasion);
             let is_excluded = |id: &NodeId| is_of_checks && cut_off.contains(id);
             if is_excluded(&directors.me) {
-                due.extend(ends_own_report.then_some(delivery));
+                due.extend(follows_own_report.then_some(delivery));
                 continue;
             }
             // While the first director is behind, it is not known whether it has only noticed a failure first.
@@ -149,25 +151,36 @@ impl SharedMessages {
                 earlier.filter(|(id, _)| can_send(id) && online.iter().any(|(other, _)| other == id));
             match earlier.or(sender) {
                 Some((node, _)) if node == directors.me => due.push(delivery),
+                // The receiver merges this message with that of the other director.
+                Some(_) if follows_own_report && delivery.alert.action.has_incidents() => due.push(delivery),
                 Some((_, since))
                     if now.saturating_duration_since(since) > 2 * directors.deadtime + CHECK_INTERVAL => {}
-                sender => self.waiting.push(Waiting { delivery, sender, ends_own_report }),
+                sender => self.waiting.push(Waiting { delivery, sender, follows_own_report }),
             }
         }
-        let outages = due.iter().filter(|it| it.message.occasion == Occasion::Down);
-        self.reported.extend(outages.map(|it| it.message.service.clone()));
+        for Delivery { alert, message } in &due {
+            let incident = Incident::of(message);
+            if is_end(message.occasion) {
+                self.reported.remove(&incident);
+            } else if message.occasion == Occasion::Down
+                || alert.action.has_incidents() && incident.end().is_some()
+            {
+                self.reported.insert(incident);
+            }
+        }
         due
     }
 
     fn admit(&mut self, new: impl Iterator<Item = Delivery>) -> Vec<Waiting> {
         let admit = |delivery: Delivery| {
-            let Message { occasion, service, .. } = &delivery.message;
-            let ends_own_report = *occasion == Occasion::Up && self.reported.contains(service);
-            Waiting { delivery, sender: None, ends_own_report }
+            let Delivery { alert, message } = &delivery;
+            let follows_own_report = (message.occasion == Occasion::Up || is_follow_up(alert, message))
+                && self.reported.contains(&Incident::of(message));
+            Waiting { delivery, sender: None, follows_own_report }
         };
         let new: Vec<_> = new.map(admit).collect();
-        for ended in new.iter().filter(|it| it.ends_own_report) {
-            self.reported.remove(&ended.delivery.message.service);
+        for ended in new.iter().filter(|it| it.follows_own_report && !it.delivery.message.is_repetition) {
+            self.reported.remove(&Incident::of(&ended.delivery.message));
         }
         new
     }

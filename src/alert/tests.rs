@@ -2,9 +2,13 @@
 
 mod cluster;
 pub(crate) mod delivery;
+mod incidents;
 mod limit;
 mod mail;
 mod policy;
+mod prometheus;
+mod receivers;
+mod relay;
 mod retries;
 
 use std::collections::BTreeMap;
@@ -15,9 +19,27 @@ use healthcheck::Code;
 use jiff::civil::date;
 use jiff::tz::TimeZone;
 
+use super::message::Origin;
 use super::{Alerts, Delivery, Failure, Moment, ServiceSample};
-use crate::config::{Action, After, Alert, Compare, Name, Occasion, Period, Program};
+use crate::config::{Action, After, Alert, Compare, Config, Name, Occasion, Period, Program};
 use crate::events::Events;
+
+const ORIGIN: Origin<'static> = Origin { node: "litsha21", cluster: None };
+
+/// A file with these alerts, and with the service `http` of [`sample`].
+fn config(alerts: &str) -> Config {
+    let service = "[[pool]]\nname = 'web'\nrealservers = ['192.0.2.10']\n[[service]]\nname = 'http'\n\
+                   address = '192.0.2.205'\nport = 80\nforward = 'nat'\npool = 'web'\nmonitor = 'none'";
+    Config::parse("lvsd.toml".as_ref(), format!("{service}\n{alerts}").as_bytes())
+        .unwrap_or_else(|report| panic!("{report}"))
+}
+
+/// Alerts that really send their messages.
+fn started(text: &str) -> Alerts {
+    let mut alerts = Alerts::new(ORIGIN.node, Events::default());
+    alerts.reload(&config(text));
+    alerts
+}
 
 fn name(text: &str) -> Name {
     Name::new(text).unwrap()

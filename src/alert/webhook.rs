@@ -1,24 +1,32 @@
 //! Posts messages as JSON.
 
+mod body;
+
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use healthcheck::tls;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
-use reqwest::header::RETRY_AFTER;
+use reqwest::header::{HeaderValue, RETRY_AFTER};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Response, StatusCode, Url};
+use reqwest::{Client, Response, StatusCode};
 use rustls::RootCertStore;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::attempt::{CONNECT_TIMEOUT, Retry, Undelivered};
-use super::message::Message;
+use super::reason::{decoded, publishable};
+use crate::config::{Webhook, WebhookFormat};
+
+pub(super) use body::body;
 
 /// The time for the connection and the answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How many bytes of a refusal are read.
+const MAX_ANSWER: usize = 4096;
 
-pub(super) async fn post(url: &Url, body: &Value, trusted: RootCertStore) -> Result<(), Undelivered> {
-    let response = request(url, body, trusted).await.map_err(|error| {
+pub(super) async fn post(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> Result<(), Undelivered> {
+    let response = request(webhook, body, trusted).await.map_err(|error| {
         // A slow receiver may have the message, and would get it again for an hour.
         let is_slow =
             error.downcast_ref().is_some_and(|it: &reqwest::Error| it.is_timeout() && !it.is_connect());
@@ -29,13 +37,44 @@ pub(super) async fn post(url: &Url, body: &Value, trusted: RootCertStore) -> Res
         return Ok(());
     }
     let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-    Err(Undelivered {
-        why: format!("it answered {status}"),
-        retry: retry(status, retry_after, Timestamp::now()),
-    })
+    let retry = retry(status, retry_after, Timestamp::now());
+    let reason = publishable(&beginning(response).await, &secrets(webhook));
+    let separator = if reason.is_empty() { "" } else { ": " };
+    Err(Undelivered { why: format!("it answered {status}{separator}{reason}"), retry })
 }
 
-async fn request(url: &Url, body: &Value, trusted: RootCertStore) -> anyhow::Result<Response> {
+async fn beginning(mut response: Response) -> String {
+    let mut bytes = Vec::new();
+    while bytes.len() < MAX_ANSWER
+        && let Ok(Some(chunk)) = response.chunk().await
+    {
+        bytes.extend(chunk.iter().take(MAX_ANSWER - bytes.len()));
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// The parts of a request that can be secret.
+fn secrets(Webhook { url, format, headers }: &Webhook) -> Vec<String> {
+    let url = url.expose();
+    let mut secrets = vec![url.path().to_owned()];
+    let parameters = url.query().unwrap_or_default().split('&');
+    // Base64 without a name can also end with `=`.
+    secrets.extend(
+        parameters
+            .map(|it| it.trim_end_matches('=').split_once('=').map_or(it, |(_, value)| value).to_owned()),
+    );
+    if !url.username().is_empty() || url.password().is_some() {
+        let login = decoded(&format!("{}:{}", url.username(), url.password().unwrap_or_default()));
+        secrets.extend([BASE64_STANDARD.encode(&login), login]);
+    }
+    secrets.extend(headers.iter().map(|(_, value)| value.expose().clone()));
+    if let WebhookFormat::PagerDuty { routing_key } = format {
+        secrets.push(routing_key.expose().clone());
+    }
+    secrets
+}
+
+async fn request(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> anyhow::Result<Response> {
     let client = Client::builder()
         .tls_backend_preconfigured(tls::client(trusted)?)
         .connect_timeout(CONNECT_TIMEOUT)
@@ -43,8 +82,14 @@ async fn request(url: &Url, body: &Value, trusted: RootCertStore) -> anyhow::Res
         .redirect(Policy::none())
         .user_agent(concat!("lvsd/", env!("CARGO_PKG_VERSION")))
         .build()?;
+    let mut request = client.post(webhook.url.expose().clone());
+    for (name, value) in &webhook.headers {
+        let mut value = HeaderValue::from_str(value.expose())?;
+        value.set_sensitive(true);
+        request = request.header(name, value);
+    }
     // The URL may contain a secret.
-    Ok(client.post(url.clone()).json(body).send().await.map_err(reqwest::Error::without_url)?)
+    Ok(request.json(body).send().await.map_err(reqwest::Error::without_url)?)
 }
 
 /// `Retry-After` has seconds or a date: RFC 9110, section 10.2.3.
@@ -60,23 +105,4 @@ pub(super) fn retry(status: StatusCode, retry_after: Option<&str>, now: Timestam
         _ if status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT => Retry::Later,
         _ => Retry::Briefly,
     }
-}
-
-pub(super) fn body(node: &str, message: &Message) -> Value {
-    json!({
-        "node": node,
-        "occasion": message.occasion.name(),
-        "service": message.service,
-        "group": message.group,
-        "services": message.services,
-        "at": message.at,
-        "summary": message.text.summary,
-        "detail": message.text.detail,
-        "realservers": message.realservers,
-        "failing": message.failing,
-        "first_failure": message.history.first_failure,
-        "last_failure": message.history.last_failure,
-        "first_success": message.history.first_success,
-        "last_success": message.history.last_success,
-    })
 }

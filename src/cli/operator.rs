@@ -1,4 +1,4 @@
-//! The commands that change something: `lvsd node`, `vip`, `reload`, `release` and `log-level`.
+//! The commands that change something: `lvsd node`, `vip`, `alert`, `reload`, `release` and `log-level`.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -81,6 +81,21 @@ pub(super) enum VipCommand {
         #[arg(value_name = "NODE", id = "which")]
         node: Option<String>,
     },
+}
+
+#[derive(Clone, Copy, Subcommand)]
+pub(super) enum AlertCommand {
+    /// Send a test message to each recipient, and print each result.
+    ///
+    /// The daemon makes one attempt for each recipient of its active file, whatever the conditions of the alerts are. Programs really
+    /// run, and people can be paged. Exit status: 0 all delivered, 1 otherwise.
+    Test,
+}
+
+pub(super) fn alert(socket: &Path, command: AlertCommand) -> anyhow::Result<ExitCode> {
+    match command {
+        AlertCommand::Test => post(socket, "/v1/alert/test", &()),
+    }
 }
 
 pub(super) fn node(socket: &Path, command: NodeCommand) -> anyhow::Result<ExitCode> {

@@ -69,6 +69,10 @@ pub enum Request {
         node: Option<String>,
         reply: Reply,
     },
+    /// Sends a test message to each recipient of alerts.
+    TestAlerts {
+        reply: Reply,
+    },
     /// Returns access to the cluster's document.
     OpenCib {
         reply: oneshot::Sender<Result<CibSession, Refusal>>,
@@ -163,6 +167,9 @@ pub enum Refusal {
     TooManyOverrides,
     #[error("no examination: {0}; try again")]
     Examination(&'static str),
+    /// Not every recipient has got the test message.
+    #[error("{0}")]
+    AlertTest(String),
 }
 
 impl Refusal {
@@ -208,6 +215,10 @@ impl Director {
                 self.run_in_background(reply, |member| {
                     Ok(member.maintain(&vip, "is managed again")?.manage(force))
                 });
+            }
+            Request::TestAlerts { reply } => {
+                let test = self.alerts.test();
+                tokio::spawn(async move { drop(reply.send(test.await.map_err(Refusal::AlertTest))) });
             }
             Request::OpenCib { reply } => {
                 drop(reply.send(self.member().map(|member| member.cib_session(&self.config))));

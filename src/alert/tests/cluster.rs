@@ -13,10 +13,10 @@ use crate::events::{Events, Kind};
 const ONLINE: NodeState = NodeState::Online;
 
 /// An alert for events and outages, on each of three directors.
-struct Cluster {
+pub(super) struct Cluster {
     clock: Clock,
     directors: Vec<(Alerts, Events)>,
-    states: [NodeState; 3],
+    pub(super) states: [NodeState; 3],
     restarts: [u32; 3],
     /// See [`Connectivity::realservers`].
     realservers: [u8; 3],
@@ -25,11 +25,14 @@ struct Cluster {
 
 impl Cluster {
     fn new(on: &[Occasion]) -> Self {
-        let configured = Alert { on: on.iter().copied().collect(), ..alert() };
+        Self::with(&Alert { on: on.iter().copied().collect(), ..alert() })
+    }
+
+    pub(super) fn with(configured: &Alert) -> Self {
         let director = |name: &&str| {
             let events = Events::default();
             let mut alerts = Alerts::new(name, events.clone());
-            alerts.set_alerts(std::slice::from_ref(&configured));
+            alerts.set_alerts(std::slice::from_ref(configured));
             (alerts, events)
         };
         let directors = ["a", "b", "c"].iter().map(director).collect();
@@ -44,14 +47,14 @@ impl Cluster {
     }
 
     /// Records an event on all directors that are online.
-    fn record(&self, kind: Kind, object: &str, what: &str) {
+    pub(super) fn record(&self, kind: Kind, object: &str, what: &str) {
         for ((_, events), _) in self.directors.iter().zip(self.states).filter(|(_, state)| *state == ONLINE) {
             events.record(kind, object, what, "cluster");
         }
     }
 
     /// Lets one director look for messages. Returns those that it sends.
-    fn observe(&mut self, index: usize, second: u64, samples: &[ServiceSample]) -> Vec<String> {
+    pub(super) fn observe(&mut self, index: usize, second: u64, samples: &[ServiceSample]) -> Vec<String> {
         let id = |index| NodeId::new(index).unwrap();
         let state = |(index, state): (usize, &NodeState)| DirectorState {
             id: id(index),
@@ -77,7 +80,7 @@ impl Cluster {
     }
 
     /// The messages of all directors that are online, with their senders.
-    fn observe_all(&mut self, second: u64, samples: &[ServiceSample]) -> Vec<String> {
+    pub(super) fn observe_all(&mut self, second: u64, samples: &[ServiceSample]) -> Vec<String> {
         let online: Vec<usize> = (0..3).filter(|index| self.states[*index] == ONLINE).collect();
         let messages = |index| {
             let messages = self.observe(index, second, samples);

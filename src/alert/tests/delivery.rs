@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::{Clock, alert, observe, sample, seconds, with_alerts};
+use super::{Clock, ORIGIN, alert, config, observe, sample, seconds, with_alerts};
 use crate::alert::Alerts;
 use crate::alert::message::Message;
 use crate::alert::mon::{arguments, environment, input};
@@ -20,7 +20,7 @@ use crate::alert::queue::{Delivery, Envelope, MAX_WAITING, Queue};
 use crate::alert::send::Sender;
 use crate::alert::webhook;
 use crate::compatibility::values;
-use crate::config::{Action, Alert, Config, Mail, Occasion, Program};
+use crate::config::{Action, Alert, Config, Mail, Occasion, Program, Secret, WebhookFormat};
 use crate::events::{Events, Kind};
 use crate::sync::Calls;
 
@@ -34,7 +34,7 @@ fn program(name: &str, arguments: &[&str]) -> Action {
 }
 
 fn webhook(url: &str) -> Action {
-    Action::Webhook(url.parse().unwrap())
+    config(&format!("[[alert]]\nwebhook = '{url}'")).alerts.remove(0).action
 }
 
 /// The messages about a start, an outage of a minute in which a second realserver fails, and its end.
@@ -64,7 +64,8 @@ pub(crate) fn facts() -> impl Iterator<Item = String> {
             .into_iter()
             .chain(environment(&message).into_iter().map(|(name, value)| name + "=" + &value));
         let program = program.map(move |text| format!("alert program {occasion} {text:?}"));
-        let webhook = values(&webhook::body("litsha21", &message), &format!("webhook {occasion} "));
+        let webhook =
+            values(&webhook::body(&WebhookFormat::Lvsd, ORIGIN, &message), &format!("webhook {occasion} "));
         program.chain(webhook)
     })
 }
@@ -167,7 +168,7 @@ web2: L4CON no route
     ];
     let deliveries = example(&alert);
     assert_eq!(deliveries.len(), expected.len());
-    sender.configure([&deliveries[0].alert].into_iter());
+    sender.configure(&Config { alerts: vec![alert], ..Config::default() });
     for (delivery, expected) in deliveries.into_iter().zip(expected) {
         sender.send(delivery);
         assert_eq!(read(&note).await, expected);
@@ -190,7 +191,7 @@ fn envelope(alert: &Arc<Alert>, service: &str) -> Envelope {
     Delivery { alert: Arc::clone(alert), message: message(service) }.envelopes().next().unwrap()
 }
 
-fn message(service: &str) -> Message {
+pub(super) fn message(service: &str) -> Message {
     let clock = Clock::start();
     let samples = [sample(service, &[("web1", "connection refused")], 1)];
     observe(&mut with_alerts(&[alert()]), &clock.after(seconds(0)), &samples).remove(0).message
@@ -260,6 +261,7 @@ async fn failed_deliveries_are_reported_without_secrets() {
     let sender = Sender::start("litsha21", events.clone(), Calls::default()).unwrap();
     let table = [
         (program("broken.alert", &[]), "broken.alert (http down): exit status 3: \"no modem\""),
+        (program("broken.alert", &["no modem"]), "broken.alert (http down): exit status 3: \"REDACTED\""),
         (program("absent.alert", &[]), "absent.alert (http down): could not be started: failed to execute"),
         (
             webhook(&format!("http://127.0.0.1:{port}/wrong")),
@@ -276,9 +278,9 @@ async fn failed_deliveries_are_reported_without_secrets() {
         ),
     ];
     let message = message("http");
-    let alerts = table.each_ref().map(|(action, _)| Arc::new(Alert { action: action.clone(), ..alert() }));
-    sender.configure(alerts.iter());
-    for alert in alerts {
+    let alerts = table.each_ref().map(|(action, _)| Alert { action: action.clone(), ..alert() });
+    sender.configure(&Config { alerts: alerts.to_vec(), ..Config::default() });
+    for alert in alerts.map(Arc::new) {
         sender.send(Delivery { alert, message: message.clone() });
     }
     events.wait_after(table.len() as u64 - 1).await;
@@ -323,7 +325,8 @@ fn a_slow_recipient_does_not_block_others() {
     for (alert, service) in [(&slow, "a"), (&again, "b"), (&slow, "c"), (&again, "d"), (&quick, "e")] {
         queue.push(envelope(alert, service));
     }
-    let started: Vec<Envelope> = std::iter::from_fn(|| queue.start_next()).collect();
+    let mut started: Vec<Envelope> = std::iter::from_fn(|| queue.start_next()).collect();
+    started.sort_by_key(|envelope| envelope.message.service.clone());
     let services: Vec<&str> = started.iter().map(|delivery| delivery.message.service.as_str()).collect();
     assert_eq!(services, ["a", "b", "e"]);
     queue.finish(&started[0].key());
@@ -367,7 +370,8 @@ async fn mail_says_what_has_happened() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = format!("smtp://{}", listener.local_addr().unwrap());
     let to = vec!["ops@example.com".parse().unwrap(), "Boss <boss@example.com>".parse().unwrap()];
-    let action = Action::Mail(Mail { to, from: None, server });
+    let action =
+        Action::Mail(Mail { to, from: None, server: Secret::new(server.parse().unwrap()), password: None });
     let on = [Occasion::Event(Kind::VipMoved)].into();
     let events = Events::default();
     let mut alerts = Alerts::new("litsha21", events.clone());

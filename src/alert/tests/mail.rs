@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{Clock, alert, observe, sample, seconds, with_alerts};
 use crate::alert::mail::{default_sender, send};
-use crate::config::Mail;
+use crate::config::{Mail, Secret};
 
 type Commands = Arc<Mutex<Vec<String>>>;
 
@@ -111,7 +111,10 @@ async fn mail_needs_a_trusted_certificate() {
         let mail = Mail {
             to: vec!["ops@example.com".parse().unwrap()],
             from: None,
-            server: format!("{scheme}://me:p%40ss@localhost:{port}/director{parameters}"),
+            password: None,
+            server: Secret::new(
+                format!("{scheme}://me:p%40ss@localhost:{port}/director{parameters}").parse().unwrap(),
+            ),
         };
         let sent = send(&mail, 0, "litsha21", message, trusted.clone()).await;
         server.abort();

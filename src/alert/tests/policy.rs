@@ -32,7 +32,7 @@ fn messages(alerts: &mut Alerts, timeline: &str) -> String {
                 Occasion::Down => 'D',
                 Occasion::Up => 'U',
                 Occasion::Startup => 'S',
-                Occasion::Event(_) => 'E',
+                Occasion::Event(_) | Occasion::Test => 'E',
             },
             several => panic!("{several:?}"),
         }

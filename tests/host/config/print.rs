@@ -53,3 +53,20 @@ fn the_output_has_the_defaults() {
         assert!(text.contains(default), "{default}: {text}");
     }
 }
+
+#[test]
+fn the_secrets_of_alerts_stay_in_their_files() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "https://example.com/hidden").unwrap();
+    let path = secret.path().display();
+    let text = format!(
+        "[[vip]]\nname = 'web'\naddresses = ['192.0.2.1/24']\ninterface = 'eth0'\n\
+         [[alert]]\nwebhook.file = '{path}'\nformat = 'pagerduty'\nrouting_key.file = '{path}'\n\
+         headers = {{ A.file = '{path}', B = 'shown' }}\n\
+         [[alert]]\nmail = 'ops@example.com'\nsmtp = 'smtps://me@example.com'\npassword_file = '{path}'"
+    );
+    let parse = |text: &str| Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
+    let printed = formats::print::print(&parse(&text));
+    assert!(!printed.contains("hidden"), "{printed}");
+    assert_eq!(parse(&printed).alerts, parse(&text).alerts);
+}

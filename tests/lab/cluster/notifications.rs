@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The station's address, at which notifications arrive.
-const STATION: &str = "192.168.71.99";
+pub(super) const STATION: &str = "192.168.71.99";
 
 /// Writes the object and the summary of each event.
 const PROGRAM: &str = r#"#!/bin/sh
@@ -183,12 +183,21 @@ fn each_alert_arrives_once_whichever_director_cannot_deliver_it() {
             "alert_failed",
             &format!("{} has delivered it", NAMES[(index + 1) % 3])
         ));
+        assert!(cluster.has_event((index + 1) % 3, "alert_relayed", &format!("refused) for {name}")));
         accept_all(&cluster.nodes[index]);
     }
     // A director that believes in a failure would try again within this time.
     thread::sleep(Duration::from_secs(15));
     assert_eq!(received(&webhook), expected);
     assert_eq!(mails.mails().len(), expected.len(), "{:#?}", mails.subjects());
+
+    // A test shows what this director reaches, so no other director helps.
+    cluster.run(0, ["alert", "test"]);
+    until_received(&mails, &webhook, expected.len() + 1);
+    drop_packets(&cluster.nodes[0], "output", "tcp dport 9001");
+    let output = cluster.directors[0].lvsd(["alert", "test"]);
+    let results = format!("alert 1, ops@example.com: delivered\nalert 2, the webhook at {STATION}: failed: ");
+    assert!(output.status.code() == Some(1) && output.stderr.starts_with(results.as_bytes()), "{output:?}");
 }
 
 #[test]

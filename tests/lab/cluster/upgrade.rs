@@ -7,9 +7,11 @@ use nix::sys::signal::Signal;
 use regex::Regex;
 use serde_json::Value;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
+use super::notifications::STATION;
+use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets};
 use crate::director::LVSD;
 use crate::guarantee::guarantee;
+use crate::monitors::webhooks::Webhook;
 use crate::repetitions;
 use crate::sync::constant_rate::ConstantRateClient;
 use crate::sync::held::{Connections, Server};
@@ -132,6 +134,25 @@ fn start_release(cluster: &mut ThreeDirectors, program: &Path) {
     fs::write(&file, CONSTRAINT).unwrap();
     cluster.run(1, ["cib", "set", file.to_str().unwrap()]);
     until_no_problems(cluster);
+}
+
+#[test]
+fn directors_of_two_releases_deliver_alerts_for_each_other() {
+    let mut cluster = ThreeDirectors::new();
+    let webhook = Webhook::start(&cluster.station, 9001, None);
+    let alert = format!("[[alert]]\non = ['refused']\nwebhook = 'http://{STATION}:9001/lvsd'\n");
+    cluster.prepare(NAMES.len(), &(config(CLUSTER, VIPS) + &alert));
+    cluster.directors[1].install(&RELEASES[0].program());
+    cluster.launch();
+    cluster.until_owner(0);
+    for index in [0, 1] {
+        drop_packets(&cluster.nodes[index], "output", "tcp dport 9001");
+        assert!(!cluster.directors[index].reload("nonsense").status.success());
+        let delivered = format!("{} has delivered it", NAMES[index + 1]);
+        until(&delivered, || cluster.has_event(index, "alert_failed", &delivered));
+        assert_eq!(webhook.messages()[index]["node"], NAMES[index]);
+        accept_all(&cluster.nodes[index]);
+    }
 }
 
 #[test]

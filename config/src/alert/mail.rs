@@ -1,0 +1,86 @@
+//! The keys of an `[[alert]]` with `mail`.
+
+use healthcheck::Secret;
+use lettre::message::Mailbox;
+use lettre::{AsyncSmtpTransport, Tokio1Executor};
+use reqwest::Url;
+use toml::Spanned;
+use toml::de::DeValue;
+
+use super::url::is_remote;
+use crate::files::Directory;
+use crate::report::{Reported, quoted};
+use crate::secret::{self, secret};
+use crate::section::Section;
+use crate::value::{self, Fault};
+
+const SERVER_HELP: &str = "write smtp = \"smtps://USER:PASSWORD@mail.example.com\" for TLS, \
+                           \"smtp://mail.example.com?tls=required\" for STARTTLS, or \"smtp://192.0.2.25\" for neither";
+
+/// How mail is sent.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Mail {
+    pub to: Vec<Mailbox>,
+    /// With `None`, lvsd chooses one that the server is likely to accept.
+    pub from: Option<Mailbox>,
+    /// As in [`AsyncSmtpTransport::from_url`].
+    pub server: Secret<Url>,
+    /// From `password_file`, for the user in `server`.
+    pub password: Option<Secret>,
+}
+
+pub(super) fn mail(section: &Section<'_>, directory: Directory<'_>) -> Result<Mail, Reported> {
+    const TO: &str = "write mail = \"oncall@example.com\", or a list of addresses";
+    const LOCAL_SERVER: &str = "smtp://127.0.0.1";
+    let to = match section.get("mail").map(Spanned::get_ref) {
+        Some(DeValue::Array(_)) => section.each("mail", TO, mailbox(TO)).map(Option::unwrap_or_default),
+        _ => section.required("mail", "", mailbox(TO)).map(|address| vec![address]),
+    };
+    let from = section.optional("from", mailbox("write from = \"lvsd@example.com\""));
+    let server = section.optional("smtp", secret(directory, SERVER_HELP, server));
+    let password =
+        section.optional("password_file", |path| secret::file(directory, path, |text| Ok(text.to_owned())));
+    let to = to?;
+    if to.is_empty() {
+        return Err(section.problems.add(section.key_or_table_span("mail"), "this alert tells nobody", TO));
+    }
+    let server = server?.unwrap_or_else(|| Secret::new(Url::parse(LOCAL_SERVER).expect("a valid URL")));
+    let mail = Mail { to, from: from?, server, password: password? };
+    check_login(section, &mail).map(|()| mail)
+}
+
+fn mailbox(help: &'static str) -> impl Fn(&DeValue<'_>) -> Result<Mailbox, Fault> {
+    move |value| {
+        let text = value::text(value, help)?;
+        text.parse().map_err(|_| Fault::new(format!("{} is not a mail address", quoted(text)), help))
+    }
+}
+
+fn server(text: &str) -> Result<Url, Fault> {
+    let url = Url::parse(text).ok().filter(|_| AsyncSmtpTransport::<Tokio1Executor>::from_url(text).is_ok());
+    // The errors of the libraries do not name the remedy.
+    url.ok_or_else(|| Fault::new("this is not the URL of a mail server", SERVER_HELP))
+}
+
+fn check_login(section: &Section<'_>, mail: &Mail) -> Result<(), Reported> {
+    let url = mail.server.expose();
+    if let Some(span) = section.key_span("password_file") {
+        let help = "write smtp = \"smtps://USER@mail.example.com\", or take `password_file` out";
+        if url.password().is_some() {
+            return Err(section.problems.add(span, "`smtp` has a password already", help));
+        }
+        if url.username().is_empty() {
+            section.not_misspelt("smtp")?;
+            return Err(section.problems.add(span, "`smtp` has no user for this password", help));
+        }
+    }
+    // With `opportunistic`, anybody on the way can remove the offer of STARTTLS.
+    let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
+    let has_tls = url.scheme() == "smtps" || starttls.as_deref() == Some("required");
+    if (url.password().is_some() || mail.password.is_some()) && !has_tls && is_remote(url) {
+        let warning =
+            "the password for this mail server can be sent without TLS; use smtps:// or ?tls=required";
+        section.problems.warn(section.key_or_table_span("smtp"), warning.to_owned());
+    }
+    Ok(())
+}

@@ -1,0 +1,12 @@
+//! Where the URL of a server leads.
+
+use std::net::IpAddr;
+
+use reqwest::Url;
+
+/// Whether a connection to the server leaves this machine, as far as the URL tells.
+pub(super) fn is_remote(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    !host.eq_ignore_ascii_case("localhost")
+        && !host.parse().is_ok_and(|it: IpAddr| it.to_canonical().is_loopback())
+}

@@ -1,0 +1,129 @@
+//! The keys of an `[[alert]]` with `webhook`.
+
+use healthcheck::Secret;
+use reqwest::Url;
+use reqwest::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
+
+use super::url::is_remote;
+use crate::files::Directory;
+use crate::report::Reported;
+use crate::secret::{self, secret};
+use crate::section::Section;
+use crate::value::{self, Fault};
+
+const URL_HELP: &str = "write a URL, for example \"https://alerts.example.com/lvsd\"";
+const KEY_HELP: &str =
+    "write the integration key of PagerDuty as routing_key = \"KEY\" or routing_key = { file = \"PATH\" }";
+const HEADERS_HELP: &str = "write headers = { Authorization = \"Bearer TOKEN\" }";
+
+/// Parts of the names of headers that usually have a password or a token.
+const CREDENTIALS: [&str; 6] = ["auth", "cookie", "key", "password", "secret", "token"];
+
+/// Where and how JSON is posted.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Webhook {
+    pub url: Secret<Url>,
+    pub format: WebhookFormat,
+    pub headers: Vec<(String, Secret)>,
+}
+
+/// The kind of receiver.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum WebhookFormat {
+    Lvsd,
+    /// Also for Mattermost.
+    Slack,
+    Teams,
+    PagerDuty {
+        routing_key: Secret,
+    },
+    Alertmanager,
+}
+
+impl WebhookFormat {
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Lvsd => "lvsd",
+            Self::Slack => "slack",
+            Self::Teams => "teams",
+            Self::PagerDuty { .. } => "pagerduty",
+            Self::Alertmanager => "alertmanager",
+        }
+    }
+}
+
+impl Webhook {
+    /// A path alone counts only for the receivers that are known to have a token there.
+    fn has_credentials(&self) -> bool {
+        let is_credential = |(name, value): &(String, Secret)| {
+            value.file().is_some() || CREDENTIALS.iter().any(|part| name.to_ascii_lowercase().contains(part))
+        };
+        has_login(self.url.expose())
+            || self.url.expose().query().is_some()
+            || self.url.file().is_some()
+            || !matches!(self.format, WebhookFormat::Lvsd | WebhookFormat::Alertmanager)
+            || self.headers.iter().any(is_credential)
+    }
+}
+
+pub(super) fn webhook(section: &Section<'_>, directory: Directory<'_>) -> Result<Webhook, Reported> {
+    let url = section.required("webhook", "", secret(directory, URL_HELP, url));
+    let format = format(section, directory);
+    let headers = secret::headers(section, directory, HEADERS_HELP, |name| {
+        if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(name) {
+            Err(Fault::new(format!("lvsd itself writes the header `{name}`"), "take it out"))
+        } else if name == AUTHORIZATION && url.as_ref().is_ok_and(|url| has_login(url.expose())) {
+            Err(Fault::new(
+                "the URL has a login already",
+                "take out this header, or the user and password in `webhook`",
+            ))
+        } else {
+            Ok(())
+        }
+    });
+    let webhook = Webhook { url: url?, format: format?, headers: headers? };
+    if webhook.url.expose().scheme() == "http" && is_remote(webhook.url.expose()) && webhook.has_credentials()
+    {
+        let warning = "the password or token of this webhook is sent without TLS; use https://";
+        section.problems.warn(section.key_or_table_span("webhook"), warning.to_owned());
+    }
+    Ok(webhook)
+}
+
+fn url(text: &str) -> Result<Url, Fault> {
+    match Url::parse(text) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(url),
+        Ok(_) => Err(Fault::new("this URL begins with neither http nor https", URL_HELP)),
+        Err(cause) => Err(Fault::new(format!("this is not a URL: {cause}"), URL_HELP)),
+    }
+}
+
+fn has_login(url: &Url) -> bool {
+    !url.username().is_empty() || url.password().is_some()
+}
+
+fn format(section: &Section<'_>, directory: Directory<'_>) -> Result<WebhookFormat, Reported> {
+    use WebhookFormat::{Alertmanager, Lvsd, PagerDuty, Slack, Teams};
+    let all = [Lvsd, Slack, Teams, PagerDuty { routing_key: Secret::new(String::new()) }, Alertmanager];
+    let format = section.optional("format", value::word(&all.each_ref().map(|it| (it.name(), it))))?;
+    if let Some(PagerDuty { .. }) = format {
+        let routing_key =
+            section.required("routing_key", KEY_HELP, secret(directory, KEY_HELP, routing_key))?;
+        return Ok(PagerDuty { routing_key });
+    }
+    if let Some(span) = section.key_span("routing_key") {
+        section.not_misspelt("format")?;
+        let help = "write format = \"pagerduty\", or take `routing_key` out";
+        return Err(section.problems.add(span, "`routing_key` is only for PagerDuty", help));
+    }
+    Ok(format.cloned().unwrap_or(Lvsd))
+}
+
+fn routing_key(text: &str) -> Result<String, Fault> {
+    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        Ok(text.to_owned())
+    } else {
+        Err(Fault::new("this is not a routing key", KEY_HELP))
+    }
+}

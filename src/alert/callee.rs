@@ -1,0 +1,76 @@
+//! Delivers messages for other directors.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+
+use super::attempt::{Retry, Undelivered};
+use super::configured::Configured;
+use super::queue::MAX_PER_RECIPIENT;
+use super::recipient::{Recipient, RecipientId};
+use super::relay::{Refusal, Request};
+use crate::events::{Events, Kind};
+use crate::sync::Call;
+
+/// Limits each caller as its own queue does, so that only a faulty director is refused.
+#[derive(Default)]
+struct Slots(HashMap<(String, RecipientId), Arc<Semaphore>>);
+
+impl Slots {
+    fn take(&mut self, caller: &str, recipient: &Recipient) -> Result<OwnedSemaphorePermit, Refusal> {
+        self.0.retain(|_, slots| slots.available_permits() < MAX_PER_RECIPIENT);
+        let slots = self.0.entry((caller.to_owned(), *recipient.id()));
+        let slots = slots.or_insert_with(|| Arc::new(Semaphore::new(MAX_PER_RECIPIENT)));
+        Arc::clone(slots).try_acquire_owned().map_err(|_| Refusal::Busy)
+    }
+}
+
+pub(super) async fn serve(
+    mut calls: mpsc::Receiver<Call>,
+    configured: watch::Receiver<Arc<Configured>>,
+    events: Events,
+) {
+    let mut slots = Slots::default();
+    while let Some(Call { caller, pseudonyms, request, reply }) = calls.recv().await {
+        let (configured, events) = (Arc::clone(&configured.borrow()), events.clone());
+        let admitted = Request::read(&request, &caller).and_then(|request| {
+            let recipient = request.recipient(&configured, &pseudonyms)?;
+            Ok((slots.take(&caller, &recipient)?, recipient, request))
+        });
+        match admitted {
+            Ok((slot, recipient, request)) => drop(tokio::spawn(async move {
+                let result = recipient.notify(configured.origin(&request.node), &request.message).await;
+                drop(slot);
+                record(&events, &recipient, &request, &result);
+                answer(reply, result.map_err(|failure| failure.retry));
+            })),
+            Err(refusal) => {
+                let text = format!("refused to deliver an alert for this node: {refusal}");
+                events.record(Kind::AlertFailed, format!("node {caller}"), text, "alert");
+                answer(reply, Err(Retry::Never));
+            }
+        }
+    }
+}
+
+fn record(events: &Events, recipient: &Recipient, request: &Request, result: &Result<(), Undelivered>) {
+    let Request { node, message, .. } = request;
+    let (service, occasion) = (&message.service, message.occasion.name());
+    let text = match result {
+        // Repetitions would displace all other events.
+        _ if message.is_repetition => return,
+        Ok(()) => format!("notified {recipient} ({service} {occasion}) for {node}"),
+        Err(it) => format!("cannot notify {recipient} ({service} {occasion}) for {node}: {}", it.why),
+    };
+    events.record(Kind::AlertRelayed, service, text, "alert");
+}
+
+/// The stream is not encrypted, so the answer has no text of the recipient.
+fn answer(reply: oneshot::Sender<Vec<u8>>, result: Result<(), Retry>) {
+    let why = "another director has failed, too; its events have the reason".to_owned();
+    if let Ok(answer) = serde_json::to_vec(&result.map_err(|retry| Undelivered { why, retry })) {
+        // The caller may have given up.
+        drop(reply.send(answer));
+    }
+}

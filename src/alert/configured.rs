@@ -1,0 +1,36 @@
+//! What deliveries need of the configuration.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::message::Origin;
+use super::recipient::Recipient;
+use crate::config::{Config, Name};
+
+#[derive(Debug, Default)]
+pub(super) struct Configured {
+    cluster: Option<Name>,
+    pub(super) recipients: Vec<Recipient>,
+    /// The group of each service.
+    pub(super) groups: HashMap<Name, Name>,
+}
+
+impl Configured {
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
+            cluster: config.cluster.as_ref().map(|cluster| cluster.name.clone()),
+            recipients: config.alerts.iter().flat_map(|it| Recipient::all(&Arc::new(it.clone()))).collect(),
+            groups: config.services.iter().map(|it| (it.name.clone(), it.group.clone())).collect(),
+        }
+    }
+
+    pub(super) fn origin<'a>(&'a self, node: &'a str) -> Origin<'a> {
+        Origin { node, cluster: self.cluster.as_ref().map(Name::as_str) }
+    }
+
+    /// The recipient of a waiting message. A reload may have corrected its mail server.
+    pub(super) fn current(&self, former: &Recipient) -> Option<Recipient> {
+        let same = self.recipients.iter().filter(|it| it.id() == former.id() && !it.differs_in_user(former));
+        same.min_by_key(|it| (it.identity() != former.identity(), *it != former)).cloned()
+    }
+}

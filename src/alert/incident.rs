@@ -1,0 +1,74 @@
+//! Relates the start and the end of a problem, for receivers that keep incidents.
+
+use super::message::Message;
+use crate::config::{Alert, Occasion};
+use crate::events::Kind;
+
+/// The occasions that start and end a problem, and whether lvsd always notices the end.
+const PAIRS: [(Occasion, Occasion, bool); 10] = [
+    (Occasion::Down, Occasion::Up, true),
+    events(Kind::NodeDead, Kind::NodeUp, true),
+    events(Kind::NodeStandby, Kind::NodeOnline, false),
+    events(Kind::QuorumLost, Kind::QuorumGained, true),
+    events(Kind::LinkDown, Kind::LinkUp, true),
+    events(Kind::KernelError, Kind::KernelRecovered, true),
+    events(Kind::RulesError, Kind::RulesChanged, true),
+    events(Kind::RealserverDown, Kind::RealserverUp, true),
+    events(Kind::PathBroken, Kind::PathRestored, false),
+    events(Kind::SyncFailed, Kind::SyncComplete, false),
+];
+
+const fn events(start: Kind, end: Kind, always_ends: bool) -> (Occasion, Occasion, bool) {
+    (Occasion::Event(start), Occasion::Event(end), always_ends)
+}
+
+/// Has neither a time nor a counter, because each director must derive the same value from the start and from the end.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Incident {
+    /// The occasion of the start.
+    pub(super) problem: Occasion,
+    /// The service, or the object of the event.
+    pub(super) object: String,
+}
+
+impl Incident {
+    pub(super) fn of(message: &Message) -> Self {
+        Self { problem: problem(message.occasion), object: message.service.clone() }
+    }
+
+    /// The occasion that can end the incident.
+    pub(super) fn end(&self) -> Option<Occasion> {
+        let has_end = match self.problem {
+            // Failures to end connections or to announce `ADDRESS on INTERFACE` have no recovery.
+            Occasion::Event(Kind::KernelError) => self.object != "connections" && !self.object.contains(' '),
+            // The object is `SERVICE/REALSERVER`, or the number of further realservers.
+            Occasion::Event(Kind::RealserverDown | Kind::PathBroken) => self.object.contains('/'),
+            _ => true,
+        };
+        PAIRS.iter().find(|(start, ..)| has_end && *start == self.problem).map(|(_, end, _)| *end)
+    }
+
+    /// Whether lvsd will notice the end. Other incidents must not be repeated, since that might never stop.
+    pub(super) fn always_ends(&self) -> bool {
+        self.end().is_some_and(|end| PAIRS.contains(&(self.problem, end, true)))
+    }
+}
+
+/// The start that belongs to an end. Any other occasion is returned unchanged.
+fn problem(occasion: Occasion) -> Occasion {
+    PAIRS.iter().find(|(_, end, _)| *end == occasion).map_or(occasion, |(start, ..)| *start)
+}
+
+pub(super) fn is_end(occasion: Occasion) -> bool {
+    problem(occasion) != occasion
+}
+
+/// Whether `on` selects the occasion. An alert that opens an incident also resolves it.
+pub(super) fn is_selected(alert: &Alert, occasion: Occasion) -> bool {
+    alert.on.contains(&if alert.action.has_incidents() { problem(occasion) } else { occasion })
+}
+
+/// Whether the message resolves or repeats an incident. `period` does not apply to such messages.
+pub(super) fn is_follow_up(alert: &Alert, message: &Message) -> bool {
+    alert.action.has_incidents() && (message.is_repetition || is_end(message.occasion))
+}

@@ -1,0 +1,153 @@
+//! The request by which a director asks another one for a delivery, and its checks.
+//!
+//! A request can start a program as root. So the director delivers only what one of its own alerts could have sent.
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
+
+use super::configured::Configured;
+use super::incident::{is_follow_up, is_selected};
+use super::message::{GROUP, Message};
+use super::recipient::{Recipient, RecipientId};
+use super::shared::is_common;
+use crate::config::{Action, Alert, Name, Occasion};
+use crate::events::Kind;
+use crate::sync::Pseudonyms;
+
+/// In bytes. The longest objects of events are paths.
+const MAX_NAME: usize = 4096;
+
+/// Asks for one attempt. The answer is a `Result<(), Undelivered>`. Readers ignore unknown fields.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Request {
+    /// [`Recipient::id`], or zeros if an earlier release must not find the recipient.
+    recipient: RecipientId,
+    /// The pseudonym of [`Recipient::identity`]. Earlier releases send none.
+    #[serde(default)]
+    identity: Option<Vec<u8>>,
+    pub(super) node: String,
+    pub(super) message: Message,
+}
+
+/// The texts quote nothing from the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("the request cannot be read")]
+    Unreadable,
+    #[error("the message names another director as its sender")]
+    Sender,
+    #[error("the message has an invalid name")]
+    Name,
+    #[error("the file of this director does not have the recipient, or has another `user` for it")]
+    Recipient,
+    #[error("no [[alert]] of this director sends such a message to the recipient")]
+    Unwanted,
+    #[error("the program has several users, and the request of an earlier release names none")]
+    Ambiguous,
+    #[error("too many of its messages to the recipient are under way")]
+    Busy,
+}
+
+impl Request {
+    pub(super) fn new(
+        node: &str,
+        recipient: &Recipient,
+        message: &Message,
+        configured: &Configured,
+        pseudonyms: &Pseudonyms,
+    ) -> Self {
+        let is_found_by_id = recipient.is_known_to_earlier_releases()
+            && !configured.recipients.iter().any(|other| recipient.differs_in_user(other));
+        Self {
+            recipient: if is_found_by_id { *recipient.id() } else { RecipientId::default() },
+            identity: Some(pseudonyms.of(recipient.identity())),
+            node: node.to_owned(),
+            message: message.clone(),
+        }
+    }
+
+    /// Reads the request of the authenticated director `caller`.
+    pub(super) fn read(bytes: &[u8], caller: &str) -> Result<Self, Refusal> {
+        let mut request: Self = serde_json::from_slice(bytes).map_err(|_| Refusal::Unreadable)?;
+        if !request.node.eq_ignore_ascii_case(caller) {
+            return Err(Refusal::Sender);
+        }
+        if !has_valid_names(&request.message) {
+            return Err(Refusal::Name);
+        }
+        // Earlier releases quote the lines of a refused file, with their secrets.
+        if request.identity.is_none() && request.message.occasion == Occasion::Event(Kind::Refused) {
+            request.message.text.detail.clear();
+        }
+        request.message.make_printable();
+        Ok(request)
+    }
+
+    pub(super) fn recipient(
+        &self,
+        configured: &Configured,
+        pseudonyms: &Pseudonyms,
+    ) -> Result<Recipient, Refusal> {
+        let is_exact = |it: &Recipient| {
+            self.identity.as_ref().is_some_and(|sent| pseudonyms.matches(it.identity(), sent))
+        };
+        // Each director can have a mail server of its own.
+        let id_suffices =
+            |it: &Recipient| self.identity.is_none() || matches!(it.alert.action, Action::Mail(_));
+        let is_named = |it: &&Recipient| is_exact(it) || *it.id() == self.recipient && id_suffices(it);
+        let mut found: Vec<&Recipient> = configured.recipients.iter().filter(is_named).collect();
+        if found.is_empty() {
+            return Err(Refusal::Recipient);
+        }
+        found.retain(|it| would_send(&it.alert, &self.message, configured));
+        let best = *found.iter().min_by_key(|it| !is_exact(it)).ok_or(Refusal::Unwanted)?;
+        if found.iter().any(|other| best.differs_in_user(other)) {
+            return Err(Refusal::Ambiguous);
+        }
+        Ok(best.clone())
+    }
+}
+
+/// A program may act on the director that an event is about.
+pub(super) fn is_allowed(alert: &Alert, occasion: Occasion) -> bool {
+    !matches!(alert.action, Action::Program(_)) || is_common(occasion)
+}
+
+/// Leaves out the conditions that depend on the checks of the caller, such as `after`.
+fn would_send(alert: &Alert, message: &Message, configured: &Configured) -> bool {
+    let is_in_period = |at: Timestamp| alert.period.contains(TimeZone::system().to_datetime(at));
+    let is_follow_up = is_follow_up(alert, message);
+    let is_for_service = |service: Name| {
+        // The end of an incident can follow the removal of its service.
+        let exists = configured.groups.get(&service).is_some_and(|group| group.as_str() == message.group);
+        is_follow_up || exists && alert.services.as_ref().is_none_or(|services| services.contains(&service))
+    };
+    is_selected(alert, message.occasion)
+        && is_allowed(alert, message.occasion)
+        && (!message.is_repetition || alert.action.needs_repetition())
+        && (is_follow_up || is_in_period(message.at) || is_in_period(Timestamp::now()))
+        && (message.services != 1 || Name::new(&message.service).is_some_and(is_for_service))
+}
+
+/// Whether the fields that become arguments of programs have the form that lvsd gives them.
+fn has_valid_names(message: &Message) -> bool {
+    let Message { occasion, service, group, services, realservers, failing, .. } = message;
+    let is_name = |text: &str, further: &str| {
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || "._-:[]".contains(c) || further.contains(c);
+        (1..=MAX_NAME).contains(&text.len()) && text.chars().all(is_valid)
+    };
+    let is_event = matches!(occasion, Occasion::Event(_));
+    if *services == 1 {
+        let names = realservers.iter().chain(failing.iter().map(|it| &it.name));
+        return !is_event && names.chain([service, group]).all(|name| is_name(name, ""));
+    }
+    let is_object = match (services, is_event) {
+        (0, false) => false,
+        (0, true) if is_common(*occasion) => is_name(service, " /()"),
+        (0, true) => service.len() <= MAX_NAME && !service.contains(char::is_control),
+        (count, true) => *service == format!("{count} events"),
+        (count, false) => *service == format!("{count} services"),
+    };
+    is_object && group == GROUP && realservers.is_empty() && failing.is_empty()
+}

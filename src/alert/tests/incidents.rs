@@ -1,0 +1,157 @@
+//! Receivers that keep incidents get each start, each end, and repetitions.
+
+use std::sync::Arc;
+
+use failover::NodeState;
+
+use super::cluster::Cluster;
+use super::delivery::message;
+use super::{Clock, config, sample, seconds, with_alerts};
+use crate::alert::message::{Message, Origin};
+use crate::alert::queue::{Delivery, Queue};
+use crate::alert::webhook::body;
+use crate::alert::{Alerts, ServiceSample};
+use crate::config::{Alert, Occasion, WebhookFormat};
+use crate::events::Kind;
+
+fn alertmanager(keys: &str) -> Alert {
+    config(&format!("[[alert]]\nwebhook = 'https://example.com/'\nformat = 'alertmanager'\n{keys}"))
+        .alerts
+        .remove(0)
+}
+
+fn down(service: &str) -> ServiceSample {
+    sample(service, &[("web1", "no route")], 1)
+}
+
+struct Director(Alerts, Clock);
+
+impl Director {
+    fn new(keys: &str) -> Self {
+        Self(with_alerts(&[alertmanager(keys)]), Clock::start())
+    }
+
+    fn due(&mut self, second: u64, samples: &[ServiceSample]) -> Vec<&'static str> {
+        let now = self.1.after(seconds(second));
+        self.0.track_outages(&now, samples);
+        self.0.due(&now, samples, None).iter().map(|it| it.message.occasion.name()).collect()
+    }
+}
+
+#[test]
+fn an_open_incident_is_repeated_and_resolved_whatever_the_conditions_are() {
+    for keys in ["", "on = ['down']", "limit = 1", "up_after = '1h'", "period = 'hr {8}'"] {
+        for end in [vec![sample("http", &[], 0)], Vec::new()] {
+            let mut director = Director::new(keys);
+            let sent: Vec<_> =
+                (0..150).filter(|second| director.due(*second, &[down("http")]) == ["down"]).collect();
+            assert_eq!(sent, [0, 60, 120], "{keys}");
+            assert_eq!(director.due(150, &end), ["up"], "{keys}");
+            assert!(director.due(300, &end).is_empty(), "{keys}");
+        }
+    }
+}
+
+#[test]
+fn an_incident_outlasts_a_change_of_its_alert_but_not_its_recipient() {
+    let mut director = Director::new("");
+    director.due(0, &[down("http")]);
+    director.0.set_alerts(&[alertmanager("after = '1h'")]);
+    assert_eq!(director.due(60, &[down("http")]), ["down"]);
+    director.0.set_alerts(&[]);
+    assert!(director.due(120, &[down("http")]).is_empty());
+}
+
+#[test]
+fn each_of_many_outages_is_an_incident() {
+    let samples: Vec<_> = (0..30).map(|number| down(&format!("s{number}"))).collect();
+    let mut director = Director::new("");
+    assert_eq!(director.due(0, &samples), ["down"; 30]);
+    assert_eq!(director.due(1, &samples[12..]), ["up"; 12]);
+}
+
+#[test]
+fn only_events_with_an_end_are_repeated() {
+    let table = [
+        (Kind::NodeDead, "node b", Some(Kind::NodeUp)),
+        (Kind::RulesError, "rules", Some(Kind::RulesChanged)),
+        (Kind::RealserverDown, "http/web1", Some(Kind::RealserverUp)),
+        (Kind::RealserverDown, "5 more", None),
+        (Kind::KernelError, "eth0", Some(Kind::KernelRecovered)),
+        (Kind::KernelError, "connections", None),
+        (Kind::KernelError, "192.0.2.1/24 on eth0", None),
+        (Kind::VipMoved, "vip web", None),
+    ];
+    let samples = [down("http")];
+    for (start, object, end) in table {
+        let mut director = Director::new(&format!("on = ['{start}']"));
+        director.0.events.record(start, object, "starts", "check");
+        assert_eq!(director.due(0, &samples), [start.into_str()]);
+        if let Some(end) = end {
+            assert_eq!(director.due(60, &samples), [start.into_str()]);
+            director.0.events.record(end, object, "ends", "check");
+            assert_eq!(director.due(61, &samples), [end.into_str()]);
+        }
+        assert!(director.due(200, &samples).is_empty(), "{object}");
+    }
+}
+
+#[test]
+fn directors_share_an_incident_unless_it_is_about_one_of_them() {
+    let labels = |cluster, node, occasion| {
+        let message = Message { occasion, ..message("http") };
+        body(&WebhookFormat::Alertmanager, Origin { node, cluster }, &message)[0]["labels"].clone()
+    };
+    let (one, event) = (Some("one"), Occasion::Event);
+    assert_eq!(labels(one, "a", Occasion::Down), labels(one, "b", Occasion::Up));
+    assert_eq!(labels(one, "a", event(Kind::NodeDead)), labels(one, "b", event(Kind::NodeUp)));
+    assert_eq!(labels(one, "a", event(Kind::KernelError)), labels(one, "a", event(Kind::KernelRecovered)));
+    assert_ne!(labels(one, "a", event(Kind::KernelError)), labels(one, "b", event(Kind::KernelRecovered)));
+    assert_ne!(labels(one, "a", Occasion::Down), labels(Some("two"), "a", Occasion::Up));
+    assert_ne!(labels(None, "a", Occasion::Down), labels(None, "b", Occasion::Up));
+}
+
+#[test]
+fn another_director_continues_an_incident() {
+    let mut cluster = Cluster::with(&alertmanager(""));
+    cluster.observe_all(0, &[]);
+    assert_eq!(cluster.observe_all(10, &[down("http")]), ["0: down http"]);
+    assert!(cluster.observe_all(20, &[down("http")]).is_empty());
+    cluster.states[0] = NodeState::Dead;
+    assert_eq!(cluster.observe_all(70, &[down("http")]), ["1: down http"]);
+    assert_eq!(cluster.observe_all(80, &[sample("http", &[], 0)]), ["1: up http"]);
+}
+
+#[test]
+fn a_director_resolves_an_incident_that_the_first_one_has_never_seen() {
+    let mut cluster = Cluster::with(&alertmanager(""));
+    cluster.states[0] = NodeState::Dead;
+    cluster.observe(1, 0, &[]);
+    cluster.record(Kind::QuorumLost, "cluster", "no majority");
+    assert_eq!(cluster.observe(1, 10, &[]), ["quorum_lost cluster"]);
+    cluster.states[0] = NodeState::Online;
+    cluster.observe(1, 20, &[]);
+    assert_eq!(cluster.observe(1, 70, &[]), ["quorum_lost cluster"]);
+    cluster.record(Kind::QuorumGained, "cluster", "a majority");
+    assert_eq!(cluster.observe(1, 71, &[]), ["quorum_gained cluster"]);
+}
+
+#[test]
+fn a_director_that_starts_resolves_the_incidents_of_its_former_daemon() {
+    let mut cluster = Cluster::with(&alertmanager(""));
+    cluster.record(Kind::NodeUp, "node b", "is heard");
+    assert_eq!(cluster.observe(0, 0, &[]), ["node_up node b"]);
+}
+
+#[test]
+fn repetitions_do_not_pile_up() {
+    let message = Message { is_repetition: true, ..message("http") };
+    let envelope = Delivery { alert: Arc::new(alertmanager("")), message }.envelopes().next().unwrap();
+    let mut queue = Queue::default();
+    for _ in 0..2 {
+        assert!((0..3).all(|_| queue.push(envelope.clone()).is_none()));
+        assert!(queue.start_next().is_some());
+        queue.finish(&envelope.key());
+        assert!(queue.start_next().is_none());
+    }
+}

@@ -1,0 +1,157 @@
+//! The JSON that each kind of receiver expects.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tracing::Level;
+
+use crate::alert::incident::{Incident, is_end};
+use crate::alert::message::{Message, Origin};
+use crate::alert::shared::is_common;
+use crate::config::{Occasion, WebhookFormat};
+use crate::status::format::{hex, truncated};
+
+/// With these limits, the escaped text stays below 16,383 characters for Mattermost, and a card below 28 kB for Teams.
+const MAX_LINES: usize = 12;
+const MAX_LINE_LENGTH: usize = 240;
+/// For how long an alert stays open in Alertmanager without a repetition.
+const LIFETIME: Duration = Duration::from_secs(300);
+
+pub(in crate::alert) fn body(format: &WebhookFormat, origin: Origin<'_>, message: &Message) -> Value {
+    match format {
+        WebhookFormat::Lvsd => lvsd(origin.node, message),
+        WebhookFormat::Slack => slack(origin, message),
+        WebhookFormat::Teams => teams(origin, message),
+        WebhookFormat::PagerDuty { routing_key } => pagerduty(routing_key.expose(), origin, message),
+        WebhookFormat::Alertmanager => alertmanager(origin, message, Timestamp::now()),
+    }
+}
+
+fn lvsd(node: &str, message: &Message) -> Value {
+    json!({
+        "node": node,
+        "occasion": message.occasion.name(),
+        "service": message.service,
+        "group": message.group,
+        "services": message.services,
+        "at": message.at,
+        "summary": message.text.summary,
+        "detail": message.text.detail,
+        "realservers": message.realservers,
+        "failing": message.failing,
+        "first_failure": message.history.first_failure,
+        "last_failure": message.history.last_failure,
+        "first_success": message.history.first_success,
+        "last_success": message.history.last_success,
+    })
+}
+
+/// The text can come from a realserver. Mattermost interprets Markdown and mentions except in a code block, and Slack interprets
+/// `&`, `<` and `>` everywhere.
+fn slack(origin: Origin<'_>, message: &Message) -> Value {
+    let lines = [vec![message.subject()], details(message)].concat().join("\n").replace('`', "'");
+    let text = format!("```\n{lines}\n```\n{}", signature(origin, message));
+    json!({ "text": text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;") })
+}
+
+/// An Adaptive Card. Unlike a `TextBlock`, a `TextRun` has no Markdown.
+fn teams(origin: Origin<'_>, message: &Message) -> Value {
+    let paragraph = |text: String, weight| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text, "weight": weight }] });
+    let mut paragraphs = vec![paragraph(message.subject(), "bolder")];
+    paragraphs.extend(details(message).into_iter().map(|line| paragraph(line, "default")));
+    paragraphs.push(paragraph(signature(origin, message), "lighter"));
+    json!({
+        "type": "message",
+        "attachments": [{
+            "contentType": "application/vnd.microsoft.card.adaptive",
+            "contentUrl": null,
+            "content": {
+                "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+                "type": "AdaptiveCard",
+                "version": "1.2",
+                "body": paragraphs,
+            },
+        }],
+    })
+}
+
+/// Events API v2.
+fn pagerduty(routing_key: &str, origin: Origin<'_>, message: &Message) -> Value {
+    // The key has at most 255 characters. It must stay the same in later releases, which resolve the incidents of this one.
+    let key = format!("lvsd-{}", hex(&Sha256::digest(json!(identity(origin, message)).to_string())));
+    if is_end(message.occasion) {
+        return json!({ "routing_key": routing_key, "dedup_key": key, "event_action": "resolve" });
+    }
+    json!({
+        "routing_key": routing_key,
+        "dedup_key": key,
+        "event_action": "trigger",
+        "client": "lvsd",
+        "payload": {
+            "summary": message.subject(),
+            "source": origin.node,
+            "severity": severity(message),
+            "timestamp": format!("{:.3}", message.at),
+            "component": message.service,
+            "group": message.group,
+            "class": message.occasion.name(),
+            "custom_details": { "detail": details(message).join("\n") },
+        },
+    })
+}
+
+/// API v2. Alertmanager keeps the earliest start of an open alert.
+fn alertmanager(origin: Origin<'_>, message: &Message, now: Timestamp) -> Value {
+    let mut labels = identity(origin, message);
+    labels.insert("severity", severity(message).to_owned());
+    let expiry = now.max(message.at).checked_add(LIFETIME).unwrap_or(Timestamp::MAX);
+    json!([{
+        "labels": labels,
+        "annotations": {
+            "summary": message.subject(),
+            "description": details(message).join("\n"),
+            "reported_by": origin.node,
+        },
+        "startsAt": message.history.first_failure.map_or(message.at, |start| start.min(message.at)),
+        "endsAt": if is_end(message.occasion) { message.at } else { expiry },
+    }])
+}
+
+/// What distinguishes the incident from all others at the receiver. The node is left out if any director can send the end.
+fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, String> {
+    let Incident { problem, object } = Incident::of(message);
+    let is_of_node = origin.cluster.is_none() || !is_common(problem);
+    let labels = [
+        ("alertname", Some(format!("lvsd_{}", problem.name()))),
+        ("cluster", origin.cluster.map(str::to_owned)),
+        ("node", is_of_node.then(|| origin.node.to_owned())),
+        (if matches!(problem, Occasion::Event(_)) { "object" } else { "service" }, Some(object)),
+        // A test must also notify while the previous one is open.
+        ("at", (problem == Occasion::Test).then(|| message.at.to_string())),
+    ];
+    labels.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+}
+
+fn severity(message: &Message) -> &'static str {
+    match Incident::of(message).problem {
+        Occasion::Down => "critical",
+        Occasion::Event(kind) if kind.level() == Level::ERROR => "critical",
+        Occasion::Event(kind) if kind.level() == Level::WARN => "warning",
+        _ => "info",
+    }
+}
+
+fn details(message: &Message) -> Vec<String> {
+    let mut lines = message.text.detail.lines().filter(|line| !line.is_empty());
+    let mut shown: Vec<_> = lines.by_ref().take(MAX_LINES).map(|it| truncated(it, MAX_LINE_LENGTH)).collect();
+    let omitted = lines.count();
+    shown.extend((omitted > 0).then(|| format!("and {omitted} more")));
+    shown
+}
+
+fn signature(origin: Origin<'_>, message: &Message) -> String {
+    format!("Reported by {} at {}.", origin.node, message.at.strftime("%F %T UTC"))
+}
