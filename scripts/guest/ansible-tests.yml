@@ -15,7 +15,7 @@
   roles: [lvsd]
 
 - name: Wrong configuration
-  hosts: directors
+  hosts: directors:!litsha22
   gather_facts: false
   tasks:
     - name: Refuse it
@@ -37,9 +37,10 @@
         - name: Nothing has changed
           ansible.builtin.assert:
             that:
-              - ansible_failed_task.name == "Let all directors check the configuration"
+              - ansible_failed_task.name == "Stop if a director refuses the configuration"
+              - "'wrong' in ansible_failed_result.msg"
               - (state.stdout | from_json).config.sha256 == lookup("file", lvsd_config, rstrip=false) | hash("sha256")
-              - state.stderr_lines == ["authkeys", "lvsd.toml"]
+              - state.stderr_lines == ["authkeys", "lvsd.toml", "password"]
 
 - name: New configuration
   hosts: directors
@@ -48,6 +49,15 @@
   vars:
     lvsd_config: new.toml
     lvsd_package: ""
+
+- name: New secret
+  hosts: directors
+  gather_facts: false
+  roles: [lvsd]
+  vars:
+    lvsd_config: new.toml
+    lvsd_package: ""
+    lvsd_secrets: [new/password]
 
 - name: Upgrade
   hosts: directors
@@ -61,8 +71,9 @@
   roles: [lvsd]
   post_tasks:
     - name: End the load
-      ansible.builtin.command: mv /root/load /root/end
+      ansible.builtin.command: rm /root/load
       run_once: true
   vars:
     lvsd_config: new.toml
+    lvsd_secrets: [new/password]
     version: 1.1.0
