@@ -16,6 +16,7 @@ use rustc_hash::FxHashMap;
 use crate::files::{Directory, mode};
 use crate::report::{Problems, Reported, quoted};
 use crate::section::{At, Section};
+use crate::text::shell_word;
 use crate::value::{self, Fault};
 
 use access::{Access, Obstacle};
@@ -173,7 +174,10 @@ impl Directory<'_> {
         let path = self.path(text);
         let name = quoted(text);
         if mode(&path, text, "run", help)? & 0o111 == 0 {
-            return Err(Fault::new(format!("{name} is not executable"), format!("chmod +x {name}")));
+            return Err(Fault::new(
+                format!("{name} is not executable"),
+                format!("chmod +x {}", shell_word(text)),
+            ));
         }
         if geteuid().is_root()
             && let Some(absent) = LAUNCHERS.iter().find(|launcher| !Path::new(launcher).exists())
