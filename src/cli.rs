@@ -236,21 +236,22 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// Loads a file with the realservers that were found. The error has the report about it.
 fn load(path: &Path) -> anyhow::Result<Config> {
-    load_discovered(path).map_err(|report| file_error(path, &report))
+    load_discovered(path).map(|(config, _)| config).map_err(|report| file_error(path, &report))
 }
 
 fn file_error(path: &Path, report: &Report) -> anyhow::Error {
     anyhow::anyhow!("{} has problems\n{}", path.display(), report.render(colour(&io::stderr())))
 }
 
-/// Loads a file with the realservers that the last daemon has found. Looks up only those that it did not know.
-fn load_discovered(path: &Path) -> Result<Config, Report> {
+/// Loads a file with the realservers that the last daemon has found. Looks up only those that it did not know, and returns these lookups.
+fn load_discovered(path: &Path) -> Result<(Config, Vec<discovery::Lookup>), Report> {
     let config = Config::load(path)?;
     if config.discovered.is_empty() {
-        return Ok(config);
+        return Ok((config, Vec::new()));
     }
-    let known = state::read_discovered(&Store::default_directory());
-    config.with_discovered(&discovery::complete(known, &config.discovered))
+    let mut known = state::read_discovered(&Store::default_directory());
+    let lookups = discovery::look_up_missing(&mut known, &config.discovered);
+    Ok((config.with_discovered(&known)?, lookups))
 }
 
 /// Writes a page for a command and for each of its subcommands.

@@ -98,13 +98,6 @@ pub fn look_up_missing(known: &mut Discovered, sources: &Discovered) -> Vec<Look
     lookups
 }
 
-/// The same without the lookups.
-#[must_use]
-pub fn complete(mut known: Discovered, sources: &Discovered) -> Discovered {
-    look_up_missing(&mut known, sources);
-    known
-}
-
 /// Adds the realservers of `saved` and of new sources. Leaves out a source that contradicts the file or another source, or that exceeds
 /// the size of the table. The director reports such a source later.
 #[must_use]

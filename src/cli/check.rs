@@ -24,7 +24,7 @@ use sources::Remarks;
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
 #[must_use]
 pub(super) fn check(path: &Path, print: bool) -> ExitCode {
-    match sources::load(path) {
+    match super::load_discovered(path) {
         Ok((config, lookups)) => {
             let text = if print {
                 formats::print::print(&config)

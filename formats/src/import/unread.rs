@@ -86,7 +86,7 @@ impl Reporter<'_> {
         }
         self.draft.unknown += 1;
         let is_short = name.len() < 64 && self.draft.notes.len() < Self::MAX_SUGGESTIONS;
-        let known = self.entries.keys().filter(|_| is_short);
+        let known = is_short.then(|| self.entries.keys()).into_iter().flatten();
         let distances =
             known.map(|known| (strsim::osa_distance(&name.to_lowercase(), &known.to_lowercase()), known));
         let advice = match distances.filter(|(distance, _)| *distance <= name.len().div_ceil(4).min(3)).min()

@@ -3,25 +3,14 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use crate::config::{Config, Report, Source};
-use crate::discovery::{self, Error, Found, Lookup, list};
-use crate::state::{self, Store};
+use crate::config::{Config, Source};
+use crate::discovery::{Error, Found, Lookup, list};
 
 /// A source that is wrong is an error. A source that is absent is a warning, since the director may have it.
 #[derive(Default)]
 pub(super) struct Remarks {
     pub(super) warnings: Vec<String>,
     pub(super) errors: Vec<String>,
-}
-
-pub(super) fn load(path: &Path) -> Result<(Config, Vec<Lookup>), Report> {
-    let config = Config::load(path)?;
-    if config.discovered.is_empty() {
-        return Ok((config, Vec::new()));
-    }
-    let mut known = state::read_discovered(&Store::default_directory());
-    let lookups = discovery::look_up_missing(&mut known, &config.discovered);
-    Ok((config.with_discovered(&known)?, lookups))
 }
 
 impl Remarks {
