@@ -133,10 +133,12 @@ impl Discovery {
     /// Follows exactly these sources.
     pub fn follow(&mut self, sources: &Discovered) {
         self.threads.retain(|source, _| sources.contains_key(source));
-        for source in sources.keys().filter(|source| !self.threads.contains_key(source)).collect::<Vec<_>>() {
+        for (source, saved) in
+            sources.iter().filter(|(source, _)| !self.threads.contains_key(source)).collect::<Vec<_>>()
+        {
             let (end, ended) = mpsc::channel();
-            let (followed, results) = (source.clone(), self.results.clone());
-            thread::spawn(move || follow(&followed, &ended, &results));
+            let (followed, saved, results) = (source.clone(), saved.clone(), self.results.clone());
+            thread::spawn(move || follow(&followed, saved, &ended, &results));
             self.threads.insert(source.clone(), end);
         }
     }
@@ -151,10 +153,16 @@ impl Discovery {
     }
 }
 
-fn follow(source: &Source, ended: &mpsc::Receiver<Infallible>, results: &UnboundedSender<Lookup>) {
+fn follow(
+    source: &Source,
+    mut saved: Vec<Server>,
+    ended: &mpsc::Receiver<Infallible>,
+    results: &UnboundedSender<Lookup>,
+) {
     let (mut last, mut targets) = (None, Targets::new());
     loop {
         let (result, interval) = look_up(source, &mut targets);
+        let result = result.map(|found| found.with_saved(&mut saved));
         let is_reported =
             |(at, reported): &(Instant, _)| *reported == result && at.elapsed() < REPORT_INTERVAL;
         if !last.as_ref().is_some_and(is_reported) {

@@ -12,6 +12,20 @@ pub struct Found {
     pub warning: Option<String>,
 }
 
+impl Found {
+    /// Keeps the `saved` servers of the last daemon while a target has no address, since any of them may be that target. A server leaves
+    /// `saved` when a lookup has found it. Both lists are sorted.
+    pub(super) fn with_saved(mut self, saved: &mut Vec<Server>) -> Self {
+        let key = |server: &Server| (server.address, server.port);
+        saved.retain(|server| {
+            self.warning.is_some() && self.servers.binary_search_by_key(&key(server), key).is_err()
+        });
+        self.servers.extend(saved.iter());
+        self.servers.sort_unstable();
+        self
+    }
+}
+
 impl From<Vec<Server>> for Found {
     fn from(servers: Vec<Server>) -> Self {
         Self { servers, warning: None }

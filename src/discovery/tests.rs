@@ -104,3 +104,18 @@ fn a_new_source_does_not_displace_a_saved_source_at_the_limit_of_the_table() {
         assert_eq!(services.iter().map(|it| it.realservers.len()).collect::<Vec<_>>(), expected);
     }
 }
+
+#[test]
+fn a_restart_keeps_the_saved_servers_of_a_target_without_an_address() {
+    let servers = |numbers: &[u8]| {
+        numbers.iter().map(|&it| Server::new([192, 0, 2, it].into(), None)).collect::<Vec<_>>()
+    };
+    let mut saved = servers(&[1, 2, 3]);
+    // (found, whether a target has no address, used)
+    let lookups: [(&[u8], bool, &[u8]); 4] =
+        [(&[2, 3], true, &[1, 2, 3]), (&[2], true, &[1, 2]), (&[2], false, &[2]), (&[2], true, &[2])];
+    for (found, is_incomplete, used) in lookups {
+        let found = Found { servers: servers(found), warning: is_incomplete.then(String::new) };
+        assert_eq!(found.with_saved(&mut saved).servers, servers(used));
+    }
+}
