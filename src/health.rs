@@ -114,8 +114,11 @@ fn wish(
 fn can_quiesce(service: &VirtualService, is_down: bool) -> bool {
     let definition = &service.definition;
     // A flow of UDP never ends, and a persistent client returns to its realserver.
-    let is_udp =
-        service.ids.iter().any(|id| matches!(id, ServiceId::Address { protocol: Protocol::Udp, .. }));
+    let is_udp = service.ids.iter().any(|id| match id {
+        ServiceId::Address { protocol, .. } => *protocol == Protocol::Udp,
+        // A mark has no protocol. Operators write `expire_after = "0s"` for UDP.
+        ServiceId::Mark { .. } => service.policy.expiry.removed.is_some_and(|time| time.is_zero()),
+    });
     let strands_clients = is_udp || is_down && definition.persistence.is_some();
     let refuses_clients = match definition.scheduler.as_str() {
         "sh" | "mh" => !definition.flags.contains(Flags::FALLBACK),

@@ -205,9 +205,13 @@ fn maintenance_keeps_connections_unless_other_clients_would_fail() {
         ("scheduler = 'mh'", Health::Up, Absent),
         ("scheduler = 'sh'", Health::Up, Absent),
         ("scheduler = 'dh'", Health::Up, Absent),
+        ("fwmark = 1", Health::Up, Quiesced),
+        ("fwmark = 1\nexpire_after = '0s'", Health::Up, Absent),
     ];
     for (keys, to, entry) in table {
-        let config = config(&service("web", 1, "").replace("scheduler = \"rr\"", keys));
+        let file = service("web", 1, "").replace("scheduler = \"rr\"", keys);
+        let file = file.replace("address = \"192.0.2.1\"\nport = 80\nfwmark", "fwmark");
+        let config = config(&file.replace("\"tcp\"", "\"ping\""));
         let (web, realserver) = config.realservers().next().unwrap();
         let mut change = down(Key::Realserver(web.name.clone(), realserver.name.clone()));
         (change.from, change.to) = (Health::Unknown, to);
