@@ -70,7 +70,15 @@ async fn with_current_groups(user: Option<&User>, timeout: Duration) -> Option<U
     let name = user.name.clone();
     // A directory service that hangs must leave the program enough time.
     let found = time::timeout(timeout / 2, spawn_blocking(move || lookup(&name, timeout / 10))).await;
-    found.ok()?.ok()?.filter(|found| found.uid == user.uid)
+    Some(with_groups_of(user, found.ok()?.ok()?.filter(|found| found.uid == user.uid)?))
+}
+
+/// Adds the groups of the loaded configuration. If a directory service refuses connections, the C library silently leaves its groups out.
+fn with_groups_of(loaded: &User, mut found: User) -> User {
+    let is_missing = |group: &&crate::Group| found.other_groups.iter().all(|it| it.gid != group.gid);
+    let missing: Vec<_> = loaded.other_groups.iter().filter(is_missing).cloned().collect();
+    found.other_groups.extend(missing);
+    found
 }
 
 /// A program to run.

@@ -238,3 +238,14 @@ async fn no_more_programs_run_than_there_are_slots() {
     assert_eq!(second.end.to_string(), "no free slot for 1s");
     assert_eq!(slots.available_permits(), 1);
 }
+
+#[test]
+fn an_incomplete_lookup_takes_no_group_away() {
+    let user = |groups: &[u32]| User {
+        name: "checks".to_owned(),
+        uid: 1,
+        group: 1.into(),
+        other_groups: groups.iter().map(|&gid| gid.into()).collect(),
+    };
+    assert_eq!(with_groups_of(&user(&[2, 3]), user(&[2, 4])), user(&[2, 4, 3]));
+}
