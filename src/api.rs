@@ -338,6 +338,6 @@ impl Control {
             let message = "the daemon is shutting down".to_owned();
             return Err((StatusCode::SERVICE_UNAVAILABLE, Json(Reply { done: false, message })));
         };
-        result.map_err(|refusal| refused(refusal.to_string()))
+        result.map_err(|refusal| refused(refusal.for_caller()))
     }
 }

@@ -163,7 +163,7 @@ impl Checks {
 fn with_state_directory(monitor: Arc<Monitor>, files: &Path) -> Arc<Monitor> {
     let Check::Exec(exec) = &monitor.check else { return monitor };
     let mut exec = exec.clone();
-    exec.environment.insert(0, ("MON_STATEDIR".to_owned(), files.display().to_string()));
+    exec.environment.insert(0, ("MON_STATEDIR".to_owned(), files.display().to_string().into()));
     Arc::new(Monitor { check: Check::Exec(exec), ..Monitor::clone(&monitor) })
 }
 
@@ -193,7 +193,7 @@ pub(crate) mod tests {
         let monitor = with_state_directory(monitor, Path::new("/var/lib/lvsd/mon"));
         let Check::Exec(exec) = &monitor.check else { panic!("{monitor:?}") };
         let arguments = format!("arguments {:?}, hosts {:?}", exec.arguments, exec.hosts);
-        let variables = exec.environment.iter().map(|(name, value)| format!("{name}={value}"));
+        let variables = exec.environment.iter().map(|(name, value)| format!("{name}={}", value.expose()));
         let facts: Vec<_> = variables.chain([arguments]).collect();
         facts.into_iter().map(|fact| format!("monitor program {fact}"))
     }

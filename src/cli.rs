@@ -21,6 +21,7 @@ mod status;
 mod watch;
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -31,8 +32,8 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 
 use crate::api;
-use crate::config::{Config, Report};
-use crate::daemon::Options;
+use crate::config::{Config, Purpose, Report};
+use crate::daemon::{Options, node_name};
 use crate::discovery;
 use crate::log;
 use crate::state::{self, Store};
@@ -201,7 +202,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Run { config, adopt } => {
             run::run(&config, &Options { socket, adopt: adopt || run::should_adopt(), node, xml: XML })
         }
-        Command::Check { file: File { path }, print } => Ok(check::check(&path, print)),
+        Command::Check { file: File { path }, print } => Ok(check::check(&path, print, node.as_deref())),
         Command::Plan(File { path }) => plan::plan(&socket, &path, node.as_deref()),
         Command::Reload { now } => operator::reload(&socket, now),
         Command::Release { vips: true } => operator::release_vips(),
@@ -235,23 +236,28 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 /// Loads a file with the realservers that were found. The error has the report about it.
-fn load(path: &Path) -> anyhow::Result<Config> {
-    load_discovered(path).map(|(config, _)| config).map_err(|report| file_error(path, &report))
+fn load(purpose: &Purpose, path: &Path) -> anyhow::Result<Config> {
+    load_discovered(purpose, path).map(|(config, _)| config).map_err(|report| file_error(path, &report))
 }
 
-fn file_error(path: &Path, report: &Report) -> anyhow::Error {
-    anyhow::anyhow!("{} has problems\n{}", path.display(), report.render(colour(&io::stderr())))
+fn file_error(path: &Path, report: &impl Display) -> anyhow::Error {
+    anyhow::anyhow!("{} has problems\n{report}", path.display())
 }
 
 /// Loads a file with the realservers that the last daemon has found. Looks up only those that it did not know, and returns these lookups.
-fn load_discovered(path: &Path) -> Result<(Config, Vec<discovery::Lookup>), Report> {
-    let config = Config::load(path)?;
+fn load_discovered(purpose: &Purpose, path: &Path) -> Result<(Config, Vec<discovery::Lookup>), Report> {
+    let config = Config::load_for(purpose, path)?;
     if config.discovered.is_empty() {
         return Ok((config, Vec::new()));
     }
     let mut known = state::read_discovered(&Store::default_directory());
     let lookups = discovery::look_up_missing(&mut known, &config.discovered);
     Ok((config.with_discovered(&known)?, lookups))
+}
+
+/// The node of `--node`, or the node with this machine's name.
+fn this_node(node: Option<&str>) -> Purpose {
+    node_name(node).map_or(Purpose::Any, Purpose::Node)
 }
 
 /// Writes a page for a command and for each of its subcommands.

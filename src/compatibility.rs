@@ -108,9 +108,16 @@ fn every_default_of_a_release_stays() {
     for release in releases() {
         let [implicit, explicit] = ["defaults.toml", "explicit.toml"].map(|file| {
             let config = Config::load(&release.join(file)).unwrap_or_else(|report| panic!("{report}"));
-            Config { text: Vec::new(), path: PathBuf::new(), program_warnings: Vec::new(), ..config }
+            Config {
+                text: Vec::new().into(),
+                path: PathBuf::new(),
+                line_warnings: Vec::new(),
+                first_secret: None,
+                ..config
+            }
         });
         assert_eq!(format!("{implicit:#?}"), format!("{explicit:#?}"), "{}", release.display());
+        assert!(implicit == explicit, "{}: a value differs that `Debug` hides", release.display());
     }
 }
 

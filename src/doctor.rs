@@ -103,7 +103,7 @@ impl Examination {
     }
 
     fn changed_file(&self) -> Option<Finding> {
-        fs::read(&self.config.path).ok().filter(|text| *text != self.config.text)?;
+        fs::read(&self.config.path).ok().filter(|text| text != self.config.text.expose())?;
         let what = format!("{} differs from what the daemon has loaded", self.config.path.display());
         Some(Code::FileNotLoaded.finding("file", what, "lvsd reload"))
     }

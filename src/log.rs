@@ -122,7 +122,7 @@ pub fn print_error(error: &str) {
 /// it contains the device and the inode.
 ///
 /// Source: systemd.exec(5).
-fn is_journal() -> bool {
+pub(crate) fn is_journal() -> bool {
     let Ok(stream) = env::var("JOURNAL_STREAM") else {
         return false;
     };

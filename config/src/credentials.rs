@@ -5,7 +5,8 @@ use toml::de::DeValue;
 
 use crate::files::Directory;
 use crate::report::{Reported, quoted};
-use crate::section::{At, Section};
+use crate::secret;
+use crate::section::Section;
 use crate::value::{self, Fault};
 
 /// Reads the keys `user` and `password_file`.
@@ -13,18 +14,12 @@ pub(crate) fn credentials(
     section: &Section<'_>,
     directory: Directory<'_>,
 ) -> Result<Option<Credentials>, Reported> {
-    const PASSWORD_HELP: &str = "name a file that holds the password and that only its owner may read; a relative \
-                                 path begins where this file is";
     let user = section.optional_at("user", user);
-    let password = section.optional_at("password_file", |value| {
-        let file = value::text(value, PASSWORD_HELP)?;
-        Ok((directory.secret(file, PASSWORD_HELP)?, directory.path(file)))
-    });
+    let password = section
+        .optional_at("password_file", |path| secret::file(directory, path, |text| Ok(text.to_owned())));
     match (user?, password?) {
         (None, None) => Ok(None),
-        (Some(user), Some(At { value: (password, file), .. })) => {
-            Ok(Some(Credentials { user: user.value, password, file }))
-        }
+        (Some(user), Some(password)) => Ok(Some(Credentials { user: user.value, password: password.value })),
         (Some(user), None) => {
             section.not_misspelt("password_file")?;
             let help = "add password_file = \"password\"";

@@ -21,7 +21,11 @@ const MAX_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The directory of the configuration file, to which paths in it are relative.
 #[derive(Clone, Copy)]
-pub(crate) struct Directory<'c>(pub(crate) &'c Path);
+pub(crate) struct Directory<'c> {
+    pub(crate) base: &'c Path,
+    /// Whether this machine has the files with secrets.
+    pub(crate) has_secrets: bool,
+}
 
 impl Directory<'_> {
     /// Reads a password: the only line of a file that only its owner can access.
@@ -30,7 +34,7 @@ impl Directory<'_> {
         let mode = mode(&path, text, "read", help)?;
         if mode & 0o077 != 0 {
             let what = format!("{} is open to others than its owner", quoted(text));
-            return Err(Fault::new(what, format!("chmod 600 {}", quoted(text))));
+            return Err(Fault::new(what, format!("chmod 600 {}", text::shell_word(&path.to_string_lossy()))));
         }
         let bytes = content(&path, text, help)?;
         let content = text::decode(&bytes);
@@ -70,7 +74,7 @@ impl Directory<'_> {
     }
 
     pub(crate) fn path(self, text: &str) -> PathBuf {
-        let path = self.0.join(text);
+        let path = self.base.join(text);
         std::path::absolute(&path).unwrap_or(path)
     }
 }

@@ -40,7 +40,9 @@ mod vip;
 mod warnings;
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
@@ -71,6 +73,7 @@ pub use program::{Program, check_program};
 pub use realservers::{Fallback, Realserver};
 pub use report::Report;
 pub use routed_vip::RoutedVip;
+pub use secret::Purpose;
 pub use service::{VirtualService, has_address};
 pub use size::MAX_ENTRIES;
 pub use source::MAX_BYTES;
@@ -103,14 +106,18 @@ pub struct Config {
     pub status: Option<StatusPage>,
     /// The realservers that were found by host name or in files.
     pub discovered: Discovered,
-    /// What may be unintended about the users and permissions of programs.
-    pub program_warnings: Vec<String>,
+    /// What may be unintended about single lines, such as the permissions of a program.
+    pub line_warnings: Vec<String>,
+    /// The number of the first line that has a secret itself, and not the name of its file.
+    pub first_secret: Option<usize>,
     /// Whether this is [for a witness](Self::for_witness).
     pub is_witness: bool,
+    /// What the file was read for.
+    pub purpose: Purpose,
     /// The services that `lvsd doctor` examines now. They have checks through the VIP for all realservers.
     pub examined: BTreeSet<Name>,
     /// The content of the file.
-    pub text: Vec<u8>,
+    pub text: Secret<Vec<u8>>,
     /// The path of the file.
     pub path: PathBuf,
 }
@@ -118,29 +125,45 @@ pub struct Config {
 impl Config {
     /// Reads a file.
     pub fn load(path: &Path) -> Result<Self, Report> {
-        let bytes = source::read(path)?;
-        Self::parse(path, &bytes)
+        Self::load_for(&Purpose::Any, path)
+    }
+
+    /// Reads a file, and only the secrets that this purpose needs.
+    pub fn load_for(purpose: &Purpose, path: &Path) -> Result<Self, Report> {
+        Self::parse_for(purpose, path, &source::read(path)?)
     }
 
     /// Parses the content of the file at `path`, without looking up realservers.
     pub fn parse(path: &Path, bytes: &[u8]) -> Result<Self, Report> {
-        Self::parse_with(path, bytes, &Discovered::new())
+        Self::parse_for(&Purpose::Any, path, bytes)
+    }
+
+    /// Parses the content of a file, and reads only the secrets that this purpose needs.
+    pub fn parse_for(purpose: &Purpose, path: &Path, bytes: &[u8]) -> Result<Self, Report> {
+        Self::parse_with(purpose, path, bytes, &Discovered::new())
     }
 
     /// Parses the file again, with the realservers that were found.
     pub fn with_discovered(&self, discovered: &Discovered) -> Result<Self, Report> {
-        Self::parse_with(&self.path, &self.text, discovered)
+        Self::parse_with(&self.purpose, &self.path, self.text.expose(), discovered)
     }
 
-    fn parse_with(path: &Path, bytes: &[u8], known: &Discovered) -> Result<Self, Report> {
+    fn parse_with(purpose: &Purpose, path: &Path, bytes: &[u8], known: &Discovered) -> Result<Self, Report> {
         let text = &*text::decode(bytes);
         let problems = Problems::default();
-        let config =
-            source::document(text, &problems).and_then(|file| Self::read(path, &file, known, &problems));
+        let config = source::document(text, &problems)
+            .and_then(|file| Self::read(purpose, path, &file, known, &problems));
         match config {
             Ok(config) if problems.is_empty() => {
-                let program_warnings = problems.into_warnings(text);
-                Ok(Self { text: bytes.to_owned(), path: path.to_owned(), program_warnings, ..config })
+                let first_secret = problems.first_secret(text);
+                let line_warnings = problems.into_warnings(text);
+                Ok(Self {
+                    text: Secret::new(bytes.to_owned()),
+                    path: path.to_owned(),
+                    line_warnings,
+                    first_secret,
+                    ..config
+                })
             }
             _ => Err(problems.into_report(path, text.to_owned())),
         }
@@ -154,13 +177,21 @@ impl Config {
 
     /// Reads all tables, without [`Config::text`] and [`Config::path`].
     fn read(
+        purpose: &Purpose,
         path: &Path,
         file: &DeTable<'_>,
         known: &Discovered,
         problems: &Problems,
     ) -> Result<Self, Reported> {
         let root = Section::new(&FILE, Span { start: 0, end: 0 }, file, problems);
-        let directory = Directory(path.parent().unwrap_or_else(|| Path::new("")));
+        let directory = Directory {
+            base: path.parent().unwrap_or_else(|| Path::new("")),
+            has_secrets: match purpose {
+                Purpose::Any => true,
+                Purpose::Node(name) => !node::is_witness(&root, name),
+                Purpose::Description => false,
+            },
+        };
         let monitors = MonitorContext::new(directory);
         let sources = Sources::new(directory, known);
         size::check(&root, &sources)?;
@@ -171,7 +202,11 @@ impl Config {
         let alerts = alert::alerts(&root, directory, services.as_deref().ok());
         let downtime_log = alert::downtime_log(&root);
         let host = host::host(&root);
-        let status = status_page::status_page(&root, directory);
+        // A witness serves the page, too.
+        let status = status_page::status_page(
+            &root,
+            Directory { has_secrets: *purpose != Purpose::Description, ..directory },
+        );
         if root.get("vip").is_none() && root.get("service").is_none() {
             problems.add_to_file("nothing is configured", "add a [[vip]] and a [[service]]");
         }
@@ -191,6 +226,7 @@ impl Config {
             host: host?,
             status: status?,
             discovered: sources.into_used(),
+            purpose: purpose.clone(),
             ..Self::default()
         })
     }
@@ -237,8 +273,19 @@ impl Config {
         warnings.extend(self.services.iter().flat_map(VirtualService::warnings));
         warnings.extend(self.routed_vips.iter().flat_map(|vip| vip.warnings(&self.services)));
         warnings.extend(self.status.iter().flat_map(StatusPage::warnings));
-        warnings.extend(self.program_warnings.iter().cloned());
+        warnings.extend(self.line_warnings.iter().cloned());
         warnings
+    }
+
+    /// Warns if all users of this machine can read secrets in the file. Its group may read them, since a witness needs that.
+    #[must_use]
+    pub fn permission_warning(&self) -> Option<String> {
+        fs::metadata(&self.path).ok().filter(|file| file.is_file() && file.mode() & 0o004 != 0)?;
+        Some(format!(
+            "line {}: all users can read this secret; run `chmod o= {}`, or keep secrets in files of their own",
+            self.first_secret?,
+            text::shell_word(&self.path.to_string_lossy())
+        ))
     }
 
     /// Whether this director synchronises its connections with the others of the cluster.
@@ -265,7 +312,7 @@ impl Config {
             alerts: Vec::new(),
             host: Host::default(),
             sync: Some(false),
-            program_warnings: Vec::new(),
+            line_warnings: Vec::new(),
             is_witness: true,
             ..self
         }
@@ -274,6 +321,6 @@ impl Config {
     /// Returns the SHA-256 of the file. Directors compare it with those of the others.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
-        Sha256::digest(&self.text).into()
+        Sha256::digest(self.text.expose()).into()
     }
 }

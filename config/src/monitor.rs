@@ -2,6 +2,7 @@
 
 mod answer;
 mod http;
+mod payload;
 mod probes;
 
 use std::cell::RefCell;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use Kind::{Agent, Dns, Exec, Http, Https, Idle, Ping, Smtp, Tcp, Tls, Udp};
-use healthcheck::{Check, Monitor, Origin, Pace, Via};
+use healthcheck::{Check, Monitor, Origin, Pace, Via, passwords};
 use rustc_hash::FxHashSet;
 use toml::de::{DeTable, DeValue};
 
@@ -285,8 +286,26 @@ fn spec(
     if monitor.origin.via == Some(Via::Vip) {
         check_via_vip(section, &monitor)?;
     }
+    note_passwords(section, &monitor);
     let addresses = [address, source].into_iter().flatten().collect();
     Ok(Some(MonitorSpec { monitor, span: section.span, addresses }))
+}
+
+/// Notes the passwords that readers of the file or of the network would get.
+fn note_passwords(section: &Section<'_>, monitor: &Monitor) {
+    let passwords = passwords::in_check(&monitor.check);
+    if passwords.iter().any(|password| !password.has_file) {
+        section.problems.note_secret(section.span);
+    }
+    let remedy = match &monitor.check {
+        _ if passwords.is_empty() || monitor.check.tls().is_some() => return,
+        _ if monitor.address.is_some_and(|address| address.is_loopback()) => return,
+        Check::Exec(_) => return,
+        Check::Http(_) => "type = \"https\", or an account without rights",
+        Check::Exchange(_) => "type = \"tls\", or an account without rights",
+        _ => "an account without rights",
+    };
+    section.problems.warn(section.span, format!("this monitor sends a password without TLS; use {remedy}"));
 }
 
 /// Refuses a monitor that cannot take the way of the clients.
@@ -341,13 +360,13 @@ fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext<'_>) -> Res
     let MonitorContext { directory, regexes, .. } = context;
     Ok(match kind {
         Kind::None => Check::Tcp,
-        Tcp => match probes::exchange(section, regexes, None)? {
+        Tcp => match probes::exchange(section, *directory, regexes, None)? {
             Some(exchange) => Check::Exchange(Box::new(exchange)),
             None => Check::Tcp,
         },
         Tls => {
             let tls = http::tls(section, *directory)?;
-            match probes::exchange(section, regexes, Some(&tls))? {
+            match probes::exchange(section, *directory, regexes, Some(&tls))? {
                 Some(exchange) => Check::Exchange(Box::new(exchange)),
                 None => Check::Tls(tls),
             }
@@ -358,12 +377,12 @@ fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext<'_>) -> Res
             let http = http::http(section, *directory, regexes)?;
             Check::Http(Box::new(healthcheck::Http { tls: Some(tls?), ..http }))
         }
-        Udp => Check::Udp(probes::udp(section, regexes)?),
+        Udp => Check::Udp(probes::udp(section, *directory, regexes)?),
         Ping => Check::Ping,
         Dns => Check::Dns(probes::dns(section)?),
         Smtp => Check::Smtp(probes::smtp(section)?),
         Exec => Check::Exec(probes::exec(section, *directory, &context.programs)?),
         Idle => Check::Idle,
-        Agent => Check::Agent(probes::agent(section)?),
+        Agent => Check::Agent(probes::agent(section, *directory)?),
     })
 }

@@ -227,3 +227,12 @@ impl NodeSpec {
         }))
     }
 }
+
+/// Whether the file makes this node a witness. That must be known before any table is read; the readers report invalid values later.
+pub(crate) fn is_witness(root: &Section<'_>, name: &str) -> bool {
+    let nodes = root.get("cluster").and_then(|cluster| cluster.get_ref().get("nodes")?.get_ref().as_array());
+    nodes.into_iter().flatten().any(|node| {
+        let text = |key: &str| node.get_ref().get(key)?.get_ref().as_str();
+        text("name").is_some_and(|it| it.eq_ignore_ascii_case(name)) && text("role") == Some("witness")
+    })
+}

@@ -7,8 +7,8 @@ use std::cell::RefCell;
 use std::collections::hash_map::Entry;
 use std::path::{Path, PathBuf};
 
-use healthcheck::User;
 use healthcheck::child::{LAUNCHERS, can_change_user};
+use healthcheck::{User, passwords};
 use nix::errno::Errno;
 use nix::unistd::geteuid;
 use rustc_hash::FxHashMap;
@@ -49,7 +49,11 @@ pub(crate) fn program(section: &Section<'_>, directory: Directory<'_>) -> Result
     });
     let (path, user) = Runnable::accept(run?, section.problems);
     named?;
-    Ok(Program { path, arguments: arguments?.unwrap_or_default(), user })
+    let arguments = arguments?.unwrap_or_default();
+    if passwords::in_arguments(&arguments).next().is_some() {
+        section.problems.note_secret(section.key_or_table_span("args"));
+    }
+    Ok(Program { path, arguments, user })
 }
 
 /// Reads `user`.
@@ -225,7 +229,7 @@ pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
         }
     };
     let text = path.to_string_lossy();
-    let fault = match Directory(Path::new("")).executable(&text, "") {
+    let fault = match (Directory { base: Path::new(""), has_secrets: false }).executable(&text, "") {
         Ok((_, access)) => fault(&quoted(&text), &access, user.as_ref()),
         Err(fault) => Some(fault),
     };

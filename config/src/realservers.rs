@@ -293,7 +293,7 @@ impl ServiceContext<'_> {
         let group = self.section.raw_text("pool").unwrap_or(service);
         let variables = [("MON_GROUP", group), ("MON_SERVICE", service)];
         // The variables of the file come last, so that they take precedence.
-        exec.environment.splice(0..0, variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        exec.environment.splice(0..0, variables.map(|(name, value)| (name.to_owned(), value.into())));
         Ok(self.monitors.share(&Monitor { check: Check::Exec(exec), ..monitor.clone() }))
     }
 

@@ -7,7 +7,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
+use healthcheck::Secret;
+use regex::Regex;
+
+use crate::text::shell_word;
 use excerpt::Source;
 
 /// A range of bytes in the file.
@@ -42,6 +47,7 @@ impl From<&Self> for Reported {
 pub(crate) struct Problem {
     /// Its place, or `None` for the whole file.
     pub(crate) span: Option<Span>,
+    /// Text of the file stands here only in [`quoted`] form, unless that text is a valid name, address or number.
     pub(crate) what: String,
     /// The place of the earlier item that it conflicts with.
     pub(crate) earlier: Option<Span>,
@@ -55,6 +61,7 @@ pub(crate) struct Problems {
     dropped: Cell<usize>,
     /// By their place. Several services can share a table, which is then read more than once.
     warnings: RefCell<BTreeSet<(usize, String)>>,
+    first_secret: Cell<Option<Span>>,
 }
 
 impl Problems {
@@ -92,6 +99,16 @@ impl Problems {
     /// Notes what may be unintended although it is valid.
     pub(crate) fn warn(&self, span: Span, warning: String) {
         self.warnings.borrow_mut().insert((span.start, warning));
+    }
+
+    /// Notes that the file itself has a secret at this place.
+    pub(crate) fn note_secret(&self, span: Span) {
+        self.first_secret.set(self.first_secret.get().into_iter().chain([span]).min());
+    }
+
+    /// Returns the number of the first line with a secret in the file with this text.
+    pub(crate) fn first_secret(&self, text: &str) -> Option<usize> {
+        self.first_secret.get().map(|span| Source::new(text).position(span.start).0)
     }
 
     /// Returns the warnings about the file with this text, with their lines.
@@ -157,15 +174,18 @@ impl Problems {
         // Each service that uses a pool reports the pool's problems.
         problems.sort_by(|a, b| (a.span, &a.what).cmp(&(b.span, &b.what)));
         problems.dedup();
-        Report { path: path.to_owned(), text, count: problems.len() + self.dropped.get(), problems }
+        let count = problems.len() + self.dropped.get();
+        Report { path: path.to_owned(), text: Secret::new(text), count, problems }
     }
 }
 
 /// Why a file is invalid: its problems, sorted by their place.
-#[derive(Clone, Debug)]
+///
+/// A wrong line can have a password. `Display`, `Debug` and [`Report::headline`] therefore quote nothing of the file.
+#[derive(Clone)]
 pub struct Report {
     path: PathBuf,
-    text: String,
+    text: Secret,
     problems: Vec<Problem>,
     count: usize,
 }
@@ -183,27 +203,29 @@ impl Report {
     /// Returns each problem with its remedy, after the number of its line. That of the whole file is 0.
     #[must_use]
     pub fn by_line(&self) -> Vec<(usize, String)> {
-        let source = Source::new(&self.text);
+        let source = Source::new(self.text.expose());
         let line = |problem: &Problem| problem.span.map_or(0, |span| source.position(span.start).0);
         self.problems.iter().map(|it| (line(it), format!("{}; {}", it.what, it.help))).collect()
     }
 
-    /// Formats the report for a terminal. Without colour, this is the same as [`fmt::Display`].
+    /// Formats the report with excerpts of the file, which only the caller of `lvsd check`, `plan` or `reload` may see.
     #[must_use]
-    pub fn render(&self, colour: bool) -> impl fmt::Display {
-        Rendered { report: self, style: if colour { &COLOURED } else { &PLAIN } }
+    pub fn with_excerpts(&self, colour: bool) -> impl fmt::Display {
+        Rendered { report: self, style: if colour { &COLOURED } else { &PLAIN }, has_excerpts: true }
     }
 
     /// Returns the first problem as one line, `FILE:LINE:COLUMN: WHAT`, for logs and the status.
     #[must_use]
     pub fn headline(&self) -> String {
-        let source = Source::new(&self.text);
+        let source = Source::new(self.text.expose());
         let more = match self.count {
             0 | 1 => String::new(),
             count => format!(" (and {} more)", count - 1),
         };
         match self.problems.first() {
-            Some(problem) => format!("{}: {}{more}", self.place(&source, problem.span), problem.what),
+            Some(problem) => {
+                format!("{}: {}{more}", self.place(&source, problem.span), without_quotations(&problem.what))
+            }
             None => self.path.display().to_string(),
         }
     }
@@ -219,7 +241,14 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.render(false).fmt(f)
+        write!(f, "{}", Rendered { report: self, style: &PLAIN, has_excerpts: false })?;
+        write!(f, "; `lvsd check {}` shows more", shell_word(&self.path.to_string_lossy()))
+    }
+}
+
+impl fmt::Debug for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -240,14 +269,17 @@ const COLOURED: Style = Style { place: "\x1b[1m", caret: "\x1b[1;31m", help: "\x
 struct Rendered<'a> {
     report: &'a Report,
     style: &'static Style,
+    has_excerpts: bool,
 }
 
 impl Rendered<'_> {
     fn problem(&self, f: &mut fmt::Formatter<'_>, source: &Source<'_>, problem: &Problem) -> fmt::Result {
         let Style { place, caret, help, end } = self.style;
         let at = self.report.place(source, problem.span);
-        writeln!(f, "{place}{at}:{end} {}", problem.what)?;
-        if let Some(span) = problem.span {
+        let what =
+            if self.has_excerpts { Cow::from(&problem.what) } else { without_quotations(&problem.what) };
+        writeln!(f, "{place}{at}:{end} {what}")?;
+        if let Some(span) = problem.span.filter(|_| self.has_excerpts) {
             let excerpt = source.excerpt(span.start..span.end);
             writeln!(f, "    {}", excerpt.line)?;
             writeln!(f, "    {}{caret}{}{end}", excerpt.indent, excerpt.carets)?;
@@ -255,7 +287,10 @@ impl Rendered<'_> {
         if problem.earlier.is_some() {
             writeln!(f, "    the other one: {}", self.report.place(source, problem.earlier))?;
         }
-        writeln!(f, "    {help}help:{end} {}", problem.help)?;
+        // A borrowed remedy is a constant of the program. Other remedies can repeat a value.
+        if self.has_excerpts || matches!(problem.help, Cow::Borrowed(_)) {
+            writeln!(f, "    {help}help:{end} {}", problem.help)?;
+        }
         writeln!(f)
     }
 }
@@ -263,7 +298,7 @@ impl Rendered<'_> {
 impl fmt::Display for Rendered<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { path, text, problems, count } = self.report;
-        let source = Source::new(text);
+        let source = Source::new(text.expose());
         for problem in problems.iter().take(Report::SHOWN) {
             self.problem(f, &source, problem)?;
         }
@@ -284,6 +319,13 @@ pub(crate) fn quoted(word: &str) -> String {
         Some((end, _)) => format!("{:?}...", word.get(..end).unwrap_or_default()),
         None => format!("{word:?}"),
     }
+}
+
+/// Empties each result of [`quoted`] in a message.
+fn without_quotations(message: &str) -> Cow<'_, str> {
+    static QUOTATION: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*""#).expect("a valid pattern"));
+    QUOTATION.replace_all(message, "\"...\"")
 }
 
 /// Formats words as `` `a`, `b` and `c` ``.

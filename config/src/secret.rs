@@ -6,10 +6,25 @@ use toml::de::DeValue;
 
 use crate::files::Directory;
 use crate::report::{Reported, quoted};
-use crate::section::{Section, collect_all, read};
+use crate::section::Section;
 use crate::value::{self, Fault};
 
 const FILE_HELP: &str = "name a file that holds the value and that only its owner may read; a relative path begins where this file is";
+
+/// A valid value for each kind of secret. With these, a witness validates the rest of the checks and alerts, which it never runs.
+const PLACEHOLDERS: [&str; 3] = ["00", "https://localhost", "smtps://user@localhost"];
+
+/// What a configuration is read for. This decides which files with secrets must exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// Needs all secrets.
+    #[default]
+    Any,
+    /// The daemon of this node. A witness neither checks nor alerts, and needs only the password of the status page.
+    Node(String),
+    /// A command that looks at VIPs and services, perhaps on a realserver. Needs no secrets.
+    Description,
+}
 
 /// Returns the reader of a secret. The faults of `parse` must not quote its text.
 pub(crate) fn secret<T>(
@@ -36,7 +51,13 @@ pub(crate) fn file<T>(
     parse: impl Fn(&str) -> Result<T, Fault>,
 ) -> Result<Secret<T>, Fault> {
     let path = value::text(path, FILE_HELP)?;
-    Ok(Secret::from_file(parse(&directory.secret(path, FILE_HELP)?)?, directory.path(path)))
+    let placeholder =
+        PLACEHOLDERS.iter().filter(|_| !directory.has_secrets).find_map(|text| parse(text).ok());
+    let value = match placeholder {
+        Some(placeholder) => placeholder,
+        None => parse(&directory.secret(path, FILE_HELP)?)?,
+    };
+    Ok(Secret::from_file(value, directory.path(path)))
 }
 
 /// Reads the table `headers`. `check_name` refuses the headers that lvsd writes itself.
@@ -46,14 +67,10 @@ pub(crate) fn headers(
     help: &'static str,
     check_name: impl Fn(&HeaderName) -> Result<(), Fault>,
 ) -> Result<Vec<(String, Secret)>, Reported> {
-    collect_all(section.entries("headers", help)?.map(|(name, value)| {
-        let name: &str = name.get_ref();
-        let header = |value| {
-            check_name(&header_name(name)?)?;
-            Ok((name.to_owned(), secret(directory, help, header_value)(value)?))
-        };
-        Ok(read(section.problems, value, header)?.value)
-    }))
+    section.pairs("headers", help, |name, value| {
+        check_name(&header_name(name)?)?;
+        secret(directory, help, header_value)(value)
+    })
 }
 
 fn header_name(text: &str) -> Result<HeaderName, Fault> {

@@ -323,20 +323,16 @@ impl<'a> Section<'a> {
         Ok(table.into_iter().flatten())
     }
 
-    /// Reads the entries of an optional table of strings whose keys can have any name.
-    pub(crate) fn pairs(
+    /// Reads the entries of an optional table whose keys can have any name. `reader` gets the name and the value.
+    pub(crate) fn pairs<T>(
         &self,
         key: &'static str,
         help: &'static str,
-        check: impl Fn(&str, &str) -> Result<(), Fault>,
-    ) -> Result<Vec<(String, String)>, Reported> {
+        reader: impl Fn(&str, &DeValue<'_>) -> Result<T, Fault>,
+    ) -> Result<Vec<(String, T)>, Reported> {
         collect_all(self.entries(key, help)?.map(|(name, value)| {
-            let name = name.get_ref().as_ref();
-            let pair = |value| {
-                let text = value::text(value, help)?;
-                check(name, text).map(|()| (name.to_owned(), text.to_owned()))
-            };
-            Ok(read(self.problems, value, pair)?.value)
+            let name: &str = name.get_ref();
+            Ok((name.to_owned(), read(self.problems, value, |value| reader(name, value))?.value))
         }))
     }
 }

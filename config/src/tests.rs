@@ -30,7 +30,7 @@ interface = \"eth0\"
 ";
 
 fn parse(text: &str) -> Result<Config, String> {
-    Config::parse(Path::new("f"), text.as_bytes()).map_err(|report| report.to_string())
+    Config::parse(Path::new("f"), text.as_bytes()).map_err(|report| report.with_excerpts(false).to_string())
 }
 
 /// Parses a service with these keys besides its name and `monitor`.
@@ -278,7 +278,7 @@ fn names_are_checked() {
 fn a_report_shows_100_problems_and_counts_all() {
     let text = "[[service]]\n".repeat(10_000);
     let report = Config::parse(Path::new("f"), text.as_bytes()).unwrap_err();
-    let rendered = report.to_string();
+    let rendered = report.with_excerpts(false).to_string();
     // Each lacks five keys.
     assert_eq!(report.count(), 50_000);
     assert!(rendered.ends_with("\nf: 50000 problems, of which the last 49900 are not shown"), "{rendered}");
@@ -289,8 +289,8 @@ fn a_report_shows_100_problems_and_counts_all() {
 #[test]
 fn a_report_has_colours_only_on_request() {
     let report = Config::parse(Path::new("f"), b"vip = 1\x1b[31m\n").unwrap_err();
-    assert!(!report.render(false).to_string().contains('\x1b'));
-    assert!(report.render(true).to_string().contains("\x1b[1mf:1:"));
+    assert!(!report.with_excerpts(false).to_string().contains('\x1b'));
+    assert!(report.with_excerpts(true).to_string().contains("\x1b[1mf:1:"));
 }
 
 /// Parses an alert with these keys and a webhook.

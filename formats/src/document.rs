@@ -153,6 +153,11 @@ fn write_text(f: &mut Formatter<'_>, text: &str) -> fmt::Result {
     f.write_str("\"")
 }
 
+/// Formats bytes for `send_hex`.
+pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ")
+}
+
 /// A key, in quotes if it needs them.
 struct Key<'a>(&'a str);
 
@@ -204,10 +209,7 @@ impl Keys {
         match str::from_utf8(bytes) {
             Ok("") => self,
             Ok(text) if !text.contains('\0') => self.with("send", text),
-            _ => self.with(
-                "send_hex",
-                bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" "),
-            ),
+            _ => self.with("send_hex", hexadecimal(bytes)),
         }
     }
 

@@ -21,11 +21,14 @@ mod monitor;
 #[cfg(feature = "io")]
 mod neighbour;
 mod outcome;
+pub mod passwords;
 mod path;
+mod payload;
 #[cfg(feature = "io")]
 mod probe;
 #[cfg(feature = "io")]
 mod random;
+mod redaction;
 mod rise_fall;
 #[cfg(feature = "io")]
 mod runner;
@@ -43,8 +46,10 @@ pub use expiry::Expiry;
 pub use monitor::*;
 pub use outcome::{Code, Outcome};
 pub use path::{NAT_SOURCES, Path, PathHealth, Slot, Via};
+pub use payload::Payload;
 #[cfg(feature = "io")]
 pub use probe::Prober;
+pub use redaction::redact;
 pub use rise_fall::{Health, RiseFall, Streak};
 #[cfg(feature = "io")]
 pub use runner::{CheckerHandle, Counters, HeldConnection, Histogram, Overview};

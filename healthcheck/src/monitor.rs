@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use md5::{Digest as _, Md5};
 
-use crate::{Path, Slot, Via};
+use crate::{Path, Payload, Secret, Slot, Via};
 
 /// How a realserver is monitored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -189,7 +189,7 @@ pub struct Exchange {
     /// Present if the connection uses TLS.
     pub tls: Option<Tls>,
     /// What is sent.
-    pub payload: Vec<u8>,
+    pub payload: Payload,
     /// What the first 4096 bytes of the answer must have.
     pub answer: Expected,
 }
@@ -208,7 +208,7 @@ pub struct Http {
     /// The Host header. `None`: the realserver's address, with its port unless that is the scheme's default.
     pub host: Option<String>,
     /// Additional headers, in this order.
-    pub headers: Vec<(String, String)>,
+    pub headers: Vec<(String, Secret)>,
     /// The credentials for Basic authentication (RFC 7617).
     pub credentials: Option<Credentials>,
     /// The statuses that pass.
@@ -231,20 +231,12 @@ pub enum HttpVersion {
 }
 
 /// A user name and a password.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Credentials {
     /// The user name.
     pub user: String,
-    /// The password. It is not part of the debug output.
-    pub password: String,
-    /// The file that has the password.
-    pub file: PathBuf,
-}
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials").field("user", &self.user).finish_non_exhaustive()
-    }
+    /// The password.
+    pub password: Secret,
 }
 
 /// Ranges of HTTP statuses.
@@ -328,7 +320,7 @@ impl Hash for Expected {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Udp {
     /// The datagram.
-    pub payload: Vec<u8>,
+    pub payload: Payload,
     /// What the reply must have. `None`: no reply until the timeout passes as well, and only an ICMP error fails.
     pub reply: Option<Expected>,
 }
@@ -337,7 +329,7 @@ pub struct Udp {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Agent {
     /// What is sent. Most agents need nothing.
-    pub payload: Vec<u8>,
+    pub payload: Payload,
 }
 
 /// A DNS query (RFC 1035).
@@ -387,7 +379,7 @@ pub struct Exec {
     /// The last arguments.
     pub hosts: Hosts,
     /// Additional environment variables, such as `MON_GROUP` and `MON_SERVICE`.
-    pub environment: Vec<(String, String)>,
+    pub environment: Vec<(String, Secret)>,
     /// The user that runs the program; `None` is that of this process.
     pub user: Option<User>,
     /// How it tells the weight of the realserver, if it does.

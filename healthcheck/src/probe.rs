@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use self::tls::TlsConfigs;
-use crate::{Check, Code, HeldConnection, Monitor, Origin, Outcome, Reply, dialer};
+use crate::{Check, Code, HeldConnection, Monitor, Origin, Outcome, Reply, dialer, passwords, redact};
 
 /// Runs checks. It holds what they share: TLS configurations, which are read when first needed, and the slots for
 /// programs.
@@ -61,7 +61,17 @@ impl Prober {
             Check::Idle => Box::pin(idle::check(&attempt, monitor.pace.interval, &held)).await,
             Check::Agent(agent) => Box::pin(agent::check(&attempt, agent)).await,
         };
-        let (Ok(result) | Err(result)) = result;
+        let (Ok(mut result) | Err(mut result)) = result;
+        // Servers and programs can repeat a password. The detail of a passed HTTP check, the most frequent result, has no such text.
+        if !matches!(
+            (&monitor.check, result.code),
+            (Check::Http(_), Code::L7Ok) | (_, Code::L4Connection | Code::L4Timeout)
+        ) {
+            let passwords = passwords::in_check(&monitor.check);
+            if !passwords.is_empty() {
+                result.detail = redact(&result.detail, &passwords).into();
+            }
+        }
         attempt.outcome(&result)
     }
 }

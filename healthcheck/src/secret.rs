@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// A password, a token, or a value that contains one. It has neither `Display` nor `Serialize`, and `Debug` hides the value.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Secret<T = String> {
     value: T,
     file: Option<PathBuf>,
@@ -29,6 +29,23 @@ impl<T> Secret<T> {
     /// The file that holds only this secret.
     pub fn file(&self) -> Option<&Path> {
         self.file.as_deref()
+    }
+
+    /// The same secret in another form.
+    pub fn map<U>(&self, convert: impl FnOnce(&T) -> U) -> Secret<U> {
+        Secret { value: convert(&self.value), file: self.file.clone() }
+    }
+}
+
+impl<T> From<T> for Secret<T> {
+    fn from(value: T) -> Self {
+        Self::new(value)
+    }
+}
+
+impl From<&str> for Secret {
+    fn from(text: &str) -> Self {
+        Self::new(text.to_owned())
     }
 }
 

@@ -1,51 +1,18 @@
 //! Makes the answer of a receiver fit for an event, which everybody can read.
-//!
-//! Receivers quote parts of the request: shortened, or escaped for URLs, HTML or JSON. Runs of letters and digits survive all of
-//! that, so these words are compared instead of whole secrets.
 
-use std::collections::HashSet;
-
+use healthcheck::redact;
 use percent_encoding::percent_decode_str;
 
 use crate::status::format::truncated;
 
 /// In characters.
 const MAX_LENGTH: usize = 300;
-/// So many bytes of a long word of a secret suffice for a match.
-const FRAGMENT: usize = 8;
-/// A shorter word of a secret matches only a whole word, because it occurs in too many others.
-const MIN_FRAGMENT: usize = 4;
-/// Words in the requests of all users of a receiver, which its reasons also use.
-const PUBLIC: [&str; 10] =
-    ["alerts", "api", "basic", "bearer", "enqueue", "hooks", "services", "triggers", "webhook", "workflows"];
-
-pub(super) const REDACTED: &str = "REDACTED";
 
 /// Returns one short and printable line without the words of the secrets.
 pub(super) fn publishable(answer: &str, secrets: &[String]) -> String {
-    let secrets = secrets.join(" ");
-    let secrets = format!("{secrets} {}", decoded(&secrets)).to_lowercase();
-    // JSON can escape the letters outside of ASCII.
-    let words = secrets.split(is_separator).chain(secrets.split(|c: char| !c.is_ascii_alphanumeric()));
-    let words = words.filter(|word| !word.is_empty() && !PUBLIC.contains(word));
-    let fragments: HashSet<&[u8]> =
-        words.flat_map(|word| word.as_bytes().windows(word.len().min(FRAGMENT))).collect();
-    let is_secret = |word: &[u8]| {
-        let parts = (MIN_FRAGMENT..=FRAGMENT).flat_map(|length| word.windows(length));
-        parts.chain([word]).any(|part| fragments.contains(part))
-    };
-    let answer = decoded(answer).split_whitespace().collect::<Vec<_>>().join(" ");
-    let pieces = answer.split_inclusive(is_separator).flat_map(|piece| {
-        let (word, separator) = piece.split_at(piece.find(is_separator).unwrap_or(piece.len()));
-        [if is_secret(word.to_lowercase().as_bytes()) { REDACTED } else { word }, separator]
-    });
-    truncated(&pieces.collect::<String>(), MAX_LENGTH)
+    truncated(&redact(answer, secrets).split_whitespace().collect::<Vec<_>>().join(" "), MAX_LENGTH)
 }
 
 pub(super) fn decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
-}
-
-fn is_separator(character: char) -> bool {
-    !character.is_alphanumeric()
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use healthcheck::child::{self, Program};
+use healthcheck::passwords::redact_arguments;
 use healthcheck::tls;
 use rustls::RootCertStore;
 use sha2::{Digest, Sha256};
@@ -14,12 +15,8 @@ use tokio::time::timeout;
 use super::attempt::{ATTEMPT_TIMEOUT, Retry, Undelivered};
 use super::message::{Message, Origin};
 use super::mon::{arguments, environment, input};
-use super::reason::REDACTED;
 use super::{mail, webhook};
 use crate::config::{Action, Alert, Webhook, WebhookFormat};
-
-/// Shorter arguments of a program are not hidden in its output, because they occur everywhere.
-const MIN_HIDDEN: usize = 8;
 
 /// A SHA-256, which is the same on all directors that have the recipient.
 pub(super) type RecipientId = [u8; 32];
@@ -86,7 +83,7 @@ impl Recipient {
             Action::Program(program) => {
                 let arguments = arguments(&self.alert, message, &program.arguments);
                 let (environment, input) = (environment(message), input(message));
-                let hidden = program.arguments.iter().filter(|argument| argument.len() >= MIN_HIDDEN);
+                let own_arguments = &program.arguments;
                 let program = Program {
                     path: &program.path,
                     arguments: &arguments,
@@ -96,8 +93,7 @@ impl Recipient {
                 };
                 // Each caller limits the number of programs already.
                 let run = child::run(program, ATTEMPT_TIMEOUT, &Semaphore::new(1)).await;
-                let result =
-                    run.into_result().map_err(|why| hidden.fold(why, |why, it| why.replace(it, REDACTED)));
+                let result = run.into_result().map_err(|why| redact_arguments(&why, own_arguments));
                 // It may have notified somebody before it failed.
                 return result.map_err(|why| Undelivered { why, retry: Retry::Never });
             }

@@ -12,8 +12,8 @@ use sha2::{Digest, Sha256};
 use super::status::{ALIVE, READY};
 
 /// Requires basic authentication (RFC 7617) for everything except health probes.
-pub(super) fn require(router: Router, Credentials { user, password, .. }: &Credentials) -> Router {
-    let expected = digest(&BASE64_STANDARD.encode(format!("{user}:{password}")));
+pub(super) fn require(router: Router, Credentials { user, password }: &Credentials) -> Router {
+    let expected = digest(&BASE64_STANDARD.encode(format!("{user}:{}", password.expose())));
     router.layer(middleware::from_fn(move |request: Request, next: Next| async move {
         let is_probe = [ALIVE, READY].contains(&request.uri().path());
         if is_probe || credentials(&request).is_some_and(|given| digest(given) == expected) {

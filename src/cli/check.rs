@@ -23,8 +23,8 @@ use sources::Remarks;
 
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
 #[must_use]
-pub(super) fn check(path: &Path, print: bool) -> ExitCode {
-    match super::load_discovered(path) {
+pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
+    match super::load_discovered(&super::this_node(node), path) {
         Ok((config, lookups)) => {
             let text = if print {
                 formats::print::print(&config)
@@ -33,7 +33,8 @@ pub(super) fn check(path: &Path, print: bool) -> ExitCode {
             };
             // Nobody reads an error if standard output is closed.
             let _ = io::stdout().write_all(text.as_bytes());
-            let Remarks { warnings, errors } = Remarks::about(&config, &lookups);
+            let Remarks { mut warnings, errors } = Remarks::about(&config, &lookups);
+            warnings.extend(config.permission_warning());
             print_warnings(path, &config, warnings);
             for problem in &errors {
                 let _ = writeln!(io::stderr(), "{problem}");
@@ -45,7 +46,7 @@ pub(super) fn check(path: &Path, print: bool) -> ExitCode {
             }
         }
         Err(report) => {
-            let _ = writeln!(io::stderr(), "{}", report.render(super::colour(&io::stderr())));
+            let _ = writeln!(io::stderr(), "{}", report.with_excerpts(super::colour(&io::stderr())));
             ExitCode::FAILURE
         }
     }

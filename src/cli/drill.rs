@@ -17,7 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::client::{Daemon, TIMEOUT, converse, within};
 use super::doctor::examine;
 use crate::api::{Committed, Form, FormQuery, MoveQuery, Reply, VipQuery};
-use crate::config::Interface;
+use crate::config::{Interface, Purpose};
 use crate::doctor::predicts_loss;
 use crate::drill::{Drill, Losses, Target, forecast};
 use crate::status::cluster::{Node, SyncState};
@@ -198,7 +198,7 @@ async fn predict_loss(
         return Ok(Some(format!("connections are not synchronised with {}, so they would break", node.name)));
     }
     let document: Committed = daemon.get("/v1/cib", &FormQuery { form: Form::Toml }).await?;
-    let config = super::load(Path::new(&status.config.path))?;
+    let config = super::load(&Purpose::Description, Path::new(&status.config.path))?;
     Ok(forecast::obstacle(&config, &Cib::read(document.text.as_bytes())?, &options.vip))
 }
 

@@ -53,7 +53,7 @@ pub(super) fn migrate(socket: &Path, config: &Path, options: &Options) -> anyhow
 
 /// Ends the other program before it can remove its services and addresses, and starts lvsd, which takes them over.
 fn replace(config: &Path, unit: &str) -> anyhow::Result<()> {
-    let config = super::load(config)?;
+    let config = super::load(&super::this_node(None), config)?;
     if is_running(LVSD) {
         bail!("lvsd runs already; stop it first with `systemctl stop lvsd`");
     }

@@ -1,5 +1,6 @@
 //! The commands that change something: `lvsd node`, `vip`, `alert`, `reload`, `release` and `log-level`.
 
+use std::env;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use crate::api::{
 use crate::cluster;
 use crate::events::Events;
 use crate::kernel::{self, Linux, lease_filter};
+use crate::log;
 use crate::nat::RulesThread;
 use crate::nat::nft::Nft;
 use crate::reconcile::Reconciler;
@@ -119,7 +121,14 @@ pub(super) fn vip(socket: &Path, command: VipCommand) -> anyhow::Result<ExitCode
 }
 
 pub(super) fn reload(socket: &Path, now: bool) -> anyhow::Result<ExitCode> {
-    post(socket, "/v1/reload", &ReloadQuery { now })
+    let query = ReloadQuery { now };
+    let mut reply: Reply =
+        converse(socket, async |daemon| daemon.post("/v1/reload", &query, Vec::new()).await)?;
+    // A refusal has excerpts of the file, and systemd logs the output. It sets `MAINPID` for `ExecReload=`, wherever the log goes.
+    if !reply.done && (log::is_journal() || env::var_os("MAINPID").is_some()) {
+        reply.message = "the daemon has refused the reload; its log and `lvsd plan` have the reason".into();
+    }
+    Ok(print(&reply))
 }
 
 /// Prints the log level of the daemon, or changes it.

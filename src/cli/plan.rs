@@ -8,7 +8,7 @@ use std::time::Instant;
 use anyhow::bail;
 use ipvs::ServiceId;
 
-use super::{check, client};
+use super::{check, client, colour, file_error, load_discovered, this_node};
 use crate::api::{PlanQuery, Planned};
 use crate::cluster;
 use crate::config::Config;
@@ -24,11 +24,12 @@ use crate::state::{self, Found, State, Store};
 
 /// Prints what a reload would change. Without a daemon, prints what `lvsd run` would change.
 pub(super) fn plan(socket: &Path, file: &Path, node: Option<&str>) -> anyhow::Result<ExitCode> {
-    let config = super::load(file)?;
+    let (config, _) = load_discovered(&this_node(node), file)
+        .map_err(|report| file_error(file, &report.with_excerpts(colour(&io::stderr()))))?;
     let query = PlanQuery { file: path::absolute(file)? };
     let Preview { changes, summary } = client::block_on(async {
         let daemon = client::Daemon::at(socket)?;
-        match daemon.post("/v1/plan", &query, config.text.clone()).await {
+        match daemon.post("/v1/plan", &query, config.text.expose().clone()).await {
             Ok(Planned { done: true, message, changes }) => Ok(Preview { changes, summary: message }),
             Ok(Planned { message, .. }) => bail!(message),
             Err(error) if client::is_absent(&error) => without_daemon(config, node),

@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 
 use super::File;
-use crate::config::{Config, RoutedVip};
+use crate::config::{Config, Purpose, RoutedVip};
 use crate::daemon;
 use daemon_config::{DaemonConfig, Neighbor, RoutingDaemon};
 
@@ -47,7 +47,7 @@ pub(super) struct ConfigOptions {
 
 pub(super) fn route(command: RouteCommand, node: Option<&str>) -> anyhow::Result<ExitCode> {
     let RouteCommand::Config(options) = command;
-    let config = super::load(&options.file.path)?;
+    let config = super::load(&Purpose::Description, &options.file.path)?;
     if config.routed_vips.is_empty() {
         bail!("{} has no routed VIP; add `routed = true` to a [[vip]]", options.file.path.display());
     }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 
-use super::{DEFAULT_CONFIG, colour, file_error};
+use super::{DEFAULT_CONFIG, colour, file_error, this_node};
 use crate::cluster;
 use crate::config::Config;
 use crate::config::text::shell_word;
@@ -35,7 +35,8 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
     let loaded = if is_missing {
         Err(anyhow!("there is no configuration file {}", config.display()))
     } else {
-        Config::load(config).map_err(|report| file_error(config, &report))
+        Config::load_for(&this_node(options.node.as_deref()), config)
+            .map_err(|report| file_error(config, &report))
     };
     let Err(error) = loaded.and_then(|config| daemon::run(config, store, options)) else {
         return Ok(ExitCode::SUCCESS);

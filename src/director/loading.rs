@@ -11,7 +11,7 @@ use super::request::Reply;
 use super::{Director, Preview, Refusal};
 use crate::background;
 use crate::cluster;
-use crate::config::{Config, Discovered, Server, Source};
+use crate::config::{Config, Discovered, Purpose, Server, Source};
 use crate::discovery::look_up_all;
 use crate::events::Cause;
 use crate::state::StoreError;
@@ -91,7 +91,7 @@ impl Director {
         let (path, text) = match &job {
             Job::Reload { .. } => (active.path.clone(), None),
             Job::Preview { path, text, .. } => (path.clone(), Some(text.clone())),
-            Job::Discovery { .. } => (active.path.clone(), Some(active.text.clone())),
+            Job::Discovery { .. } => (active.path.clone(), Some(active.text.expose().clone())),
         };
         let known = match &job {
             Job::Discovery { source, servers } => {
@@ -101,7 +101,11 @@ impl Director {
         };
         let unanswered = Refusal::Unread { path: path.clone(), limit: READ_TIMEOUT };
         let read = move || {
-            let config = text.map_or_else(|| Config::load(&path), |text| Config::parse(&path, &text));
+            let purpose = Purpose::Node(node.clone());
+            let config = text.map_or_else(
+                || Config::load_for(&purpose, &path),
+                |text| Config::parse_for(&purpose, &path, &text),
+            );
             complete(config.map_err(Refusal::File)?, known, &active, &node).map(Box::new)
         };
         self.jobs.running.spawn(async move {

@@ -173,6 +173,15 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// The refusal for the operator who has asked. Unlike the other forms, it has excerpts of the file.
+    #[must_use]
+    pub fn for_caller(&self) -> String {
+        match self {
+            Self::File(report) => report.with_excerpts(false).to_string(),
+            other => other.to_string(),
+        }
+    }
+
     /// The refusal in one line.
     #[must_use]
     pub fn headline(&self) -> String {

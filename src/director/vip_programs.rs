@@ -8,6 +8,7 @@ use std::future::pending;
 
 use failover::VipId;
 use healthcheck::child::{self, Program};
+use healthcheck::passwords::redact_arguments;
 use jiff::Timestamp;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -110,7 +111,8 @@ async fn run(
         input: &[],
         user: program.user.as_ref(),
     };
-    child::run(program, *timeout, &Semaphore::new(1)).await.into_result()
+    let result = child::run(program, *timeout, &Semaphore::new(1)).await.into_result();
+    result.map_err(|why| redact_arguments(&why, program.arguments))
 }
 
 fn environment(vip: &Vip, is_owned: bool) -> Vec<(String, String)> {

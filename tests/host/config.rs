@@ -6,6 +6,7 @@
 mod print;
 mod programs;
 mod saved;
+mod secrets;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -56,9 +57,11 @@ fn every_good_file_and_every_example_is_valid() {
             let name = path.file_name().unwrap().to_str().unwrap();
             let output = check(path.parent().unwrap(), name);
             let stderr = String::from_utf8(output.stderr).unwrap();
-            // The key files of these files do not exist.
-            let stderr: String =
-                stderr.split_inclusive('\n').filter(|line| !line.contains("warning: keys ")).collect();
+            // The key files of these files do not exist, and their permissions depend on the umask.
+            let stderr: String = stderr
+                .split_inclusive('\n')
+                .filter(|line| !line.contains("warning: keys ") && !line.contains("chmod o="))
+                .collect();
             // Files without warnings have no expected output.
             let expected = expected_stderr(&path, &stderr);
             assert_eq!((output.status.code(), stderr), (Some(0), expected), "{name}");

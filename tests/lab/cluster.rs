@@ -29,6 +29,7 @@ pub(crate) mod probe_client;
 mod readiness;
 mod returns;
 mod routed_vip_status;
+mod secrets;
 mod summaries;
 pub(crate) mod three_directors;
 mod tie_break;

@@ -12,6 +12,8 @@ pub(crate) struct Mail {
     /// The commands `MAIL` and `RCPT` that the server has accepted.
     pub(crate) envelope: String,
     pub(crate) subject: String,
+    /// Headers and body.
+    pub(crate) text: String,
 }
 
 /// Runs until the test ends.
@@ -69,7 +71,11 @@ fn serve(
             // Long headers continue in the next line.
             let text = text.join("\n").replace("\n ", " ");
             let subject = text.lines().find_map(|line| line.strip_prefix("Subject: ")).unwrap_or_default();
-            mails.lock().unwrap().push(Mail { envelope: envelope.clone(), subject: subject.to_owned() });
+            mails.lock().unwrap().push(Mail {
+                envelope: envelope.clone(),
+                subject: subject.to_owned(),
+                text,
+            });
         } else if command.starts_with("MAIL") || command.starts_with("RCPT") {
             envelope += &command;
         }

@@ -104,7 +104,7 @@ fn ten_thousand_errors_are_reported_within_seconds() {
 fn unknown_scheduler_and_one_without_a_kernel_module() {
     let host = StandaloneDirector::new();
     let director = host.idle_director(&web().replace("'rr'", "'roundrobin'"));
-    assert_refused(&host, &director, &[], &["lvsd.toml:", "roundrobin", "help: "]);
+    assert_refused(&host, &director, &[], &["lvsd.toml:", "is not a scheduler", "`lvsd check "]);
 
     director.write(&config(&web().replace("'rr'", "'twos'")));
     let words = ["tcp 192.168.71.205:80", "the kernel has no scheduler twos (module ip_vs_twos)"];

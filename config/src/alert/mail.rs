@@ -74,6 +74,9 @@ fn check_login(section: &Section<'_>, mail: &Mail) -> Result<(), Reported> {
             return Err(section.problems.add(span, "`smtp` has no user for this password", help));
         }
     }
+    if url.password().is_some() && mail.server.file().is_none() {
+        section.problems.note_secret(section.key_or_table_span("smtp"));
+    }
     // With `opportunistic`, anybody on the way can remove the offer of STARTTLS.
     let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
     let has_tls = url.scheme() == "smtps" || starttls.as_deref() == Some("required");

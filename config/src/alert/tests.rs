@@ -56,7 +56,7 @@ fn a_problem_does_not_quote_the_file_of_a_secret() {
         ("mail = 'a@b'\nsmtp = 'smtps://a:b@c'\npassword_file = 'secret'", "has a password already"),
     ];
     for (keys, expected) in table {
-        let report = parse(keys, "hidden:\u{e9}").unwrap_err().to_string();
+        let report = parse(keys, "hidden:\u{e9}").unwrap_err().with_excerpts(false).to_string();
         assert!(report.contains(expected) && !report.contains("hidden"), "{report}");
     }
 }

@@ -1,6 +1,6 @@
 //! The keys of an `[[alert]]` with `webhook`.
 
-use healthcheck::Secret;
+use healthcheck::{Secret, passwords};
 use reqwest::Url;
 use reqwest::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
 
@@ -15,9 +15,6 @@ const URL_HELP: &str = "write a URL, for example \"https://alerts.example.com/lv
 const KEY_HELP: &str =
     "write the integration key of PagerDuty as routing_key = \"KEY\" or routing_key = { file = \"PATH\" }";
 const HEADERS_HELP: &str = "write headers = { Authorization = \"Bearer TOKEN\" }";
-
-/// Parts of the names of headers that usually have a password or a token.
-const CREDENTIALS: [&str; 6] = ["auth", "cookie", "key", "password", "secret", "token"];
 
 /// Where and how JSON is posted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -56,14 +53,23 @@ impl WebhookFormat {
 impl Webhook {
     /// A path alone counts only for the receivers that are known to have a token there.
     fn has_credentials(&self) -> bool {
-        let is_credential = |(name, value): &(String, Secret)| {
-            value.file().is_some() || CREDENTIALS.iter().any(|part| name.to_ascii_lowercase().contains(part))
-        };
         has_login(self.url.expose())
             || self.url.expose().query().is_some()
             || self.url.file().is_some()
             || !matches!(self.format, WebhookFormat::Lvsd | WebhookFormat::Alertmanager)
-            || self.headers.iter().any(is_credential)
+            || passwords::in_table(&self.headers).next().is_some()
+    }
+
+    /// The first key that has a secret in the configuration file itself. Whoever knows a URL can usually post to it.
+    fn key_with_secret(&self) -> Option<&'static str> {
+        let is_public = matches!(self.format, WebhookFormat::PagerDuty { .. } | WebhookFormat::Alertmanager)
+            && !has_login(self.url.expose())
+            && self.url.expose().query().is_none();
+        match &self.format {
+            _ if self.url.file().is_none() && !is_public => Some("webhook"),
+            WebhookFormat::PagerDuty { routing_key } if routing_key.file().is_none() => Some("routing_key"),
+            _ => passwords::in_table(&self.headers).any(|it| !it.has_file).then_some("headers"),
+        }
     }
 }
 
@@ -87,6 +93,9 @@ pub(super) fn webhook(section: &Section<'_>, directory: Directory<'_>) -> Result
     {
         let warning = "the password or token of this webhook is sent without TLS; use https://";
         section.problems.warn(section.key_or_table_span("webhook"), warning.to_owned());
+    }
+    if let Some(key) = webhook.key_with_secret() {
+        section.problems.note_secret(section.key_or_table_span(key));
     }
     Ok(webhook)
 }

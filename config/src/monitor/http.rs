@@ -3,14 +3,16 @@
 use std::ops::RangeInclusive;
 
 use healthcheck::{Expected, Http, HttpVersion, Statuses, Tls, Trust};
+use reqwest::header::HeaderName;
 use rustls::pki_types::DnsName;
 use toml::de::DeValue;
 
 use super::answer::{RegexCache, expected};
-use super::probes::hexadecimal;
+use super::payload::hexadecimal;
 use crate::credentials::credentials;
 use crate::files::Directory;
 use crate::report::{Reported, quoted};
+use crate::secret;
 use crate::section::Section;
 use crate::value::{self, Fault, wrong_type};
 
@@ -42,7 +44,8 @@ pub(super) fn http(
     let method = section.optional_at("method", method);
     let path = section.optional("path", path);
     let host = section.optional("host", host);
-    let headers = section.pairs("headers", "write headers = { Accept = \"text/plain\" }", header);
+    let headers =
+        secret::headers(section, directory, "write headers = { Accept = \"text/plain\" }", check_header);
     let credentials = credentials(section, directory);
     let statuses = statuses(section);
     let body = expected(section, regexes).and_then(|body| {
@@ -88,7 +91,8 @@ pub(super) fn http(
 fn digest(value: &DeValue<'_>) -> Result<Expected, Fault> {
     const HELP: &str =
         "write the 32 hexadecimal digits that `curl URL | md5sum` prints, without the dash after them";
-    let bytes = hexadecimal(value).ok().and_then(|bytes| bytes.try_into().ok());
+    let bytes =
+        value.as_str().and_then(|text| hexadecimal(text).ok()).and_then(|bytes| bytes.try_into().ok());
     bytes.map(Expected::Digest).ok_or_else(|| Fault::new("this is not an MD5 digest", HELP))
 }
 
@@ -125,19 +129,13 @@ fn host(value: &DeValue<'_>) -> Result<String, Fault> {
     }
 }
 
-fn header(name: &str, value: &str) -> Result<(), Fault> {
-    if !is_token(name) {
-        let help = "a header's name has letters, digits and hyphens";
-        return Err(Fault::new(format!("{} is not the name of a header", quoted(name)), help));
+fn check_header(name: &HeaderName) -> Result<(), Fault> {
+    match OWN_HEADERS.iter().find(|(own, _)| name == own) {
+        Some((name, help)) => {
+            Err(Fault::new(format!("the monitor itself writes the header `{name}`"), *help))
+        }
+        None => Ok(()),
     }
-    if let Some((name, help)) = OWN_HEADERS.iter().find(|(own, _)| name.eq_ignore_ascii_case(own)) {
-        return Err(Fault::new(format!("the monitor itself writes the header `{name}`"), *help));
-    }
-    if !value.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~')) {
-        let help = "use printable ASCII without line breaks";
-        return Err(Fault::new(format!("{} is not the value of a header", quoted(value)), help));
-    }
-    Ok(())
 }
 
 fn statuses(section: &Section<'_>) -> Result<Statuses, Reported> {

@@ -8,14 +8,13 @@ use healthcheck::{Agent, Dns, Exchange, Exec, Hosts, Rdata, Smtp, Tls, Udp, User
 use toml::de::DeValue;
 
 use super::answer::{RegexCache, expected};
+use super::payload::payload;
 use crate::files::Directory;
 use crate::program::{Program, ProgramCache, Runnable, check_loaded_files, named_user};
 use crate::report::{Reported, quoted};
+use crate::secret::secret;
 use crate::section::{At, Section, collect_all, read};
 use crate::value::{self, Fault};
-
-/// The maximum payload of a UDP datagram over IPv4, in bytes.
-const MAX_PAYLOAD: usize = 65_507;
 
 /// The types of records and their numbers.
 ///
@@ -23,8 +22,12 @@ const MAX_PAYLOAD: usize = 65_507;
 const RECORDS: [(&str, u16); 8] =
     [("A", 1), ("NS", 2), ("CNAME", 5), ("SOA", 6), ("PTR", 12), ("MX", 15), ("TXT", 16), ("AAAA", 28)];
 
-pub(super) fn udp(section: &Section<'_>, regexes: &RegexCache) -> Result<Udp, Reported> {
-    let payload = payload(section);
+pub(super) fn udp(
+    section: &Section<'_>,
+    directory: Directory<'_>,
+    regexes: &RegexCache,
+) -> Result<Udp, Reported> {
+    let payload = payload(section, directory);
     let reply = expected(section, regexes);
     Ok(Udp { payload: payload?, reply: reply? })
 }
@@ -32,15 +35,16 @@ pub(super) fn udp(section: &Section<'_>, regexes: &RegexCache) -> Result<Udp, Re
 /// Reads what a monitor of type `tcp` or `tls` sends and expects. Returns `None` if it only connects.
 pub(super) fn exchange(
     section: &Section<'_>,
+    directory: Directory<'_>,
     regexes: &RegexCache,
     tls: Option<&Tls>,
 ) -> Result<Option<Exchange>, Reported> {
-    let payload = payload(section);
+    let payload = payload(section, directory);
     let answer = expected(section, regexes);
     let payload = payload?;
     match answer? {
         Some(answer) => Ok(Some(Exchange { tls: tls.cloned(), payload, answer })),
-        None if payload.is_empty() => Ok(None),
+        None if payload.parts.is_empty() => Ok(None),
         None => {
             let key = if section.get("send").is_some() { "send" } else { "send_hex" };
             let help = "add contains = \"OK\" or matches = '^OK'";
@@ -49,45 +53,13 @@ pub(super) fn exchange(
     }
 }
 
-pub(super) fn agent(section: &Section<'_>) -> Result<Agent, Reported> {
-    let payload = payload(section);
+pub(super) fn agent(section: &Section<'_>, directory: Directory<'_>) -> Result<Agent, Reported> {
+    let payload = payload(section, directory);
     if section.get("port").is_none() {
         return Err(section
             .missing("port", "write monitor = { type = \"agent\", port = 9999 }, with the agent's port"));
     }
     Ok(Agent { payload: payload? })
-}
-
-fn payload(section: &Section<'_>) -> Result<Vec<u8>, Reported> {
-    let exclusive = section.exclusive("send", "send_hex");
-    let text = section.optional("send", |value| {
-        let text = value::text(value, "write send = \"ping\"")?;
-        check_payload(text.as_bytes().to_vec())
-    });
-    let bytes = section.optional("send_hex", |value| check_payload(hexadecimal(value)?));
-    exclusive?;
-    Ok(text?.or(bytes?).unwrap_or_default())
-}
-
-fn check_payload(payload: Vec<u8>) -> Result<Vec<u8>, Fault> {
-    if payload.len() > MAX_PAYLOAD {
-        return Err(Fault::new("this is too long to send", "use at most 65507 bytes"));
-    }
-    Ok(payload)
-}
-
-/// Reads pairs of hexadecimal digits, with or without blanks.
-pub(super) fn hexadecimal(value: &DeValue<'_>) -> Result<Vec<u8>, Fault> {
-    const HELP: &str = "write two hexadecimal digits for each byte, for example \"00 ff 1b\"";
-    let text = value::text(value, HELP)?;
-    let malformed = || Fault::new(format!("{} is not hexadecimal", quoted(text)), HELP);
-    let digits: Option<Vec<u8>> = text
-        .chars()
-        .filter(|&c| c != ' ')
-        .map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
-        .collect();
-    let digits = digits.filter(|digits| digits.len() % 2 == 0).ok_or_else(malformed)?;
-    Ok(digits.chunks_exact(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect())
 }
 
 pub(super) fn dns(section: &Section<'_>) -> Result<Dns, Reported> {
@@ -157,6 +129,8 @@ fn hello(value: &DeValue<'_>) -> Result<String, Fault> {
 const WEIGHT_SOURCES: [(&str, WeightSource); 2] =
     [("output", WeightSource::Output), ("exit_status", WeightSource::ExitStatus)];
 
+const ENVIRONMENT_HELP: &str = "write environment = { NAME = \"value\" }";
+
 const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command = [\"mon.d/http.monitor\", \"-p\", \
                             \"80\"]; a relative path begins where this file is";
 
@@ -168,16 +142,19 @@ pub(super) fn exec(
     let named = named_user(section);
     let command = command(section, directory, programs, named.as_ref().ok().and_then(Option::as_ref));
     let append_host = section.optional("append_host", hosts);
-    let environment =
-        section.pairs("environment", "write environment = { NAME = \"value\" }", |name, value| {
-            variable(name, value)?;
-            match &command {
-                Ok(Program { user, .. }) if child::affects_loader(name) => {
-                    check_loaded_files(value, user.as_ref())
-                }
-                _ => Ok(()),
+    let environment = section.pairs("environment", ENVIRONMENT_HELP, |name, value| {
+        let value = secret(directory, ENVIRONMENT_HELP, |text| variable(name, text))(value)?;
+        match &command {
+            _ if !child::affects_loader(name) => {}
+            // These variables are passed as arguments, which all users can see.
+            _ if value.file().is_some() => {
+                return Err(Fault::new("this variable cannot be kept secret", ENVIRONMENT_HELP));
             }
-        });
+            Ok(Program { user, .. }) => check_loaded_files(value.expose(), user.as_ref())?,
+            Err(_) => {}
+        }
+        Ok(value)
+    });
     let weight = section.optional_at("weight", value::word(&WEIGHT_SOURCES));
     named?;
     let (hosts, weight) = (append_host?.unwrap_or(Hosts::Own), weight?);
@@ -227,12 +204,12 @@ fn command(
     Ok(Program { path, arguments: arguments?, user })
 }
 
-fn variable(name: &str, value: &str) -> Result<(), Fault> {
+fn variable(name: &str, value: &str) -> Result<String, Fault> {
     if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
         let help = "a variable has a name without `=`, and no NUL character";
         return Err(Fault::new(format!("{} cannot be set", quoted(name)), help));
     }
-    Ok(())
+    Ok(value.to_owned())
 }
 
 #[cfg(test)]

@@ -40,7 +40,17 @@ fn cluster(keys: &str) -> Cluster {
 fn refusal(text: &str) -> String {
     let report = Config::parse(Path::new("f"), text.as_bytes()).unwrap_err();
     assert_eq!(report.count(), 1, "{report}");
-    report.headline().splitn(4, ':').nth(3).unwrap().trim().to_owned()
+    report
+        .with_excerpts(false)
+        .to_string()
+        .lines()
+        .next()
+        .unwrap()
+        .splitn(4, ':')
+        .nth(3)
+        .unwrap()
+        .trim()
+        .to_owned()
 }
 
 fn times(cluster: &Cluster) -> [Duration; 4] {
@@ -140,7 +150,7 @@ fn proposed_times_are_valid() {
     ];
     for (keys, proposed) in table {
         let report = Config::parse(Path::new("f"), file(&format!("{NODES}\n{keys}")).as_bytes());
-        let report = report.unwrap_err().to_string();
+        let report = report.unwrap_err().with_excerpts(false).to_string();
         assert!(report.contains(&format!("use \"{proposed}\", or take it out")), "{report}");
         let (key, _) = keys.rsplit_once('=').unwrap();
         assert!(parse(&file(&format!("{NODES}\n{key}= '{proposed}'"))).is_ok(), "{proposed}");

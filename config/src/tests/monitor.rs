@@ -60,7 +60,7 @@ fn a_minimal_monitor_has_the_defaults() {
     let tls = || Tls { server_name: None, trust: Trust::System };
     let exchange = |tls, payload: &[u8]| {
         let answer = Expected::Contains(b"OK".to_vec());
-        Check::Exchange(Box::new(Exchange { tls, payload: payload.to_vec(), answer }))
+        Check::Exchange(Box::new(Exchange { tls, payload: payload.into(), answer }))
     };
     // (value, check)
     let table = [
@@ -72,7 +72,7 @@ fn a_minimal_monitor_has_the_defaults() {
         ("{ type = 'tls', send = \"PING\\r\\n\", contains = 'OK' }", exchange(Some(tls()), b"PING\r\n")),
         ("'http'", Check::Http(Box::new(http()))),
         ("'https'", Check::Http(Box::new(Http { tls: Some(tls()), ..http() }))),
-        ("'udp'", Check::Udp(Udp { payload: vec![], reply: None })),
+        ("'udp'", Check::Udp(Udp { payload: "".into(), reply: None })),
         ("'ping'", Check::Ping),
         (
             "{ type = 'dns', name = 'a.b' }",
@@ -176,7 +176,7 @@ fn every_key_of_a_monitor_sets_its_field() {
         let address = address.map(|text| text.parse::<IpAddr>().unwrap());
         Check::Dns(Dns { name: name.to_owned(), record, expect: address.map(healthcheck::Rdata::Address) })
     };
-    let udp = |payload: &[u8], reply| Check::Udp(Udp { payload: payload.to_vec(), reply });
+    let udp = |payload: &[u8], reply| Check::Udp(Udp { payload: payload.into(), reply });
     let pong = Expected::Matches(Arc::new(regex::bytes::Regex::new("pong").unwrap()));
     let expected = [
         udp(b"", None),
@@ -198,9 +198,9 @@ fn check_programs_get_variables_of_mon_and_of_the_file() {
         Check::Exec(exec) => exec.clone(),
         other => panic!("{other:?}"),
     };
-    let variables = |more: &[(&str, &str)]| -> Vec<(String, String)> {
+    let variables = |more: &[(&str, &str)]| -> Vec<(String, crate::Secret)> {
         let all = [&[("MON_GROUP", "mail"), ("MON_SERVICE", "mail")], more].concat();
-        all.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+        all.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect()
     };
     let program = || "/bin/true".into();
     let bare = Exec {
@@ -226,8 +226,8 @@ fn check_programs_get_variables_of_mon_and_of_the_file() {
                 monitor = { type = 'exec', command = '/bin/true' }";
     let monitors = super::parse(text).unwrap().services.remove(0).monitors;
     let Check::Exec(exec) = &monitors[0].check else { panic!("{monitors:?}") };
-    assert_eq!(exec.environment[0], ("MON_GROUP".to_owned(), "p".to_owned()));
-    assert_eq!(exec.environment[1], ("MON_SERVICE".to_owned(), "s".to_owned()));
+    assert_eq!(exec.environment[0], ("MON_GROUP".to_owned(), "p".into()));
+    assert_eq!(exec.environment[1], ("MON_SERVICE".to_owned(), "s".into()));
 }
 
 #[test]
@@ -264,11 +264,12 @@ fn a_password_file_must_be_private_and_have_one_line() {
         drop(fs::remove_file(&file));
         fs::write(&file, content).unwrap();
         fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
-        let config = Config::parse(&path, text.as_bytes()).map_err(|report| report.headline())?;
+        let config = Config::parse(&path, text.as_bytes())
+            .map_err(|report| report.with_excerpts(false).to_string())?;
         let Check::Http(http) = &config.services[0].monitors[0].check else { panic!("{config:?}") };
         let credentials = http.credentials.clone().unwrap();
         assert_eq!(credentials.user, "monitor");
-        Ok::<_, String>(credentials.password)
+        Ok::<_, String>(credentials.password.expose().clone())
     };
     // (content, mode, password or error)
     let table: [(&[u8], u32, Result<&str, &str>); 9] = [
@@ -285,7 +286,9 @@ fn a_password_file_must_be_private_and_have_one_line() {
     for (content, mode, expected) in table {
         match (read(content, mode), expected) {
             (Ok(password), Ok(expected)) => assert_eq!(password, expected),
-            (Err(error), Err(expected)) => assert!(error.ends_with(expected), "{error}"),
+            (Err(error), Err(expected)) => {
+                assert!(error.lines().next().unwrap().ends_with(expected), "{error}")
+            }
             (read, expected) => panic!("{read:?} is not {expected:?}"),
         }
     }

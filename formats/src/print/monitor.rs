@@ -4,11 +4,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use healthcheck::{
-    Check, Credentials, Dns, Exec, Expected, Hosts, Http, HttpVersion, Monitor, Pace, Tls, Trust, Via,
-    WeightSource,
+    Check, Credentials, Dns, Exec, Expected, Hosts, Http, HttpVersion, Monitor, Pace, Payload, Secret, Tls,
+    Trust, Via, WeightSource,
 };
 
-use crate::document::{Keys, Value};
+use crate::document::{Keys, Value, hexadecimal};
 
 pub(super) fn monitors(monitors: &[Arc<Monitor>]) -> Value {
     match monitors {
@@ -22,9 +22,9 @@ fn monitor(Monitor { check, address, port, origin, timeout, pace }: &Monitor) ->
     let Pace { interval, fast_interval, down_interval, rise, fall } = *pace;
     let keys = Keys::default().with("type", check.name());
     let keys = match check {
-        Check::Exchange(exchange) => expected(keys.with_payload(&exchange.payload), Some(&exchange.answer)),
-        Check::Udp(udp) => expected(keys.with_payload(&udp.payload), udp.reply.as_ref()),
-        Check::Agent(agent) => keys.with_payload(&agent.payload),
+        Check::Exchange(exchange) => expected(payload(keys, &exchange.payload), Some(&exchange.answer)),
+        Check::Udp(udp) => expected(payload(keys, &udp.payload), udp.reply.as_ref()),
+        Check::Agent(agent) => payload(keys, &agent.payload),
         Check::Http(request) => http(keys, request),
         Check::Dns(Dns { name, record: (_, record), expect }) => keys
             .with("name", name.as_str())
@@ -50,6 +50,17 @@ fn monitor(Monitor { check, address, port, origin, timeout, pace }: &Monitor) ->
         .with("down_interval", down_interval)
         .with_some("rise", (!matches!(check, Check::Agent(_))).then_some(rise.get()))
         .with("fall", fall.get())
+}
+
+fn payload(keys: Keys, payload: &Payload) -> Keys {
+    if !payload.has_files() {
+        return keys.with_payload(&payload.expose());
+    }
+    let text = |bytes: &Vec<u8>| {
+        if payload.is_hexadecimal { hexadecimal(bytes) } else { String::from_utf8_lossy(bytes).into_owned() }
+    };
+    let parts: Value = payload.parts.iter().map(|part| Value::from(&part.map(text))).collect();
+    keys.with(if payload.is_hexadecimal { "send_hex" } else { "send" }, parts)
 }
 
 fn expected(keys: Keys, expected: Option<&Expected>) -> Keys {
@@ -93,13 +104,13 @@ fn http(keys: Keys, http: &Http) -> Keys {
     expected(credentials(keys, access.as_ref()), body.as_ref())
 }
 
-fn table(pairs: &[(String, String)]) -> Option<Keys> {
-    (!pairs.is_empty()).then(|| pairs.iter().map(|(name, value)| (name, value.as_str())).collect())
+fn table(pairs: &[(String, Secret)]) -> Option<Keys> {
+    (!pairs.is_empty()).then(|| pairs.iter().map(|(name, value)| (name, Value::from(value))).collect())
 }
 
 pub(super) fn credentials(keys: Keys, credentials: Option<&Credentials>) -> Keys {
     keys.with_some("user", credentials.map(|it| it.user.as_str()))
-        .with_some("password_file", credentials.map(|it| it.file.as_path()))
+        .with_some("password_file", credentials.and_then(|it| it.password.file()))
 }
 
 fn tls(keys: Keys, Tls { server_name, trust }: &Tls) -> Keys {

@@ -433,7 +433,7 @@ proptest! {
 
 #[test]
 fn the_advice_of_an_agent_applies_at_once_and_ends_with_its_silence() {
-    let agent = monitor(Check::Agent(Agent { payload: Vec::new() }));
+    let agent = monitor(Check::Agent(Agent { payload: "".into() }));
     let mut world = World::new(0, &[("a", target(1, &[agent]))]);
     // (answer, the health and the advice that are reported)
     let table = [

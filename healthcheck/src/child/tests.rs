@@ -247,5 +247,5 @@ fn an_incomplete_lookup_takes_no_group_away() {
         group: 1.into(),
         other_groups: groups.iter().map(|&gid| gid.into()).collect(),
     };
-    assert_eq!(with_groups_of(&user(&[2, 3]), user(&[2, 4])), user(&[2, 4, 3]));
+    assert_eq!(super::with_groups_of(&user(&[2, 3]), user(&[2, 4])), user(&[2, 4, 3]));
 }

@@ -12,7 +12,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, agent: &Agent) -> Result {
     let mut connection = attempt.connect().await?;
     let mut line = Vec::new();
     let conversation = async {
-        connection.write_all(&agent.payload).await?;
+        connection.write_all(&agent.payload.expose()).await?;
         let mut answer = (&mut connection).take(MAX_LINE);
         while answer.read_buf(&mut line).await? > 0 && !line.iter().any(|byte| b"\r\n".contains(byte)) {}
         Ok(())

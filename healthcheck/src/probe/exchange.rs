@@ -7,11 +7,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::tls::{self, TlsConfigs};
 use super::{Attempt, ProbeResult, Result};
-use crate::{Code, Exchange, Expected, dialer};
+use crate::{Code, Exchange, Expected, dialer, passwords};
 
 /// How many bytes of an answer are searched. This bounds the work that a server can cause, since all bytes are searched
 /// again when more arrive.
 const MAX_ANSWER: usize = 4096;
+
+/// How many lines explain a failed login: the refusal, and up to two lines that answer `QUIT` or `LOGOUT`.
+const LAST_LINES: usize = 3;
 
 pub(super) async fn check(attempt: &Attempt<'_>, exchange: &Exchange, tls_configs: &TlsConfigs) -> Result {
     let mut connection = attempt.connect().await?;
@@ -42,15 +45,23 @@ async fn converse(
     let mut answer = Vec::new();
     let conversation = async {
         let sent = async {
-            stream.write_all(&exchange.payload).await?;
+            stream.write_all(&exchange.payload.expose()).await?;
             stream.flush().await
         };
         sent.await.map_err(|error| ProbeResult::io_error(Code::L7Response, &error))?;
         search(&mut stream, &exchange.answer, &mut answer).await
     };
     let missing = format!("no {}", exchange.answer);
-    attempt.step(Code::L7Timeout, &missing, conversation).await?;
-    Ok(ProbeResult::new(Code::L7Ok, first_line(&answer)))
+    match attempt.step(Code::L7Timeout, &missing, conversation).await {
+        Ok(()) => Ok(ProbeResult::new(Code::L7Ok, first_line(&answer))),
+        Err(failure) if answer.trim_ascii().is_empty() => Err(failure),
+        Err(failure) => {
+            let is_login =
+                !passwords::in_payload(&exchange.payload).is_empty() && !answer.starts_with(b"HTTP/");
+            let cause = if is_login { last_lines(&answer) } else { first_line(&answer) };
+            Err(ProbeResult::new(failure.code, format!("{}: {cause}", failure.detail)))
+        }
+    }
 }
 
 /// Reads until the answer has what is expected. A server may keep the connection open after it.
@@ -74,10 +85,16 @@ async fn search(
         MAX_ANSWER => &format!("first {MAX_ANSWER} bytes of the answer have"),
         _ => "answer has",
     };
-    Err(ProbeResult::new(Code::L7Status, format!("{searched} no {expected}: {}", first_line(answer))))
+    Err(ProbeResult::new(Code::L7Status, format!("{searched} no {expected}")))
 }
 
 fn first_line(answer: &[u8]) -> String {
     let line = answer.split(|&byte| byte == b'\n').next().unwrap_or_default();
     String::from_utf8_lossy(line.trim_ascii()).into_owned()
+}
+
+fn last_lines(answer: &[u8]) -> String {
+    let answer = String::from_utf8_lossy(answer.trim_ascii());
+    let mut lines: Vec<_> = answer.lines().collect();
+    lines.split_off(lines.len().saturating_sub(LAST_LINES)).join(" | ")
 }

@@ -79,10 +79,11 @@ impl Programs {
 
     async fn run(&self, attempt: &Attempt<'_>, exec: &Exec, hosts: &BTreeSet<IpAddr>) -> Run {
         let arguments = exec.arguments.iter().cloned().chain(hosts.iter().map(ToString::to_string));
+        let environment = exec.environment.iter().map(|(name, value)| (name.clone(), value.expose().clone()));
         let program = Program {
             path: &exec.program,
             arguments: &arguments.collect::<Vec<_>>(),
-            environment: &exec.environment,
+            environment: &environment.collect::<Vec<_>>(),
             input: &[],
             user: exec.user.as_ref(),
         };
@@ -145,7 +146,7 @@ mod tests {
             program: "/bin/sh".into(),
             arguments: vec!["-c".to_owned(), script.to_owned(), "monitor".to_owned(), "-p".to_owned()],
             hosts,
-            environment: vec![("MON_SERVICE".to_owned(), "http".to_owned())],
+            environment: vec![("MON_SERVICE".to_owned(), "http".into())],
             user: None,
             weight: None,
         };

@@ -14,10 +14,10 @@ const MAX_DATAGRAM: usize = 64 * 1024;
 const MAX_LOOKUP: Duration = Duration::from_secs(1);
 
 pub(super) async fn check(attempt: &Attempt<'_>, udp: &Udp) -> Result {
-    let Some(expected) = &udp.reply else { return check_without_reply(attempt, &udp.payload).await };
+    let Some(expected) = &udp.reply else { return check_without_reply(attempt, &udp.payload.expose()).await };
     attempt
         .step(Code::L7Timeout, "no answer", async {
-            let reply = exchange(attempt, &udp.payload).await?;
+            let reply = exchange(attempt, &udp.payload.expose()).await?;
             if expected.is_in(&reply) {
                 Ok(ProbeResult::new(Code::L7Ok, "answered"))
             } else {

@@ -36,7 +36,7 @@ async fn no_server_sees_an_error() {
     const GREETING: Script = &[Write("* OK ready\r\n"), Write("* more\r\n")];
     let get = |http| Check::Http(Box::new(http));
     let smtp = Check::Smtp(Smtp { hello: "director.example".to_owned() });
-    let exchange = Exchange { tls: None, payload: Vec::new(), answer: contains("OK") };
+    let exchange = Exchange { tls: None, payload: "".into(), answer: contains("OK") };
     // (name, script, check, whether the server closes the connection first)
     let cases = [
         ("page", PAGE, get(http()), true),

@@ -18,7 +18,7 @@ fn exchange(payload: &str, answer: Expected) -> Check {
 async fn the_answer_decides() {
     let greeting = || Expected::Matches(Arc::new(Regex::new("(?m)^220 .*ready").unwrap()));
     // (name, script, payload, expected, code, detail)
-    let cases: [(_, Script, _, _, _, _); 9] = [
+    let cases: [(_, Script, _, _, _, _); 10] = [
         ("greeting", &[Write("220 ftp ready\r\n"), Hang], "", greeting(), Code::L7Ok, "220 ftp ready"),
         (
             "second line",
@@ -44,7 +44,15 @@ async fn the_answer_decides() {
             "",
             contains("220"),
             Code::L7Timeout,
-            "no \"220\" within 700ms",
+            "no \"220\" within 700ms: 421 too busy",
+        ),
+        (
+            "a wrong password, which the server repeats",
+            &[Write("220 hello\r\n"), Read, Write("331 Password?\r\n530 sesame is wrong\r\n221 Bye\r\n")],
+            "USER u\r\nPASS sesame\r\nQUIT\r\n",
+            contains("230"),
+            Code::L7Status,
+            "answer has no \"230\": 331 Password? | 530 REDACTED is wrong | 221 Bye",
         ),
         ("none", &[Read], "PING\r\n", contains("PONG"), Code::L7Response, "closed without an answer"),
         ("silence", &[Hang], "PING\r\n", contains("PONG"), Code::L7Timeout, "no \"PONG\" within 700ms"),
@@ -71,7 +79,7 @@ async fn the_exchange_can_be_encrypted() {
     let target = authority.serve("imap.example", &[Write("* OK ready\r\n"), Read]).await;
     let check = |name: &str| {
         let tls = Tls { server_name: Some(name.to_owned()), trust: authority.trust() };
-        Check::Exchange(Box::new(Exchange { tls: Some(tls), payload: Vec::new(), answer: contains("* OK") }))
+        Check::Exchange(Box::new(Exchange { tls: Some(tls), payload: "".into(), answer: contains("* OK") }))
     };
     let passed = crate::check(target, check("imap.example"), Code::L7Ok).await;
     assert_eq!((passed.code, passed.detail.as_str()), (Code::L7Ok, "* OK ready"));

@@ -44,11 +44,11 @@ proptest! {
         let smtp = Check::Smtp(Smtp { hello: "director.example".to_owned() });
         let exchange = |tls| {
             let answer = contains("no such thing");
-            Check::Exchange(Box::new(Exchange { tls, payload: b"ping".to_vec(), answer }))
+            Check::Exchange(Box::new(Exchange { tls, payload: b"ping".into(), answer }))
         };
         let streams =
             [http(None), http(Some(tls())), Check::Tls(tls()), smtp, exchange(None), exchange(Some(tls()))];
-        let udp = Check::Udp(Udp { payload: Vec::new(), reply: Some(contains("no such thing")) });
+        let udp = Check::Udp(Udp { payload: "".into(), reply: Some(contains("no such thing")) });
         let dns = Check::Dns(Dns { name: "www.example".to_owned(), record: (1, "A"), expect: None });
         Runtime::new().unwrap().block_on(async {
             let datagram = sent.clone();

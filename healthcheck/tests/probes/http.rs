@@ -254,7 +254,7 @@ async fn record_requests(address: &str) -> (SocketAddr, mpsc::Receiver<String>) 
 
 #[tokio::test]
 async fn the_request_follows_the_settings() {
-    let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+    let header = |name: &str, value: &str| (name.to_owned(), value.into());
     // (name, address of the server, settings, request, with PORT for the port)
     let cases = [
         (
@@ -277,11 +277,7 @@ async fn the_request_follows_the_settings() {
                 path: "/a/b?c=%20d".to_owned(),
                 host: Some("www.example".to_owned()),
                 headers: vec![header("X-A", "1"), header("User-Agent", "me"), header("X-A", "2")],
-                credentials: Some(Credentials {
-                    file: "password".into(),
-                    user: "Aladdin".to_owned(),
-                    password: "open sesame".to_owned(),
-                }),
+                credentials: Some(Credentials { user: "Aladdin".to_owned(), password: "open sesame".into() }),
                 ..http()
             },
             "HEAD /a/b?c=%20d HTTP/1.1\r\nHost: www.example\r\nConnection: close\r\n\
@@ -304,8 +300,8 @@ async fn settings_cannot_inject_other_parts_of_a_request() {
         ("method", Http { method: injected.to_owned(), ..http() }),
         ("path", Http { path: format!("/{injected}"), ..http() }),
         ("host", Http { host: Some(injected.to_owned()), ..http() }),
-        ("header's name", Http { headers: vec![(injected.to_owned(), "1".to_owned())], ..http() }),
-        ("header's value", Http { headers: vec![("X-A".to_owned(), injected.to_owned())], ..http() }),
+        ("header's name", Http { headers: vec![(injected.to_owned(), "1".into())], ..http() }),
+        ("header's value", Http { headers: vec![("X-A".to_owned(), injected.into())], ..http() }),
     ];
     let target = accept("127.0.0.1:0", |_| async { panic!("there must be no connection") }).await;
     for (name, http) in cases {

@@ -76,7 +76,7 @@ async fn a_connection_comes_from_the_configured_origin() {
         (Some(foreign), None, Err("cannot send from 203.0.113.1: cannot assign requested address")),
     ];
     let (target, mut saw) = record_connections().await;
-    let check = Check::Exchange(Box::new(Exchange { tls: None, payload: Vec::new(), answer: contains("x") }));
+    let check = Check::Exchange(Box::new(Exchange { tls: None, payload: "".into(), answer: contains("x") }));
     for (address, interface, expected) in cases {
         let origin = Origin { address, interface: interface.map(str::to_owned), ..Origin::default() };
         let outcome = probe(target, &Monitor { origin, ..monitor(check.clone(), LONG) }).await;

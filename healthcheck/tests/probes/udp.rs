@@ -6,7 +6,7 @@ use crate::server::answer;
 use crate::{LONG, SHORT, closed_port, contains, monitor, probe};
 
 fn udp(reply: Option<&str>) -> Check {
-    Check::Udp(Udp { payload: b"ping".to_vec(), reply: reply.map(contains) })
+    Check::Udp(Udp { payload: b"ping".into(), reply: reply.map(contains) })
 }
 
 #[tokio::test]

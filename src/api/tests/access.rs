@@ -22,11 +22,7 @@ async fn start(access: Access) -> (SocketAddr, oneshot::Sender<()>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_health_probes_need_no_password() {
-    let credentials = Credentials {
-        user: "monitor".to_owned(),
-        password: "s\u{e9}cret:1".to_owned(),
-        file: "password".into(),
-    };
+    let credentials = Credentials { user: "monitor".to_owned(), password: "s\u{e9}cret:1".into() };
     let (address, _end) = start(Access { credentials: Some(credentials), ..Access::default() }).await;
     let client = client(|it| it);
     // (path, user and password, status)

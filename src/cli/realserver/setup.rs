@@ -19,7 +19,7 @@ use clap::Args;
 use nix::unistd::Uid;
 
 use crate::cli::{DEFAULT_CONFIG, load};
-use crate::config::Config;
+use crate::config::{Config, Purpose};
 use crate::state::Store;
 use apply::Record;
 use machine::Machine;
@@ -55,7 +55,8 @@ pub(in crate::cli) struct Options {
 
 pub(super) fn setup(options: &Options) -> anyhow::Result<ExitCode> {
     if !options.apply && !options.undo {
-        io::stdout().write_all(script(&load(&options.config)?, options)?.as_bytes())?;
+        io::stdout()
+            .write_all(script(&load(&Purpose::Description, &options.config)?, options)?.as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
     ensure!(
@@ -67,7 +68,7 @@ pub(super) fn setup(options: &Options) -> anyhow::Result<ExitCode> {
     if options.undo {
         Record::open(&directory)?.undo(service)?;
     } else {
-        let (config, machine) = (load(&options.config)?, Machine::read(&directory)?);
+        let (config, machine) = (load(&Purpose::Description, &options.config)?, Machine::read(&directory)?);
         let servers = Servers::new(&config, options)?;
         let needs = servers.needs(&servers.on(&machine)?)?;
         machine.check_is_no_director(&config, &needs)?;

@@ -315,7 +315,7 @@ async fn a_preview_respects_slow_start_and_changes_nothing() {
     assert_eq!((preview.changes, preview.summary.as_str()), (Vec::new(), "nothing to change"));
 
     let writes = machine.kernel.world().writes;
-    let text = String::from_utf8(config.text).unwrap().replace("\"10.0.0.2\", ", "");
+    let text = String::from_utf8(config.text.expose().clone()).unwrap().replace("\"10.0.0.2\", ", "");
     let other = Config::parse(&config.path, text.as_bytes()).unwrap();
     let preview = director.preview(&other).unwrap();
     assert_eq!(preview.summary, "1 realserver changed", "{:?}", preview.changes);

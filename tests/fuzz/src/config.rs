@@ -23,7 +23,7 @@ pub fn check(bytes: &[u8]) -> bool {
             true
         }
         Err(report) => {
-            let text = report.to_string();
+            let text = report.with_excerpts(false).to_string();
             assert!(report.count() > 0 && text.contains("help: "), "{text}");
             // Control characters of the file must not reach a terminal.
             assert!(!text.contains(|c: char| c.is_control() && c != '\n'), "{text:?}");

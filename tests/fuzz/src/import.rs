@@ -30,7 +30,7 @@ pub fn check(bytes: &[u8]) -> bool {
         let messages = match convert_text(format, name, &text, options) {
             Ok(converted) => {
                 if let Err(report) = Config::parse(Path::new("f"), converted.text.as_bytes()) {
-                    let report = report.to_string();
+                    let report = report.with_excerpts(false).to_string();
                     assert!(!report.contains("toml.io"), "{report}");
                 }
                 converted.notes.iter().map(ToString::to_string).collect()

@@ -21,7 +21,14 @@ fn meaning(mut config: Config) -> Config {
         service.one_packet_obstacle = None;
     }
     let sync = Some(config.syncs_connections());
-    Config { sync, text: Vec::new(), discovered: [].into(), program_warnings: Vec::new(), ..config }
+    Config {
+        sync,
+        text: Vec::new().into(),
+        first_secret: None,
+        discovered: [].into(),
+        line_warnings: Vec::new(),
+        ..config
+    }
 }
 
 #[test]
@@ -40,9 +47,12 @@ fn the_output_means_the_same_as_the_file() {
         if text.contains("MON_GROUP") {
             continue;
         }
-        let (printed, config) = (format!("{:#?}", meaning(printed)), format!("{:#?}", meaning(config)));
+        let (printed, config) = (meaning(printed), meaning(config));
+        let is_equal = printed == config;
+        let (printed, config) = (format!("{printed:#?}"), format!("{config:#?}"));
         let difference = printed.lines().zip(config.lines()).find(|(a, b)| a != b);
         assert_eq!(difference, None, "{}:\n{text}", path.display());
+        assert!(is_equal, "{}: a secret differs:\n{text}", path.display());
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, Str
         return Err(format!("{:?} is not a method", http.method));
     }
     if !(http.path.starts_with('/') && http.path.bytes().all(|byte| byte.is_ascii_graphic())) {
-        return Err(format!("{:?} is not a path", http.path));
+        return Err("the path is invalid".to_owned());
     }
     let mut request = String::with_capacity(CAPACITY);
     request.extend([http.method.as_str(), " ", &http.path, " HTTP/", version, "\r\n"]);
@@ -29,8 +29,8 @@ pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, Str
         Some(host) => Cow::from(host),
         None => authority(address, if http.tls.is_some() { 443 } else { 80 }).into(),
     };
-    let credentials = http.credentials.as_ref().map(|Credentials { user, password, .. }| {
-        format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
+    let credentials = http.credentials.as_ref().map(|Credentials { user, password }| {
+        format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{}", password.expose())))
     });
     let defaults = [
         ("Host", Some(&*host)),
@@ -40,13 +40,13 @@ pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, Str
     ];
     let is_configured = |name: &str| http.headers.iter().any(|(other, _)| other.eq_ignore_ascii_case(name));
     let defaults = defaults.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    let configured = http.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let configured = http.headers.iter().map(|(name, value)| (name.as_str(), value.expose().as_str()));
     for (name, value) in defaults.filter(|(name, _)| !is_configured(name)).chain(configured) {
         if !is_token(name) {
             return Err(format!("{name:?} is not the name of a header"));
         }
         if value.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t') {
-            return Err(format!("{value:?} is not the value of a header"));
+            return Err(format!("the header {name} has a control character"));
         }
         request.extend([name, ": ", value, "\r\n"]);
     }

@@ -76,7 +76,8 @@ fn options(arguments: &str) -> Options {
 }
 
 fn config(text: &str) -> Config {
-    Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap_or_else(|it| panic!("{}", it.render(false)))
+    Config::parse(Path::new("lvsd.toml"), text.as_bytes())
+        .unwrap_or_else(|it| panic!("{}", it.with_excerpts(false)))
 }
 
 /// Returns the script or the error.

@@ -1,0 +1,38 @@
+//! The bytes that a check sends.
+
+use std::borrow::Cow;
+
+use crate::Secret;
+
+/// The bytes that a check sends. They can have a login.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Payload {
+    /// Pieces that are sent as a whole. A password from a file is a part of its own.
+    pub parts: Vec<Secret<Vec<u8>>>,
+    /// Whether the files of the parts have hexadecimal digits instead of text.
+    pub is_hexadecimal: bool,
+}
+
+impl Payload {
+    /// All bytes, for the code that sends them.
+    #[must_use]
+    pub fn expose(&self) -> Cow<'_, [u8]> {
+        match self.parts.as_slice() {
+            [only] => only.expose().into(),
+            parts => parts.iter().flat_map(Secret::expose).copied().collect(),
+        }
+    }
+
+    /// Whether a part comes from a file of its own.
+    #[must_use]
+    pub fn has_files(&self) -> bool {
+        self.parts.iter().any(|part| part.file().is_some())
+    }
+}
+
+impl<T: AsRef<[u8]> + ?Sized> From<&T> for Payload {
+    fn from(bytes: &T) -> Self {
+        let bytes = Some(bytes.as_ref().to_vec()).filter(|bytes| !bytes.is_empty());
+        Self { parts: bytes.into_iter().map(Secret::new).collect(), is_hexadecimal: false }
+    }
+}

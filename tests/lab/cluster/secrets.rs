@@ -1,0 +1,119 @@
+//! No output of a cluster has a secret of the configuration.
+
+#[path = "../../config/secrets.rs"]
+mod sample;
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::process::Command;
+use std::{fs, thread};
+
+use flate2::read::GzDecoder;
+use regex::Regex;
+
+use super::notifications::STATION;
+use super::three_directors::{ThreeDirectors, with_witness};
+use crate::director::{Director, error_message};
+use crate::mail_server::MailServer;
+use crate::monitors::webhooks::Webhook;
+use crate::network::Node;
+use crate::wait::until;
+use sample::{FILES, TABLES, assert_no_marker, write_private};
+
+/// Answers each request with its own text: a webhook gets it as the reason of a refusal.
+fn start_echo(node: &Node) {
+    let listener = node.enter(|| TcpListener::bind((STATION, 7))).unwrap();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut request = [0; 4096];
+            let length = stream.read(&mut request).unwrap_or_default();
+            let head: &[u8] = if request.starts_with(b"POST") { b"HTTP/1.0 400 No\r\n\r\n" } else { b"" };
+            drop(stream.write_all(&[head, &request[..length]].concat()));
+        }
+    });
+}
+
+/// The file with one misspelt key, for each key in a line with a marker.
+fn misspelt(file: &str) -> impl Iterator<Item = String> {
+    let key = Regex::new(r"\b[a-z_]+ = ").unwrap();
+    let lines = file.lines().filter(|line| line.contains("MARKER"));
+    let keys: BTreeMap<_, _> =
+        lines.flat_map(|line| key.find_iter(line).map(move |key| (key.as_str(), line))).collect();
+    keys.into_iter().map(|(key, line)| file.replace(line, &line.replace(key, &format!("x{key}"))))
+}
+
+fn answer(director: &Director, path: &str) -> String {
+    let (status, text) = director.request("GET", path).unwrap();
+    assert_ne!(status, 404, "{path}");
+    text
+}
+
+#[test]
+fn no_output_has_a_secret_whichever_key_is_misspelt() {
+    let mut cluster = ThreeDirectors::new();
+    let (mails, webhook) =
+        (MailServer::start(&cluster.station, 9025), Webhook::start(&cluster.station, 9001, None));
+    start_echo(&cluster.station);
+    let mut tcpdump = Command::new("tcpdump");
+    tcpdump.args(["-i", "any", "-nAl", "tcp and (host 192.168.68.202 or host 192.168.71.22)"]);
+    let _tcpdump = cluster.nodes[0].spawn("streams", tcpdump);
+    let streams = cluster.nodes[0].log("streams");
+    let streams = || fs::read_to_string(&streams).unwrap_or_default();
+    until("tcpdump listens", || streams().contains("listening on"));
+    // The second director has to deliver the alerts of the first.
+    let rules = "add table ip t; add chain ip t c { type filter hook output priority 0; }; add rule ip t c tcp dport 9001 reject";
+    cluster.nodes[0].run(["nft", rules]);
+
+    let file = with_witness() + TABLES;
+    cluster.prepare(3, &file);
+    for (index, files) in [&FILES[..], &FILES, &FILES[..1]].into_iter().enumerate() {
+        write_private(&cluster.nodes[index].directory(), files);
+        cluster.directors[index].set_env("SSL_CERT_FILE", "/dev/null".as_ref());
+        cluster.directors[index].set_env("LVSD_LOG", "debug".as_ref());
+    }
+    cluster.launch();
+    until("the outage is reported", || {
+        cluster.has_event(1, "alert_relayed", "") && cluster.has_event(0, "alert_failed", "400")
+    });
+    until("the program of the VIP has run", || {
+        (0..2).any(|index| cluster.has_event(index, "vip_program_failed", ""))
+    });
+    cluster.directors[2].request_reload();
+
+    let director = &mut cluster.directors[0];
+    assert!(answer(director, "/v1/status").contains("X REDACTED"), "the server has repeated a password");
+    let mut replies = String::new();
+    for file in misspelt(&file) {
+        director.write(&file);
+        let (status, reply) = director.request("POST", "/v1/reload").unwrap();
+        assert_eq!(status, 409, "{file}");
+        replies += &reply;
+        assert_no_marker("status", &answer(director, "/v1/status"));
+    }
+    assert!(replies.contains("MARKER13"), "the caller gets excerpts: {replies}");
+    director.set_env("MAINPID", "1".as_ref());
+    assert_no_marker("systemctl reload", &error_message(&director.lvsd(["reload"])));
+    let archive = director.lvsd(["report", "-o", "-", "-c", director.config().to_str().unwrap()]).stdout;
+    let mut report = Vec::new();
+    GzDecoder::new(&*archive).read_to_end(&mut report).unwrap();
+
+    let outputs = || {
+        [
+            ("mails", mails.mails().iter().map(|mail| mail.text.replace("=\n", "")).collect()),
+            ("webhooks", format!("{:?}", webhook.messages())),
+            ("streams", streams()),
+            ("report", String::from_utf8_lossy(&report).into_owned()),
+        ]
+    };
+    until("a refusal is in each output", || outputs().iter().all(|(_, text)| text.contains("has no key")));
+    for (output, text) in outputs() {
+        assert_no_marker(output, &text);
+    }
+    for director in &cluster.directors {
+        for path in ["/", "/v1/status", "/v1/events", "/v1/alerts", "/metrics"] {
+            assert_no_marker(path, &answer(director, path));
+        }
+        assert_no_marker("log", &director.log());
+    }
+}
