@@ -28,9 +28,8 @@ impl Configured {
         Origin { node, cluster: self.cluster.as_ref().map(Name::as_str) }
     }
 
-    /// The recipient of a waiting message. A reload may have corrected its mail server.
+    /// The recipient of a waiting message.
     pub(super) fn current(&self, former: &Recipient) -> Option<Recipient> {
-        let same = self.recipients.iter().filter(|it| it.id() == former.id() && !it.differs_in_user(former));
-        same.min_by_key(|it| (it.identity() != former.identity(), *it != former)).cloned()
+        former.successor(&self.recipients).cloned()
     }
 }

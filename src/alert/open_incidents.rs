@@ -2,7 +2,8 @@
 //!
 //! Each director does this, whichever one sends the messages, so that any director can continue.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,29 +19,42 @@ use crate::events::Kind;
 /// The interval of Prometheus for the same purpose.
 const REPETITION_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The last message about each incident, and when its repetition is due.
 #[derive(Debug, Default)]
-pub(super) struct OpenIncidents(BTreeMap<(RecipientId, Incident), (Delivery, Instant)>);
+pub(super) struct OpenIncidents {
+    /// The last message about each incident, and when its repetition is due.
+    open: BTreeMap<(RecipientId, Incident), (Delivery, Instant)>,
+    /// The incidents of this node that this daemon has resolved. An earlier daemon may have left any other incident open.
+    resolved: BTreeSet<(RecipientId, Incident)>,
+}
 
 impl OpenIncidents {
-    /// Forgets the incidents of recipients that these alerts do not have.
+    /// Gives each incident to the alert that has its recipient after a reload, and forgets the incidents without such an alert.
     pub(super) fn retain<'a>(&mut self, alerts: impl Iterator<Item = &'a Arc<Alert>>) {
-        let recipients: HashSet<RecipientId> = alerts.flat_map(Recipient::all).map(|it| *it.id()).collect();
-        self.0.retain(|(recipient, _), _| recipients.contains(recipient));
+        let recipients: Vec<Recipient> = alerts.flat_map(Recipient::all).collect();
+        let kept = mem::take(&mut self.open).into_iter().filter_map(|((_, incident), (delivery, next))| {
+            let former = Recipient::all(&delivery.alert).next()?;
+            let interested = recipients.iter().filter(|it| is_wanted(&it.alert, &incident));
+            let recipient = former.successor(interested).or_else(|| former.successor(&recipients))?;
+            Some((
+                (*recipient.id(), incident),
+                (Delivery { alert: Arc::clone(&recipient.alert), ..delivery }, next),
+            ))
+        });
+        self.open = kept.collect();
     }
 
     /// Notes the messages that are due, removes needless ends, and adds repetitions and missing ends.
     pub(super) fn update(&mut self, due: &mut Vec<Delivery>, samples: &[ServiceSample], now: &Moment) {
         due.retain(|delivery| !delivery.alert.action.has_incidents() || self.note(delivery, now.instant));
-        if self.0.is_empty() {
+        if self.open.is_empty() {
             return;
         }
-        let failing = samples.iter().filter(|sample| !sample.failing.is_empty());
-        let failing: HashMap<&str, HashSet<&str>> =
-            failing.map(|it| (it.service.as_str(), it.failing.keys().map(Name::as_str).collect())).collect();
-        self.0.retain(|(_, incident), (Delivery { alert, message }, next)| {
+        let services: HashMap<_, _> = samples.iter().map(|it| (it.service.as_str(), it)).collect();
+        self.open.retain(|(_, incident), (Delivery { alert, message }, next)| {
             let mut send = |message| due.push(Delivery { alert: Arc::clone(alert), message });
-            if let Some(occasion) = incident.end().filter(|_| !continues(incident, &failing)) {
+            if let Some(occasion) =
+                incident.end().filter(|_| !is_wanted(alert, incident) || !continues(incident, &services))
+            {
                 send(Message { occasion, at: now.timestamp(), failing: Vec::new(), ..message.clone() });
                 return false;
             }
@@ -62,19 +76,29 @@ impl OpenIncidents {
         let key = (*recipient.id(), incident);
         if is_end(occasion) {
             // Another director may have opened the incident. Receivers ignore the end of an unknown incident.
-            return self.0.remove(&key).is_some() || is_common(occasion);
+            let was_open = self.open.remove(&key).is_some();
+            // Without repetitions, the incidents of an earlier daemon do not expire.
+            return is_common(occasion)
+                || !delivery.alert.action.needs_repetition() && self.resolved.insert(key)
+                || was_open;
         }
-        self.0.insert(key, (delivery.clone(), now + REPETITION_INTERVAL));
+        self.open.insert(key, (delivery.clone(), now + REPETITION_INTERVAL));
         true
     }
 }
 
-/// `failing` has the failing realservers by service.
-fn continues(Incident { problem, object }: &Incident, failing: &HashMap<&str, HashSet<&str>>) -> bool {
+/// Whether the alert still selects the incident. Otherwise it would never report the end.
+fn is_wanted(alert: &Alert, Incident { problem, object }: &Incident) -> bool {
+    let services = alert.services.as_ref().filter(|_| *problem == Occasion::Down);
+    alert.on.contains(problem)
+        && services.is_none_or(|names| Name::new(object).is_some_and(|it| names.contains(&it)))
+}
+
+fn continues(Incident { problem, object }: &Incident, services: &HashMap<&str, &ServiceSample>) -> bool {
     match (problem, object.split_once('/')) {
-        (Occasion::Down, _) => failing.contains_key(object.as_str()),
+        (Occasion::Down, _) => services.get(object.as_str()).is_some_and(|it| !it.failing.is_empty()),
         (Occasion::Event(Kind::RealserverDown), Some((service, realserver))) => {
-            failing.get(service).is_some_and(|failing| failing.contains(realserver))
+            services.get(service).is_some_and(|it| it.down.contains(realserver))
         }
         _ => true,
     }

@@ -1,6 +1,6 @@
 //! Tracks the outages of a service, and writes them to a log in mon's format.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -44,6 +44,8 @@ pub struct ServiceSample {
     pub realservers: Vec<Name>,
     /// The realservers whose checks fail.
     pub failing: BTreeMap<Name, Failure>,
+    /// The names of all realservers that are down. Unlike `failing`, this has those that are drained or disabled.
+    pub down: BTreeSet<String>,
     /// The number of consecutive failed checks of the realserver with the most.
     pub failures: u32,
     /// The time between two checks.

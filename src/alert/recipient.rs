@@ -1,10 +1,11 @@
 //! A program, a webhook or a mailbox, and one attempt to notify it.
 
 use std::fmt;
+use std::slice;
 use std::sync::Arc;
 
 use healthcheck::child::{self, Program};
-use healthcheck::passwords::redact_arguments;
+use healthcheck::passwords::{self, redact_arguments};
 use healthcheck::tls;
 use rustls::RootCertStore;
 use sha2::{Digest, Sha256};
@@ -74,6 +75,15 @@ impl Recipient {
             && self.identity != other.identity
     }
 
+    /// This recipient after a reload, which may have corrected its mail server or changed the token in a header.
+    pub(super) fn successor<'a>(&self, recipients: impl IntoIterator<Item = &'a Self>) -> Option<&'a Self> {
+        let is_same = |it: &&Self| match (&self.alert.action, &it.alert.action) {
+            (Action::Webhook(former), Action::Webhook(webhook)) => receiver(former) == receiver(webhook),
+            _ => it.id == self.id && !it.differs_in_user(self),
+        };
+        recipients.into_iter().filter(is_same).min_by_key(|it| (it.identity != self.identity, *it != self))
+    }
+
     pub(super) fn is_known_to_earlier_releases(&self) -> bool {
         !matches!(&self.alert.action, Action::Webhook(webhook) if !options(webhook).is_empty())
     }
@@ -139,6 +149,13 @@ fn options(Webhook { format, headers, .. }: &Webhook) -> String {
         _ => options.push(format!("\0{}", format.name())),
     }
     options.concat()
+}
+
+/// All that identifies a webhook, except for the headers with tokens.
+fn receiver(webhook: &Webhook) -> String {
+    let mut webhook = webhook.clone();
+    webhook.headers.retain(|header| passwords::in_table(slice::from_ref(header)).next().is_none());
+    format!("{}{}", webhook.url.expose(), options(&webhook))
 }
 
 /// The certificates that this machine trusts now.

@@ -78,6 +78,7 @@ impl Request {
         }
         // Earlier releases quote the lines of a refused file, with their secrets.
         if request.identity.is_none() && request.message.occasion == Occasion::Event(Kind::Refused) {
+            request.message.text.summary = "the file was refused".into();
             request.message.text.detail.clear();
         }
         request.message.make_printable();

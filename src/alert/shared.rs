@@ -149,10 +149,12 @@ impl SharedMessages {
             // A director that has left or fallen behind may not have sent it.
             let earlier =
                 earlier.filter(|(id, _)| can_send(id) && online.iter().any(|(other, _)| other == id));
+            // A director that has restarted finds an outage again, but not an event of the cluster.
+            let may_be_unknown = follows_own_report || delivery.message.is_repetition && !is_of_checks;
             match earlier.or(sender) {
                 Some((node, _)) if node == directors.me => due.push(delivery),
                 // The receiver merges this message with that of the other director.
-                Some(_) if follows_own_report && delivery.alert.action.has_incidents() => due.push(delivery),
+                Some(_) if may_be_unknown && delivery.alert.action.has_incidents() => due.push(delivery),
                 Some((_, since))
                     if now.saturating_duration_since(since) > 2 * directors.deadtime + CHECK_INTERVAL => {}
                 sender => self.waiting.push(Waiting { delivery, sender, follows_own_report }),

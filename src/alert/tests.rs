@@ -103,6 +103,7 @@ fn sample(service: &str, failing: &[(&str, &str)], failures: u32) -> ServiceSamp
         group: name("web"),
         realservers: vec![name("web1"), name("web2")],
         failing: failing.iter().map(|(who, detail)| (name(who), failure(detail))).collect::<BTreeMap<_, _>>(),
+        down: failing.iter().map(|(who, _)| (*who).to_owned()).collect(),
         failures,
         interval: seconds(6),
         suppressed_by: None,

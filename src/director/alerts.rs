@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use healthcheck::{Code, Status};
+use healthcheck::{Code, Health, Status};
 use jiff::Zoned;
 
 use super::Director;
@@ -48,7 +48,15 @@ impl Director {
         let failing: BTreeMap<Name, Failure> =
             failing.map(|(realserver, _)| (realserver.clone(), failure(realserver))).collect();
         let most_failures = failing.keys().filter_map(|realserver| failures.get(&key(realserver))).max();
+        let is_down = |name: &Name, status| match status {
+            Status::Draining | Status::Disabled => {
+                self.health.get(&key(name)).is_some_and(|it| it.health == Health::Down)
+            }
+            _ => is_failing(status),
+        };
+        let down = members.into_iter().flatten().filter(|(name, member)| is_down(name, member.status));
         ServiceSample {
+            down: down.map(|(name, _)| name.to_string()).collect(),
             service: service.name.clone(),
             group: service.group.clone(),
             realservers: service.realservers.iter().map(|realserver| realserver.name.clone()).collect(),

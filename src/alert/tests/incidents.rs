@@ -155,3 +155,43 @@ fn repetitions_do_not_pile_up() {
         assert!(queue.start_next().is_none());
     }
 }
+
+#[test]
+fn a_new_token_keeps_an_incident_and_a_narrower_alert_resolves_it() {
+    let mut director = Director::new("headers = { Authorization = 'old' }");
+    director.0.events.record(Kind::NodeDead, "node b", "is silent", "cluster");
+    assert_eq!(director.due(0, &[]), ["node_dead"]);
+    director.0.set_alerts(&[alertmanager("headers = { Authorization = 'new' }")]);
+    assert_eq!(director.due(60, &[]), ["node_dead"]);
+    director.0.set_alerts(&[alertmanager("on = ['down']")]);
+    assert_eq!(director.due(61, &[]), ["node_up"]);
+    assert!(director.due(200, &[]).is_empty());
+}
+
+#[test]
+fn disabling_a_dead_realserver_does_not_resolve_its_incident() {
+    let mut director = Director::new("on = ['realserver_down']");
+    director.0.events.record(Kind::RealserverDown, "http/web1", "fails", "check");
+    assert_eq!(director.due(0, &[down("http")]), ["realserver_down"]);
+    assert!(director.due(1, &[ServiceSample { failing: [].into(), ..down("http") }]).is_empty());
+    assert_eq!(director.due(2, &[sample("http", &[], 0)]), ["realserver_up"]);
+}
+
+#[test]
+fn a_dead_node_is_repeated_although_the_first_director_does_not_know_of_it() {
+    let mut cluster = Cluster::with(&alertmanager(""));
+    cluster.observe(1, 0, &[]);
+    cluster.record(Kind::NodeDead, "node c", "is silent");
+    assert!(cluster.observe(1, 10, &[]).is_empty());
+    assert_eq!(cluster.observe(1, 70, &[]), ["node_dead node c"]);
+}
+
+#[test]
+fn pagerduty_gets_the_end_of_a_problem_from_before_a_restart_once() {
+    let file = "[[alert]]\non = ['link_down']\nwebhook = 'https://example.com/'\nformat = 'pagerduty'\nrouting_key = 'k'";
+    let mut director = Director(with_alerts(&config(file).alerts), Clock::start());
+    for (second, expected) in [(0, &["link_up"][..]), (1, &[])] {
+        director.0.events.record(Kind::LinkUp, "link 1", "is heard", "cluster");
+        assert_eq!(director.due(second, &[]), expected);
+    }
+}

@@ -150,9 +150,12 @@ fn earlier_releases_name_recipients_by_a_hash() {
 #[test]
 fn texts_lose_control_characters_and_the_excerpts_of_earlier_releases() {
     let current = request(&[alert()], &event(Kind::Refused, "/etc/lvsd/lvsd.toml"));
-    for (request, detail) in [(of_earlier_release(current.clone()), ""), (current, "detail\u{fffd}")] {
+    for (request, expected) in [
+        (of_earlier_release(current.clone()), ("the file was refused", "")),
+        (current, ("summary\u{fffd}", "detail\u{fffd}")),
+    ] {
         let text = Request::read(request.to_string().as_bytes(), "a").unwrap().message.text;
-        assert_eq!((text.summary.as_str(), text.detail.as_str()), ("summary\u{fffd}", detail));
+        assert_eq!((text.summary.as_str(), text.detail.as_str()), expected);
     }
 }
 
