@@ -13,6 +13,8 @@ lvsd_authkeys: ""
 
 # Files with secrets on the controller, which the configuration names. Directors get them in /etc/lvsd.
 lvsd_secrets: []
+# The same for witnesses, which need only the password of the status page.
+lvsd_witness_secrets: []
 
 # Whether this host has `role = "witness"` in the configuration.
 lvsd_witness: false

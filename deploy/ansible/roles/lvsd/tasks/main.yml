@@ -63,7 +63,6 @@
   any_errors_fatal: true
   when:
     - not ansible_check_mode or (lvsd_was_running and lvsd_new_secrets is not changed)
-    - not lvsd_witness | bool or lvsd_secrets | length == 0
 
 - name: Stop if a director refuses the configuration
   ansible.builtin.fail:
