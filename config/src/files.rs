@@ -16,7 +16,7 @@ use crate::report::quoted;
 use crate::text;
 use crate::value::Fault;
 
-/// The bytes that are read of a file with certificates or a password. Such files are smaller.
+/// The maximum size of a file with certificates or a password. All public authorities together take 220 kB.
 const MAX_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The directory of the configuration file, to which paths in it are relative.
@@ -93,7 +93,9 @@ fn content(path: &Path, text: &str, help: &'static str) -> Result<Vec<u8>, Fault
     let unreadable = |cause| Fault::new(format!("{} cannot be read: {cause}", quoted(text)), help);
     let file = File::open(path).map_err(unreadable)?;
     let mut content = Vec::new();
-    file.take(MAX_BYTES).read_to_end(&mut content).map_err(unreadable)?;
+    if file.take(MAX_BYTES + 1).read_to_end(&mut content).map_err(unreadable)? as u64 > MAX_BYTES {
+        return Err(Fault::new(format!("{} is larger than the limit of 4 MiB", quoted(text)), help));
+    }
     Ok(content)
 }
 

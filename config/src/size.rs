@@ -30,6 +30,7 @@ pub(crate) fn check(root: &Section<'_>, sources: &Sources<'_>) -> Result<(), Rep
         let addresses = text(service, "vip").and_then(|name| vip_sizes.get(name)).unwrap_or(&1);
         (service, (realservers(service) + shared).max(1).saturating_mul(*addresses.max(&1)))
     };
+    check_monitors(root, sources, &pools)?;
     // Pools are expanded even if no service uses them.
     for (kind, sizes) in [("services", tables("service").map(entries).collect()), ("pools", pools)] {
         let total = sizes.iter().fold(0, |sum: usize, (_, size)| sum.saturating_add(*size));
@@ -43,6 +44,36 @@ pub(crate) fn check(root: &Section<'_>, sources: &Sources<'_>) -> Result<(), Rep
         }
     }
     regexes::check(root)
+}
+
+/// A list of monitors multiplies the checks of realservers.
+fn check_monitors(
+    root: &Section<'_>,
+    sources: &Sources<'_>,
+    pools: &[(&Value<'_>, usize)],
+) -> Result<(), Reported> {
+    let further = |table: &Value<'_>| list(table, "monitor").len().saturating_sub(1);
+    let of_realservers = |table: &Value<'_>, inherited: usize| {
+        let servers = list(table, "realservers").iter();
+        servers.map(|it| sources.count(it.get_ref()) * further(it).max(inherited)).sum::<usize>()
+    };
+    let pools: FxHashMap<_, _> = pools
+        .iter()
+        .rev()
+        .filter_map(|(pool, size)| Some((text(pool, "name")?, (*size, of_realservers(pool, 0)))))
+        .collect();
+    let mut total = 0;
+    for service in elements(root.get("service")) {
+        let (size, own) = text(service, "pool").and_then(|name| pools.get(name)).unwrap_or(&(0, 0));
+        total += of_realservers(service, further(service)) + size * further(service) + own;
+        if total > MAX_ENTRIES {
+            let what = format!(
+                "up to here, the realservers have {total} monitors besides their first; the limit is {MAX_ENTRIES}"
+            );
+            return Err(root.problems.add(service.span().into(), what, "use fewer monitors"));
+        }
+    }
+    Ok(())
 }
 
 fn elements<'a>(value: Option<&'a Value<'a>>) -> &'a [Value<'a>] {

@@ -123,3 +123,15 @@ fn checks_through_the_vip_beyond_their_limit_are_a_warning() {
         assert!(status == Some(0) && parts.iter().all(|part| output.contains(part)), "{output}");
     }
 }
+
+#[test]
+fn monitors_and_calls_of_functions_cannot_multiply() {
+    let monitors = format!("monitor = [{}]\n", "'tcp',".repeat(1002));
+    assert_refused(CHECK, &services(1, 1, &(monitors + &realservers(1000))), "have 1001000 monitors");
+    let functions = lines(30, |it| format!("f{}() {{ f{it}; f{it}; }}", it + 1));
+    let script = format!(
+        "ipvsadm -A -t 192.0.2.1:80\nipvsadm -a -t 192.0.2.1:80 -r 192.0.2.2\nf0() {{ :; }}\n{functions}f30"
+    );
+    let (_, output) = run("import ipvsadm", &script);
+    assert!(output.contains("the script is too long: the limit is 109"), "{output:.2000}");
+}

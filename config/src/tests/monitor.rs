@@ -272,7 +272,8 @@ fn a_password_file_must_be_private_and_have_one_line() {
         Ok::<_, String>(credentials.password.expose().clone())
     };
     // (content, mode, password or error)
-    let table: [(&[u8], u32, Result<&str, &str>); 9] = [
+    let table: [(&[u8], u32, Result<&str, &str>); 10] = [
+        (&vec![b'x'; 5 << 20], 0o600, Err("is larger than the limit of 4 MiB")),
         (b"secret", 0o600, Ok("secret")),
         (b"secret\n", 0o400, Ok("secret")),
         (b" se cr\xc3\xa9t:\r\n", 0o600, Ok(" se cr\u{e9}t:")),

@@ -18,6 +18,9 @@ const HARMLESS: &str =
 /// The most commands that are run, and the most calls within each other. Functions can call each other without end.
 const MAX_STEPS: usize = 1_000_000;
 const MAX_CALLS: usize = 32;
+/// The steps that any script may take, and the further steps for each of its commands. A short script cannot take long.
+const BASE_STEPS: usize = 100_000;
+const STEPS_PER_COMMAND: usize = 100;
 
 const NOT_RUN: &str = "This does not run when the script starts the services";
 
@@ -32,6 +35,7 @@ pub(super) fn start(script: &Block, machine: &Machine, host: &mut Keys) -> Table
         skipped: HashSet::new(),
         calls: Vec::new(),
         steps: 0,
+        max_steps: MAX_STEPS.min(BASE_STEPS + STEPS_PER_COMMAND * count_commands(script)),
     };
     let _ = shell.run(script);
     for (name, function) in shell.functions.iter().filter(|(_, function)| function.unread().is_none()) {
@@ -44,6 +48,10 @@ pub(super) fn start(script: &Block, machine: &Machine, host: &mut Keys) -> Table
     shell.table
 }
 
+fn count_commands(block: &Block) -> usize {
+    block.iter().map(|directive| 1 + count_commands(&directive.block)).sum()
+}
+
 struct Shell<'a> {
     machine: &'a Machine,
     host: &'a mut Keys,
@@ -54,6 +62,7 @@ struct Shell<'a> {
     skipped: HashSet<&'a str>,
     calls: Vec<Call<'a>>,
     steps: usize,
+    max_steps: usize,
 }
 
 /// A function that runs.
@@ -76,9 +85,10 @@ impl<'a> Shell<'a> {
             self.steps += 1;
             match Kind::of(directive) {
                 _ if flow.is_break() => directive.excuse(NOT_RUN),
-                _ if self.steps > MAX_STEPS => {
+                _ if self.steps > self.max_steps => {
                     directive.leave_out(format!(
-                        "the script is too long: the limit is {MAX_STEPS} commands; {RUN_IT}"
+                        "the script is too long: the limit is {} commands; {RUN_IT}",
+                        self.max_steps
                     ));
                     flow = ControlFlow::Break(End::Exit);
                 }
