@@ -68,7 +68,7 @@ fn no_output_has_a_secret_whichever_key_is_misspelt() {
     let file = with_witness() + TABLES;
     cluster.prepare(3, &file);
     for (index, files) in [&FILES[..], &FILES, &FILES[..1]].into_iter().enumerate() {
-        write_private(&cluster.nodes[index].directory(), files);
+        write_private(cluster.nodes[index].directory(), files);
         cluster.directors[index].set_env("SSL_CERT_FILE", "/dev/null".as_ref());
         cluster.directors[index].set_env("LVSD_LOG", "debug".as_ref());
     }
