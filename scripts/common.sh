@@ -58,7 +58,7 @@ apt_get() {
     local output limit=$((SECONDS + APT_LOCK_TIMEOUT)) holder former=''
     # apt waits only for the locks of dpkg, and not for those of its lists and downloads. After a short timeout, the user learns why.
     until output=$(as_root env LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=5 "$@" 2>&1); do
-        holder=$(sed -n 's/^E: Could not get lock //p' <<<"$output" | sed -n 1p)
+        holder=$(sed -n 's/.*: Could not get lock //p' <<<"$output" | sed -n 1p)
         if [ -z "$holder" ] || [ $SECONDS -ge $limit ]; then
             tail -n 20 <<<"$output" >&2
             return 1
