@@ -25,8 +25,8 @@
           - after.stdout_lines[1:] == (of_witness if is_witness else of_director)
           - (after.stderr | from_json).config.sha256 == lookup("file", lvsd_config, rstrip=false) | hash("sha256")
       vars:
-        of_witness: [authkeys _lvsd-witness 600, lvsd.toml root 640]
-        of_director: [authkeys root 600, lvsd.toml root 600, password root 600]
+        of_witness: [authkeys _lvsd-witness 600, lvsd.toml root 640, page _lvsd-witness 600]
+        of_director: [authkeys root 600, lvsd.toml root 600, page root 600, password root 600]
     - name: End the guest
       ansible.builtin.command: touch /root/end
       run_once: true

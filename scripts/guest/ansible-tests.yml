@@ -40,7 +40,7 @@
               - ansible_failed_task.name == "Stop if a director refuses the configuration"
               - "'wrong' in ansible_failed_result.msg"
               - (state.stdout | from_json).config.sha256 == lookup("file", lvsd_config, rstrip=false) | hash("sha256")
-              - state.stderr_lines == ["authkeys", "lvsd.toml", "password"]
+              - state.stderr_lines == ["authkeys", "lvsd.toml", "page", "password"]
 
 - name: New configuration
   hosts: directors
