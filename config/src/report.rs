@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 use healthcheck::Secret;
 use regex::Regex;
 
-use crate::text::shell_word;
+use crate::text::{nearest, shell_word};
 use excerpt::Source;
 
 /// A range of bytes in the file.
@@ -144,15 +144,7 @@ impl Problems {
         if self.kept.borrow().len() >= Report::SHOWN {
             return None;
         }
-        let word = word.to_lowercase();
-        let max_distance = (word.len() / 3).clamp(1, 3);
-        candidates
-            .into_iter()
-            .filter(|candidate| candidate.len().abs_diff(word.len()) <= max_distance)
-            .map(|candidate| (strsim::osa_distance(&word, candidate), candidate))
-            .filter(|&(distance, _)| distance <= max_distance)
-            .min()
-            .map(|(_, candidate)| candidate)
+        nearest(word, candidates, (word.len() / 3).clamp(1, 3))
     }
 
     /// Returns the help for an unknown word: the nearest candidate, or else `help`.

@@ -89,6 +89,26 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
     }
 }
 
+/// The candidate that needs the fewest corrections of `word`, and at most `max_distance`. Case does not count.
+pub fn nearest<'c>(
+    word: &str,
+    candidates: impl IntoIterator<Item = &'c str>,
+    max_distance: usize,
+) -> Option<&'c str> {
+    let word = word.to_lowercase();
+    // The distance takes quadratic time. A correction changes the length by at most one, and supplies at most one missing character.
+    let is_possible = |candidate: &&str| {
+        let is_missing = |byte: &u8| !word.as_bytes().contains(&byte.to_ascii_lowercase());
+        candidate.len().abs_diff(word.len()) <= max_distance
+            && candidate.bytes().filter(is_missing).nth(max_distance).is_none()
+    };
+    let distances = candidates
+        .into_iter()
+        .filter(is_possible)
+        .map(|it| (strsim::osa_distance(&word, &it.to_lowercase()), it));
+    distances.filter(|(distance, _)| *distance <= max_distance).min().map(|(_, candidate)| candidate)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

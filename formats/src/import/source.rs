@@ -112,7 +112,10 @@ impl fmt::Display for Error {
 
 /// Replaces control characters. Those of a file must not reach a terminal.
 fn printable(text: &str) -> String {
-    text::readable(text).replace(char::is_control, " ")
+    /// In characters. A file of another format can be one line of megabytes.
+    const MAX_LENGTH: usize = 2000;
+    let (shown, rest) = text.split_at(text.char_indices().nth(MAX_LENGTH).map_or(text.len(), |(end, _)| end));
+    text::readable(shown).replace(char::is_control, " ") + if rest.is_empty() { "" } else { "..." }
 }
 
 /// A setting that lvsd does not have, or that needs a decision.

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use config::text::nearest;
+
 use super::directive::{Block, Directive, Remark};
 use super::draft::Draft;
 use super::source::Note;
@@ -87,11 +89,8 @@ impl Reporter<'_> {
         self.draft.unknown += 1;
         let is_short = name.len() < 64 && self.draft.notes.len() < Self::MAX_SUGGESTIONS;
         let known = is_short.then(|| self.entries.keys()).into_iter().flatten();
-        let distances =
-            known.map(|known| (strsim::osa_distance(&name.to_lowercase(), &known.to_lowercase()), known));
-        let advice = match distances.filter(|(distance, _)| *distance <= name.len().div_ceil(4).min(3)).min()
-        {
-            Some((_, meant)) => format!("it is unknown; did you mean `{meant}`?"),
+        let advice = match nearest(name, known.copied(), name.len().div_ceil(4).min(3)) {
+            Some(meant) => format!("it is unknown; did you mean `{meant}`?"),
             None => "it is unknown; check its spelling, or do without it".to_owned(),
         };
         Some(Remark::LeftOut(advice))
