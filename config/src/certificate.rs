@@ -1,6 +1,5 @@
 //! The certificate of the status page.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,6 +8,8 @@ use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::files::{MAX_BYTES, read_limited};
 
 /// PEM files with a certificate chain and its private key, which can be the same file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +22,9 @@ impl CertificateFiles {
     /// Fails if the key does not belong to the certificate.
     pub fn read(&self) -> anyhow::Result<ServerConfig> {
         let (certificate, key) = (self.certificate.display(), self.key.display());
-        let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+        let read = |path: &Path| {
+            read_limited(path, MAX_BYTES).with_context(|| format!("cannot read {}", path.display()))
+        };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(&self.certificate)?).collect();
         let chain = chain.with_context(|| format!("{certificate} is damaged"))?;
         ensure!(!chain.is_empty(), "{certificate} has no certificate");

@@ -1,9 +1,10 @@
 //! Files that the configuration names: passwords, certificates and keys.
 
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use failover::Role;
 use failover::keys::{self, KeyRing, ReadError};
@@ -12,12 +13,13 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+use crate::file_cache::{Entries, FileCache};
 use crate::report::quoted;
 use crate::text;
 use crate::value::Fault;
 
 /// The maximum size of a file with certificates or a password. All public authorities together take 220 kB.
-const MAX_BYTES: u64 = 4 * 1024 * 1024;
+pub(crate) const MAX_BYTES: usize = 4 * 1024 * 1024;
 
 /// The directory of the configuration file, to which paths in it are relative.
 #[derive(Clone, Copy)]
@@ -25,18 +27,18 @@ pub(crate) struct Directory<'c> {
     pub(crate) base: &'c Path,
     /// Whether this machine has the files with secrets.
     pub(crate) has_secrets: bool,
+    pub(crate) cache: &'c Entries,
 }
 
 impl Directory<'_> {
     /// Reads a password: the only line of a file that only its owner can access.
     pub(crate) fn secret(self, text: &str, help: &'static str) -> Result<String, Fault> {
         let path = self.path(text);
-        let mode = mode(&path, text, "read", help)?;
+        let (mode, bytes) = self.read(text, help)?;
         if mode & 0o077 != 0 {
             let what = format!("{} is open to others than its owner", quoted(text));
             return Err(Fault::new(what, format!("chmod 600 {}", text::shell_word(&path.to_string_lossy()))));
         }
-        let bytes = content(&path, text, help)?;
         let content = text::decode(&bytes);
         let line = content.strip_suffix('\n').unwrap_or(&content);
         match line.strip_suffix('\r').unwrap_or(line) {
@@ -51,8 +53,7 @@ impl Directory<'_> {
         const HELP: &str = "name a PEM file with the certificates of authorities; a relative path begins where this \
                             file is";
         let path = self.path(text);
-        mode(&path, text, "read", HELP)?;
-        let pem = content(&path, text, HELP)?;
+        let (_, pem) = self.read(text, HELP)?;
         let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
         match RootCertStore::empty().add_parsable_certificates(certificates) {
             (0, _) => Err(Fault::new(format!("{} holds no certificate", quoted(text)), HELP)),
@@ -63,7 +64,7 @@ impl Directory<'_> {
     /// Checks the keys of a cluster. Where the configuration is checked, their file may be missing, unreadable, or readable to others.
     pub(crate) fn keys(self, text: &str, role: Role) -> Result<PathBuf, Fault> {
         let path = self.path(text);
-        match read_keys(&path, role) {
+        match self.cache.keys(&path, role) {
             Ok(_) | Err(ReadError::Io(_) | ReadError::Owner(..) | ReadError::Mode(_)) => Ok(path),
             Err(refused) => {
                 let refused = refused.to_string();
@@ -71,6 +72,15 @@ impl Directory<'_> {
                 Err(Fault::new(format!("{}: {what}", quoted(text)), help.to_owned()))
             }
         }
+    }
+
+    /// Returns the permissions and the content of a regular file.
+    fn read(self, text: &str, help: &'static str) -> Result<(u32, Arc<[u8]>), Fault> {
+        let path = self.path(text);
+        let unreadable = |cause| Fault::new(format!("{} cannot be read: {cause}", quoted(text)), help);
+        self.cache.contents.get_or_read(path.clone(), || {
+            Ok((mode(&path, text, "read", help)?, read_limited(&path, MAX_BYTES).map_err(unreadable)?.into()))
+        })
     }
 
     pub(crate) fn path(self, text: &str) -> PathBuf {
@@ -89,14 +99,29 @@ pub(crate) fn mode(path: &Path, text: &str, purpose: &str, help: &'static str) -
     Ok(metadata.permissions().mode())
 }
 
-fn content(path: &Path, text: &str, help: &'static str) -> Result<Vec<u8>, Fault> {
-    let unreadable = |cause| Fault::new(format!("{} cannot be read: {cause}", quoted(text)), help);
-    let file = File::open(path).map_err(unreadable)?;
+/// Reads a file of at most `limit` bytes, a whole number of MiB. A wrong path can name a device without an end.
+pub fn read_limited(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    if file.take(MAX_BYTES + 1).read_to_end(&mut content).map_err(unreadable)? as u64 > MAX_BYTES {
-        return Err(Fault::new(format!("{} is larger than the limit of 4 MiB", quoted(text)), help));
+    if File::open(path)?.take(limit as u64 + 1).read_to_end(&mut content)? > limit {
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            format!("it is larger than the limit of {} MiB", limit >> 20),
+        ));
     }
     Ok(content)
+}
+
+impl FileCache {
+    /// The keys of the cluster as they were when the configuration was loaded.
+    pub fn keys(&self, path: &Path, role: Role) -> Result<KeyRing, ReadError> {
+        self.0.keys(path, role)
+    }
+}
+
+impl Entries {
+    fn keys(&self, path: &Path, role: Role) -> Result<KeyRing, ReadError> {
+        self.keys.get_or_read((path.to_owned(), role == Role::Director), || read_keys(path, role))
+    }
 }
 
 /// Reads the keys of a cluster. If this process is root, only a witness may use a file of another user, since it can also run as that

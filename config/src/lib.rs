@@ -9,6 +9,7 @@ mod cluster;
 mod credentials;
 mod discovered;
 mod event_kind;
+mod file_cache;
 mod files;
 mod forwarding;
 mod host;
@@ -61,7 +62,8 @@ pub use cluster::{Cluster, Ping, TieBreak};
 pub use discovered::{Discovered, Preference, Server, Source};
 pub use event_kind::Kind;
 pub use failover::{NoQuorumPolicy, Role};
-pub use files::read_keys;
+pub use file_cache::FileCache;
+pub use files::{read_keys, read_limited};
 pub use healthcheck::Secret;
 pub use host::Host;
 pub use name::{Interface, Name};
@@ -120,6 +122,7 @@ pub struct Config {
     pub text: Secret<Vec<u8>>,
     /// The path of the file.
     pub path: PathBuf,
+    pub files: FileCache,
 }
 
 impl Config {
@@ -140,19 +143,25 @@ impl Config {
 
     /// Parses the content of a file, and reads only the secrets that this purpose needs.
     pub fn parse_for(purpose: &Purpose, path: &Path, bytes: &[u8]) -> Result<Self, Report> {
-        Self::parse_with(purpose, path, bytes, &Discovered::new())
+        Self::parse_with(purpose, path, bytes, &Discovered::new(), &FileCache::default())
     }
 
-    /// Parses the file again, with the realservers that were found.
+    /// Parses the file again, with the realservers that were found. Reads no file again.
     pub fn with_discovered(&self, discovered: &Discovered) -> Result<Self, Report> {
-        Self::parse_with(&self.purpose, &self.path, self.text.expose(), discovered)
+        Self::parse_with(&self.purpose, &self.path, self.text.expose(), discovered, &self.files)
     }
 
-    fn parse_with(purpose: &Purpose, path: &Path, bytes: &[u8], known: &Discovered) -> Result<Self, Report> {
+    fn parse_with(
+        purpose: &Purpose,
+        path: &Path,
+        bytes: &[u8],
+        known: &Discovered,
+        files: &FileCache,
+    ) -> Result<Self, Report> {
         let text = &*text::decode(bytes);
         let problems = Problems::default();
         let config = source::document(text, &problems)
-            .and_then(|file| Self::read(purpose, path, &file, known, &problems));
+            .and_then(|file| Self::read(purpose, path, &file, known, files, &problems));
         match config {
             Ok(config) if problems.is_empty() => {
                 let first_secret = problems.first_secret(text);
@@ -181,11 +190,13 @@ impl Config {
         path: &Path,
         file: &DeTable<'_>,
         known: &Discovered,
+        files: &FileCache,
         problems: &Problems,
     ) -> Result<Self, Reported> {
         let root = Section::new(&FILE, Span { start: 0, end: 0 }, file, problems);
         let directory = Directory {
             base: path.parent().unwrap_or_else(|| Path::new("")),
+            cache: &files.0,
             has_secrets: match purpose {
                 Purpose::Any => true,
                 Purpose::Node(name) => !node::is_witness(&root, name),
@@ -227,6 +238,7 @@ impl Config {
             status: status?,
             discovered: sources.into_used(),
             purpose: purpose.clone(),
+            files: files.clone(),
             ..Self::default()
         })
     }

@@ -17,7 +17,6 @@ use rustc_hash::FxHashSet;
 use toml::de::{DeTable, DeValue};
 
 use crate::files::Directory;
-use crate::program::ProgramCache;
 use crate::report::{Reported, Span, listed};
 use crate::section::{At, Schema, Section, Value, collect_all, read};
 use crate::value::{self, wrong_type};
@@ -140,18 +139,12 @@ const DEFAULT_IDLE_FALL: u32 = 1;
 pub(crate) struct MonitorContext<'c> {
     directory: Directory<'c>,
     regexes: RegexCache,
-    programs: ProgramCache,
     monitors: RefCell<FxHashSet<Arc<Monitor>>>,
 }
 
 impl<'c> MonitorContext<'c> {
     pub(crate) fn new(directory: Directory<'c>) -> Self {
-        Self {
-            directory,
-            regexes: RegexCache::default(),
-            programs: ProgramCache::default(),
-            monitors: RefCell::default(),
-        }
+        Self { directory, regexes: RegexCache::default(), monitors: RefCell::default() }
     }
 
     /// Shares equal monitors, since many realservers have the same one.
@@ -381,7 +374,7 @@ fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext<'_>) -> Res
         Ping => Check::Ping,
         Dns => Check::Dns(probes::dns(section)?),
         Smtp => Check::Smtp(probes::smtp(section)?),
-        Exec => Check::Exec(probes::exec(section, *directory, &context.programs)?),
+        Exec => Check::Exec(probes::exec(section, *directory)?),
         Idle => Check::Idle,
         Agent => Check::Agent(probes::agent(section, *directory)?),
     })

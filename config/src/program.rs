@@ -3,16 +3,14 @@
 mod access;
 pub(crate) mod users;
 
-use std::cell::RefCell;
-use std::collections::hash_map::Entry;
 use std::path::{Path, PathBuf};
 
 use healthcheck::child::{LAUNCHERS, can_change_user};
 use healthcheck::{User, passwords};
 use nix::errno::Errno;
 use nix::unistd::geteuid;
-use rustc_hash::FxHashMap;
 
+use crate::file_cache::Entries;
 use crate::files::{Directory, mode};
 use crate::report::{Problems, Reported, quoted};
 use crate::section::{At, Section};
@@ -43,7 +41,7 @@ pub(crate) fn program(section: &Section<'_>, directory: Directory<'_>) -> Result
     const HELP: &str = "name a program, for example run = \"/usr/local/lib/lvsd/notify\"; a relative path begins where \
                         this file is, and arguments stand in `args`";
     let arguments = section.each("args", "write args = [\"--to\", \"oncall\"]", value::argument);
-    let named = named_user(section);
+    let named = named_user(section, directory);
     let run = section.required_at("run", HELP, |value| {
         directory.program(value::text(value, HELP)?, named.as_ref().ok().and_then(Option::as_ref), HELP)
     });
@@ -57,11 +55,11 @@ pub(crate) fn program(section: &Section<'_>, directory: Directory<'_>) -> Result
 }
 
 /// Reads `user`.
-pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported> {
+pub(crate) fn named_user(section: &Section<'_>, directory: Directory<'_>) -> Result<Option<User>, Reported> {
     section.optional("user", |value| {
         let name = value::text(value, "write user = \"_lvsd\"")?;
         let help = "name another one, or create it with `useradd --system`";
-        match users::find(name) {
+        directory.cache.users.get_or_read(name.to_owned(), || match users::find(name) {
             Ok(Some(user)) => Ok(user),
             Ok(None) => Err(Fault::new(format!("there is no user {}", quoted(name)), help)),
             Err(Errno::ETIMEDOUT) => Err(Fault::new(
@@ -69,7 +67,7 @@ pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported
                 "name a user of /etc/passwd, or check the services in /etc/nsswitch.conf",
             )),
             Err(cause) => Err(Fault::new(format!("cannot look up the user {}: {cause}", quoted(name)), help)),
-        }
+        })
     })
 }
 
@@ -105,27 +103,6 @@ impl Runnable {
     }
 }
 
-/// The programs of a file that can be run, by their text and named user. Thousands of monitors can have the same one, and each check
-/// takes many system calls.
-#[derive(Default)]
-pub(crate) struct ProgramCache(RefCell<FxHashMap<(String, Option<User>), Runnable>>);
-
-impl ProgramCache {
-    /// As [`Directory::program`].
-    pub(crate) fn get(
-        &self,
-        directory: Directory<'_>,
-        text: &str,
-        named: Option<&User>,
-        help: &'static str,
-    ) -> Result<Runnable, Fault> {
-        match self.0.borrow_mut().entry((text.to_owned(), named.cloned())) {
-            Entry::Occupied(known) => Ok(known.get().clone()),
-            Entry::Vacant(new) => Ok(new.insert(directory.program(text, named, help)?).clone()),
-        }
-    }
-}
-
 impl Directory<'_> {
     /// Checks that a program can be run, and selects its user.
     ///
@@ -137,6 +114,12 @@ impl Directory<'_> {
         named: Option<&User>,
         help: &'static str,
     ) -> Result<Runnable, Fault> {
+        self.cache
+            .programs
+            .get_or_read((text.to_owned(), named.cloned()), || self.read_program(text, named, help))
+    }
+
+    fn read_program(self, text: &str, named: Option<&User>, help: &'static str) -> Result<Runnable, Fault> {
         let name = quoted(text);
         let (path, access) = self.executable(text, help)?;
         if let Some(user) = named {
@@ -229,7 +212,9 @@ pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
         }
     };
     let text = path.to_string_lossy();
-    let fault = match (Directory { base: Path::new(""), has_secrets: false }).executable(&text, "") {
+    let fault = match (Directory { base: Path::new(""), has_secrets: false, cache: &Entries::default() })
+        .executable(&text, "")
+    {
         Ok((_, access)) => fault(&quoted(&text), &access, user.as_ref()),
         Err(fault) => Some(fault),
     };
@@ -237,18 +222,24 @@ pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
 }
 
 /// Checks the files that a variable such as `LD_LIBRARY_PATH` makes a program load.
-pub(crate) fn check_loaded_files(value: &str, user: Option<&User>) -> Result<(), Fault> {
+pub(crate) fn check_loaded_files(
+    directory: Directory<'_>,
+    value: &str,
+    user: Option<&User>,
+) -> Result<(), Fault> {
     if !user.map_or_else(|| geteuid().is_root(), |user| user.uid == 0) {
         return Ok(());
     }
     // Programs start in the directory `/`.
     let mut paths = value.split([':', ';', ' ']).map(|path| Path::new("/").join(path));
-    match paths.find(|path| !Access::follow(path).is_ok_and(|access| access.is_only_for_root())) {
-        None => Ok(()),
-        Some(path) => {
-            let path = path.to_string_lossy();
-            let what = format!("root would load what other users can change: {path:?}");
-            Err(Fault::new(what, "use files that only root can change, or another `user`"))
+    directory.cache.libraries.get_or_read(value.to_owned(), || {
+        match paths.find(|path| !Access::follow(path).is_ok_and(|access| access.is_only_for_root())) {
+            None => Ok(()),
+            Some(path) => {
+                let path = path.to_string_lossy();
+                let what = format!("root would load what other users can change: {path:?}");
+                Err(Fault::new(what, "use files that only root can change, or another `user`"))
+            }
         }
-    }
+    })
 }

@@ -1,13 +1,13 @@
 //! Reads the file and parses its TOML.
 
-use std::fs::File;
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Error};
 
+use crate::files::read_limited;
 use crate::report::{Problems, Report, Reported, Span, quoted};
 use crate::text::find_raw;
 
@@ -22,11 +22,11 @@ const MAX_SEPARATORS: usize = 4_000_000;
 const MAX_RECOVERABLE_BYTES: usize = 1024 * 1024;
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Report> {
-    let mut bytes = Vec::new();
-    let result = File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
-    let (what, help) = match result {
-        Ok(length) if length <= MAX_BYTES => return Ok(bytes),
-        Ok(_) => ("the file is larger than 16 MiB".to_owned(), "is it the right one?"),
+    let (what, help) = match read_limited(path, MAX_BYTES) {
+        Ok(bytes) => return Ok(bytes),
+        Err(cause) if cause.kind() == ErrorKind::FileTooLarge => {
+            ("the file is larger than 16 MiB".to_owned(), "is it the right one?")
+        }
         Err(cause) => {
             let help = match cause.kind() {
                 ErrorKind::NotFound => {

@@ -4,7 +4,7 @@ mod redact;
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::{DEFAULT_CONFIG, client};
-use crate::config::text;
+use crate::config::{MAX_BYTES, read_limited, text};
 use crate::daemon;
 use crate::nat::nft;
 use redact::Secrets;
@@ -176,7 +176,7 @@ fn collect(lvsd: &[&OsStr], socket: &Path, config: &Path) -> anyhow::Result<Vec<
 
 /// The configuration without secrets, and the secrets.
 fn configuration(path: &Path) -> (Entry, Secrets) {
-    let (text, secrets) = match fs::read(path) {
+    let (text, secrets) = match read_limited(path, MAX_BYTES) {
         Ok(bytes) => match redact::config(&text::readable(&text::decode(&bytes))) {
             Some((text, secrets)) => (Ok(text), secrets),
             None => (Err("left out, because it is not valid TOML; see check.txt".into()), Secrets::default()),

@@ -9,7 +9,7 @@ use failover::keys::{self, KeyRing};
 use failover::{NodeId, PlacementReason, Role, VipId};
 use sha2::{Digest, Sha256};
 
-use crate::config::{Config, Name, Server, VirtualService, read_keys};
+use crate::config::{Config, Name, Server, VirtualService};
 use crate::kernel::InterfaceAddress;
 use crate::sync;
 
@@ -162,7 +162,7 @@ impl Plan {
         let ids: Vec<NodeId> = numbered().map(|(id, _)| id).collect();
         let path = cluster.keys.display().to_string();
         let role = cluster.node(node).map(|node| node.role).unwrap_or_default();
-        let keys = read_keys(&cluster.keys, role).map_err(|cause| PlanError::Keys { path, cause })?;
+        let keys = config.files.keys(&cluster.keys, role).map_err(|cause| PlanError::Keys { path, cause })?;
 
         let mut vips = Vec::new();
         for vip in &config.vips {

@@ -89,10 +89,10 @@ impl Director {
         let Some(job) = self.jobs.waiting.pop_front() else { return };
         let (active, node) = (self.config.clone(), self.node.clone());
         let (path, text) = match &job {
-            Job::Reload { .. } => (active.path.clone(), None),
+            Job::Reload { .. } | Job::Discovery { .. } => (active.path.clone(), None),
             Job::Preview { path, text, .. } => (path.clone(), Some(text.clone())),
-            Job::Discovery { .. } => (active.path.clone(), Some(active.text.expose().clone())),
         };
+        let is_discovery = matches!(job, Job::Discovery { .. });
         let known = match &job {
             Job::Discovery { source, servers } => {
                 active.discovered.clone().into_iter().chain([(source.clone(), servers.clone())]).collect()
@@ -102,10 +102,11 @@ impl Director {
         let unanswered = Refusal::Unread { path: path.clone(), limit: READ_TIMEOUT };
         let read = move || {
             let purpose = Purpose::Node(node.clone());
-            let config = text.map_or_else(
-                || Config::load_for(&purpose, &path),
-                |text| Config::parse_for(&purpose, &path, &text),
-            );
+            let config = match text {
+                _ if is_discovery => Ok(active.clone()),
+                Some(text) => Config::parse_for(&purpose, &path, &text),
+                None => Config::load_for(&purpose, &path),
+            };
             complete(config.map_err(Refusal::File)?, known, &active, &node).map(Box::new)
         };
         self.jobs.running.spawn(async move {

@@ -3,6 +3,7 @@
 mod name_server;
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -31,12 +32,18 @@ fn realservers_of_a_host_name_and_a_file_are_followed_and_saved() {
     fs::write(&list, format!("{rs2}\n")).unwrap();
     let sources = ["'web.example.com'".to_owned(), format!("{{ file = '{}' }}", list.display())];
     let keys = "vip = 'web'\nport = 'http'\nscheduler = 'rr'\nforward = 'nat'";
-    let mut director = Director::new(&topology.director, &config(&service(keys, sources)));
+    let url = topology.director.directory().join("url");
+    fs::write(&url, "http://127.0.0.1:9/").unwrap();
+    fs::set_permissions(&url, fs::Permissions::from_mode(0o600)).unwrap();
+    let alert = "\n[[alert]]\nwebhook = { file = 'url' }\non = ['down']\n";
+    let mut director = Director::new(&topology.director, &(config(&service(keys, sources)) + alert));
     let mount = format!("mount --bind {} /etc/hosts && exec \"$@\"", hosts.display());
     director.start_through(&["unshare", "--mount", "sh", "-c", &mount, "sh"]);
     director.start_again();
     assert_cycle(&topology.client.requests(SERVER, 4), &["rs1", "rs2"]);
 
+    // Only a reload needs the file of a secret.
+    fs::rename(&url, url.with_extension("old")).unwrap();
     fs::write(&hosts, format!("{rs3} web.example.com\n")).unwrap();
     fs::write(&list, format!("{rs2}\n{rs4}\n")).unwrap();
     until("lvsd finds the realservers", || {
@@ -45,6 +52,7 @@ fn realservers_of_a_host_name_and_a_file_are_followed_and_saved() {
     });
 
     director.stop(Signal::SIGKILL);
+    fs::rename(url.with_extension("old"), &url).unwrap();
     fs::remove_file(&list).unwrap();
     director.start_again();
     assert_cycle(&topology.client.requests(SERVER, 6), &["rs2", "rs3", "rs4"]);

@@ -10,7 +10,7 @@ use toml::de::DeValue;
 use super::answer::{RegexCache, expected};
 use super::payload::payload;
 use crate::files::Directory;
-use crate::program::{Program, ProgramCache, Runnable, check_loaded_files, named_user};
+use crate::program::{Program, Runnable, check_loaded_files, named_user};
 use crate::report::{Reported, quoted};
 use crate::secret::secret;
 use crate::section::{At, Section, collect_all, read};
@@ -134,13 +134,9 @@ const ENVIRONMENT_HELP: &str = "write environment = { NAME = \"value\" }";
 const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command = [\"mon.d/http.monitor\", \"-p\", \
                             \"80\"]; a relative path begins where this file is";
 
-pub(super) fn exec(
-    section: &Section<'_>,
-    directory: Directory<'_>,
-    programs: &ProgramCache,
-) -> Result<Exec, Reported> {
-    let named = named_user(section);
-    let command = command(section, directory, programs, named.as_ref().ok().and_then(Option::as_ref));
+pub(super) fn exec(section: &Section<'_>, directory: Directory<'_>) -> Result<Exec, Reported> {
+    let named = named_user(section, directory);
+    let command = command(section, directory, named.as_ref().ok().and_then(Option::as_ref));
     let append_host = section.optional("append_host", hosts);
     let environment = section.pairs("environment", ENVIRONMENT_HELP, |name, value| {
         let value = secret(directory, ENVIRONMENT_HELP, |text| variable(name, text))(value)?;
@@ -150,7 +146,7 @@ pub(super) fn exec(
             _ if value.file().is_some() => {
                 return Err(Fault::new("this variable cannot be kept secret", ENVIRONMENT_HELP));
             }
-            Ok(Program { user, .. }) => check_loaded_files(value.expose(), user.as_ref())?,
+            Ok(Program { user, .. }) => check_loaded_files(directory, value.expose(), user.as_ref())?,
             Err(_) => {}
         }
         Ok(value)
@@ -181,7 +177,6 @@ fn hosts(value: &DeValue<'_>) -> Result<Hosts, Fault> {
 fn command(
     section: &Section<'_>,
     directory: Directory<'_>,
-    programs: &ProgramCache,
     user: Option<&User>,
 ) -> Result<Program, Reported> {
     let problems = section.problems;
@@ -196,7 +191,7 @@ fn command(
         return Err(problems.add(value.span().into(), "no program is named", COMMAND_HELP));
     };
     let program = read(problems, program, |value| {
-        programs.get(directory, value::text(value, COMMAND_HELP)?, user, COMMAND_HELP)
+        directory.program(value::text(value, COMMAND_HELP)?, user, COMMAND_HELP)
     });
     let arguments = arguments.iter().map(|value| Ok(read(problems, value, value::argument)?.value));
     let arguments = collect_all(arguments);

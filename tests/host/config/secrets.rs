@@ -143,3 +143,15 @@ fn check_warns_about_secrets_that_other_users_or_the_network_can_read() {
         }
     }
 }
+
+#[test]
+fn new_realservers_do_not_depend_on_the_files_that_the_configuration_names() {
+    let files = [&FILES[..], &[("authkeys", "auth 1\n1 sha256 a key that is long enough")]].concat();
+    let directory = directory(&files, &format!("{CLUSTER}{TABLES}"));
+    let config = Config::load(&directory.path().join("f")).unwrap();
+    let changed: Vec<_> = files.iter().map(|(name, _)| (*name, "half written")).collect();
+    write_private(directory.path(), &changed);
+    assert_eq!(config.with_discovered(&config.discovered).unwrap(), config);
+    drop(directory);
+    assert_eq!(config.with_discovered(&config.discovered).unwrap(), config);
+}
