@@ -52,6 +52,22 @@ pub struct Event {
     /// What led to it: start, reload, drift, drain, retry, release, announcement, check, discovery, operator, cluster, rules, sync,
     /// history.
     pub cause: String,
+    /// Distinguishes events of the same kind. Most events do not have this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subkind: Option<Subkind>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Subkind {
+    /// With `vip_fault`: this director can own the VIP again.
+    FaultEnded,
+    /// With `drift_repaired`: another program had removed an address.
+    AddressRestored,
+    /// A value of a later version.
+    #[serde(other)]
+    #[schemars(skip)]
+    Other,
 }
 
 /// The recent events. Clones share them.
@@ -77,7 +93,17 @@ impl Events {
         what: impl Into<String>,
         cause: impl Into<&'static str>,
     ) {
-        let (object, what, cause) = (object.into(), what.into(), cause.into());
+        self.record_with_subkind(kind, None, object.into(), what.into(), cause.into());
+    }
+
+    pub fn record_with_subkind(
+        &self,
+        kind: Kind,
+        subkind: Option<Subkind>,
+        object: String,
+        what: String,
+        cause: &'static str,
+    ) {
         match kind.level() {
             Level::ERROR => tracing::error!(kind = kind.into_str(), object, cause, "{what}"),
             Level::WARN => tracing::warn!(kind = kind.into_str(), object, cause, "{what}"),
@@ -88,7 +114,7 @@ impl Events {
         *log.totals.entry(kind).or_default() += 1;
         let former_kind = kind.former_name().map(ToOwned::to_owned);
         let (at, cause) = (Timestamp::now(), cause.to_owned());
-        log.recent.push_back(Event { id, at, kind, former_kind, object, what, cause });
+        log.recent.push_back(Event { id, at, kind, former_kind, object, what, cause, subkind });
         if log.recent.len() > CAPACITY {
             log.recent.pop_front();
         }

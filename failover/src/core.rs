@@ -29,7 +29,7 @@ mod transfer;
 mod trust;
 mod view;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
@@ -76,6 +76,8 @@ pub struct Core {
     grantor: Grantor,
     replica: Replica,
     fail_counts: FailCounts,
+    /// The fault of each VIP in its last [`Notice::VipFault`].
+    notified_faults: BTreeMap<VipId, VipFault>,
     trust: Trust,
     coordinator: Coordinator,
     out: Outbox,
@@ -122,6 +124,7 @@ impl Core {
             grantor: Grantor::new(now + hold_off),
             replica,
             fail_counts: FailCounts::default(),
+            notified_faults: BTreeMap::new(),
             trust: Trust::new(nodes),
             coordinator: Coordinator::default(),
             out: Outbox::new(nodes),
@@ -200,6 +203,7 @@ impl Core {
         self.update_membership();
         self.update_election();
         self.update_replica();
+        self.notify_faults();
         self.coordinate();
         self.constraints.end_moves(&self.placements, self.membership.alive(&self.env));
         self.update_leases();
@@ -401,18 +405,25 @@ impl Core {
         }
     }
 
+    /// A VIP can have a fault of its link and too many failures at once. Its fault ends only when both have ended.
+    fn notify_faults(&mut self) {
+        let mut faults = self.status.faults.clone();
+        for vip in self.fail_counts.exceeded() {
+            faults.entry(vip).or_insert(VipFault::FailedTooOften);
+        }
+        let ended = self.notified_faults.keys().filter(|vip| !faults.contains_key(vip));
+        let new = faults.keys().filter(|vip| faults.get(vip) != self.notified_faults.get(vip));
+        for vip in ended.chain(new) {
+            self.out.notify(Notice::VipFault(*vip, faults.get(vip).copied()));
+        }
+        self.notified_faults = faults;
+    }
+
     fn on_local_status(&mut self, status: LocalStatus) {
         if self.status == status {
             return;
         }
         let before = std::mem::replace(&mut self.status, status);
-        let vips: BTreeSet<&VipId> = before.faults.keys().chain(self.status.faults.keys()).collect();
-        for vip in vips {
-            let fault = self.status.faults.get(vip);
-            if fault != before.faults.get(vip) {
-                self.out.notify(Notice::VipFault(*vip, fault.copied()));
-            }
-        }
         if before.faults.keys().any(|vip| !self.status.faults.contains_key(vip)) {
             self.membership.reconnected(self.env.now);
         }

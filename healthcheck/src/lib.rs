@@ -49,7 +49,7 @@ pub use path::{NAT_SOURCES, Path, PathHealth, Slot, Via};
 pub use payload::Payload;
 #[cfg(feature = "io")]
 pub use probe::Prober;
-pub use redaction::redact;
+pub use redaction::{REDACTED, percent_decoded, redact};
 pub use rise_fall::{Health, RiseFall, Streak};
 #[cfg(feature = "io")]
 pub use runner::{CheckerHandle, Counters, HeldConnection, Histogram, Overview};

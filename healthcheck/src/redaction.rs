@@ -15,7 +15,8 @@ const MIN_FRAGMENT: usize = 4;
 const PUBLIC: [&str; 10] =
     ["alerts", "api", "basic", "bearer", "enqueue", "hooks", "services", "triggers", "webhook", "workflows"];
 
-pub(crate) const REDACTED: &str = "REDACTED";
+/// What stands in place of a secret.
+pub const REDACTED: &str = "REDACTED";
 
 /// Replaces the words of the secrets in an answer.
 pub fn redact(answer: &str, secrets: impl IntoIterator<Item = impl AsRef<str>>) -> String {
@@ -23,7 +24,7 @@ pub fn redact(answer: &str, secrets: impl IntoIterator<Item = impl AsRef<str>>) 
     if secrets.is_empty() {
         return answer.to_owned();
     }
-    let secrets = format!("{secrets} {}", decoded(&secrets)).to_lowercase();
+    let secrets = format!("{secrets} {}", percent_decoded(&secrets)).to_lowercase();
     // JSON can escape the letters outside of ASCII.
     let words = secrets.split(is_separator).chain(secrets.split(|c: char| !c.is_ascii_alphanumeric()));
     let words = words.filter(|word| !word.is_empty() && !PUBLIC.contains(word));
@@ -33,7 +34,7 @@ pub fn redact(answer: &str, secrets: impl IntoIterator<Item = impl AsRef<str>>) 
         let parts = (MIN_FRAGMENT..=FRAGMENT).flat_map(|length| word.windows(length));
         parts.chain([word]).any(|part| fragments.contains(part))
     };
-    let answer = decoded(answer);
+    let answer = percent_decoded(answer);
     let pieces = answer.split_inclusive(is_separator).flat_map(|piece| {
         let (word, separator) = piece.split_at(piece.find(is_separator).unwrap_or(piece.len()));
         [if is_secret(word.to_lowercase().as_bytes()) { REDACTED } else { word }, separator]
@@ -41,7 +42,9 @@ pub fn redact(answer: &str, secrets: impl IntoIterator<Item = impl AsRef<str>>) 
     pieces.collect()
 }
 
-fn decoded(text: &str) -> String {
+/// Reverses the percent-encoding of URLs.
+#[must_use]
+pub fn percent_decoded(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 

@@ -4,14 +4,8 @@ use std::collections::HashSet;
 use std::collections::hash_map::{Entry, HashMap};
 use std::time::{Duration, Instant};
 
+use super::incident::{WITH_UPALERT, ended_problem};
 use crate::events::{Event, Events, Kind};
-
-/// Kinds of events that tell the end of a problem, with the kind that tells its start.
-const RECOVERIES: [(Kind, Kind); 3] = [
-    (Kind::NodeUp, Kind::NodeDead),
-    (Kind::QuorumGained, Kind::QuorumLost),
-    (Kind::KernelRecovered, Kind::KernelError),
-];
 
 /// Kinds of events that can occur again and again for the same reason.
 const REPETITIVE: [Kind; 7] = [
@@ -26,11 +20,6 @@ const REPETITIVE: [Kind; 7] = [
 
 /// The minimum time between two of [`REPETITIVE`] with the same text.
 const REPETITION_INTERVAL: Duration = Duration::from_secs(600);
-
-/// The kind of event that tells the start of the problem whose end `kind` tells.
-pub(super) fn ended_problem(kind: Kind) -> Option<Kind> {
-    RECOVERIES.into_iter().find(|(recovery, _)| *recovery == kind).map(|(_, problem)| problem)
-}
 
 #[derive(Debug, Default)]
 pub(super) struct EventFilter {
@@ -61,7 +50,7 @@ impl EventFilter {
             self.selected.retain(|(kind, other, _), _| (*kind, other) != (problem, object));
             return self.problems.remove(&(problem, object.clone()));
         }
-        if RECOVERIES.iter().any(|(_, problem)| problem == kind) {
+        if WITH_UPALERT.contains(kind) {
             self.problems.insert((*kind, object.clone()));
         }
         if !REPETITIVE.contains(kind) {

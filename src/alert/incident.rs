@@ -5,7 +5,7 @@ use crate::config::{Alert, Occasion};
 use crate::events::Kind;
 
 /// The occasions that start and end a problem, and whether lvsd always notices the end.
-const PAIRS: [(Occasion, Occasion, bool); 10] = [
+const PAIRS: [(Occasion, Occasion, bool); 11] = [
     (Occasion::Down, Occasion::Up, true),
     events(Kind::NodeDead, Kind::NodeUp, true),
     events(Kind::NodeStandby, Kind::NodeOnline, false),
@@ -14,9 +14,13 @@ const PAIRS: [(Occasion, Occasion, bool); 10] = [
     events(Kind::KernelError, Kind::KernelRecovered, true),
     events(Kind::RulesError, Kind::RulesChanged, true),
     events(Kind::RealserverDown, Kind::RealserverUp, true),
+    events(Kind::VipFault, Kind::VipFault, true),
     events(Kind::PathBroken, Kind::PathRestored, false),
     events(Kind::SyncFailed, Kind::SyncComplete, false),
 ];
+
+/// The problems whose end is sent only after their start, and reaches programs as an upalert of mon. Released programs rely on this list.
+pub(super) const WITH_UPALERT: [Kind; 3] = [Kind::NodeDead, Kind::QuorumLost, Kind::KernelError];
 
 const fn events(start: Kind, end: Kind, always_ends: bool) -> (Occasion, Occasion, bool) {
     (Occasion::Event(start), Occasion::Event(end), always_ends)
@@ -59,8 +63,13 @@ fn problem(occasion: Occasion) -> Occasion {
     PAIRS.iter().find(|(_, end, _)| *end == occasion).map_or(occasion, |(start, ..)| *start)
 }
 
-pub(super) fn is_end(occasion: Occasion) -> bool {
-    problem(occasion) != occasion
+pub(super) fn is_end(message: &Message) -> bool {
+    message.ends_problem || problem(message.occasion) != message.occasion
+}
+
+/// The problem that an event ends, if that problem is one of [`WITH_UPALERT`].
+pub(super) fn ended_problem(end: Kind) -> Option<Kind> {
+    WITH_UPALERT.into_iter().find(|start| PAIRS.contains(&events(*start, end, true)))
 }
 
 /// Whether `on` selects the occasion. An alert that opens an incident also resolves it.
@@ -70,5 +79,5 @@ pub(super) fn is_selected(alert: &Alert, occasion: Occasion) -> bool {
 
 /// Whether the message resolves or repeats an incident. `period` does not apply to such messages.
 pub(super) fn is_follow_up(alert: &Alert, message: &Message) -> bool {
-    alert.action.has_incidents() && (message.is_repetition || is_end(message.occasion))
+    alert.action.has_incidents() && (message.is_repetition || is_end(message))
 }

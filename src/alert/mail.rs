@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use healthcheck::percent_decoded;
 use healthcheck::tls::Verifier;
 use jiff::tz::TimeZone;
 use lettre::address::{Address, Envelope};
@@ -22,7 +23,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::attempt::{CONNECT_TIMEOUT, Retry, Undelivered};
 use super::message::Message;
-use super::reason::{decoded, publishable};
+use super::reason::publishable;
 use crate::config::Mail;
 use crate::host_name;
 
@@ -46,7 +47,7 @@ pub(super) async fn send(
 fn login(mail: &Mail) -> Option<(String, String)> {
     let url = mail.server.expose();
     let password = mail.password.as_ref().map(|password| password.expose().clone());
-    Some((decoded(url.username()), password.or_else(|| url.password().map(decoded))?))
+    Some((percent_decoded(url.username()), password.or_else(|| url.password().map(percent_decoded))?))
 }
 
 /// The password, also as the mechanisms PLAIN and LOGIN send it.
@@ -151,7 +152,7 @@ pub(super) fn default_sender(
         host(server) == "localhost" || host(server).parse().is_ok_and(|it: IpAddr| it.is_loopback());
     let domain = if is_local || node.contains('.') {
         node
-    } else if let Ok(login) = decoded(server.username()).parse() {
+    } else if let Ok(login) = percent_decoded(server.username()).parse() {
         return Ok(login);
     } else {
         own_name.unwrap_or_else(|| to.domain())

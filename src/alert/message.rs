@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::event_filter::ended_problem;
+use super::incident::ended_problem;
 use super::outage::{Failure, FailureText, History, Moment, OutageTracker, ServiceSample};
 use crate::config::{Alert, Name, Occasion};
-use crate::events::Event;
+use crate::events::{Event, Subkind};
 use crate::status::format::printable;
 
 /// The number of messages that one alert sends at once.
@@ -49,6 +49,9 @@ pub(super) struct Message {
     /// Whether the message only keeps an incident open.
     #[serde(default)]
     pub(super) is_repetition: bool,
+    /// Marks an end that the occasion may not show: `vip_fault` is the kind of a fault and of its end.
+    #[serde(default)]
+    pub(super) ends_problem: bool,
 }
 
 /// A realserver that fails, as webhooks get it.
@@ -84,6 +87,7 @@ impl Message {
             at: now.timestamp(),
             history: tracker.history,
             is_repetition: false,
+            ends_problem: false,
         }
     }
 
@@ -101,6 +105,7 @@ impl Message {
             text: FailureText { summary: summary.to_owned(), detail: detail.to_owned() },
             at: event.at,
             is_repetition: false,
+            ends_problem: event.subkind == Some(Subkind::FaultEnded),
             history: History::default(),
         }
     }
@@ -118,6 +123,7 @@ impl Message {
             at,
             history: History::default(),
             is_repetition: false,
+            ends_problem: false,
         }
     }
 
@@ -203,6 +209,7 @@ fn digest(messages: &[Message]) -> Option<Message> {
         text: FailureText { summary, detail: messages.iter().map(line).collect() },
         at: first.at,
         is_repetition: false,
+        ends_problem: false,
         history: History::default(),
     })
 }

@@ -55,7 +55,13 @@ impl OpenIncidents {
             if let Some(occasion) =
                 incident.end().filter(|_| !is_wanted(alert, incident) || !continues(incident, &services))
             {
-                send(Message { occasion, at: now.timestamp(), failing: Vec::new(), ..message.clone() });
+                send(Message {
+                    occasion,
+                    ends_problem: true,
+                    at: now.timestamp(),
+                    failing: Vec::new(),
+                    ..message.clone()
+                });
                 return false;
             }
             if alert.action.needs_repetition() && *next <= now.instant {
@@ -74,7 +80,7 @@ impl OpenIncidents {
             return true;
         };
         let key = (*recipient.id(), incident);
-        if is_end(occasion) {
+        if is_end(&delivery.message) {
             // Another director may have opened the incident. Receivers ignore the end of an unknown incident.
             let was_open = self.open.remove(&key).is_some();
             // Without repetitions, the incidents of an earlier daemon do not expire.

@@ -1,7 +1,6 @@
 //! Makes the answer of a receiver fit for an event, which everybody can read.
 
 use healthcheck::redact;
-use percent_encoding::percent_decode_str;
 
 use crate::status::format::truncated;
 
@@ -11,8 +10,4 @@ const MAX_LENGTH: usize = 300;
 /// Returns one short and printable line without the words of the secrets.
 pub(super) fn publishable(answer: &str, secrets: &[String]) -> String {
     truncated(&redact(answer, secrets).split_whitespace().collect::<Vec<_>>().join(" "), MAX_LENGTH)
-}
-
-pub(super) fn decoded(text: &str) -> String {
-    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

@@ -162,7 +162,7 @@ impl SharedMessages {
         }
         for Delivery { alert, message } in &due {
             let incident = Incident::of(message);
-            if is_end(message.occasion) {
+            if is_end(message) {
                 self.reported.remove(&incident);
             } else if message.occasion == Occasion::Down
                 || alert.action.has_incidents() && incident.end().is_some()

@@ -5,6 +5,7 @@ mod body;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use healthcheck::percent_decoded;
 use healthcheck::tls;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
@@ -15,7 +16,7 @@ use rustls::RootCertStore;
 use serde_json::Value;
 
 use super::attempt::{CONNECT_TIMEOUT, Retry, Undelivered};
-use super::reason::{decoded, publishable};
+use super::reason::publishable;
 use crate::config::{Webhook, WebhookFormat};
 
 pub(super) use body::body;
@@ -64,7 +65,7 @@ fn secrets(Webhook { url, format, headers }: &Webhook) -> Vec<String> {
             .map(|it| it.trim_end_matches('=').split_once('=').map_or(it, |(_, value)| value).to_owned()),
     );
     if !url.username().is_empty() || url.password().is_some() {
-        let login = decoded(&format!("{}:{}", url.username(), url.password().unwrap_or_default()));
+        let login = percent_decoded(&format!("{}:{}", url.username(), url.password().unwrap_or_default()));
         secrets.extend([BASE64_STANDARD.encode(&login), login]);
     }
     secrets.extend(headers.iter().map(|(_, value)| value.expose().clone()));

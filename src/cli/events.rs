@@ -64,6 +64,7 @@ mod tests {
             at: "2026-11-21T02:00:00Z".parse().unwrap(),
             kind: Kind::RealserverDown,
             former_kind: None,
+            subkind: None,
             object: "web/rs1".into(),
             what: "\u{1b}[2J bad\nworse".into(),
             cause: "http".into(),

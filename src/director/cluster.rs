@@ -21,7 +21,7 @@ use crate::checks::Checks;
 use crate::cluster::history::History;
 use crate::cluster::{ClusterEvent, Command, Handle, Names, Plan};
 use crate::config::{Config, Vip};
-use crate::events::{Events, Kind};
+use crate::events::{Events, Kind, Subkind};
 use crate::kernel::mac_text;
 use crate::liveness::{Component, Liveness};
 
@@ -253,6 +253,11 @@ impl ClusterMember {
 
     fn record_event(&self, event: ClusterEvent) {
         let names = &self.handle.names;
+        let subkind = match event {
+            ClusterEvent::Notice(Notice::VipFault(_, None)) => Some(Subkind::FaultEnded),
+            ClusterEvent::AddressRestored(_) => Some(Subkind::AddressRestored),
+            _ => None,
+        };
         let (kind, object, text) = match event {
             ClusterEvent::Notice(notice) => notice_event(names, &self.node, &notice),
             ClusterEvent::AddressRestored(address) => {
@@ -313,7 +318,7 @@ impl ClusterMember {
                 format!("{count} events were lost because there were too many"),
             ),
         };
-        self.events.record(kind, object, text, CLUSTER);
+        self.events.record_with_subkind(kind, subkind, object, text, CLUSTER);
     }
 }
 

@@ -10,7 +10,7 @@ use nix::net::if_::if_nametoindex;
 
 use super::Code;
 use crate::config::text::shell_word;
-use crate::events::{Event, Kind};
+use crate::events::{Event, Subkind};
 use crate::status::{Finding, Status};
 
 type Test = fn(&Status, &[Event]) -> Vec<Finding>;
@@ -112,11 +112,10 @@ fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
         fs::read_to_string(format!("/run/NetworkManager/devices/{}", if_nametoindex(interface).ok()?))
             .ok()?;
     value(&device, "managed=").filter(|managed| *managed == "true")?;
-    let is_restored = |event: &Event| event.what.ends_with("restored") || event.what.ends_with("was missing");
     let suffix = format!(" on {interface}");
     let removal = events
         .iter()
-        .rfind(|it| it.kind == Kind::DriftRepaired && it.object.ends_with(&suffix) && is_restored(it))?;
+        .rfind(|it| it.subkind == Some(Subkind::AddressRestored) && it.object.ends_with(&suffix))?;
     let what = format!(
         "NetworkManager manages it, and lvsd had to restore {} at {}; the command also ends DHCP there",
         removal.object, removal.at

@@ -24,7 +24,8 @@ pub(super) struct Difference {
 pub(super) enum Object {
     /// A virtual service.
     Service(ServiceId),
-    /// An address or a sysctl.
+    MissingAddress(InterfaceAddress),
+    /// A sysctl, a route, an interface, or an address that exists.
     Host(String),
 }
 
@@ -70,7 +71,8 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
             }
             KernelChange::RemoveAddress(it) => differences.push(address(it, "was not in the file")),
             KernelChange::AddAddress(it) if moved.contains(it) => {}
-            KernelChange::AddAddress(it) => differences.push(address(it, "was missing")),
+            KernelChange::AddAddress(it) => differences
+                .push(Difference { object: Object::MissingAddress(it.clone()), found: "was missing".into() }),
         }
     }
     differences.extend(

@@ -12,7 +12,7 @@ use super::Reconciler;
 use super::describe::{Difference, Object, differences};
 use super::plan::ends_drain;
 use crate::config::Interface;
-use crate::events::{Cause, Kind};
+use crate::events::{Cause, Kind, MAX_EVENTS, Subkind};
 use crate::kernel::{Failure, KernelChange, KernelError, KernelState, is_path_check, mac_text};
 use crate::state::{OwnedService, State};
 
@@ -33,14 +33,16 @@ impl Reconciler {
             change => Some(change.clone()),
         };
         let differences = differences(&changes.iter().filter_map(drift).collect::<Vec<_>>(), observed);
-        let describe = |difference: Difference| {
-            let object = match difference.object {
-                Object::Service(id) => self.service_name(id),
-                Object::Host(object) => object,
+        let others = differences.len().saturating_sub(MAX_EVENTS);
+        for Difference { object, found, .. } in differences.into_iter().take(MAX_EVENTS) {
+            let (object, subkind) = match object {
+                Object::Service(id) => (self.service_name(id), None),
+                Object::MissingAddress(address) => (address.to_string(), Some(Subkind::AddressRestored)),
+                Object::Host(object) => (object, None),
             };
-            (object, difference.found)
-        };
-        self.events.record_all(Kind::DriftRepaired, differences, describe, "not listed", Cause::Drift);
+            self.events.record_with_subkind(Kind::DriftRepaired, subkind, object, found, Cause::Drift.into());
+        }
+        self.events.record_others(Kind::DriftRepaired, others, "not listed", Cause::Drift);
     }
 
     pub(super) fn report_started_drains(&self, next: &State, cause: Cause) {

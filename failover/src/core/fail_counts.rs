@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::event::{Notice, Outbox};
+use super::event::Outbox;
 use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::message::FailCount;
 use crate::placement::Constraints;
-use crate::types::{VipFault, VipId};
+use crate::types::VipId;
 
 #[derive(Debug, Default)]
 pub(super) struct FailCounts {
@@ -52,12 +52,8 @@ impl FailCounts {
             .filter(|vip| vip.reaches_threshold(self.count(env, vip.id, constraints)))
             .map(|vip| vip.id)
             .collect();
-        let before = std::mem::replace(&mut self.exceeded, exceeded);
-        for vip in before.symmetric_difference(&self.exceeded) {
-            let fault = self.exceeded.contains(vip).then_some(VipFault::FailedTooOften);
-            out.notify(Notice::VipFault(*vip, fault));
-            out.urgent = true;
-        }
+        out.urgent |= exceeded != self.exceeded;
+        self.exceeded = exceeded;
     }
 
     fn count(&self, env: &Env, vip: VipId, constraints: &Constraints) -> u32 {

@@ -464,6 +464,21 @@ fn a_vip_avoids_a_node_after_three_failures_until_they_expire() {
 }
 
 #[test]
+fn a_fault_does_not_end_while_another_fault_remains() {
+    let mut net = Net::new(&three());
+    net.fail_acquisitions(0, true);
+    net.run(LONG);
+    net.change_status(0, |status| status.faults.extend([(VIP, VipFault::LinkDown)]));
+    net.run(LONG);
+    net.change_status(0, |status| status.faults.clear());
+    net.run(LONG);
+    assert_eq!(
+        net.faults,
+        [VipFault::FailedTooOften, VipFault::LinkDown, VipFault::FailedTooOften].map(Some)
+    );
+}
+
+#[test]
 fn migration_threshold_and_failure_timeout_are_configurable() {
     let mut settings = three();
     settings.declaration.vips[0].migration_threshold = 1;

@@ -12,7 +12,7 @@ use crate::alert::queue::{Delivery, Queue};
 use crate::alert::webhook::body;
 use crate::alert::{Alerts, ServiceSample};
 use crate::config::{Alert, Occasion, WebhookFormat};
-use crate::events::Kind;
+use crate::events::{Kind, Subkind};
 
 fn alertmanager(keys: &str) -> Alert {
     config(&format!("[[alert]]\nwebhook = 'https://example.com/'\nformat = 'alertmanager'\n{keys}"))
@@ -94,6 +94,25 @@ fn only_events_with_an_end_are_repeated() {
         }
         assert!(director.due(200, &samples).is_empty(), "{object}");
     }
+}
+
+#[test]
+fn the_end_of_a_vip_fault_resolves_its_incident() {
+    let mut director = Director::new("");
+    director.0.events.record(Kind::VipFault, "vip web", "starts", "cluster");
+    assert_eq!(director.due(0, &[]), ["vip_fault"]);
+    assert_eq!(director.due(60, &[]), ["vip_fault"]);
+    director.0.events.record_with_subkind(
+        Kind::VipFault,
+        Some(Subkind::FaultEnded),
+        "vip web".into(),
+        "ends".into(),
+        "cluster",
+    );
+    let end = director.0.due(&director.1.after(seconds(61)), &[], None).remove(0).message;
+    let sent = body(&WebhookFormat::Alertmanager, Origin { node: "a", cluster: None }, &end);
+    assert_eq!(sent[0]["endsAt"], end.at.to_string());
+    assert!(director.due(200, &[]).is_empty());
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn teams(origin: Origin<'_>, message: &Message) -> Value {
 fn pagerduty(routing_key: &str, origin: Origin<'_>, message: &Message) -> Value {
     // The key has at most 255 characters. It must stay the same in later releases, which resolve the incidents of this one.
     let key = format!("lvsd-{}", hex(&Sha256::digest(json!(identity(origin, message)).to_string())));
-    if is_end(message.occasion) {
+    if is_end(message) {
         return json!({ "routing_key": routing_key, "dedup_key": key, "event_action": "resolve" });
     }
     json!({
@@ -116,7 +116,7 @@ fn alertmanager(origin: Origin<'_>, message: &Message, now: Timestamp) -> Value 
             "reported_by": origin.node,
         },
         "startsAt": message.history.first_failure.map_or(message.at, |start| start.min(message.at)),
-        "endsAt": if is_end(message.occasion) { message.at } else { expiry },
+        "endsAt": if is_end(message) { message.at } else { expiry },
     }])
 }
 

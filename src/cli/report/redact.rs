@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::LazyLock;
 
+use healthcheck::REDACTED;
 use regex::{Captures, Regex};
 use serde_json::Value;
 use toml::de::{DeTable, DeValue};
 
-const REDACTED: &str = "REDACTED";
-/// The same as a string of TOML, and in place of quoted words.
+/// [`REDACTED`] as a string of TOML, and in place of quoted words.
 const QUOTED_REDACTED: &str = "\"REDACTED\"";
 
 /// The keys of `lvsd.toml` whose values contain no secrets. A value is kept if this applies to all keys on the way to it, so a misspelt

@@ -13,7 +13,7 @@ use crate::message::{Message, Origin};
 use crate::score::Score;
 use crate::types::{
     Connectivity, LinkId, NoQuorumPolicy, NodeId, Placement, PlacementReason, PlacementRevision, Placements,
-    Role, Term, VipId,
+    Role, Term, VipFault, VipId,
 };
 use crate::wire::SEQUENCE_START;
 
@@ -113,6 +113,7 @@ pub(super) struct Net {
     pub(super) probes: Vec<(usize, VipId)>,
     /// The placements that each node has reported.
     pub(super) granted: Vec<(usize, VipId, Option<NodeId>)>,
+    pub(super) faults: Vec<Option<VipFault>>,
     /// The hard states that each node has stored.
     pub(super) stored: Vec<(usize, HardState)>,
 }
@@ -143,6 +144,7 @@ impl Net {
             heartbeats: Vec::new(),
             probes: Vec::new(),
             granted: Vec::new(),
+            faults: Vec::new(),
             stored: Vec::new(),
         };
         (0..count).for_each(|id| net.start(id));
@@ -335,6 +337,7 @@ impl Net {
                 Output::Committed(document) => self.documents[id].committed = Some(document),
                 Output::ProposalDone(ticket, answer) => self.answers.push((ticket, answer)),
                 Output::Notice(Notice::Placed { vip, to, .. }) => self.granted.push((id, vip, to)),
+                Output::Notice(Notice::VipFault(_, fault)) => self.faults.push(fault),
                 Output::Announce | Output::RoutedVipsChanged | Output::Notice(_) => {}
             }
         }
