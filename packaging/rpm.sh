@@ -4,7 +4,7 @@
 build_rpms() {
     local work=$PWD/$out/rpm package
     local macros=(
-        "version_of_lvsd ${version//-/'~'}" "debian_scripts $PWD/debian"
+        "version_of_lvsd ${version//-/'~'}" "debian_scripts $PWD/packaging/debian"
         "_topdir $work" "_rpmdir $PWD/$out" "_build_name_fmt %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm"
         # The program is ready, and may be for another machine.
         "debug_package %{nil}" "__os_install_post %{nil}" "_build_id_links none"

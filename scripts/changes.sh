@@ -42,7 +42,7 @@ covering_tests() {
 # filter_for WORD: prints the filter for a word of the table.
 filter_for() {
     case $1 in
-    kernel::) echo 'test(kernel::) + binary(kernel)' ;;
+    kernel::) echo 'test(/(^kernel::tests|::tests::kernel)::/) + binary(kernel)' ;;
     *) echo "test(/^$1/)" ;;
     esac
 }

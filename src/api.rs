@@ -13,6 +13,7 @@ mod server;
 mod status;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod tls;
 
 use std::fs;
 use std::io;
@@ -33,10 +34,10 @@ use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::cib::Xml;
+use crate::cluster::cib::Xml;
 use crate::config::MAX_BYTES;
 use crate::director::{MoveTarget, Preview, Refusal, Request};
-use crate::tls::Certificate;
+use tls::Certificate;
 
 use openapi::ApiRouter;
 use server::{Limits, serve};

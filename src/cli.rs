@@ -34,9 +34,9 @@ use clap_mangen::Man;
 use crate::api;
 use crate::config::{Config, Purpose, Report};
 use crate::daemon::{Options, node_name};
-use crate::discovery;
-use crate::log;
-use crate::state::{self, Store};
+use crate::realservers::discovery;
+use crate::reconcile::state::{self, Store};
+use crate::support::log;
 
 pub use cib::XML;
 

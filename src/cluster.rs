@@ -4,23 +4,21 @@
 //! The rest of the daemon reaches it only through queues, so that no health check, API request or log message can
 //! delay a heartbeat.
 
-mod addresses;
-mod adopt;
+pub mod cib;
 mod driver;
 #[cfg(test)]
 pub(crate) mod fake;
 mod handovers;
 pub(crate) mod history;
-mod interfaces;
 mod leases;
 mod links;
-mod neighbours;
 mod os;
+pub mod peers;
 mod plan;
 mod proposer;
 mod report;
-mod stale;
 mod storage;
+pub mod sync;
 mod takeover;
 
 use std::io;
@@ -32,10 +30,9 @@ use std::thread::{self, JoinHandle};
 use anyhow::{Context as _, anyhow};
 use tokio::sync::{mpsc as async_mpsc, watch};
 
-use crate::events::Events;
-use crate::liveness::Liveness;
-use crate::nat::Rules;
-use crate::sync::{self, SyncThread};
+use crate::kernel::nat::Rules;
+use crate::support::events::Events;
+use crate::support::watchdog::Liveness;
 
 pub use leases::not_enforced_text;
 pub use os::now;
@@ -44,12 +41,13 @@ pub use plan::{Names, Plan, PlanError};
 pub(crate) use proposer::tests::proposer;
 pub use proposer::{EditError, Proposer};
 pub use report::{Announced, ClusterEvent, Command, Report};
-pub(crate) use stale::release_removed_vips;
-pub use stale::{StaleVips, release_expired_vips};
 pub use storage::stored_cib;
+pub(crate) use takeover::stale::release_removed_vips;
+pub use takeover::stale::{StaleVips, release_expired_vips};
 
 use driver::Driver;
 use os::Waker;
+use sync::SyncThread;
 
 /// The thread empties this queue whenever it wakes, so a full queue means that it hangs or has ended.
 const COMMAND_QUEUE: usize = 64;
@@ -71,7 +69,7 @@ pub struct Handle {
     pub witness: bool,
     /// Ends after `thread`, which hands VIPs over until its end.
     pub sync: SyncThread,
-    sync_settings: Option<sync::Settings>,
+    sync_settings: Option<peers::Settings>,
     /// The mutex is never locked. It makes the handle `Sync`, which [`Driver`] is not.
     thread: Mutex<Option<Thread>>,
 }

@@ -15,13 +15,14 @@ use tempfile::TempDir;
 
 use crate::config::Config;
 use crate::director::vip_programs;
-use crate::events::Events;
+use crate::realservers::checks;
 use crate::reconcile::path_checks::assign_slots;
-use crate::state::{self, Found, PathSlots, Store};
+use crate::reconcile::state::{self, Found, PathSlots, Store};
 use crate::status::history::History;
 use crate::status::metrics;
 use crate::status::sample::rich;
-use crate::{alert, api, checks, cli};
+use crate::support::events::Events;
+use crate::{alert, api, cli};
 
 type Facts = BTreeSet<String>;
 type List = (&'static str, fn() -> Facts);

@@ -13,23 +13,22 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
+use crate::api::tls::Certificate;
 use crate::api::{self, Access, Socket, StatusApi};
-use crate::checks::Checks;
-use crate::cib::Xml;
-use crate::cluster::{self, Names, Plan};
+use crate::cluster::cib::Xml;
+use crate::cluster::{self, Names, Plan, sync};
 use crate::config::{Config, Role, StatusPage};
 use crate::director::{self, Director, DirectorParts, Request};
-use crate::discovery;
-use crate::events::{Events, Kind};
-use crate::heap;
+use crate::kernel::nat::RulesThread;
+use crate::kernel::nat::nft::Nft;
 use crate::kernel::{self, Linux, Unused};
-use crate::liveness::Liveness;
-use crate::nat::RulesThread;
-use crate::nat::nft::Nft;
-use crate::state::{self, Found, Store};
+use crate::realservers::checks::Checks;
+use crate::realservers::discovery;
+use crate::reconcile::state::{self, Found, Store};
 use crate::status::{Status, history};
-use crate::sync;
-use crate::tls::Certificate;
+use crate::support::events::{Events, Kind};
+use crate::support::heap;
+use crate::support::watchdog::Liveness;
 
 /// How long the director may take to receive the request to stop, and open connections to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,16 +1,15 @@
 //! Finds what keeps clients from being served, beyond the results of checks.
 //!
-//! The status has the [`findings`] that need no packets. An [`Examination`] also sends packets. [`managers`] looks at other programs.
+//! The status has the `findings` that need no packets. An [`Examination`] also sends packets. [`managers`] looks at other programs.
 
-mod code;
-mod host;
-mod limits;
+#[cfg(feature = "cli")]
+pub(crate) mod drill;
 pub mod managers;
 mod mtu;
 mod network;
 mod paths;
 mod peers;
-mod services;
+mod routing;
 #[cfg(test)]
 mod tests;
 
@@ -18,28 +17,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
 
-use crate::config::text::shell_word;
 use crate::config::{Config, Name, VirtualService};
-use crate::health::PathMonitors;
 use crate::kernel::{Host, KernelState};
+use crate::realservers::health::PathMonitors;
 use crate::reconcile::path_checks::Hops;
 use crate::reconcile::paths::Obstacle;
+use crate::status::findings::{self, Code, host, services};
 use crate::status::{Diagnosis, Finding, Problem, Status};
-
-use code::Code;
-
-pub use limits::reached_limits;
-pub use services::doubts_paths;
-
-/// What the configuration, the status and the settings of the kernel show. The problems of the status are not among them.
-#[must_use]
-pub fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Finding> {
-    let mut findings = host::findings(config, host);
-    findings.extend(config.services.iter().filter_map(|service| services::scheduler(config, service)));
-    findings.extend(services::unverified_paths(config, status, host));
-    findings.extend(peers::findings(status));
-    findings
-}
 
 /// Whether clients of a VIP may lose connections because of a finding, while the VIP moves.
 #[must_use]
@@ -89,7 +73,7 @@ impl Examination {
         findings.extend(self.asymmetric_routes());
         findings.extend(host::findings(&self.config, &self.host));
         findings.extend(self.services().filter_map(|service| services::scheduler(&self.config, service)));
-        findings.extend(peers::findings(&self.status));
+        findings.extend(findings::peers::findings(&self.status));
         findings.extend(self.other_files());
         findings.extend(runtime.block_on(self.heartbeat_links()));
         findings.extend(self.changed_file());
@@ -132,14 +116,4 @@ impl Examination {
         let others = self.status.problems.iter().filter(|it| !known.contains(&it.object) && !is_conflict(it));
         others.map(|it| Code::StatusProblem.finding(&it.object, &it.what, &it.command)).collect()
     }
-}
-
-/// The path of the configuration, for the shell.
-fn file(config: &Config) -> String {
-    shell_word(&config.path.to_string_lossy()).into_owned()
-}
-
-/// The command for a finding that only a change of the configuration corrects.
-fn edit(config: &Config) -> String {
-    format!("${{EDITOR:-vi}} {} && lvsd reload", file(config))
 }

@@ -1,9 +1,7 @@
 //! Reads and changes the IPVS table, the addresses and the sysctls of this machine.
 
 pub mod address;
-pub mod announcement_schedule;
 mod bpf;
-mod conflicts;
 mod counters;
 mod expiry;
 #[cfg(test)]
@@ -15,6 +13,8 @@ pub mod lease_filter;
 mod linux;
 mod local_routes;
 mod lost_routes;
+pub mod nat;
+pub mod neighbour;
 pub(crate) mod netlink;
 pub mod rtnetlink;
 mod state;
@@ -37,14 +37,14 @@ use ipvs::{Endpoint, ServiceId};
 use tokio::sync::watch;
 
 use crate::config::Interface;
-use crate::liveness::{Component, Liveness};
+use crate::support::watchdog::{Component, Liveness};
 
-pub use conflicts::{question, who_has};
 pub use counters::{Counters, DestinationCounters, ServiceCounters};
 pub use expiry::connections;
 pub use host::Host;
 pub use injector::Injector;
 pub use linux::{ADVERTISED_LIFETIME, Linux, OpenError};
+pub use neighbour::conflicts::{question, who_has};
 pub use rtnetlink::{Link, Route};
 pub use state::{
     ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, ParseAddressError, Routes, advertised,

@@ -2,9 +2,6 @@
 
 pub mod alert;
 pub mod api;
-mod background;
-pub mod checks;
-pub mod cib;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod cluster;
@@ -12,25 +9,11 @@ pub mod cluster;
 mod compatibility;
 pub mod daemon;
 pub mod director;
-pub mod discovery;
 pub mod doctor;
-#[cfg(feature = "cli")]
-mod drill;
-pub mod events;
-pub mod health;
-pub mod heap;
-mod host_name;
 pub mod kernel;
-pub mod liveness;
-pub mod log;
-pub mod nat;
-pub mod overrides;
-mod overview;
+pub mod realservers;
 pub mod reconcile;
-pub mod routed_vips;
-pub mod state;
 pub mod status;
-pub mod sync;
-pub mod tls;
+pub mod support;
 
 pub use config;

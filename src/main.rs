@@ -9,6 +9,6 @@ static ALLOCATOR: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
 
 fn main() -> ExitCode {
     let status = lvsd::cli::main(std::env::args_os());
-    lvsd::log::flush();
+    lvsd::support::log::flush();
     status
 }

@@ -15,6 +15,8 @@ pub mod path_checks;
 pub mod paths;
 mod plan;
 mod release;
+pub mod routed_vips;
+pub mod state;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -27,17 +29,17 @@ use ipvs::{Endpoint, ServiceId};
 use jiff::Timestamp;
 
 use crate::config::{Config, Interface, Name, VirtualService};
-use crate::events::{Cause, Events, Kind};
-use crate::health::{Decisions, PathMonitors};
-use crate::kernel::announcement_schedule::AnnouncementSchedule;
+use crate::kernel::nat::{RuleSet, Rules};
+use crate::kernel::neighbour::announcement_schedule::AnnouncementSchedule;
 use crate::kernel::{
     self, ADVERTISED_LIFETIME, Counters, Failure, Host, KernelChange, KernelError, KernelState, Routes,
     Sysctl,
 };
-use crate::liveness::Liveness;
-use crate::nat::{RuleSet, Rules};
-use crate::overrides::Overrides;
-use crate::state::{Found, State, Store, StoreError};
+use crate::realservers::health::{Decisions, PathMonitors};
+use crate::realservers::overrides::Overrides;
+use crate::support::events::{Cause, Events, Kind};
+use crate::support::watchdog::Liveness;
+use state::{Found, State, Store, StoreError};
 
 use combined::Combined;
 use desired::{Desired, desired, sysctls};

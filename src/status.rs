@@ -2,12 +2,13 @@
 //!
 //! The comments of the fields are their descriptions in `/v1/openapi.json`.
 
+pub(crate) mod build;
 pub mod charts;
 pub mod cluster;
 pub mod explain;
 pub(crate) mod filter;
 mod finding;
-pub mod format;
+pub(crate) mod findings;
 mod former_names;
 pub mod history;
 pub(crate) mod metrics;
@@ -29,10 +30,12 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::config::Config;
+use crate::support::format::hex;
 
 use cluster::{Announced, Cluster, Conflict, LeaseState};
 use summary::Traffic;
 
+pub use crate::realservers::ServiceState;
 pub use finding::{Diagnosis, Finding};
 pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
 
@@ -146,7 +149,7 @@ impl ActiveConfig {
     pub fn of(config: &Config, loaded_at: Timestamp) -> Self {
         Self {
             path: config.path.display().to_string(),
-            sha256: format::hex(&config.digest()),
+            sha256: hex(&config.digest()),
             loaded_at,
             error: None,
         }
@@ -298,35 +301,6 @@ impl Service {
     pub fn total(&self) -> Traffic {
         self.traffic + self.elsewhere
     }
-}
-
-/// How a service is served, from best to worst.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    JsonSchema,
-    IntoStaticStr,
-    VariantArray,
-)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case", const_into_str)]
-pub enum ServiceState {
-    /// By all realservers that the operator has not taken out.
-    Up,
-    /// By some of them.
-    Degraded,
-    /// Also by realservers whose checks fail.
-    Panic,
-    /// By the fallback server.
-    Fallback,
-    Down,
 }
 
 /// Earlier releases report only these.

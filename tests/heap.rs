@@ -9,10 +9,10 @@ fn gaps_are_returned_and_the_memory_between_them_keeps_its_content() {
         std::fs::read_to_string("/proc/self/statm").unwrap().split(' ').nth(field).unwrap().parse().unwrap()
     };
     let (mapped, resident) = (|| pages(0), || pages(1));
-    lvsd::heap::use_small_pages();
+    lvsd::support::heap::use_small_pages();
     let mut blocks: Vec<_> = (0..20_000).map(|number| (number, vec![7_u8; 5000])).collect();
     blocks.retain(|(number, _)| number % 1000 >= 750);
-    let (mut trimmer, before) = (lvsd::heap::Trimmer::default(), resident());
+    let (mut trimmer, before) = (lvsd::support::heap::Trimmer::default(), resident());
     trimmer.trim();
     assert!(resident() < before / 2, "{} of {before} pages", resident());
 
@@ -27,6 +27,6 @@ fn gaps_are_returned_and_the_memory_between_them_keeps_its_content() {
     assert!(blocks.iter().all(|(_, block)| *block == [7; 5000]));
 
     let before = mapped();
-    (0..50).for_each(|_| lvsd::heap::Trimmer::default().trim());
+    (0..50).for_each(|_| lvsd::support::heap::Trimmer::default().trim());
     assert!(mapped() <= before, "the search itself must not need more and more memory");
 }

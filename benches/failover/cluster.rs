@@ -14,10 +14,10 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use crate::daemon::{NAMES, Program, Timing};
-use crate::lab::arp_watcher::{ArpWatcher, INTERVAL};
-use crate::lab::network::{Lab, Node, Process};
-use crate::lab::probe_client::ProbeClient;
-use crate::lab::wait::until;
+use crate::harness::arp_watcher::{ArpWatcher, INTERVAL};
+use crate::harness::network::{Lab, Node, Process};
+use crate::harness::probe_client::ProbeClient;
+use crate::harness::wait::until;
 use crate::realserver::{REALSERVER, VIP, WebServer};
 use crate::udp_probe::{EchoServer, UdpProbe};
 

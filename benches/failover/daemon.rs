@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::lab::network::{Node, Process};
+use crate::harness::network::{Node, Process};
 use crate::realserver::{self, VIP};
 
 /// The names of the directors.

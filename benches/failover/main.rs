@@ -7,14 +7,12 @@
 
 mod cluster;
 mod daemon;
-#[path = "../../tests/lab"]
+#[path = "../../tests/lab/harness"]
 #[expect(dead_code, reason = "the packet tests need more")]
-mod lab {
-    #[path = "cluster/arp_watcher.rs"]
+mod harness {
     pub(crate) mod arp_watcher;
     pub(crate) mod background;
     pub(crate) mod network;
-    #[path = "cluster/probe_client.rs"]
     pub(crate) mod probe_client;
     pub(crate) mod wait;
 }
@@ -34,7 +32,6 @@ use nix::sys::signal::Signal;
 
 use cluster::Cluster;
 use daemon::{Program, Timing};
-use lab::{background, network, wait};
 use process::{processor_time, with_descendants};
 use udp_probe::Interruption;
 

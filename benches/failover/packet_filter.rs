@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use crate::lab::network::Node;
+use crate::harness::network::Node;
 
 /// The heartbeats of lvsd and of VRRP.
 pub(crate) const HEARTBEATS: [&str; 2] = ["udp dport 694", "meta l4proto 112"];

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::lab::network::Node;
+use crate::harness::network::Node;
 
 pub(crate) const VIP: &str = "192.168.71.205";
 pub(crate) const REALSERVER: &str = "192.168.71.220";

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use nix::libc;
 
-use crate::lab::background::BackgroundThread;
-use crate::lab::network::Node;
+use crate::harness::background::BackgroundThread;
+use crate::harness::network::Node;
 
 const PORT: u16 = 7;
 /// The interval between two datagrams.

@@ -10,14 +10,12 @@
 mod cluster;
 #[path = "../failover/daemon.rs"]
 mod daemon;
-#[path = "../../tests/lab"]
+#[path = "../../tests/lab/harness"]
 #[expect(dead_code, reason = "the packet tests need more")]
-mod lab {
-    #[path = "cluster/arp_watcher.rs"]
+mod harness {
     pub(crate) mod arp_watcher;
     pub(crate) mod background;
     pub(crate) mod network;
-    #[path = "cluster/probe_client.rs"]
     pub(crate) mod probe_client;
     pub(crate) mod wait;
 }
@@ -39,7 +37,6 @@ use nix::unistd::Pid;
 
 use cluster::Cluster;
 use daemon::{Program, Timing};
-use lab::{background, network, wait};
 
 const ROUNDS: u32 = 20;
 const TIMING: Timing = Timing { heartbeat: Duration::from_millis(100), deadtime: Duration::from_millis(300) };

@@ -6,10 +6,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use lvsd::api::{self, StatusApi};
 use lvsd::config::Config;
-use lvsd::events::Events;
-use lvsd::liveness::Liveness;
 use lvsd::status::summary::Traffic;
 use lvsd::status::{Check, Histogram, Realserver, RealserverState, Service, ServiceState, Status};
+use lvsd::support::events::Events;
+use lvsd::support::watchdog::Liveness;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

@@ -16,8 +16,8 @@ use nix::sys::signal::Signal;
 
 use crate::TIMING;
 use crate::daemon::{NAMES, Program};
-use crate::lab::network::{Lab, Node, Process};
-use crate::lab::wait::until;
+use crate::harness::network::{Lab, Node, Process};
+use crate::harness::wait::until;
 use crate::realserver::{PORT, REALSERVER, Servers, VIP};
 
 /// By default, the kernel synchronises a connection at its third packet.

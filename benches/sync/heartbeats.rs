@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::cluster::Cluster;
-use crate::lab::network::{Node, Process};
-use crate::lab::wait::until;
+use crate::harness::network::{Node, Process};
+use crate::harness::wait::until;
 
 pub(crate) struct Heartbeats {
     receiver: Node,

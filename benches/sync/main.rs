@@ -7,12 +7,12 @@ mod cluster;
 #[path = "../failover/daemon.rs"]
 mod daemon;
 mod heartbeats;
-#[path = "../../tests/lab/sync/held.rs"]
+#[path = "../../tests/lab/harness/held.rs"]
 #[expect(dead_code, reason = "a benchmark only counts")]
 mod held;
-#[path = "../../tests/lab"]
+#[path = "../../tests/lab/harness"]
 #[expect(dead_code, reason = "the packet tests need more")]
-mod lab {
+mod harness {
     pub(crate) mod network;
     pub(crate) mod wait;
 }
@@ -32,7 +32,6 @@ use cluster::Cluster;
 use daemon::{Program, Timing};
 use heartbeats::Heartbeats;
 use held::Connections;
-use lab::{network, wait};
 use realserver::{PORT, VIP};
 
 const TIMING: Timing = Timing { heartbeat: Duration::from_millis(200), deadtime: Duration::from_secs(1) };
@@ -131,7 +130,7 @@ fn join_lvsd(connections: u16) -> (Duration, [Duration; 2]) {
     let heartbeats = Heartbeats::capture(&cluster);
     let (begin, start) = (SystemTime::now(), Instant::now());
     cluster.launch(1);
-    wait::until("the director has all connections", || cluster.connections(1) >= connections.into());
+    harness::wait::until("the director has all connections", || cluster.connections(1) >= connections.into());
     let time = start.elapsed();
     sleep(DELAY + time);
     let delays = [begin, begin + time + DELAY].map(|begin| {

@@ -2,8 +2,8 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 
+use crate::harness::network::Node;
 use crate::held::Server;
-use crate::lab::network::Node;
 
 pub(crate) const VIP: &str = "192.168.71.205";
 pub(crate) const REALSERVER: &str = "192.168.71.220";

@@ -10,8 +10,8 @@ use super::configured::Configured;
 use super::queue::MAX_PER_RECIPIENT;
 use super::recipient::{Recipient, RecipientId};
 use super::relay::{Refusal, Request};
-use crate::events::{Events, Kind};
-use crate::sync::Call;
+use crate::cluster::peers::Call;
+use crate::support::events::{Events, Kind};
 
 /// Limits each caller as its own queue does, so that only a faulty director is refused.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use std::sync::mpsc::{self, SyncSender};
 use std::thread;
 
 use super::outage::Downtime;
-use crate::events::{Events, Kind};
+use crate::support::events::{Events, Kind};
 
 /// How many seconds with ended outages may wait.
 const MAX_WAITING: usize = 3600;

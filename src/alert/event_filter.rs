@@ -5,7 +5,7 @@ use std::collections::hash_map::{Entry, HashMap};
 use std::time::{Duration, Instant};
 
 use super::incident::{WITH_UPALERT, ended_problem};
-use crate::events::{Event, Events, Kind};
+use crate::support::events::{Event, Events, Kind};
 
 /// Kinds of events that can occur again and again for the same reason.
 const REPETITIVE: [Kind; 7] = [

@@ -2,7 +2,7 @@
 
 use super::message::Message;
 use crate::config::{Alert, Occasion};
-use crate::events::Kind;
+use crate::support::events::Kind;
 
 /// The occasions that start and end a problem, and whether lvsd always notices the end.
 const PAIRS: [(Occasion, Occasion, bool); 11] = [

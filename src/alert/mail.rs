@@ -22,10 +22,10 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::attempt::{CONNECT_TIMEOUT, Retry, Undelivered};
+use super::host_name;
 use super::message::Message;
 use super::reason::publishable;
 use crate::config::Mail;
-use crate::host_name;
 
 /// Sends the mail to the address at this position of its list.
 pub(super) async fn send(

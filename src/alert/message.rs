@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::incident::ended_problem;
 use super::outage::{Failure, FailureText, History, Moment, OutageTracker, ServiceSample};
 use crate::config::{Alert, Name, Occasion};
-use crate::events::{Event, Subkind};
-use crate::status::format::printable;
+use crate::support::events::{Event, Subkind};
+use crate::support::format::printable;
 
 /// The number of messages that one alert sends at once.
 pub(super) const MAX_MESSAGES: usize = 10;

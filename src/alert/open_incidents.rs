@@ -14,7 +14,7 @@ use super::queue::Delivery;
 use super::recipient::{Recipient, RecipientId};
 use super::shared::is_common;
 use crate::config::{Alert, Name, Occasion};
-use crate::events::Kind;
+use crate::support::events::Kind;
 
 /// The interval of Prometheus for the same purpose.
 const REPETITION_INTERVAL: Duration = Duration::from_secs(60);

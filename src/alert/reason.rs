@@ -2,7 +2,7 @@
 
 use healthcheck::redact;
 
-use crate::status::format::truncated;
+use crate::support::format::truncated;
 
 /// In characters.
 const MAX_LENGTH: usize = 300;

@@ -11,9 +11,9 @@ use super::incident::{is_follow_up, is_selected};
 use super::message::{GROUP, Message};
 use super::recipient::{Recipient, RecipientId};
 use super::shared::is_common;
+use crate::cluster::peers::Pseudonyms;
 use crate::config::{Action, Alert, Name, Occasion};
-use crate::events::Kind;
-use crate::sync::Pseudonyms;
+use crate::support::events::Kind;
 
 /// In bytes. The longest objects of events are paths.
 const MAX_NAME: usize = 4096;

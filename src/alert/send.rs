@@ -14,9 +14,9 @@ use super::configured::Configured;
 use super::queue::{Delivery, Envelope, Queue};
 use super::relay::{self, Request};
 use super::{callee, trial};
+use crate::cluster::peers::Calls;
 use crate::config::Config;
-use crate::events::{Events, Kind};
-use crate::sync::Calls;
+use crate::support::events::{Events, Kind};
 
 /// The seconds between the attempts. The last value repeats.
 const PAUSES: [u64; 6] = [1, 5, 15, 30, 60, 120];

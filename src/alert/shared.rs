@@ -12,7 +12,7 @@ use super::cut_off::{CutOff, Reach};
 use super::incident::{Incident, is_end, is_follow_up};
 use super::queue::Delivery;
 use crate::config::Occasion;
-use crate::events::Kind;
+use crate::support::events::Kind;
 
 /// Kinds of events that the checks of all directors cause.
 const OF_CHECKS: [Kind; 6] = [

@@ -22,7 +22,7 @@ use jiff::tz::TimeZone;
 use super::message::Origin;
 use super::{Alerts, Delivery, Failure, Moment, ServiceSample};
 use crate::config::{Action, After, Alert, Compare, Config, Name, Occasion, Period, Program};
-use crate::events::Events;
+use crate::support::events::Events;
 
 const ORIGIN: Origin<'static> = Origin { node: "litsha21", cluster: None };
 

@@ -12,9 +12,9 @@ use serde_with::{DisplayFromStr, serde_as};
 
 use super::openapi::ApiRouter;
 use super::{Control, Failure, refused};
-use crate::cib::{ReplaceError, Replacement, Source};
+use crate::cluster::cib::explanation::Explanation;
+use crate::cluster::cib::{ReplaceError, Replacement, Source};
 use crate::director::{CibSession, Request};
-use crate::status::explain::placement::Explanation;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

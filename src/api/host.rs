@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 
 use super::status::{ALIVE, READY};
-use crate::host_name;
+use crate::alert::host_name;
 
 /// Monitoring systems and load balancers ask these by any name.
 const FOR_ALL_NAMES: [&str; 4] = ["/metrics", ALIVE, READY, "/v1/alerts"];

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::openapi::ApiRouter;
 use super::{Control, Failure, Reply, refused};
-use crate::log::{self, FilterError};
+use crate::support::log::{self, FilterError};
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

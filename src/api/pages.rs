@@ -26,10 +26,10 @@ use super::server::{StreamFlag, render, run_blocking};
 use super::status::{StatusApi, internal_error};
 use crate::status::Status;
 use crate::status::explain::{Object, ObjectKind};
-use crate::status::format::truncated;
 use crate::status::history::Range;
 use crate::status::page::{self, Content, View};
 use crate::status::text::{self, Style};
+use crate::support::format::truncated;
 
 /// The time between two changes of a page.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use super::openapi::ApiRouter;
 use super::{Control, Failure, Reply, refused};
 use crate::config;
 use crate::director::{OverrideCommand, Request};
-use crate::overrides::Action;
+use crate::realservers::overrides::Action;
 
 const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
 /// The length of a login name in utmp(5).

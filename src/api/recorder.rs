@@ -10,9 +10,9 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::status::StatusApi;
 use crate::director::Request;
-use crate::events::{Event, Kind};
-use crate::state::write_atomically;
+use crate::reconcile::state::write_atomically;
 use crate::status::history::{History, INTERVAL, Sample};
+use crate::support::events::{Event, Kind};
 
 /// A crash loses at most the history of this time.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
@@ -123,10 +123,10 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::events::Events;
-    use crate::liveness::Liveness;
     use crate::status::history::Range;
     use crate::status::sample::rich;
+    use crate::support::events::Events;
+    use crate::support::watchdog::Liveness;
 
     /// Records a status, saves the history and returns the events about that.
     async fn record(path: &Path) -> Vec<String> {

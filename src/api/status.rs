@@ -17,11 +17,11 @@ use super::Reply;
 use super::openapi::ApiRouter;
 use super::server::render;
 use crate::director::Request;
-use crate::events::{Event, Events};
-use crate::liveness::Liveness;
-use crate::status::format::truncated;
 use crate::status::history::History;
 use crate::status::{Health, Status, metrics};
+use crate::support::events::{Event, Events};
+use crate::support::format::truncated;
+use crate::support::watchdog::Liveness;
 
 /// The paths of health probes.
 pub(super) const ALIVE: &str = "/healthz";

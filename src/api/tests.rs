@@ -21,10 +21,10 @@ mod prometheus;
 use super::server::{MAX_RENDERING, render};
 use super::{LOCAL, Limits, REMOTE, Reply, Socket, StatusApi, control, read_only, serve, with_headers};
 use crate::director::Request;
-use crate::events::{Event, Events, Kind};
-use crate::liveness::Liveness;
 use crate::status::sample::{many, rich};
 use crate::status::{Health, RealserverState, Status, metrics};
+use crate::support::events::{Event, Events, Kind};
+use crate::support::watchdog::Liveness;
 
 fn view(status: Status, events: &Events) -> StatusApi {
     let (_, status) = watch::channel(Arc::new(status));

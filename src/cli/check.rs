@@ -14,11 +14,11 @@ use crate::cluster::not_enforced_text;
 use crate::config::{Cluster, Config, Realserver, Role, read_keys};
 use crate::daemon;
 use crate::kernel::address::Addresses;
+use crate::kernel::nat::{RuleSet, nft};
 use crate::kernel::{error_text, lease_filter, missing_interface, rtnetlink};
-use crate::nat::{RuleSet, nft};
 use crate::reconcile::path_checks::{assign_slots, limit_warnings};
 use crate::reconcile::paths::Paths;
-use crate::state::PathSlots;
+use crate::reconcile::state::PathSlots;
 use sources::Remarks;
 
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.

@@ -12,11 +12,11 @@ use formats::xml::{self, Dialect};
 
 use super::client::converse;
 use crate::api::{Committed, Form, FormQuery, ReplaceQuery, Replaced};
-use crate::cib::diff::diff;
-use crate::cib::lint::{Severity, lint};
-use crate::cib::{Source, Xml, match_declaration, read};
+use crate::cluster::cib::diff::diff;
+use crate::cluster::cib::lint::{Severity, lint};
+use crate::cluster::cib::{Source, Xml, match_declaration, read};
 use crate::config::text;
-use crate::status::format::printable;
+use crate::support::format::printable;
 
 pub const XML: Xml = Xml {
     read: |bytes| xml::read(bytes).map_err(|error| error.to_string()),

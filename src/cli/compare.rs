@@ -15,13 +15,13 @@ use ipvs::{Connection, Destination, Forward, Service, ServiceId, Table, Weight};
 use tokio::time::{Instant, sleep};
 
 use super::client;
-use crate::checks::Checks;
 use crate::config::{Config, Purpose, Realserver, VirtualService};
-use crate::health::{HealthTracker, Key, monitors};
 use crate::kernel::{KernelState, is_path_check};
-use crate::liveness::Liveness;
+use crate::realservers::checks::Checks;
+use crate::realservers::health::{HealthTracker, Key, monitors};
 use crate::reconcile::path_checks::{Hops, path_monitors};
-use crate::state::{PathSlots, Store};
+use crate::reconcile::state::{PathSlots, Store};
+use crate::support::watchdog::Liveness;
 
 /// The health of each realserver, and the result of its last check.
 type HealthByKey = BTreeMap<Key, (Health, String)>;

@@ -9,9 +9,9 @@ use clap::Args;
 use super::client::{Daemon, converse};
 use crate::api::DoctorQuery;
 use crate::doctor::managers;
-use crate::events::Event;
-use crate::status::format::printable_json;
 use crate::status::{Diagnosis, Status, text};
+use crate::support::events::Event;
+use crate::support::format::printable_json;
 
 #[derive(Args)]
 pub(super) struct Options {

@@ -18,11 +18,11 @@ use super::client::{Daemon, TIMEOUT, converse, within};
 use super::doctor::examine;
 use crate::api::{Committed, Form, FormQuery, MoveQuery, Reply, VipQuery};
 use crate::config::{Interface, Purpose};
+use crate::doctor::drill::{Drill, Losses, Target, forecast};
 use crate::doctor::predicts_loss;
-use crate::drill::{Drill, Losses, Target, forecast};
 use crate::status::cluster::{Node, SyncState};
-use crate::status::format::{printable, printable_json};
 use crate::status::{Diagnosis, Status, Vip, text};
+use crate::support::format::{printable, printable_json};
 
 /// The daemon answers a move within about 15 s.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,8 +8,8 @@ use clap::Args;
 
 use super::client;
 use crate::api::EventQuery;
-use crate::events::Event;
-use crate::status::format::{printable, printable_json};
+use crate::support::events::Event;
+use crate::support::format::{printable, printable_json};
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -55,7 +55,7 @@ fn line(event: &Event) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::events::Kind;
+    use crate::support::events::Kind;
 
     #[test]
     fn control_characters_from_realservers_are_replaced() {

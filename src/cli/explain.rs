@@ -9,11 +9,11 @@ use clap::Args;
 
 use super::client::converse;
 use crate::api::ExplainQuery;
+use crate::cluster::cib::explanation::Explanation;
 use crate::status::explain::ObjectKind;
-use crate::status::explain::placement::Explanation;
-use crate::status::format::printable_json;
 use crate::status::text::explain_routed_vip;
 use crate::status::{RoutedVip, Status};
+use crate::support::format::printable_json;
 
 #[derive(Args)]
 pub(super) struct Options {

@@ -13,12 +13,12 @@ use ipnet::IpNet;
 
 use super::operator::{self, VipCommand};
 use super::{client, run};
+use crate::cluster::sync;
 use crate::config::Interface;
 use crate::config::text::shell_word;
 use crate::kernel::address::Addresses;
 use crate::kernel::{InterfaceAddress, lease_filter, missing_interface};
 use crate::status::Status;
-use crate::sync;
 
 const LVSD: &str = "lvsd";
 

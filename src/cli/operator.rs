@@ -13,15 +13,14 @@ use super::{drill, explain};
 use crate::api::{
     CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, ReloadQuery, Reply, VipQuery,
 };
-use crate::cluster;
-use crate::events::Events;
+use crate::cluster::{self, sync};
+use crate::kernel::nat::RulesThread;
+use crate::kernel::nat::nft::Nft;
 use crate::kernel::{self, Linux, lease_filter};
-use crate::log;
-use crate::nat::RulesThread;
-use crate::nat::nft::Nft;
 use crate::reconcile::Reconciler;
-use crate::state::Store;
-use crate::sync;
+use crate::reconcile::state::Store;
+use crate::support::events::Events;
+use crate::support::log;
 
 #[derive(Subcommand)]
 pub(super) enum NodeCommand {

@@ -10,17 +10,16 @@ use ipvs::ServiceId;
 
 use super::{check, client, colour, file_error, load_discovered, this_node};
 use crate::api::{PlanQuery, Planned};
-use crate::cluster;
 use crate::config::Config;
-use crate::daemon;
 use crate::director::{self, Current, Preview};
-use crate::health::HealthTracker;
+use crate::kernel::nat::{self, Change, RuleSet, nft};
 use crate::kernel::{self, Linux};
-use crate::nat::{self, Change, RuleSet, nft};
-use crate::overrides::document;
+use crate::realservers::health::HealthTracker;
+use crate::realservers::overrides::document;
+use crate::reconcile::routed_vips::RoutedVips;
+use crate::reconcile::state::{self, Found, State, Store};
 use crate::reconcile::{self, Observed};
-use crate::routed_vips::RoutedVips;
-use crate::state::{self, Found, State, Store};
+use crate::{cluster, daemon};
 
 /// Prints what a reload would change. Without a daemon, prints what `lvsd run` would change.
 pub(super) fn plan(socket: &Path, file: &Path, node: Option<&str>) -> anyhow::Result<ExitCode> {

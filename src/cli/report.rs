@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use super::{DEFAULT_CONFIG, client};
 use crate::config::{MAX_BYTES, read_limited, text};
 use crate::daemon;
-use crate::nat::nft;
+use crate::kernel::nat::nft;
 use redact::Secrets;
 
 /// The time for one command or one request to the daemon.

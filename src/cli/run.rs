@@ -12,8 +12,8 @@ use crate::cluster;
 use crate::config::Config;
 use crate::config::text::shell_word;
 use crate::daemon::{self, Options};
-use crate::log;
-use crate::state::Store;
+use crate::reconcile::state::Store;
+use crate::support::log;
 
 /// The exit status if there is no configuration file, so that systemd does not restart the daemon: `EX_CONFIG` of `sysexits.h`.
 const NO_CONFIG: u8 = 78;

@@ -10,9 +10,9 @@ use terminal_size::{Width, terminal_size};
 
 use super::client::{self, TIMEOUT, within};
 use super::watch::{self, REFRESH};
-use crate::status::format::printable_json;
 use crate::status::text::{self, Style};
 use crate::status::{Health, Status};
+use crate::support::format::printable_json;
 
 #[derive(Args)]
 pub(super) struct Options {

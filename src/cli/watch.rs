@@ -20,8 +20,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::client::{self, TIMEOUT, within};
 use crate::api::EventQuery;
-use crate::events::Event;
 use crate::status::Status;
+use crate::support::events::Event;
 
 use screen::Screen;
 

@@ -16,22 +16,22 @@ use failover::core::{Core, Event, LocalStatus, Notice, Output, ProposalError, Re
 use failover::{BootTime, LinkId, NodeId, NotReady, VipId};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::addresses::Outcome;
-use super::adopt::adopt_vips;
 use super::handovers::Handovers;
-use super::interfaces::Linux;
 use super::leases::{HeldLeases, not_enforced_text};
 use super::links::Links;
 use super::os::{self, Timer, Waker, now};
 use super::plan::Plan;
 use super::report::{Announced, ClusterEvent, Command, Report};
 use super::storage::{Identity, Recovered, Storage, Written};
+use super::sync::Vips;
+use super::takeover::addresses::Outcome;
+use super::takeover::adopt::adopt_vips;
+use super::takeover::interfaces::Linux;
 use super::takeover::{self, Reply, Takeover, TakeoverThread};
 use crate::kernel::lease_filter::{LeaseFilter, Leases};
+use crate::kernel::nat::Rules;
 use crate::kernel::{error_text, random};
-use crate::liveness::{Component, Liveness};
-use crate::nat::Rules;
-use crate::sync::Vips;
+use crate::support::watchdog::{Component, Liveness};
 
 /// The shortest time between two reports if nothing happens.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);

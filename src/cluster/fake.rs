@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::{mpsc, watch};
 
+use super::cib::sample::{TEXT, cluster_state};
 use super::os::Waker;
+use super::sync::SyncThread;
 use super::{ClusterEvent, Handle, Names, Report};
-use crate::cib::sample::{TEXT, cluster_state};
-use crate::events::Events;
-use crate::sync::SyncThread;
+use crate::support::events::Events;
 
 /// A cluster in which other nodes own all VIPs. Dropping the returned sender ends the cluster.
 pub(crate) fn handle() -> (Handle, mpsc::Sender<ClusterEvent>) {

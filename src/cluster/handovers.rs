@@ -8,7 +8,7 @@ use std::time::Duration;
 use failover::{BootTime, NodeId, VipId};
 
 use super::os::Waker;
-use crate::sync::Vips;
+use super::sync::Vips;
 
 /// Nobody serves the VIP for at most this time, and at most half the deadtime.
 const MAX_TIMEOUT: Duration = Duration::from_secs(2);

@@ -9,9 +9,9 @@ use failover::keys::{self, KeyRing};
 use failover::{NodeId, PlacementReason, Role, VipId};
 use sha2::{Digest, Sha256};
 
+use super::peers;
 use crate::config::{Config, Name, Server, VirtualService};
 use crate::kernel::InterfaceAddress;
-use crate::sync;
 
 /// The configuration of the cluster thread.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub struct Plan {
     pub(super) realservers: BTreeSet<IpAddr>,
     pub(super) config_digest: u64,
     /// `None` for a witness.
-    pub(super) sync: Option<sync::Settings>,
+    pub(super) sync: Option<peers::Settings>,
     /// Whether this node takes over VIPs from another program when it starts.
     pub adopt: bool,
 }
@@ -205,19 +205,19 @@ impl Plan {
         Ok(Some(plan))
     }
 
-    fn sync_settings(&self, names: &Names, config: &Config) -> sync::Settings {
+    fn sync_settings(&self, names: &Names, config: &Config) -> peers::Settings {
         let directors = self.peers.iter().filter(|(peer, _)| self.settings.role(*peer) == Role::Director);
-        let peer = |(id, links): &(NodeId, Vec<IpAddr>)| sync::Peer {
+        let peer = |(id, links): &(NodeId, Vec<IpAddr>)| peers::Peer {
             id: *id,
             name: names.node(*id),
             links: links.clone(),
         };
-        let vip = |(id, addresses): &(VipId, Vec<InterfaceAddress>)| sync::Vip {
+        let vip = |(id, addresses): &(VipId, Vec<InterfaceAddress>)| peers::Vip {
             id: *id,
             name: names.vip(*id),
             addresses: addresses.iter().map(|address| address.net.addr()).collect(),
         };
-        sync::Settings {
+        peers::Settings {
             cluster: self.cluster.clone(),
             me: self.settings.me,
             keys: self.keys.clone(),

@@ -27,9 +27,9 @@ use sha2::{Digest, Sha256};
 
 use self::hard_state::HardStateFile;
 use super::os::{self, Waker};
-use crate::background;
-use crate::state::{is_disk_failure, write_atomically};
-use crate::status::format::hex;
+use crate::reconcile::state::{is_disk_failure, write_atomically};
+use crate::support::background;
+use crate::support::format::hex;
 
 const HARD_STATE: &str = "vote.json";
 const ACCEPTED: &str = "cib-accepted.toml";

@@ -1,6 +1,11 @@
 //! Takes over VIPs: probes whether another host has the addresses, waits for the SNAT rules, adds the addresses,
 //! announces them, and checks that neighbours have learnt the new location.
 
+pub(super) mod addresses;
+pub(super) mod adopt;
+pub(super) mod interfaces;
+pub(super) mod neighbours;
+pub(super) mod stale;
 #[cfg(test)]
 mod tests;
 mod thread;
@@ -13,16 +18,16 @@ use std::time::Duration;
 use failover::{BootTime, VipFault, VipId};
 use ipnet::IpNet;
 
-use super::addresses::{Outcome, VipAddresses};
-use super::interfaces::{Interfaces, Linux};
-use super::neighbours::{ArpEvent, Neighbours, ProbeResult};
 use super::plan::{TakeoverConfig, v4};
 use super::report::{Announced, ClusterEvent};
 use crate::config::Interface;
 use crate::kernel::InterfaceAddress;
 use crate::kernel::lease_filter::Lease;
+use crate::kernel::nat::{Outcome as RulesOutcome, Revision, Rules};
 use crate::kernel::rtnetlink::Error;
-use crate::nat::{Outcome as RulesOutcome, Revision, Rules};
+use addresses::{Outcome, VipAddresses};
+use interfaces::{Interfaces, Linux};
+use neighbours::{ArpEvent, Neighbours, ProbeResult};
 
 pub(super) use thread::{Command, Reply, Status, TakeoverThread};
 

@@ -9,7 +9,7 @@ use jiff::Zoned;
 use super::Director;
 use crate::alert::{Failure, Moment, ServiceSample};
 use crate::config::{Name, VirtualService};
-use crate::health::Key;
+use crate::realservers::health::Key;
 
 impl Director {
     pub(super) async fn check_alerts(&mut self, now: Instant) {

@@ -17,13 +17,13 @@ use tokio::time::Instant;
 use super::routes::ClusterRoutes;
 use super::{Cause, MoveTarget, Refusal};
 use crate::alert::{DirectorState, Directors, Reach};
-use crate::checks::Checks;
 use crate::cluster::history::History;
 use crate::cluster::{ClusterEvent, Command, Handle, Names, Plan};
 use crate::config::{Config, Vip};
-use crate::events::{Events, Kind, Subkind};
 use crate::kernel::mac_text;
-use crate::liveness::{Component, Liveness};
+use crate::realservers::checks::Checks;
+use crate::support::events::{Events, Kind, Subkind};
+use crate::support::watchdog::{Component, Liveness};
 
 use overrides::{SharedCommand, SharedOverrides};
 use recovery::RecoveryTracker;

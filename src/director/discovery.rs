@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use super::Director;
 use super::loading::Job;
 use crate::config::{Discovered, Server, Source};
-use crate::discovery::Lookup;
-use crate::events::{Cause, Kind};
+use crate::realservers::discovery::Lookup;
+use crate::support::events::{Cause, Kind};
 
 /// A result that was not applied, so that the realservers of its source stay as they are.
 #[derive(Debug)]

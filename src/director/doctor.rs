@@ -10,8 +10,8 @@ use tokio::sync::oneshot;
 use super::{Director, Refusal};
 use crate::config::Name;
 use crate::doctor::Examination;
-use crate::events::Cause;
 use crate::status::Diagnosis;
+use crate::support::events::Cause;
 
 type Reply = oneshot::Sender<Result<Diagnosis, Refusal>>;
 

@@ -10,9 +10,9 @@ use healthcheck::{Health, HealthChange, MemberState, Reason, Status, TableEntry}
 
 use super::Director;
 use crate::config::Name;
-use crate::events::{Cause, Kind, MAX_EVENTS};
-use crate::health::{Key, ServiceChange, ServiceHealth};
-use crate::status::format::span;
+use crate::realservers::health::{Key, ServiceChange, ServiceHealth};
+use crate::support::events::{Cause, Kind, MAX_EVENTS};
+use crate::support::format::span;
 
 impl Director {
     pub(super) fn on_health_changes(&mut self, changes: &[HealthChange<Key>]) {

@@ -9,12 +9,12 @@ use tokio::task::JoinSet;
 
 use super::request::Reply;
 use super::{Director, Preview, Refusal};
-use crate::background;
 use crate::cluster;
 use crate::config::{Config, Discovered, Purpose, Server, Source};
-use crate::discovery::look_up_all;
-use crate::events::Cause;
-use crate::state::StoreError;
+use crate::realservers::discovery::look_up_all;
+use crate::reconcile::state::StoreError;
+use crate::support::background;
+use crate::support::events::Cause;
 
 /// How long it may take to read a file, with all files, users and hosts that it names.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,9 +10,9 @@ use super::cluster::overrides::{SharedCommand, Unshared};
 use super::request::Reply;
 use super::{Director, Refusal};
 use crate::config::{Realserver, VirtualService};
-use crate::events::{Cause, Kind};
-use crate::overrides::{Action, InForce, Override, Overrides};
-use crate::status::format::instant;
+use crate::realservers::overrides::{Action, InForce, Override, Overrides};
+use crate::support::events::{Cause, Kind};
+use crate::support::format::instant;
 
 /// What an operator wants for a realserver.
 #[derive(Clone, Debug)]

@@ -4,10 +4,10 @@ use healthcheck::{Health, HealthChange, PathHealth};
 use ipvs::Endpoint;
 
 use super::Director;
-use crate::checks::BrokenPaths;
-use crate::events::{Cause, Kind};
-use crate::health::Key;
+use crate::realservers::checks::BrokenPaths;
+use crate::realservers::health::Key;
 use crate::reconcile::path_checks::limit_warnings;
+use crate::support::events::{Cause, Kind};
 
 impl Director {
     /// Checks what the configuration requires.

@@ -10,15 +10,15 @@ use jiff::Timestamp;
 
 use super::Refusal;
 use crate::config::{Config, Realserver, Vip};
-use crate::health::{HealthTracker, ServiceChange};
+use crate::kernel::nat::{self, RuleSet, nft};
 use crate::kernel::{InterfaceAddress, KernelState, missing_interface};
-use crate::nat::{self, RuleSet, nft};
-use crate::overrides::Overrides;
+use crate::realservers::health::{HealthTracker, ServiceChange};
+use crate::realservers::overrides::Overrides;
 use crate::reconcile::desired::{Desired, desired};
 use crate::reconcile::path_checks::assign_slots;
+use crate::reconcile::routed_vips::RoutedVips;
+use crate::reconcile::state::State;
 use crate::reconcile::{self, Observed};
-use crate::routed_vips::RoutedVips;
-use crate::state::State;
 
 /// The current state that a new configuration depends on.
 #[derive(Clone, Copy)]

@@ -6,9 +6,9 @@ use super::loading::Loaded;
 use super::plan::{Current, Preview, ReloadPlan, check_interfaces, plan};
 use super::{Director, Refusal};
 use crate::config::Config;
-use crate::events::{Cause, Kind};
 use crate::reconcile::ATTEMPTS;
 use crate::status::ActiveConfig;
+use crate::support::events::{Cause, Kind};
 
 impl Director {
     /// Records why the file was refused, or that it is not any more.

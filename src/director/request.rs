@@ -13,8 +13,8 @@ use super::{CibSession, Director, OverrideCommand, Preview};
 use crate::cluster::{EditError, PlanError};
 use crate::config::{Report, Source};
 use crate::kernel::KernelError;
+use crate::reconcile::state::StoreError;
 use crate::reconcile::{ApplyError, ReleaseError};
-use crate::state::StoreError;
 use crate::status::Diagnosis;
 
 /// Receives a sentence about the result.

@@ -11,10 +11,10 @@ use super::cluster::ClusterMember;
 use super::{Director, Refusal};
 use crate::cluster::Report;
 use crate::config::{Name, RoutedVip, VirtualService};
-use crate::events::{Cause, Kind};
-use crate::health::Key;
-use crate::liveness::{Component, REPORT_INTERVAL};
-use crate::routed_vips::{Change, RouteState, Situation};
+use crate::realservers::health::Key;
+use crate::reconcile::routed_vips::{Change, RouteState, Situation};
+use crate::support::events::{Cause, Kind};
+use crate::support::watchdog::{Component, REPORT_INTERVAL};
 
 /// What this director knows from its cluster about VIPs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

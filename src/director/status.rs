@@ -1,4 +1,4 @@
-//! Takes a snapshot of all components, and publishes the status that [`overview`] builds from it.
+//! Takes a snapshot of all components, and publishes the status that [`build`] builds from it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use super::Director;
 use super::cluster::ClusterMember;
 use crate::cluster;
 use crate::kernel::Counters;
-use crate::overview::{self, ClusterSnapshot, Snapshot};
+use crate::status::build::{self, ClusterSnapshot, Snapshot};
 
 /// A status is published again only when the previous one is older.
 const MIN_AGE: Duration = Duration::from_millis(500);
@@ -24,7 +24,7 @@ impl Director {
         }
         let counters = self.reconciler.counters();
         let snapshot = self.snapshot(&counters, now).await;
-        let (status, starts) = overview::build(&snapshot, &self.problem_starts);
+        let (status, starts) = build::build(&snapshot, &self.problem_starts);
         self.problem_starts = starts;
         self.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&counters));
         if let Some(member) = &self.cluster {

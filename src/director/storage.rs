@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Director;
 use super::request::Reply;
-use crate::events::Kind;
+use crate::support::events::Kind;
 
 /// How long the answer to a command waits for the disk.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);

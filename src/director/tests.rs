@@ -16,19 +16,19 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::cib::sample::{TEXT, cluster_state};
+use crate::cluster::cib::sample::{TEXT, cluster_state};
 use crate::cluster::{Names, Report};
 use crate::config::{Interface, Server, Source};
-use crate::events::Kind;
-use crate::health::Decisions;
 use crate::kernel::fake::Fake;
+use crate::kernel::nat::InstalledRule;
 use crate::kernel::{InterfaceAddress, Routes, Sysctl};
-use crate::liveness::Liveness;
-use crate::nat::InstalledRule;
-use crate::overrides::Action;
+use crate::realservers::health::Decisions;
+use crate::realservers::overrides::Action;
 use crate::reconcile::desired::desired;
+use crate::reconcile::state::{Found, State, read_discovered};
 use crate::reconcile::{DRAIN_CHECK, RETRY};
-use crate::state::{Found, State, read_discovered};
+use crate::support::events::Kind;
+use crate::support::watchdog::Liveness;
 
 /// Realservers by service: service `n` is 192.0.2.n:80, realserver `n` is 10.0.0.n.
 type Services<'a> = &'a [(u8, &'a [u8])];
@@ -78,7 +78,7 @@ impl Machine {
             node: "lb1".to_owned(),
             adopt: false,
             cluster: None,
-            nat: RulesThread::start(crate::nat::fake::Fake::default()).unwrap(),
+            nat: RulesThread::start(kernel::nat::fake::Fake::default()).unwrap(),
             liveness: Liveness::default(),
         }
     }
@@ -116,7 +116,7 @@ impl Machine {
 
     /// The saved addresses of the cluster's VIPs.
     fn cluster_addresses(&self) -> Vec<String> {
-        let Found::State(state) = crate::state::peek(self.directory.path()).unwrap() else {
+        let Found::State(state) = crate::reconcile::state::peek(self.directory.path()).unwrap() else {
             panic!("no state")
         };
         state.cluster_addresses.iter().map(ToString::to_string).collect()
@@ -188,7 +188,7 @@ fn desired_table(services: Services<'_>) -> Table {
     desired(
         &config,
         &crate::reconcile::paths::Paths::default(),
-        &crate::state::PathSlots::new(),
+        &crate::reconcile::state::PathSlots::new(),
         &Decisions::new(),
         Routes::default(),
     )
@@ -509,7 +509,7 @@ async fn a_release_removes_everything_except_foreign_services() {
 #[tokio::test]
 async fn a_failed_start_leaves_the_rules_of_the_last_daemon() {
     let machine = Machine::new();
-    let rules = crate::nat::fake::Fake::default();
+    let rules = kernel::nat::fake::Fake::default();
     let left = vec![InstalledRule { tag: "vip web 00000000".into(), text: "snat ip to 192.0.2.9".into() }];
     rules.kernel().rules.clone_from(&left);
     machine.kernel.world().missing_schedulers.insert("rr".into());

@@ -14,9 +14,9 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::config::{Name, Vip, VipProgram};
-use crate::events::{Events, Kind};
-use crate::overview::SHOW_LOG;
+use crate::status::build::SHOW_LOG;
 use crate::status::{Health, Problem};
+use crate::support::events::{Events, Kind};
 
 pub(super) struct VipPrograms {
     vips: BTreeMap<Name, VipState>,

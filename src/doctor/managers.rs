@@ -8,10 +8,10 @@ use std::process::{Command, Stdio};
 
 use nix::net::if_::if_nametoindex;
 
-use super::Code;
 use crate::config::text::shell_word;
-use crate::events::{Event, Subkind};
+use crate::status::findings::Code;
 use crate::status::{Finding, Status};
+use crate::support::events::{Event, Subkind};
 
 type Test = fn(&Status, &[Event]) -> Vec<Finding>;
 

@@ -7,10 +7,11 @@ use failover::packet::PacketError;
 use healthcheck::NAT_SOURCES;
 use ipvs::{Endpoint, Forward};
 
-use super::{Code, Examination, edit};
+use super::Examination;
 use crate::config::text::shell_word;
 use crate::config::{Interface, VirtualService};
 use crate::kernel::{ADVERTISED_INTERFACE, connections, error_text, mac_text, who_has};
+use crate::status::findings::{Code, edit};
 use crate::status::{Diagnosis, Finding};
 
 impl Examination {

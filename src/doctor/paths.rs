@@ -10,13 +10,14 @@ use healthcheck::{Monitor, Via};
 use ipvs::{Encapsulation, Forward, GreChecksum, GueChecksum, Protocol, ServiceId};
 use tokio::task::JoinSet;
 
-use super::host::rp_filter;
-use super::{Code, Examination, edit, file};
+use super::Examination;
 use crate::config::text::shell_word;
 use crate::config::{Interface, Realserver, VirtualService};
-use crate::health::{Key, monitors};
 use crate::kernel::host::next_hop;
+use crate::realservers::health::{Key, monitors};
 use crate::reconcile::paths::Why;
+use crate::status::findings::host::rp_filter;
+use crate::status::findings::{Code, edit, file};
 use crate::status::{Diagnosis, Finding, RealserverState};
 use probe::{Probe, Shared, Verdict};
 

@@ -1,49 +1,17 @@
-//! The other nodes of the cluster.
+//! Compares the files of the other nodes, and probes the MTU of the heartbeat links.
 
 use tokio::task::JoinSet;
 
+use super::Examination;
 use super::mtu::BlackHole;
-use super::{Code, Examination, file};
 use crate::config::text::shell_word;
-use crate::status::cluster::{LinkState, Node};
-use crate::status::format::truncated;
-use crate::status::{Finding, Status};
+use crate::status::Finding;
+use crate::status::cluster::LinkState;
+use crate::status::findings::peers::{heard, ssh};
+use crate::status::findings::{Code, file};
 
-/// In seconds. A summary can wait for one before it is sent.
-const MAX_CLOCK_OFFSET: f64 = 5.0;
 /// The longest datagram of the cluster, with the headers of IPv6 and UDP.
 const LARGEST_HEARTBEAT: u32 = 1448;
-
-fn heard(status: &Status) -> impl Iterator<Item = &Node> {
-    let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
-    nodes.filter(|node| node.state.is_heard() && !node.links.is_empty())
-}
-
-/// The start of a command that runs on a node.
-fn ssh(node: &Node) -> String {
-    let link = node.links.iter().find(|link| link.state == LinkState::Up);
-    format!("ssh root@{}", link.map_or(&node.name, |link| &link.address))
-}
-
-pub(super) fn findings(status: &Status) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for node in heard(status) {
-        let object = format!("node {}", node.name);
-        if let Some(version) = node.version.as_ref().filter(|version| **version != status.version) {
-            let version =
-                if version.is_empty() { "an earlier release".to_owned() } else { truncated(version, 40) };
-            let what = format!("it runs {version}, and this director {}; finish the upgrade", status.version);
-            findings.push(Code::PeerVersion.finding(&object, what, format!("{} lvsd --version", ssh(node))));
-        }
-        if let Some(offset) = node.clock_offset_seconds.filter(|offset| offset.abs() > MAX_CLOCK_OFFSET) {
-            let side = if offset > 0.0 { "ahead of" } else { "behind" };
-            let what = format!("its clock is {:.0} s {side} this director's", offset.abs());
-            let command = format!("timedatectl set-ntp true && {} timedatectl set-ntp true", ssh(node));
-            findings.push(Code::PeerClock.finding(&object, what, command));
-        }
-    }
-    findings
-}
 
 impl Examination {
     pub(super) fn other_files(&self) -> impl Iterator<Item = Finding> {

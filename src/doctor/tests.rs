@@ -24,7 +24,7 @@ fn a_peer_with_another_version_or_clock_is_found() {
         let mut status = rich();
         let peer = &mut status.cluster.as_mut().unwrap().nodes[1];
         (peer.version, peer.clock_offset_seconds) = (version.map(Into::into), offset);
-        let found = findings(&Config::default(), &status, &Host::default());
+        let found = findings::findings(&Config::default(), &status, &Host::default());
         assert_eq!(found.iter().map(|finding| &finding.what).collect::<Vec<_>>(), expected);
     }
 }

@@ -10,17 +10,18 @@ use failover::packet::{PacketError, PacketSocket};
 use ipvs::{Connection, Op, ServiceId, Timeouts};
 
 use super::address::Addresses;
-use super::conflicts::ConflictDetector;
 use super::expiry::{self, Clients};
 use super::host::Host;
 use super::ipvs_changes::{ChangeDetector, Version};
 use super::local_routes::LocalRoutes;
+use super::neighbour::announcement_schedule;
+use super::neighbour::conflicts::ConflictDetector;
 use super::rtnetlink::{self, Notices, Route};
 use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
-use super::{Applied, Counters, Destinations, Failure, Kernel, KernelError, announcement_schedule};
+use super::{Applied, Counters, Destinations, Failure, Kernel, KernelError};
 use crate::config::Interface;
 
 /// The whole table is read from time to time even if no change was detected. This takes at most 1/200 of the time.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::Reconciler;
 use super::desired::Desired;
 use super::plan::{self, Plan};
-use crate::events::Cause;
+use super::state::State;
+use crate::kernel::nat::RuleSet;
 use crate::kernel::{Applied, Failure, KernelChange, KernelError, KernelState};
-use crate::nat::RuleSet;
-use crate::state::State;
+use crate::support::events::Cause;
 
 /// How long a start waits for the disk. Clients wait for the start.
 const START_TIMEOUT: Duration = Duration::from_secs(1);

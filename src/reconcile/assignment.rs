@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use ipvs::{Maglev, ServiceId, Table};
 
 use super::plan::Plan;
+use super::state::HashWeights;
 use crate::config::Name;
-use crate::state::HashWeights;
 
 impl Plan {
     /// A line for each service that assigns other realservers to clients, with the share of these clients.

@@ -1,7 +1,7 @@
 //! What this director needs to be a realserver by direct routing, too.
 //!
 //! It has the addresses of these VIPs on its loopback interface, also while it owns them. So a move changes nothing here, and the machine
-//! serves whatever happens to the daemon. The [filter](crate::kernel::lease_filter) and some [rules](crate::nat) lead forwarded packets
+//! serves whatever happens to the daemon. The [filter](crate::kernel::lease_filter) and some [rules](crate::kernel::nat) lead forwarded packets
 //! past IPVS, which would schedule them again.
 
 use std::collections::BTreeSet;

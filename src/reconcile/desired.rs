@@ -15,11 +15,11 @@ use sha2::{Digest, Sha256};
 
 use super::path_checks;
 use super::paths::Paths;
+use super::state::{HashWeights, PathSlots};
 use crate::config::{Config, Name, Realserver, VirtualService};
-use crate::health::Decisions;
 use crate::kernel::sysctl::{Sysctl, Value};
 use crate::kernel::{InterfaceAddress, Routes};
-use crate::state::{HashWeights, PathSlots};
+use crate::realservers::health::Decisions;
 
 /// In seconds. The copy of a connection expires earlier than the connection itself by at most this time.
 const SYNC_REFRESH_PERIOD: &str = "10";

@@ -11,10 +11,10 @@ use jiff::Timestamp;
 use super::Reconciler;
 use super::describe::{Difference, Object, differences};
 use super::plan::ends_drain;
+use super::state::{OwnedService, State};
 use crate::config::Interface;
-use crate::events::{Cause, Kind, MAX_EVENTS, Subkind};
 use crate::kernel::{Failure, KernelChange, KernelError, KernelState, is_path_check, mac_text};
-use crate::state::{OwnedService, State};
+use crate::support::events::{Cause, Kind, MAX_EVENTS, Subkind};
 
 /// How many realservers are named in one event.
 const MAX_NAMES: usize = 10;

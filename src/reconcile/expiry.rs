@@ -11,8 +11,8 @@ use ipvs::{Destination, Endpoint, Op, ServiceId, Weight};
 
 use super::desired::{Desired, Failed};
 use super::{RETRY, Reconciler};
-use crate::events::{Cause, Kind};
 use crate::kernel::{Destinations, KernelChange, KernelError, KernelState, is_path_check};
+use crate::support::events::{Cause, Kind};
 
 /// The time between two expiries, at least. The director waits during each.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -15,10 +15,10 @@ use ipvs::{
     Destination, Endpoint, Family, Forward, Protocol, Scheduler, Service, ServiceEntry, ServiceId, Table,
 };
 
+use super::state::{PathSlot, PathSlots};
 use crate::config::{Config, Interface, Realserver, VirtualService};
-use crate::health::{Key, PathMonitors, monitors};
 use crate::kernel::KernelState;
-use crate::state::{PathSlot, PathSlots};
+use crate::realservers::health::{Key, PathMonitors, monitors};
 
 /// IPVS keeps a connection for 15 minutes by default. Until then, it drops other packets from the same port.
 const QUARANTINE: Duration = Duration::from_secs(15 * 60);

@@ -12,8 +12,8 @@ use ipvs::{Endpoint, Forward};
 use super::combined::Combined;
 use super::path_checks::{self, Hops};
 use crate::config::{Config, Interface, Name, Realserver, VirtualService};
-use crate::health::monitors;
 use crate::kernel::Route;
+use crate::realservers::health::monitors;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Paths {

@@ -19,13 +19,13 @@ use ipvs::{
 
 use super::desired::{Desired, ServiceInfo, members};
 use super::paths::Paths;
+use super::state::{OwnedService, State};
 use super::{Observed, summary};
 use crate::config::{Config, Interface, Name, VirtualService};
+use crate::kernel::nat::RuleSet;
 use crate::kernel::{
     ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, Routes, is_path_check,
 };
-use crate::nat::RuleSet;
-use crate::state::{OwnedService, State};
 
 use lookup_table::LookupTables;
 

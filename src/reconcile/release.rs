@@ -6,9 +6,9 @@ use failover::BootTime;
 
 use super::desired::Desired;
 use super::{Reconciler, plan, summary};
-use crate::events::{Cause, Kind};
 use crate::kernel::KernelError;
-use crate::nat::RuleSet;
+use crate::kernel::nat::RuleSet;
+use crate::support::events::{Cause, Kind};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReleaseError {

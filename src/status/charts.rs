@@ -3,8 +3,8 @@
 //! The history records their values every 10 seconds. A new row needs its file, too: see `history/file.rs`.
 
 use super::Realserver;
-use super::format::{duration, rate};
 use super::summary::Traffic;
+use crate::support::format::{duration, rate};
 
 /// What a chart shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,19 +1,17 @@
 //! The reasons for the state of a service, a realserver, a VIP or a node, for `lvsd explain` and the pages of these objects.
 
-pub mod placement;
-
 use std::fmt;
 
 use jiff::Timestamp;
 use strum::{EnumString, IntoStaticStr, VariantArray};
 
 use super::cluster::{Cluster, Node};
-use super::format::{connection_count, duration, rate, short_age};
 use super::history::realserver_name;
 use super::summary::Traffic;
 use super::wording::Level;
 use super::{Problem, Realserver, RoutedVip, Service, Status, Vip};
 use crate::config::text::shell_word;
+use crate::support::format::{connection_count, duration, rate, short_age};
 
 /// How many names an error lists.
 const MAX_NAMES: usize = 20;

@@ -20,7 +20,7 @@ use strum::{IntoStaticStr, VariantArray};
 
 use super::Status;
 use super::charts::{Metric, REALSERVER, TRAFFIC, metrics};
-use crate::events::{Event, Kind};
+use crate::support::events::{Event, Kind};
 
 /// The time between two rows of the shortest range.
 pub const INTERVAL: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use strum::VariantArray;
 
 use super::cluster::{Cluster, Link, LinkState, Node, Sync};
 use super::{Health, Realserver, RealserverState, RouteState, RoutedVip, Service, Status, Vip};
-use crate::events::Kind;
+use crate::support::events::Kind;
 
 use Type::{Counter, Gauge, Histogram};
 

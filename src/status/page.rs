@@ -15,11 +15,11 @@ use strum::VariantArray;
 
 use super::explain::{Explanation, Object, ObjectKind};
 use super::filter::Filter;
-use super::format::{duration, instant, printable, rate, short_age, short_digest, truncated};
 use super::history::{History, Range, node_name, realserver_name};
 use super::wording::Level;
 use super::{Problem, Realserver, RealserverState, RoutedVip, Service, ServiceState, Status, Vip};
-use crate::events::Event;
+use crate::support::events::Event;
+use crate::support::format::{duration, instant, printable, rate, short_age, short_digest, truncated};
 
 use plot::Charts;
 use traffic::VipPath;

@@ -11,8 +11,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::{VecSkipError, serde_as};
 
-use super::format::truncated;
 use super::{Problem, RealserverState, Service, Status, Vip};
+use crate::support::format::truncated;
 
 const MAX_PROBLEMS: usize = 20;
 /// In characters.

@@ -5,10 +5,10 @@ use unicode_width::UnicodeWidthStr;
 
 use super::cluster::{Cluster, Node};
 use super::explain::{Explanation, Object};
-use super::format::{age, duration, instant, rate, short_digest, truncated};
 use super::wording::Level;
 use super::{Diagnosis, Finding, Problem, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
-use crate::events::Event;
+use crate::support::events::Event;
+use crate::support::format::{age, duration, instant, rate, short_digest, truncated};
 
 /// The number of events in an explanation.
 const MAX_EVENTS: usize = 20;

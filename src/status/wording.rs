@@ -6,8 +6,8 @@ use std::time::Duration;
 use strum::IntoStaticStr;
 
 use super::cluster::{Cluster, LeaseState, LinkState, Node, NodeState, SyncDirection};
-use super::format::{connections, span};
 use super::{Awaited, Health, Problem, Realserver, RealserverState, Service, ServiceState, Status, Vip};
+use crate::support::format::{connections, span};
 
 /// How much attention a state needs. Determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr)]

@@ -9,9 +9,9 @@ use lvsd::api::{Socket, StatusApi};
 use lvsd::cli::XML;
 use lvsd::config::Config;
 use lvsd::director::{Refusal, Request};
-use lvsd::events::Events;
-use lvsd::liveness::Liveness;
 use lvsd::status::{RouteState, RoutedVip, RoutedVipDirector, Status};
+use lvsd::support::events::Events;
+use lvsd::support::watchdog::Liveness;
 use tokio::sync::{mpsc, watch};
 
 /// Answers each request with its contents. The node `alone` has no cluster.
@@ -59,9 +59,9 @@ fn output(socket: &Path, arguments: &[&str]) -> (Option<i32>, String, String) {
 
 #[test]
 fn commands_reach_the_daemon() {
-    lvsd::log::start(false);
+    lvsd::support::log::start(false);
     // `LVSD_LOG` may be set.
-    lvsd::log::set_filter("info").expect("a filter");
+    lvsd::support::log::set_filter("info").expect("a filter");
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("socket");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

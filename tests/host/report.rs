@@ -12,9 +12,9 @@ use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
 use lvsd::cli::XML;
 use lvsd::config::Config;
-use lvsd::events::{Events, Kind};
-use lvsd::liveness::Liveness;
 use lvsd::status::Status;
+use lvsd::support::events::{Events, Kind};
+use lvsd::support::watchdog::Liveness;
 use tokio::sync::{mpsc, watch};
 
 /// All its secrets contain the word `secret`.

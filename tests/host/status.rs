@@ -11,8 +11,8 @@ use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
 use lvsd::cli::XML;
 use lvsd::config::Config;
-use lvsd::events::Events;
 use lvsd::status::{Health, Problem, Status};
+use lvsd::support::events::Events;
 use tokio::sync::{mpsc, watch};
 
 fn status(health: Health) -> Status {
@@ -44,7 +44,7 @@ fn with_daemon(snapshot: Status, test: impl FnOnce(&Path)) {
     let guard = runtime.enter();
     let (requests, _inbox) = mpsc::channel(1);
     let (_, status) = watch::channel(Arc::new(snapshot));
-    let view = StatusApi::new(status, Events::default(), lvsd::liveness::Liveness::default());
+    let view = StatusApi::new(status, Events::default(), lvsd::support::watchdog::Liveness::default());
     let socket = Socket::bind(&path).expect("the path is free");
     runtime.spawn(socket.serve(requests, view, XML, std::future::pending()));
     drop(guard);

@@ -13,11 +13,11 @@ use std::process::{self, Command};
 
 use lvsd::status::{Diagnosis, Finding};
 
-use crate::director::{Director, LVSD};
-use crate::network::Node;
-use crate::realserver::{Forward, Realserver};
-use crate::topology::{Topology, config, service};
-use crate::wait::until;
+use crate::harness::director::{Director, LVSD};
+use crate::harness::network::Node;
+use crate::harness::realserver::{Forward, Realserver};
+use crate::harness::topology::{Topology, config, service};
+use crate::harness::wait::until;
 
 /// The shell of root on a director. Its `ssh` enters the namespace of another node.
 struct Shell {

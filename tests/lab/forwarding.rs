@@ -1,11 +1,16 @@
 //! Forwarding methods that `schedulers` does not cover.
 
-use crate::{
-    nginx,
-    realserver::{Forward, Realserver},
-    schedulers::assert_cycle,
-    topology::{Topology, service},
-};
+pub(crate) mod fwmark;
+pub(crate) mod maglev;
+pub(crate) mod persistence;
+pub(crate) mod schedulers;
+pub(crate) mod snat;
+pub(crate) mod udp;
+
+use crate::harness::nginx;
+use crate::harness::realserver::{Forward, Realserver};
+use crate::harness::topology::{Topology, service};
+use schedulers::assert_cycle;
 
 const SERVER: &str = "192.168.71.205:80";
 const SERVER6: &str = "[fd00:71::205]:80";

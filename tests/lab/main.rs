@@ -4,56 +4,17 @@
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "all of it is tests, which may panic")]
 
-mod background;
-mod client;
-mod director;
-mod disk;
-mod guarantee;
-mod load;
-mod mail_server;
-mod network;
-mod nginx;
-mod realserver;
-mod responder;
-mod standalone_director;
-mod topology;
-mod wait;
+mod harness;
 
+mod alert;
+mod cli;
 mod cluster;
-mod daemon;
-mod dead_realservers;
-mod discovery;
+mod director;
 mod doctor;
-mod drain;
-mod drift;
 mod forwarding;
-mod fwmark;
-mod host;
-mod host_network;
-mod idle;
-mod ipvsadm;
-mod maglev;
-mod migration;
-mod monitors;
-mod no_ipvs;
-mod persistence;
-mod plan;
-mod realserver_setup;
-mod release;
-mod reload;
-mod restarts;
-mod routed;
-mod routed_vip;
-mod schedulers;
-mod self_test;
-mod snat;
-mod startup_errors;
-mod surroundings;
-mod sync;
-mod systemd;
-mod timeouts;
-mod udp;
-mod unprivileged;
+mod realservers;
+mod reconcile;
+mod status;
 
 use std::{env, sync::OnceLock};
 

@@ -8,7 +8,7 @@ use failover::{Connectivity, NodeId, NodeState};
 use super::{Clock, alert, sample, seconds};
 use crate::alert::{Alerts, DirectorState, Directors, Moment, Reach, ServiceSample};
 use crate::config::{Alert, Occasion};
-use crate::events::{Events, Kind};
+use crate::support::events::{Events, Kind};
 
 const ONLINE: NodeState = NodeState::Online;
 

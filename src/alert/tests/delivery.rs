@@ -13,16 +13,15 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::{Clock, ORIGIN, alert, config, observe, sample, seconds, with_alerts};
-use crate::alert::Alerts;
 use crate::alert::message::Message;
 use crate::alert::mon::{arguments, environment, input};
 use crate::alert::queue::{Delivery, Envelope, MAX_WAITING, Queue};
 use crate::alert::send::Sender;
-use crate::alert::webhook;
+use crate::alert::{Alerts, webhook};
+use crate::cluster::peers::Calls;
 use crate::compatibility::values;
 use crate::config::{Action, Alert, Config, Mail, Occasion, Program, Secret, WebhookFormat};
-use crate::events::{Events, Kind};
-use crate::sync::Calls;
+use crate::support::events::{Events, Kind};
 
 fn program(name: &str, arguments: &[&str]) -> Action {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/alert/tests/programs");

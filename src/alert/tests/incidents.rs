@@ -12,7 +12,7 @@ use crate::alert::queue::{Delivery, Queue};
 use crate::alert::webhook::body;
 use crate::alert::{Alerts, ServiceSample};
 use crate::config::{Alert, Occasion, WebhookFormat};
-use crate::events::{Kind, Subkind};
+use crate::support::events::{Kind, Subkind};
 
 fn alertmanager(keys: &str) -> Alert {
     config(&format!("[[alert]]\nwebhook = 'https://example.com/'\nformat = 'alertmanager'\n{keys}"))

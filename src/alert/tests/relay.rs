@@ -17,9 +17,9 @@ use crate::alert::callee;
 use crate::alert::configured::Configured;
 use crate::alert::message::{self, Message};
 use crate::alert::relay::{Refusal, Request};
+use crate::cluster::peers::{Call, Pseudonyms};
 use crate::config::{Action, Alert, Config, Occasion, Period, Program};
-use crate::events::{Events, Kind};
-use crate::sync::{Call, Pseudonyms};
+use crate::support::events::{Events, Kind};
 
 fn pseudonyms() -> Pseudonyms {
     let keys = KeyRing::parse("auth 1\n1 sha256 0123456789abcdef0123456789abcdef\n").unwrap();

@@ -12,7 +12,7 @@ use crate::alert::incident::{Incident, is_end};
 use crate::alert::message::{Message, Origin};
 use crate::alert::shared::is_common;
 use crate::config::{Occasion, WebhookFormat};
-use crate::status::format::{hex, truncated};
+use crate::support::format::{hex, truncated};
 
 /// With these limits, the escaped text stays below 16,383 characters for Mattermost, and a card below 28 kB for Teams.
 const MAX_LINES: usize = 12;

@@ -7,9 +7,9 @@ use healthcheck::Credentials;
 use rustls::RootCertStore;
 
 use super::*;
+use crate::api::tls::Certificate;
 use crate::api::{Access, serve_status};
 use crate::config::CertificateFiles;
-use crate::tls::Certificate;
 
 async fn start(access: Access) -> (SocketAddr, oneshot::Sender<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -9,12 +9,11 @@ use reqwest::StatusCode;
 
 use super::*;
 use crate::api::{Committed, Replaced, Reply};
-use crate::cib::sample::{TEXT, cluster_state};
-use crate::cluster::proposer;
-use crate::cluster::{Command, Names};
+use crate::cluster::cib::explanation::Explanation;
+use crate::cluster::cib::sample::{TEXT, cluster_state};
+use crate::cluster::{Command, Names, proposer};
 use crate::config::Config;
 use crate::director::{CibSession, Refusal};
-use crate::status::explain::placement::Explanation;
 
 /// Returns the cluster's answer to a proposal with this base version.
 type Cluster = fn(Version) -> Result<Version, ProposalError>;

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use crate::config::{Config, Source};
-use crate::discovery::{Error, Found, Lookup, list};
+use crate::realservers::discovery::{Error, Found, Lookup, list};
 
 /// A source that is wrong is an error. A source that is absent is a warning, since the director may have it.
 #[derive(Default)]

@@ -20,7 +20,7 @@ use nix::unistd::Uid;
 
 use crate::cli::{DEFAULT_CONFIG, load};
 use crate::config::{Config, Purpose};
-use crate::state::Store;
+use crate::reconcile::state::Store;
 use apply::Record;
 use machine::Machine;
 use permanent::Manager;

@@ -16,14 +16,13 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table, Wrap};
 
 use super::Answer;
-use crate::events::Event;
 use crate::status::explain::{Object, ObjectKind};
 use crate::status::filter::Filter;
-use crate::status::format::{age, instant, rate, short_age, truncated};
 use crate::status::history::realserver_name;
-use crate::status::text;
 use crate::status::wording::Level;
-use crate::status::{Problem, Status};
+use crate::status::{Problem, Status, text};
+use crate::support::events::Event;
+use crate::support::format::{age, instant, rate, short_age, truncated};
 
 /// From empty to full.
 const BARS: [char; 9] =

@@ -1,7 +1,7 @@
 use failover::{NodeState, RoutedVip};
 
 use super::*;
-use crate::cib::sample::{TEXT, cluster_state, id};
+use crate::cluster::cib::sample::{TEXT, cluster_state, id};
 use crate::status::sample::before;
 
 #[test]

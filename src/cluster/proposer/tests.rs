@@ -5,7 +5,7 @@ use failover::Term;
 use failover::core::View;
 
 use super::*;
-use crate::cib::sample::{TEXT, cluster_state};
+use crate::cluster::cib::sample::{TEXT, cluster_state};
 
 /// A proposer to a cluster in which `propose` decides about each document. The cluster runs as long as the returned
 /// sender exists.

@@ -7,8 +7,8 @@ use failover::NodeId;
 use failover::cib::Cib;
 
 use super::*;
-use crate::background::RETRY;
 use crate::compatibility::state_directories;
+use crate::support::background::RETRY;
 
 fn node(name: &str) -> Identity {
     Identity { cluster: "web".into(), node: name.into() }
@@ -106,7 +106,7 @@ fn the_votes_and_documents_of_all_releases_are_read() {
         // Each override of a realserver has one action.
         let actions =
             fs::read_to_string(directory.path().join(COMMITTED)).unwrap().matches("action = ").count();
-        let overrides = crate::overrides::document::read(stored.committed.unwrap().cib());
+        let overrides = crate::realservers::overrides::document::read(stored.committed.unwrap().cib());
         assert_eq!(overrides.iter().count(), actions);
     }
 }

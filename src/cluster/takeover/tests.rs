@@ -1,8 +1,8 @@
 use failover::arp::{Arp, Operation};
 
-use super::super::interfaces::fake::{Fake, lease};
+use super::interfaces::fake::{Fake, lease};
 use super::*;
-use crate::nat::{RulesThread, fake};
+use crate::kernel::nat::{RulesThread, fake};
 
 const WEB: VipId = VipId::from_bits(1);
 const MAIL: VipId = VipId::from_bits(2);

@@ -9,11 +9,11 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use failover::{VipFault, VipId};
 
-use super::super::addresses::Outcome;
 use super::super::os::{self, Timer, Waker, now};
 use super::super::plan::TakeoverConfig;
 use super::super::report::{Announced, ClusterEvent};
 use super::Takeover;
+use super::addresses::Outcome;
 use crate::kernel::error_text;
 use crate::kernel::lease_filter::Lease;
 
@@ -226,8 +226,8 @@ impl Worker {
 mod tests {
     use failover::BootTime;
 
-    use super::super::super::interfaces::fake::lease;
     use super::*;
+    use crate::cluster::takeover::interfaces::fake::lease;
 
     #[test]
     fn an_outcome_from_before_the_last_command_for_its_vip_is_skipped() {

@@ -8,11 +8,11 @@ use failover::core::ProposalError;
 use tokio::sync::watch;
 
 use super::{Cause, ClusterMember, Names};
-use crate::cib::diff::diff;
-use crate::cib::{ClusterState, ReadError, ReplaceError, Replacement};
+use crate::cluster::cib::diff::diff;
+use crate::cluster::cib::{ClusterState, ReadError, ReplaceError, Replacement};
 use crate::cluster::{Proposer, Report, now};
 use crate::config::{Cluster, Config, TimingWarning};
-use crate::events::{Events, Kind};
+use crate::support::events::{Events, Kind};
 
 /// How long [`CibSession::replace`] waits for a conflicting document, to show what it changed.
 const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(1);

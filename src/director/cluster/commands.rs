@@ -14,9 +14,8 @@ use tokio::time::{Instant, timeout};
 
 use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, Refusal};
-use crate::cib::ClusterState;
-use crate::cluster::{Proposer, Report};
-use crate::sync;
+use crate::cluster::cib::ClusterState;
+use crate::cluster::{Proposer, Report, sync};
 
 /// How long a command waits for its effect.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,7 +16,7 @@ use super::ClusterMember;
 use crate::cluster::{EditError, Proposer, Report};
 use crate::config::Config;
 use crate::director::overrides::Accepted;
-use crate::overrides::{Action, Override, Overrides, document};
+use crate::realservers::overrides::{Action, Override, Overrides, document};
 
 /// The [format level](failover::wire) of nodes that apply overrides.
 const FORMAT_LEVEL: u8 = 2;

@@ -7,9 +7,8 @@ use failover::{BootTime, NodeId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::checks::Checks;
-use crate::cluster::{Handle, Report, now};
-use crate::sync;
+use crate::cluster::{Handle, Report, now, sync};
+use crate::realservers::checks::Checks;
 
 type Synced = Option<BTreeMap<NodeId, BootTime>>;
 

@@ -8,15 +8,15 @@ use healthcheck::{Code, Death, LastCheck, Outcome, Streak};
 use ipvs::{Endpoint, ServiceId, Table, Weight};
 
 use super::*;
-use crate::checks::Checks;
 use crate::config::Config;
 use crate::director::DirectorParts;
-use crate::events::Events;
 use crate::kernel;
 use crate::kernel::fake::Fake;
-use crate::liveness::Liveness;
-use crate::overrides::Action;
-use crate::state::Store;
+use crate::realservers::checks::Checks;
+use crate::realservers::overrides::Action;
+use crate::reconcile::state::Store;
+use crate::support::events::Events;
+use crate::support::watchdog::Liveness;
 
 /// A service with three monitored realservers and additional keys.
 struct Machine {
@@ -55,7 +55,7 @@ impl Machine {
             node: "lb1".to_owned(),
             adopt: false,
             cluster: None,
-            nat: crate::nat::RulesThread::start(crate::nat::fake::Fake::default()).unwrap(),
+            nat: kernel::nat::RulesThread::start(kernel::nat::fake::Fake::default()).unwrap(),
             liveness: Liveness::default(),
         };
         Director::start(Config::load(&path).unwrap(), parts).await.unwrap()

@@ -9,12 +9,12 @@ use regex::Regex;
 
 use super::*;
 use crate::cluster::Announced;
-use crate::health::Key;
+use crate::realservers::health::Key;
 use crate::status::explain::Object;
 use crate::status::history::History;
 use crate::status::sample::{before, now};
-use crate::status::text::Style;
-use crate::status::{metrics, page, text};
+use crate::status::text::{self, Style};
+use crate::status::{metrics, page};
 
 /// The status without what differs between runs and versions.
 async fn fixed_status(machine: &Machine, director: &mut Director) -> Status {

@@ -1,7 +1,7 @@
 //! What the director reports when a source or the checks through VIPs reach a limit.
 
 use super::*;
-use crate::discovery::{Error, Found};
+use crate::realservers::discovery::{Error, Found};
 use crate::status::Health;
 
 fn addresses(count: u16) -> Vec<String> {

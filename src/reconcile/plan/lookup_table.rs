@@ -12,7 +12,7 @@ use ipvs::{Destination, Endpoint, Op, ServiceId, Table, Weight};
 
 use crate::kernel::KernelState;
 use crate::reconcile::desired::Desired;
-use crate::state::{HashWeights, State};
+use crate::reconcile::state::{HashWeights, State};
 
 #[derive(Clone, Copy)]
 pub(super) struct LookupTables<'a> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::kernel::sysctl::{Sysctl, Value};
 use crate::kernel::{KernelChange, KernelState};
 use crate::reconcile::desired::Desired;
-use crate::state::State;
+use crate::reconcile::state::State;
 
 type Values = BTreeMap<Sysctl, Value>;
 

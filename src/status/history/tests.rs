@@ -4,9 +4,9 @@ use jiff::SignedDuration;
 use sha2::{Digest as _, Sha256};
 
 use super::*;
-use crate::events::Events;
 use crate::status::RealserverState;
 use crate::status::sample::{many, now, rich};
+use crate::support::events::Events;
 
 /// Records a status with this number of connections per second for each number of seconds after [`now`].
 fn record(history: &mut History, samples: impl IntoIterator<Item = (i64, f64)>) -> Timestamp {

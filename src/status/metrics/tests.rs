@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::events::Events;
 use crate::status::sample::{hostile, rich};
+use crate::support::events::Events;
 
 /// Returns the type of each family and the value of each series. Panics if a scraper would refuse the text.
 fn scrape(text: &str) -> (BTreeMap<String, String>, BTreeMap<String, f64>) {

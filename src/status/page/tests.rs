@@ -1,7 +1,7 @@
 use super::*;
-use crate::events::{Events, Kind};
 use crate::status::explain::ObjectKind;
 use crate::status::sample::{HOSTILE, hostile, many, now, rich};
+use crate::support::events::{Events, Kind};
 
 /// The page of a service, or the overview.
 fn page_of(status: &Status, events: &Events, service: Option<&str>) -> String {

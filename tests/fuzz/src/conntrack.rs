@@ -1,6 +1,6 @@
 //! Entries of the kernel's conntrack table.
 
-use lvsd::nat::conntrack::{flow_identifier, parse_flow};
+use lvsd::kernel::nat::conntrack::{flow_identifier, parse_flow};
 
 /// Reads `entry` as a flow, and as the key that identifies a flow. The key of a key is the key itself, and a key is not
 /// a complete flow. Returns whether `entry` is a flow.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use jiff::civil::DateTime;
 
-use super::three_directors::{self, CLUSTER, ThreeDirectors, VIP, config};
-use crate::network::{Node, Process};
-use crate::wait::until;
+use crate::harness::network::{Node, Process};
+use crate::harness::three_directors::{self, CLUSTER, ThreeDirectors, VIP, config};
+use crate::harness::wait::until;
 
 /// A removed address is restored within this time.
 const RESTORED_WITHIN: Duration = Duration::from_millis(100);

@@ -5,10 +5,10 @@ use nix::sys::signal::Signal;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 
-use super::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
-use crate::guarantee::guarantee;
+use crate::harness::guarantee::guarantee;
+use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
+use crate::harness::wait::until;
 use crate::runtime;
-use crate::wait::until;
 
 const WITH_AGENT: &str = "{ address = '192.168.71.220', weight = 10, monitor = ['tcp', { type = 'agent', port = 9999, interval = '1s' }] }";
 

@@ -9,11 +9,11 @@ use failover::ClusterId;
 use failover::packet::PacketSocket;
 use nix::sys::socket::{AddressFamily, LinkAddr, SockFlag, SockProtocol, SockType, recvfrom, socket};
 
-use super::flood::{Flood, Path};
-use super::three_directors::{BOTH_WAYS, ThreeDirectors, VIP};
-use crate::guarantee::guarantee;
+use crate::harness::flood::{Flood, Path};
+use crate::harness::guarantee::guarantee;
+use crate::harness::three_directors::{BOTH_WAYS, ThreeDirectors, VIP};
+use crate::harness::wait::until;
 use crate::is_long_run;
-use crate::wait::until;
 
 /// The least datagrams per second of a flood. On a single processor, fewer are sent if the director reads them without pauses, since the
 /// sender has a lower priority.

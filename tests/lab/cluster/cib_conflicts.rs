@@ -7,8 +7,8 @@ use std::time::Duration;
 use lvsd::api::{Committed, Replaced};
 use nix::sys::signal::Signal;
 
-use super::three_directors::{NAMES, ThreeDirectors};
-use crate::wait::until;
+use crate::harness::three_directors::{NAMES, ThreeDirectors};
+use crate::harness::wait::until;
 
 /// The delay of each link. It makes a change slow enough to interrupt it.
 const LINK_DELAY: Duration = Duration::from_millis(20);

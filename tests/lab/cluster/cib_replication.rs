@@ -6,8 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 use lvsd::status::cluster::Cib;
 use nix::sys::signal::Signal;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::wait::until;
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use crate::harness::wait::until;
 
 const TWO_KEEPALIVES: SignedDuration = SignedDuration::from_secs(1);
 

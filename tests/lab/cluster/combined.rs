@@ -11,17 +11,17 @@ use std::time::Duration;
 use lvsd::status::Health;
 use nix::sys::signal::Signal;
 
-use super::three_directors::{
+use crate::harness::background::BackgroundThread;
+use crate::harness::client::Connection;
+use crate::harness::guarantee::{guarantee, guarantee_one_owner};
+use crate::harness::load::Load;
+use crate::harness::network::Node;
+use crate::harness::responder::Responder;
+use crate::harness::three_directors::{
     BOTH_WAYS, CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, with_witness, without_third,
 };
-use crate::background::BackgroundThread;
-use crate::client::Connection;
-use crate::guarantee::{guarantee, guarantee_one_owner};
-use crate::load::Load;
-use crate::network::Node;
+use crate::harness::wait::{throughout, until};
 use crate::repetitions;
-use crate::responder::Responder;
-use crate::wait::{throughout, until};
 
 const VIP6: &str = "fd00:71::205";
 /// With `rr` and `wlc`, for each family.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use lvsd::status::cluster::{Cluster, Connectivity};
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, accept_all, config, drop_packets};
-use crate::guarantee::guarantee_one_owner;
-use crate::monitors::programs::Programs;
-use crate::wait::{throughout, until};
+use crate::harness::guarantee::guarantee_one_owner;
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, accept_all, config, drop_packets};
+use crate::harness::wait::{throughout, until};
+use crate::realservers::monitors::programs::Programs;
 
 /// A VIP without a preferred director.
 const VIPS: &str = r#"

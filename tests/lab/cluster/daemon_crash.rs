@@ -4,10 +4,10 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::guarantee::guarantee;
-use crate::topology::service;
-use crate::wait::until;
+use crate::harness::guarantee::guarantee;
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use crate::harness::topology::service;
+use crate::harness::wait::until;
 
 #[test]
 fn the_daemon_exits_when_its_cluster_thread_fails() {

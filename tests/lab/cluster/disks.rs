@@ -5,10 +5,10 @@ use std::time::Duration;
 use lvsd::status::cluster::Cib;
 use nix::sys::signal::Signal;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets};
-use crate::director::error_message;
-use crate::disk::Disk;
-use crate::wait::{throughout, until};
+use crate::harness::director::error_message;
+use crate::harness::disk::Disk;
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets};
+use crate::harness::wait::{throughout, until};
 
 fn cib(cluster: &ThreeDirectors, index: usize) -> Cib {
     cluster.status(index).cluster.expect("a cluster").cib

@@ -5,12 +5,12 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::combined::Combined;
-use super::three_directors::{
+use crate::harness::guarantee::guarantee;
+use crate::harness::network::Node;
+use crate::harness::three_directors::{
     CLUSTER, NAMES, ThreeDirectors, VIPS, accept_all, config, drop_packets, without_third,
 };
-use crate::guarantee::guarantee;
-use crate::network::Node;
-use crate::wait::until;
+use crate::harness::wait::until;
 
 /// Runs a drill on a director. Returns the exit status and the two moves.
 #[track_caller]

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{BOTH_WAYS, ThreeDirectors, drop_packets};
-use crate::guarantee::guarantee;
-use crate::network::Node;
-use crate::wait::{throughout, until};
+use crate::harness::guarantee::guarantee;
+use crate::harness::network::Node;
+use crate::harness::three_directors::{BOTH_WAYS, ThreeDirectors, drop_packets};
+use crate::harness::wait::{throughout, until};
 
 struct Case {
     name: &'static str,

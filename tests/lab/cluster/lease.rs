@@ -12,13 +12,13 @@ use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 
-use super::arp_watcher::{ArpWatcher, INTERVAL};
-use super::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
-use crate::director::Director;
-use crate::guarantee::{guarantee, guarantee_one_owner};
-use crate::load::{Load, Outcome};
+use crate::harness::arp_watcher::{ArpWatcher, INTERVAL};
+use crate::harness::director::Director;
+use crate::harness::guarantee::{guarantee, guarantee_one_owner};
+use crate::harness::load::{Load, Outcome};
+use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
+use crate::harness::wait::{throughout, until};
 use crate::repetitions;
-use crate::wait::{throughout, until};
 
 const VIP6: &str = r#"
 [[vip]]

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{ThreeDirectors, VIP, VIPS, config, without_third};
-use crate::guarantee::guarantee_one_owner;
-use crate::load::Load;
-use crate::wait::{throughout, until};
+use crate::harness::guarantee::guarantee_one_owner;
+use crate::harness::load::Load;
+use crate::harness::three_directors::{ThreeDirectors, VIP, VIPS, config, without_third};
+use crate::harness::wait::{throughout, until};
 
 #[test]
 fn an_unmanaged_vip_stays_while_its_daemon_is_stopped() {

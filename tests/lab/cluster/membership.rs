@@ -4,9 +4,9 @@ use std::{fs, process::Output};
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{NAMES, ThreeDirectors, VIPS, config, with_witness};
-use crate::guarantee::guarantee_one_owner;
-use crate::wait::until;
+use crate::harness::guarantee::guarantee_one_owner;
+use crate::harness::three_directors::{NAMES, ThreeDirectors, VIPS, config, with_witness};
+use crate::harness::wait::until;
 
 #[test]
 fn a_witness_votes_but_never_owns_a_vip() {

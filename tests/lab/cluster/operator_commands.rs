@@ -2,8 +2,8 @@
 
 use lvsd::status::Status;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::wait::until;
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use crate::harness::wait::until;
 
 /// Runs a command and returns whether it succeeded and its output.
 fn lvsd<const N: usize>(cluster: &ThreeDirectors, index: usize, words: [&str; N]) -> (bool, String) {

@@ -2,8 +2,8 @@
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{NAMES, ThreeDirectors, VIP};
-use crate::wait::until;
+use crate::harness::three_directors::{NAMES, ThreeDirectors, VIP};
+use crate::harness::wait::until;
 
 /// `rs1`.
 const REALSERVER: &str = "192.168.71.220";

@@ -4,11 +4,11 @@ use std::fs;
 
 use lvsd::status::{Health, RealserverState};
 
-use super::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS};
-use crate::director::LVSD;
-use crate::realserver::{Forward, endpoint};
-use crate::responder::Responder;
-use crate::wait::until;
+use crate::harness::director::LVSD;
+use crate::harness::realserver::{Forward, endpoint};
+use crate::harness::responder::Responder;
+use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS};
+use crate::harness::wait::until;
 
 const VIP6: &str = "fd00:71::205";
 const METHODS: [Forward; 6] =

@@ -2,10 +2,10 @@
 
 use nix::sys::signal::Signal;
 
-use super::probe_client::ProbeClient;
-use super::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
-use crate::guarantee::guarantee;
-use crate::responder::Responder;
+use crate::harness::guarantee::guarantee;
+use crate::harness::probe_client::ProbeClient;
+use crate::harness::responder::Responder;
+use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, VIPS, config};
 
 /// Direct routing, and a scheduler with which all directors choose the same realserver for a client.
 fn direct_routing() -> String {
@@ -21,7 +21,7 @@ fn no_request_fails_during_a_stop_or_standby_of_a_director() {
         director.set_sysctl("ipv4/vs/sloppy_tcp", "1");
     }
     let take = |realserver| {
-        let realserver: &crate::network::Node = realserver;
+        let realserver: &crate::harness::network::Node = realserver;
         realserver.set_sysctl("ipv4/conf/all/arp_ignore", "1");
         realserver.set_sysctl("ipv4/conf/all/arp_announce", "2");
         realserver.add_address("lo", &format!("{VIP}/32"));

@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, with_witness};
-use crate::wait::until;
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, with_witness};
+use crate::harness::wait::until;
 
 #[test]
 fn a_director_with_a_different_file_is_the_last_choice() {

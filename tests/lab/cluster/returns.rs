@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{CLUSTER, ThreeDirectors, VIP, accept_all, config, drop_packets};
-use crate::director::Director;
-use crate::sync::constant_rate::ConstantRateClient;
-use crate::sync::held::{Connections, Server};
-use crate::sync::raise_file_limit;
-use crate::wait::{throughout, until};
+use super::sync::raise_file_limit;
+use crate::harness::constant_rate::ConstantRateClient;
+use crate::harness::director::Director;
+use crate::harness::held::{Connections, Server};
+use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIP, accept_all, config, drop_packets};
+use crate::harness::wait::{throughout, until};
 
 const MAIL: &str = "192.168.71.206";
 

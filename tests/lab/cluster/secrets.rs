@@ -12,13 +12,13 @@ use std::{fs, thread};
 use flate2::read::GzDecoder;
 use regex::Regex;
 
-use super::notifications::STATION;
-use super::three_directors::{ThreeDirectors, with_witness};
-use crate::director::{Director, error_message};
-use crate::mail_server::MailServer;
-use crate::monitors::webhooks::Webhook;
-use crate::network::Node;
-use crate::wait::until;
+use crate::alert::notifications::STATION;
+use crate::alert::webhooks::Webhook;
+use crate::harness::director::{Director, error_message};
+use crate::harness::mail_server::MailServer;
+use crate::harness::network::Node;
+use crate::harness::three_directors::{ThreeDirectors, with_witness};
+use crate::harness::wait::until;
 use sample::{FILES, TABLES, assert_no_marker, write_private};
 
 /// Answers each request with its own text: a webhook gets it as the reason of a refusal.

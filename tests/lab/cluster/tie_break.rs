@@ -1,8 +1,8 @@
 //! Two directors: the one that reaches the ping host has quorum.
 
-use super::three_directors::{BOTH_WAYS, ThreeDirectors, VIPS, config, without_third};
-use crate::guarantee::guarantee_one_owner;
-use crate::wait::until;
+use crate::harness::guarantee::guarantee_one_owner;
+use crate::harness::three_directors::{BOTH_WAYS, ThreeDirectors, VIPS, config, without_third};
+use crate::harness::wait::until;
 
 /// The first two directors, with the router as their ping host.
 fn two() -> String {

@@ -7,16 +7,18 @@ use nix::sys::signal::Signal;
 use regex::Regex;
 use serde_json::Value;
 
-use super::notifications::STATION;
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets};
-use crate::director::LVSD;
-use crate::guarantee::guarantee;
-use crate::monitors::webhooks::Webhook;
+use super::sync::raise_file_limit;
+use crate::alert::notifications::STATION;
+use crate::alert::webhooks::Webhook;
+use crate::harness::constant_rate::ConstantRateClient;
+use crate::harness::director::LVSD;
+use crate::harness::guarantee::guarantee;
+use crate::harness::held::{Connections, Server};
+use crate::harness::three_directors::{
+    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets,
+};
+use crate::harness::wait::until;
 use crate::repetitions;
-use crate::sync::constant_rate::ConstantRateClient;
-use crate::sync::held::{Connections, Server};
-use crate::sync::raise_file_limit;
-use crate::wait::until;
 
 /// The latest release and, for `scripts/test --long`, an earlier one. `RELEASES` in scripts/build.sh has the same commits.
 const RELEASES: [Release; 2] = [

@@ -4,9 +4,9 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use super::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
-use crate::monitors::programs::Programs;
-use crate::wait::until;
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIPS, config};
+use crate::harness::wait::until;
+use crate::realservers::monitors::programs::Programs;
 
 /// Writes a line with the address of the director, what has happened, and how often the address of the VIP is there.
 const PROGRAM: &str = r#"#!/bin/sh

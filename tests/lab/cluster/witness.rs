@@ -6,9 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use lvsd::status::Health;
 use nix::sys::signal::Signal;
 
-use super::three_directors::{ThreeDirectors, VIPS, config, with_witness};
-use crate::unprivileged::{UNPRIVILEGED, give_to_nobody};
-use crate::wait::until;
+use crate::harness::three_directors::{ThreeDirectors, VIPS, config, with_witness};
+use crate::harness::unprivileged::{UNPRIVILEGED, give_to_nobody};
+use crate::harness::wait::until;
 
 #[test]
 fn a_witness_without_privileges_votes_and_accepts_commands() {

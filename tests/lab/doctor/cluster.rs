@@ -3,8 +3,8 @@
 use nix::sys::signal::Signal;
 
 use super::Shell;
-use crate::cluster::three_directors::{CLUSTER, ThreeDirectors, VIPS, config};
-use crate::wait::until;
+use crate::harness::three_directors::{CLUSTER, ThreeDirectors, VIPS, config};
+use crate::harness::wait::until;
 
 #[test]
 fn a_healthy_cluster_has_no_findings_until_a_peer_differs() {

@@ -5,8 +5,8 @@ use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
 use super::Healthy;
-use crate::cluster::three_directors::drop_packets;
-use crate::realserver::Forward;
+use crate::harness::realserver::Forward;
+use crate::harness::three_directors::drop_packets;
 
 #[test]
 fn settings_of_the_file() {

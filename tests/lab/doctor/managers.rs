@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use super::{Healthy, Shell};
-use crate::network::Process;
-use crate::realserver::Forward;
-use crate::wait::until;
+use crate::harness::network::Process;
+use crate::harness::realserver::Forward;
+use crate::harness::wait::until;
 
 impl Shell {
     /// Starts a process with this name.

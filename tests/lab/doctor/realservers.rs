@@ -7,12 +7,12 @@ use ipvs::Family;
 use lvsd::status::{Health, Status};
 
 use super::{Healthy, Shell};
-use crate::cluster::three_directors::drop_packets;
-use crate::realserver::{Forward, endpoint};
-use crate::realserver_setup::BareRealserver;
-use crate::responder::Responder;
-use crate::topology::{Topology, VIP, VIP6, config, service};
-use crate::wait::until;
+use crate::cli::realserver_setup::BareRealserver;
+use crate::harness::realserver::{Forward, endpoint};
+use crate::harness::responder::Responder;
+use crate::harness::three_directors::drop_packets;
+use crate::harness::topology::{Topology, VIP, VIP6, config, service};
+use crate::harness::wait::until;
 
 #[test]
 fn unprepared_realservers_of_each_method_and_family() {

@@ -61,7 +61,7 @@ async fn pages_are_accessible_on_all_screens() {
     for (name, status) in [("rich", rich()), ("many", many(1_000, 100, RealserverState::Up))] {
         let (_director, status) = watch::channel(Arc::new(status));
         let events = Events::default();
-        events.record(crate::events::Kind::RealserverDown, "http/litstat2", "L4TOUT", "http");
+        events.record(crate::support::events::Kind::RealserverDown, "http/litstat2", "L4TOUT", "http");
         let (address, _end) = listen_to(status, &events).await;
         for path in
             ["", "service/http", "realserver/http/litstat2", "vip/web", "node/litsha22", "service/unknown"]

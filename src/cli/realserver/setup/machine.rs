@@ -9,7 +9,7 @@ use nix::net::if_::InterfaceFlags;
 
 use super::needs::{Need, Needs};
 use crate::config::{Config, Role};
-use crate::state::{self, Found};
+use crate::reconcile::state::{self, Found};
 
 pub(super) struct Machine {
     pub(super) addresses: Vec<Address>,

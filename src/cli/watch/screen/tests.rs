@@ -3,9 +3,9 @@ use ratatui::backend::TestBackend;
 use ratatui::buffer::Cell;
 
 use super::*;
-use crate::events::{Events, Kind};
 use crate::status::RealserverState;
 use crate::status::sample::{before, hostile, many, now, rich};
+use crate::support::events::{Events, Kind};
 
 fn screen(status: Status) -> Screen {
     let events = Events::default();

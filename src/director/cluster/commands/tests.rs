@@ -7,9 +7,8 @@ use failover::message::NodeStatus;
 use failover::{BootTime, NotReady, PlacementReason, Role, RoutedVip, Term};
 
 use super::*;
-use crate::cib::sample::TEXT;
-use crate::cluster::Command;
-use crate::cluster::proposer;
+use crate::cluster::cib::sample::TEXT;
+use crate::cluster::{Command, proposer};
 use crate::config::Config;
 
 const FILE: &str = r#"

@@ -4,7 +4,7 @@ use failover::BootTime;
 use failover::cib::Document;
 
 use super::*;
-use crate::cib::sample::{TEXT, cluster_state};
+use crate::cluster::cib::sample::{TEXT, cluster_state};
 use crate::cluster::proposer;
 
 #[tokio::test]

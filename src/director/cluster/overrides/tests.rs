@@ -1,7 +1,7 @@
 use tokio::sync::watch;
 
 use super::*;
-use crate::cib::sample::{TEXT, cluster_state};
+use crate::cluster::cib::sample::{TEXT, cluster_state};
 use crate::cluster::proposer;
 
 fn command(number: u32, action: Action) -> Override {

@@ -4,7 +4,7 @@ use proptest::collection::btree_map;
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::HashWeights;
+use crate::reconcile::state::HashWeights;
 
 /// A kernel with one service. It remembers the age of its destinations and their last weights above 0.
 #[derive(Default)]

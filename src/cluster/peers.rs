@@ -1,0 +1,75 @@
+//! Signed TCP streams between the directors of a cluster.
+
+pub(super) mod calls;
+pub(super) mod listener;
+pub(super) mod message;
+pub(super) mod stream;
+pub(super) mod summaries;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use failover::keys::KeyRing;
+use failover::{NodeId, VipId};
+
+use crate::kernel::error_text;
+
+pub use calls::{Call, Calls, Pseudonyms};
+pub use summaries::Summaries;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    pub cluster: String,
+    pub me: NodeId,
+    pub keys: KeyRing,
+    /// The TCP port.
+    pub port: u16,
+    /// The address of this director on each link.
+    pub own: Vec<IpAddr>,
+    /// The other directors.
+    pub peers: Vec<Peer>,
+    pub vips: Vec<Vip>,
+    /// Whether connections are synchronised. Otherwise the directors exchange only summaries of their status.
+    pub connections: bool,
+    /// Whether a service has `source_nat`. Its connections need their conntrack entries.
+    pub has_source_nat: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer {
+    pub id: NodeId,
+    pub name: String,
+    /// Its address on each link.
+    pub links: Vec<IpAddr>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Vip {
+    pub id: VipId,
+    pub name: String,
+    pub addresses: Vec<IpAddr>,
+}
+
+impl Settings {
+    pub(super) fn addresses(&self, vips: &BTreeSet<VipId>) -> BTreeSet<IpAddr> {
+        let vips = self.vips.iter().filter(|vip| vips.contains(&vip.id));
+        vips.flat_map(|vip| vip.addresses.iter().copied()).collect()
+    }
+}
+
+/// Why the stream to another director ended.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PeerError {
+    #[error("{}", error_text(.0))]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Stream(#[from] failover::stream::StreamError),
+    #[error("it sent a malformed message")]
+    Malformed,
+    #[error("the kernel's daemon cannot receive connections: {0}")]
+    Backup(io::Error),
+    #[error("it was silent for {} s", .0.as_secs())]
+    Silent(Duration),
+}

@@ -1,0 +1,126 @@
+//! Lets a director ask another one to do something, and wait for the result. Each call has a stream of its own, on a link that works at
+//! this moment.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use failover::keys::{KeyRing, Mac};
+use failover::{ClusterId, NodeId};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::message::Message;
+use super::stream::{self, Reader, Writer};
+use super::{Peer, PeerError, Settings};
+
+/// How long a caller may pause while it sends its request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many calls of other directors may be read or wait. Further ones fail.
+const MAX_WAITING: usize = 64;
+
+/// A request of another director, and the way for the answer.
+pub struct Call {
+    /// The name of the director that has authenticated itself.
+    pub caller: String,
+    pub pseudonyms: Pseudonyms,
+    pub request: Vec<u8>,
+    pub reply: oneshot::Sender<Vec<u8>>,
+}
+
+/// Lets a caller name a secret that both directors have. With a plain hash, whoever reads the stream could test guessed passwords.
+pub struct Pseudonyms {
+    signer: Mac,
+    accepted: Vec<Mac>,
+}
+
+impl Pseudonyms {
+    #[must_use]
+    pub fn new(keys: &KeyRing, cluster: &str, caller: NodeId) -> Self {
+        // No node sends to itself, so these keys sign nothing else.
+        let cluster = ClusterId::of(cluster);
+        let accepted = keys.keys().iter().map(|key| key.derive(cluster, caller, caller)).collect();
+        Self { signer: keys.signer().derive(cluster, caller, caller), accepted }
+    }
+
+    #[must_use]
+    pub fn of(&self, secret: &[u8]) -> Vec<u8> {
+        self.signer.sign(secret)
+    }
+
+    #[must_use]
+    pub fn matches(&self, secret: &[u8], pseudonym: &[u8]) -> bool {
+        self.accepted.iter().any(|key| key.verify(secret, pseudonym))
+    }
+}
+
+/// Clones are the same. The default has no other directors.
+#[derive(Clone, Debug, Default)]
+pub struct Calls {
+    settings: watch::Sender<Option<Arc<Settings>>>,
+    callee: watch::Sender<Option<mpsc::Sender<Call>>>,
+}
+
+impl Calls {
+    pub(in crate::cluster) fn configure(&self, settings: Option<Arc<Settings>>) {
+        self.settings.send_replace(settings);
+    }
+
+    /// The other directors, beginning with the one after this one in the file.
+    #[must_use]
+    pub fn peers(&self) -> Vec<Peer> {
+        let Some(settings) = self.settings.borrow().clone() else { return Vec::new() };
+        let mut peers = settings.peers.clone();
+        peers.sort_by_key(|peer| (peer.id < settings.me, peer.id));
+        peers
+    }
+
+    /// For the calls of this director; `None` without a cluster.
+    #[must_use]
+    pub fn pseudonyms(&self) -> Option<Pseudonyms> {
+        self.settings.borrow().as_ref().map(|it| Pseudonyms::new(&it.keys, &it.cluster, it.me))
+    }
+
+    /// Returns the answer, unless the director cannot be reached, has an earlier release, or needs longer than `patience`.
+    pub async fn call(&self, peer: &Peer, request: &[u8], patience: Duration) -> Option<Vec<u8>> {
+        let settings = self.settings.borrow().clone()?;
+        let answer = async {
+            let (mut reader, mut writer) = stream::connect(0, &settings, peer).await?;
+            writer.send(&Message::Call).await?;
+            writer.send_parts(request).await?;
+            reader.receive_parts(patience).await
+        };
+        answer
+            .await
+            .inspect_err(|error| tracing::debug!(%error, peer = peer.name, "no answer to a call"))
+            .ok()
+    }
+
+    /// Returns the calls of other directors from now on.
+    #[must_use]
+    pub fn incoming(&self) -> mpsc::Receiver<Call> {
+        let (callee, calls) = mpsc::channel(MAX_WAITING);
+        self.callee.send_replace(Some(callee));
+        calls
+    }
+
+    /// Ends the stream without an answer if nobody here takes the call.
+    pub(in crate::cluster) async fn answer(
+        &self,
+        peer: NodeId,
+        mut reader: Reader,
+        mut writer: Writer,
+    ) -> Result<(), PeerError> {
+        let Some(settings) = self.settings.borrow().clone() else { return Ok(()) };
+        let Some(caller) = settings.peers.iter().find(|it| it.id == peer) else { return Ok(()) };
+        let Some(Ok(place)) = self.callee.borrow().clone().map(mpsc::Sender::try_reserve_owned) else {
+            return Ok(());
+        };
+        let request = reader.receive_parts(REQUEST_TIMEOUT).await?;
+        let (reply, answer) = oneshot::channel();
+        let pseudonyms = Pseudonyms::new(&settings.keys, &settings.cluster, peer);
+        place.send(Call { caller: caller.name.clone(), pseudonyms, request, reply });
+        match answer.await {
+            Ok(answer) => writer.send_parts(&answer).await,
+            Err(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! Accepts the streams of other directors.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use failover::NodeId;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::Settings;
+use super::message::Message;
+use super::stream::{self, Reader, Writer};
+
+/// How long to wait if the address of a link is missing.
+const RETRY: Duration = Duration::from_secs(1);
+/// How many directors can connect at the same time before they have authenticated themselves.
+const MAX_UNKNOWN: usize = 16;
+
+/// Accepts streams on one link, and serves each according to its first message.
+pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
+    settings: Arc<Settings>,
+    own: IpAddr,
+    serve: impl Fn(NodeId, Message, Reader, Writer) -> F + Clone + Send + 'static,
+) -> anyhow::Result<()> {
+    let mut is_reported = false;
+    let listener = loop {
+        match stream::listen(&settings, own) {
+            Ok(listener) => break listener,
+            Err(error) if !is_reported => {
+                let port = settings.port;
+                tracing::warn!(%error, "cannot listen for other directors at TCP port {port} of {own}");
+                is_reported = true;
+            }
+            Err(_) => {}
+        }
+        sleep(RETRY).await;
+    };
+    let unknown = Arc::new(Semaphore::new(MAX_UNKNOWN));
+    let mut peers = JoinSet::new();
+    loop {
+        while peers.try_join_next().is_some() {}
+        let permit = Arc::clone(&unknown).acquire_owned().await?;
+        match listener.accept().await {
+            Ok((stream, from)) if settings.peers.iter().any(|peer| peer.links.contains(&from.ip())) => {
+                let (settings, serve) = (Arc::clone(&settings), serve.clone());
+                peers.spawn(async move {
+                    let accepted = stream::accept(&settings, stream).await;
+                    drop(permit);
+                    match accepted {
+                        Ok((peer, first, reader, writer)) => serve(peer, first, reader, writer).await,
+                        Err(error) => tracing::debug!(%error, %from, "refused a connection"),
+                    }
+                });
+            }
+            Ok(_) => {}
+            Err(error) => {
+                tracing::debug!(%error, "cannot accept a connection");
+                sleep(RETRY).await;
+            }
+        }
+    }
+}

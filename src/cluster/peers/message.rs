@@ -1,0 +1,260 @@
+//! The messages between directors, as the bodies of [`failover::stream`]. Numbers are big-endian.
+//!
+//! Later releases can send further kinds, which this one skips, and add fields at the end of messages of fixed length. The first releases
+//! end the stream in both cases, so such messages are only for nodes with [format level](failover::wire) 1.
+//!
+//! | kind | message        | fields                                                        |
+//! |------|----------------|---------------------------------------------------------------|
+//! | 0    | `Subscribe`    |                                                               |
+//! | 1    | `Records`      | records                                                       |
+//! | 2    | `CopyComplete` |                                                               |
+//! | 3    | `Owned`        | total (8), VIPs (4 each)                                      |
+//! | 4    | `Synced`       | connections (8)                                               |
+//! | 5    | `HandOver`     | VIP (4)                                                       |
+//! | 6    | `HandedOver`   | VIP (4)                                                       |
+//! | 7    | `Received`     | VIP (4), connections (8)                                      |
+//! | 8    | `Moved`        | VIP (4), new owner (1), connections that continue (8), all (8) |
+//! | 9    | `Remaining`    | records                                                       |
+//! | 10   | `Flows`        | flows of [`FLOW_BYTES`] each                                  |
+//! | 11   | `SubscribeSummaries` |                                                         |
+//! | 12   | `Part`         | whether it is the last part (1), part                         |
+//! | 13   | `Call`         |                                                               |
+
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+
+use failover::stream::MAX_BODY;
+use failover::{MAX_VIPS, NodeId, VipId};
+
+use crate::kernel::nat::conntrack::transfer::ServiceFlow;
+
+/// Protocol (1), client, service, realserver and source (IPv6 or mapped IPv4 address, port), timeout (4).
+const FLOW_BYTES: usize = 1 + 4 * (16 + 2) + 4;
+/// How many bytes of a text fit into a message.
+pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
+/// Later releases have kinds from this one on.
+const KINDS: u8 = 14;
+/// How many flows fit into a message.
+pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / FLOW_BYTES;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::cluster) enum Message {
+    /// The first message of the receiver: requests all connections.
+    Subscribe,
+    /// Connections, as [`ipvs::sync`] describes them.
+    Records(Vec<u8>),
+    /// The receiver has the whole table.
+    CopyComplete,
+    /// The VIPs of the sender, and the number of their connections.
+    Owned { total: u64, vips: Vec<VipId> },
+    /// How many connections of these VIPs the receiver has.
+    Synced(u64),
+    /// The sender has stopped to serve a VIP, and all its connections were sent.
+    HandOver(VipId),
+    /// The kernel of the receiver has them.
+    HandedOver(VipId),
+    /// Their number.
+    Received { vip: VipId, connections: u64 },
+    /// Connections that the master daemon had not sent when the sender stopped to serve their VIP. The receiver may own it already.
+    Remaining(Vec<u8>),
+    /// The flows of services with `source_nat`. They belong to a VIP that the sender does not serve any more.
+    Flows(Vec<ServiceFlow>),
+    /// Requests summaries of the sender's status instead of connections.
+    SubscribeSummaries,
+    /// Announces a request, to which the other director sends one answer.
+    Call,
+    /// A part of a summary, of a request or of an answer.
+    Part { is_last: bool, part: Vec<u8> },
+    /// The result of a handover, for all directors.
+    Moved { vip: VipId, to: NodeId, synced: u64, total: u64 },
+}
+
+impl Message {
+    pub(in crate::cluster) fn encode(&self) -> Vec<u8> {
+        let vip = |vip: &VipId| vip.bits().to_be_bytes();
+        match self {
+            Self::Subscribe => vec![0],
+            Self::Records(records) => [&[1], &records[..]].concat(),
+            Self::Remaining(records) => [&[9], &records[..]].concat(),
+            Self::Flows(flows) => [vec![10], flows.iter().flat_map(encode_flow).collect()].concat(),
+            Self::SubscribeSummaries => vec![11],
+            Self::Call => vec![13],
+            Self::Part { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
+            Self::CopyComplete => vec![2],
+            Self::Owned { total, vips } => {
+                let vips: Vec<u8> = vips.iter().flat_map(vip).collect();
+                [&[3], &total.to_be_bytes()[..], &vips].concat()
+            }
+            Self::Synced(connections) => [&[4], &connections.to_be_bytes()[..]].concat(),
+            Self::HandOver(id) => [&[5], &vip(id)[..]].concat(),
+            Self::HandedOver(id) => [&[6], &vip(id)[..]].concat(),
+            Self::Received { vip: id, connections } => {
+                [&[7], &vip(id)[..], &connections.to_be_bytes()].concat()
+            }
+            Self::Moved { vip: id, to, synced, total } => {
+                let to = u8::try_from(to.index()).unwrap_or(u8::MAX);
+                [&[8], &vip(id)[..], &[to], &synced.to_be_bytes(), &total.to_be_bytes()].concat()
+            }
+        }
+    }
+
+    /// Whether only a later release knows this kind of message.
+    pub(in crate::cluster) fn is_unknown(body: &[u8]) -> bool {
+        body.first().is_some_and(|kind| *kind >= KINDS)
+    }
+
+    /// Returns `None` if it is malformed.
+    pub(in crate::cluster) fn decode(mut body: Vec<u8>) -> Option<Self> {
+        let (kind, fields) = body.split_first()?;
+        let mut reader = Reader(fields);
+        let message = match kind {
+            0 => Self::Subscribe,
+            1 | 9 => {
+                let message = if *kind == 1 { Self::Records } else { Self::Remaining };
+                body.remove(0);
+                return Some(message(body));
+            }
+            2 => Self::CopyComplete,
+            3 => {
+                let total = reader.u64()?;
+                let count = reader.0.len() / size_of::<u32>();
+                let vips = (0..count.min(MAX_VIPS)).map(|_| reader.vip()).collect::<Option<_>>()?;
+                Self::Owned { total, vips }
+            }
+            4 => Self::Synced(reader.u64()?),
+            5 => Self::HandOver(reader.vip()?),
+            6 => Self::HandedOver(reader.vip()?),
+            7 => Self::Received { vip: reader.vip()?, connections: reader.u64()? },
+            8 => {
+                let vip = reader.vip()?;
+                let [to] = reader.array()?;
+                let to = NodeId::new(to.into())?;
+                Self::Moved { vip, to, synced: reader.u64()?, total: reader.u64()? }
+            }
+            10 => {
+                let count = reader.0.len() / FLOW_BYTES;
+                Self::Flows((0..count).map(|_| reader.flow()).collect::<Option<_>>()?)
+            }
+            11 => Self::SubscribeSummaries,
+            12 => {
+                let ([is_last], part) = reader.0.split_first_chunk()?;
+                return Some(Self::Part { is_last: *is_last != 0, part: part.to_vec() });
+            }
+            13 => Self::Call,
+            _ => return None,
+        };
+        let is_list = matches!(message, Self::Owned { .. } | Self::Flows(_));
+        (reader.0.is_empty() || !is_list).then_some(message)
+    }
+}
+
+fn encode_flow(flow: &ServiceFlow) -> Vec<u8> {
+    let mut bytes = vec![flow.protocol];
+    for address in [flow.client, flow.service, flow.realserver, flow.source] {
+        let ip = match address.ip() {
+            IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+            IpAddr::V6(ip) => ip,
+        };
+        bytes.extend(ip.octets());
+        bytes.extend(address.port().to_be_bytes());
+    }
+    bytes.extend(flow.timeout.to_be_bytes());
+    bytes
+}
+
+struct Reader<'a>(&'a [u8]);
+
+impl Reader<'_> {
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let (field, rest) = self.0.split_first_chunk()?;
+        self.0 = rest;
+        Some(*field)
+    }
+
+    fn u64(&mut self) -> Option<u64> {
+        self.array().map(u64::from_be_bytes)
+    }
+
+    fn flow(&mut self) -> Option<ServiceFlow> {
+        let [protocol] = self.array()?;
+        Some(ServiceFlow {
+            protocol,
+            client: self.socket_address()?,
+            service: self.socket_address()?,
+            realserver: self.socket_address()?,
+            source: self.socket_address()?,
+            timeout: self.array().map(u32::from_be_bytes)?,
+        })
+    }
+
+    fn socket_address(&mut self) -> Option<SocketAddr> {
+        let ip = Ipv6Addr::from(self.array::<16>()?).to_canonical();
+        Some(SocketAddr::new(ip, self.array().map(u16::from_be_bytes)?))
+    }
+
+    fn vip(&mut self) -> Option<VipId> {
+        self.array().map(u32::from_be_bytes).map(VipId::from_bits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    mod properties;
+
+    use super::*;
+
+    #[test]
+    fn messages_are_read_as_they_were_written() {
+        let (vip, to) = (VipId::of("web"), NodeId::new(2).unwrap());
+        let flow = |addresses: [&str; 4]| {
+            let [client, service, realserver, source] = addresses.map(|address| address.parse().unwrap());
+            ServiceFlow { protocol: 6, client, service, realserver, source, timeout: 900 }
+        };
+        let flows = vec![
+            flow(["192.0.2.1:1000", "192.0.2.2:80", "192.0.2.3:8080", "192.0.2.2:1001"]),
+            flow(["[2001:db8::1]:1000", "[2001:db8::2]:80", "[2001:db8::3]:80", "[2001:db8::2]:1000"]),
+        ];
+        for message in [
+            Message::Subscribe,
+            Message::Records(vec![1, 2, 3]),
+            Message::Records(Vec::new()),
+            Message::Remaining(vec![1, 2, 3]),
+            Message::CopyComplete,
+            Message::Owned { total: 1204, vips: vec![vip, VipId::of("mail")] },
+            Message::Owned { total: 0, vips: Vec::new() },
+            Message::Synced(u64::MAX),
+            Message::HandOver(vip),
+            Message::HandedOver(vip),
+            Message::Received { vip, connections: 7 },
+            Message::Moved { vip, to, synced: 6, total: 7 },
+            Message::Flows(flows),
+            Message::SubscribeSummaries,
+            Message::Call,
+            Message::Part { is_last: true, part: vec![1, 2, 3] },
+            Message::Part { is_last: false, part: Vec::new() },
+        ] {
+            let body = message.encode();
+            assert_eq!(Message::decode(body.clone()), Some(message.clone()));
+            let is_open =
+                matches!(message, Message::Records(_) | Message::Remaining(_) | Message::Part { .. });
+            if !is_open {
+                let is_list = matches!(message, Message::Owned { .. } | Message::Flows(_));
+                assert_eq!(
+                    Message::decode([&body[..], &[0]].concat()),
+                    Some(message.clone()).filter(|_| !is_list),
+                    "{message:?} with another byte"
+                );
+            }
+            assert!(!Message::is_unknown(&body), "{message:?}");
+            if body.len() > 1 && !is_open {
+                assert_eq!(
+                    Message::decode(body[..body.len() - 1].to_vec()),
+                    None,
+                    "{message:?} without its end"
+                );
+            }
+        }
+        assert_eq!(Message::decode(Vec::new()), None);
+        assert_eq!(Message::decode(vec![KINDS]), None);
+        assert!(Message::is_unknown(&[KINDS]));
+    }
+}

@@ -1,0 +1,215 @@
+//! Sends and receives messages on a TCP connection to another director.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use failover::stream::{GREETING_BYTES, Greeting, Opener, Sealer};
+use failover::{NodeId, stream::StreamError};
+use nix::libc;
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::time::timeout;
+
+use super::message::{MAX_PART, Message};
+use super::{Peer, PeerError, Settings};
+use crate::kernel::random;
+
+/// How long a connection and the greetings may take.
+pub(in crate::cluster) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A peer that does not receive anything for so long is cut off.
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// In bytes, so that segments also pass links that lose larger packets than those of heartbeats, which have up to 1,400 bytes.
+const MAX_SEGMENT: u32 = 1300;
+/// The traffic class of bulk data, which heartbeats overtake: class selector 1 of RFC 4594 section 3.1.
+const BULK: u32 = 0x20;
+/// In bytes per second, so that a copy of the table leaves room for other traffic on a link of 1 Gbit/s.
+const MAX_RATE: u32 = 25_000_000;
+/// In bytes. A summary of 10,000 realservers with connections has about 400 kB.
+pub(in crate::cluster) const MAX_TEXT: usize = 8 << 20;
+
+/// Receives messages. [`receive`](Self::receive) can be cancelled without a loss.
+pub(in crate::cluster) struct Reader {
+    stream: OwnedReadHalf,
+    opener: Opener,
+    received: Vec<u8>,
+}
+
+pub(in crate::cluster) struct Writer {
+    stream: OwnedWriteHalf,
+    sealer: Sealer,
+}
+
+impl Reader {
+    pub(in crate::cluster) async fn receive(&mut self) -> Result<Message, PeerError> {
+        loop {
+            if let Some(body) = self.opener.open(&mut self.received)? {
+                if Message::is_unknown(&body) {
+                    continue;
+                }
+                return Message::decode(body).ok_or(PeerError::Malformed);
+            }
+            if self.stream.read_buf(&mut self.received).await? == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+        }
+    }
+
+    /// Receives what [`Writer::send_parts`] has sent. Fails if the other director is silent for `patience`.
+    pub(in crate::cluster) async fn receive_parts(
+        &mut self,
+        patience: Duration,
+    ) -> Result<Vec<u8>, PeerError> {
+        let mut bytes = Vec::new();
+        loop {
+            let message =
+                timeout(patience, self.receive()).await.map_err(|_| PeerError::Silent(patience))??;
+            let Message::Part { is_last, part } = message else { continue };
+            bytes.extend(part);
+            if bytes.len() > MAX_TEXT {
+                return Err(PeerError::Malformed);
+            }
+            if is_last {
+                return Ok(bytes);
+            }
+        }
+    }
+}
+
+impl Writer {
+    /// Sends a text that may be too long for one message. It must not be empty.
+    pub(in crate::cluster) async fn send_parts(&mut self, text: &[u8]) -> Result<(), PeerError> {
+        let mut parts = text.chunks(MAX_PART).peekable();
+        while let Some(part) = parts.next() {
+            self.send(&Message::Part { is_last: parts.peek().is_none(), part: part.to_vec() }).await?;
+        }
+        Ok(())
+    }
+
+    pub(in crate::cluster) async fn send(&mut self, message: &Message) -> Result<(), PeerError> {
+        self.send_body(&message.encode()).await
+    }
+
+    pub(in crate::cluster) async fn send_body(&mut self, body: &[u8]) -> Result<(), PeerError> {
+        let bytes = self.sealer.seal(body);
+        let sent = timeout(SEND_TIMEOUT, self.stream.write_all(&bytes)).await;
+        Ok(sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?)
+    }
+}
+
+/// Listens for other directors on one link.
+pub(in crate::cluster) fn listen(settings: &Settings, own: IpAddr) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::for_address((own, 0).into()), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.set_tcp_mss(MAX_SEGMENT)?;
+    socket.bind(&SocketAddr::new(own, settings.port).into())?;
+    socket.listen(16)?;
+    TcpListener::from_std(socket.into())
+}
+
+/// Connects to a director on the first link that works. Begins with the link of this number, modulo the number of links.
+pub(in crate::cluster) async fn connect(
+    first: usize,
+    settings: &Settings,
+    peer: &Peer,
+) -> Result<(Reader, Writer), PeerError> {
+    let mut result = Err(io::Error::from(io::ErrorKind::AddrNotAvailable).into());
+    let links = settings.own.iter().zip(&peer.links);
+    let count = links.len();
+    for (own, other) in links.cycle().skip(first % count.max(1)).take(count) {
+        result = connect_on(settings, peer.id, [*own, *other]).await;
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
+}
+
+async fn connect_on(
+    settings: &Settings,
+    peer: NodeId,
+    [own, other]: [IpAddr; 2],
+) -> Result<(Reader, Writer), PeerError> {
+    let socket = if own.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    SockRef::from(&socket).set_tcp_mss(MAX_SEGMENT)?;
+    socket.bind(SocketAddr::new(own, 0))?;
+    within_time(async {
+        let mut stream = socket.connect(SocketAddr::new(other, settings.port)).await?;
+        let greeting = greeting(settings, peer)?;
+        stream.write_all(&greeting.encode()).await?;
+        let answer = read_greeting(&mut stream).await?;
+        begin(settings, stream, &greeting, &answer)
+    })
+    .await
+}
+
+/// Answers a director that has connected, and returns its first message.
+pub(in crate::cluster) async fn accept(
+    settings: &Settings,
+    mut stream: TcpStream,
+) -> Result<(NodeId, Message, Reader, Writer), PeerError> {
+    within_time(async {
+        let other = read_greeting(&mut stream).await?;
+        let greeting = greeting(settings, other.sender)?;
+        stream.write_all(&greeting.encode()).await?;
+        let (mut reader, writer) = begin(settings, stream, &greeting, &other)?;
+        let first = reader.receive().await?;
+        Ok((other.sender, first, reader, writer))
+    })
+    .await
+}
+
+async fn within_time<T>(future: impl Future<Output = Result<T, PeerError>>) -> Result<T, PeerError> {
+    let timed_out = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
+    timeout(CONNECT_TIMEOUT, future).await.unwrap_or_else(timed_out)
+}
+
+fn greeting(settings: &Settings, peer: NodeId) -> io::Result<Greeting> {
+    Ok(Greeting::new(&settings.cluster, settings.me, peer, &settings.keys, random()?))
+}
+
+async fn read_greeting(stream: &mut TcpStream) -> Result<Greeting, PeerError> {
+    let mut bytes = [0; GREETING_BYTES];
+    stream.read_exact(&mut bytes).await?;
+    Ok(Greeting::parse(&bytes)?)
+}
+
+fn begin(
+    settings: &Settings,
+    stream: TcpStream,
+    own: &Greeting,
+    other: &Greeting,
+) -> Result<(Reader, Writer), PeerError> {
+    if !settings.peers.iter().any(|peer| peer.id == other.sender) {
+        return Err(StreamError::Stranger.into());
+    }
+    let (sealer, opener) = own.begin(other, &settings.keys)?;
+    stream.set_nodelay(true)?;
+    prefer_other_traffic(&stream);
+    let (reader, writer) = stream.into_split();
+    Ok((Reader { stream: reader, opener, received: Vec::new() }, Writer { stream: writer, sealer }))
+}
+
+/// Lets heartbeats overtake this connection. It works without this, but heartbeats can then be late.
+fn prefer_other_traffic(stream: &TcpStream) {
+    let socket = SockRef::from(stream);
+    match stream.local_addr() {
+        Ok(SocketAddr::V4(_)) => drop(socket.set_tos_v4(BULK)),
+        _ => drop(socket.set_tclass_v6(BULK)),
+    }
+    let _ = nix::sys::socket::setsockopt(stream, MaxPacingRate, &MAX_RATE);
+}
+
+/// The option `SO_MAX_PACING_RATE`.
+#[derive(Clone, Copy)]
+struct MaxPacingRate;
+nix::setsockopt_impl!(
+    MaxPacingRate,
+    libc::SOL_SOCKET,
+    libc::SO_MAX_PACING_RATE,
+    u32,
+    nix::sys::socket::sockopt::SetStruct<'_, u32>
+);

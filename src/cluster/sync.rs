@@ -1,0 +1,504 @@
+//! Synchronises connections between the directors of a cluster, so that they continue when a VIP moves. The directors also exchange
+//! summaries of their status, and deliver alerts for each other.
+//!
+//! ```text
+//!  owner of a VIP                                     another director
+//!
+//!  kernel: master daemon -->+                    +--> kernel: backup daemon
+//!                           |--> sender ==TCP==> receiver
+//!  kernel: connections ---->+
+//! ```
+//!
+//! The kernel's daemons use an interface that leads nowhere. Each director requests the connections of all others. It first gets a
+//! copy of the whole table, and from then on the messages of the master daemon. If any are lost, the table is copied again.
+//!
+//! When a VIP moves as planned, its owner stops to serve it, and makes the master daemon send what it keeps back. As soon as the next
+//! owner has that, it serves the VIP. The master daemon omits connections whose handshake has not finished. These follow a little
+//! later, and until then the new owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)).
+
+mod connections;
+mod daemons;
+mod receiver;
+mod report;
+mod schedule;
+mod sender;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use failover::{NodeId, VipId};
+use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
+use tokio::task::JoinSet;
+
+use super::peers::message::Message;
+use super::peers::{Calls, PeerError, Settings, Summaries, listener};
+use crate::kernel::Destinations;
+use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
+use crate::support::events::Events;
+
+pub use daemons::remove;
+pub use report::{Direction, Moved, PeerReport, Report, State};
+
+use connections::{Listings, OwnConnections};
+use daemons::{BackupSocket, Daemons, MasterSocket};
+use report::Reporter;
+
+/// How long to wait after a failure of the daemons, of their sockets or of the listing of connections.
+const RETRY: Duration = Duration::from_secs(2);
+/// How long the kernel may take to stop its daemons.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// A peer answers each second. Nobody serves a VIP while its connections are transferred, so this does not wait for one that is silent
+/// for longer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A peer that lags behind by more updates gets a copy of the whole table instead.
+const MAX_UPDATES: usize = 1024;
+
+/// A planned move of a VIP. This node does not serve it any more. Dropping this lets the new owner acquire it.
+pub struct Handover {
+    vip: VipId,
+    to: NodeId,
+    done: Option<Box<dyn FnOnce() + Send>>,
+}
+
+impl Drop for Handover {
+    fn drop(&mut self) {
+        if let Some(done) = self.done.take() {
+            done();
+        }
+    }
+}
+
+impl fmt::Debug for Handover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Handover({:?} to {})", self.vip, self.to)
+    }
+}
+
+#[derive(Debug)]
+enum Request {
+    /// This node owns a VIP from now on, or does not own it any more.
+    SetOwned(VipId, bool),
+    HandOver(Handover),
+}
+
+/// Tells the thread which VIPs this node owns. It never blocks.
+#[derive(Clone, Debug)]
+pub struct Vips(mpsc::UnboundedSender<Request>);
+
+impl Vips {
+    /// The receiver gets the requests instead of a thread.
+    #[cfg(test)]
+    pub(crate) fn channel() -> (Self, mpsc::UnboundedReceiver<impl Sized>) {
+        let (requests, inbox) = mpsc::unbounded_channel::<Request>();
+        (Self(requests), inbox)
+    }
+
+    /// This node owns a VIP from now on, or does not own it any more.
+    pub fn set_owned(&self, vip: VipId, is_owned: bool) {
+        drop(self.0.send(Request::SetOwned(vip, is_owned)));
+    }
+
+    /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as
+    /// soon as that turns out to be impossible. If the thread hangs, it calls it late or never.
+    pub fn hand_over(&self, vip: VipId, to: NodeId, done: impl FnOnce() + Send + 'static) {
+        drop(self.0.send(Request::HandOver(Handover { vip, to, done: Some(Box::new(done)) })));
+    }
+}
+
+/// Ends the thread when it is dropped. The kernel's daemons continue for the next start.
+pub struct SyncThread {
+    /// `None` only while this is dropped.
+    settings: Option<watch::Sender<Mode>>,
+    pub vips: Vips,
+    pub report: watch::Receiver<Arc<Report>>,
+    pub summaries: Summaries,
+    pub calls: Calls,
+    /// The destinations for which this director wants no flows of UDP.
+    pub expired: watch::Sender<Arc<Destinations>>,
+    reporter: Reporter,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl SyncThread {
+    pub fn start(events: Events) -> io::Result<Self> {
+        let (settings, current_settings) = watch::channel(Mode::default());
+        let (requests, inbox) = mpsc::unbounded_channel();
+        let reporter = Reporter::new(events);
+        let report = reporter.subscribe();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let worker_reporter = reporter.clone();
+        let summaries = Summaries::default();
+        let calls = Calls::default();
+        let (worker_summaries, worker_calls) = (summaries.clone(), calls.clone());
+        let (expired, worker_expired) = watch::channel(Arc::default());
+        let run = move || {
+            let owned = watch::Sender::default();
+            let worker = Worker {
+                settings: current_settings,
+                requests: inbox,
+                owned,
+                reporter: worker_reporter,
+                summaries: worker_summaries,
+                calls: worker_calls,
+                expired: worker_expired,
+                connections: watch::Sender::default(),
+            };
+            runtime.block_on(worker.run());
+            // A thread that reads the connections may take seconds to end.
+            runtime.shutdown_background();
+        };
+        let thread = Some(thread::Builder::new().name("sync".into()).spawn(run)?);
+        Ok(Self {
+            settings: Some(settings),
+            vips: Vips(requests),
+            report,
+            summaries,
+            calls,
+            expired,
+            reporter,
+            thread,
+        })
+    }
+
+    /// Starts to exchange data with the other directors, changes how, or ends it (`None`). Without the synchronisation of connections,
+    /// removes the kernel's daemons.
+    pub fn configure(&self, settings: Option<Settings>) {
+        let mode = settings.map_or(Mode::Disabled, |settings| Mode::Enabled(Arc::new(settings)));
+        if let Some(current) = &self.settings {
+            current.send_if_modified(|current| {
+                let is_changed = *current != mode;
+                if is_changed {
+                    self.reporter.reset(match &mode {
+                        Mode::Enabled(settings) if settings.connections => Some(&settings.peers),
+                        _ => None,
+                    });
+                    *current = mode;
+                }
+                is_changed
+            });
+        }
+    }
+
+    /// Ends the synchronisation, and waits until the kernel's daemons are removed. While they run, the kernel refuses realservers of
+    /// another address family than their service.
+    pub async fn stop(&mut self) {
+        self.configure(None);
+        let removed = self.report.wait_for(|report| !report.has_daemons);
+        if tokio::time::timeout(STOP_TIMEOUT, removed).await.is_err() {
+            tracing::warn!("the synchronisation daemons are not removed yet");
+        }
+    }
+}
+
+impl Drop for SyncThread {
+    fn drop(&mut self) {
+        self.settings = None;
+        if let Some(thread) = self.thread.take() {
+            drop(thread.join());
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+enum Mode {
+    /// Before the first configuration, the daemons stay as an earlier process left them.
+    #[default]
+    Starting,
+    Disabled,
+    Enabled(Arc<Settings>),
+}
+
+struct Worker {
+    settings: watch::Receiver<Mode>,
+    requests: mpsc::UnboundedReceiver<Request>,
+    owned: watch::Sender<BTreeSet<VipId>>,
+    reporter: Reporter,
+    summaries: Summaries,
+    calls: Calls,
+    expired: watch::Receiver<Arc<Destinations>>,
+    /// `None` while connections are not synchronised.
+    connections: watch::Sender<Option<Arc<Context>>>,
+}
+
+/// What the tasks of all peers share.
+struct Context {
+    settings: Arc<Settings>,
+    owned: watch::Receiver<BTreeSet<VipId>>,
+    expired: watch::Receiver<Arc<Destinations>>,
+    updates: broadcast::Sender<Update>,
+    backup: AsyncMutex<BackupSocket>,
+    /// The last port that [`BackupSocket::flush`] has used and the master daemon has sent.
+    flushed: watch::Sender<u16>,
+    listings: Listings,
+    /// The latest stream to each peer.
+    streams: Mutex<BTreeMap<NodeId, Stream>>,
+    reporter: Reporter,
+}
+
+/// A stream on which a peer gets the connections of this director.
+#[derive(Clone)]
+struct Stream {
+    handovers: mpsc::Sender<Handover>,
+    /// Whether the peer has a copy of the whole table.
+    is_complete: bool,
+    last_message: Instant,
+}
+
+impl Stream {
+    fn is_ready(&self) -> bool {
+        self.is_complete && self.last_message.elapsed() < ANSWER_TIMEOUT
+    }
+}
+
+/// What every peer gets.
+#[derive(Clone, Debug)]
+enum Update {
+    /// Connections of this director's VIPs that have changed.
+    Records(Arc<[u8]>),
+    /// The kernel dropped so many messages of the master daemon.
+    Lost(u64),
+    Moved(Moved),
+}
+
+impl Worker {
+    /// Runs until the settings' sender is dropped.
+    async fn run(mut self) {
+        let mut mode = Mode::Starting;
+        // These continue when the kernel's daemons fail.
+        let mut streams = JoinSet::new();
+        loop {
+            let current = self.settings.borrow_and_update().clone();
+            if current != mode {
+                streams.abort_all();
+                streams = self.start_streams(&current);
+                mode = current;
+            }
+            let result = match &mode {
+                Mode::Enabled(settings) if settings.connections => {
+                    self.synchronise(Arc::clone(settings)).await
+                }
+                Mode::Starting => self.process_requests(None).await,
+                Mode::Enabled(_) | Mode::Disabled => match self.remove_daemons().await {
+                    Ok(()) => self.process_requests(None).await,
+                    error => error,
+                },
+            };
+            self.connections.send_replace(None);
+            if let Err(error) = result {
+                self.reporter.fail(format!("{error:#}"));
+                tokio::select! {
+                    Ok(()) = self.process_requests(None) => {}
+                    () = tokio::time::sleep(RETRY) => {}
+                }
+            }
+            if self.settings.has_changed().is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Starts to accept the streams of other directors, and to receive the summaries of their status.
+    fn start_streams(&self, mode: &Mode) -> JoinSet<anyhow::Result<()>> {
+        let mut tasks = JoinSet::new();
+        self.summaries.forget_others();
+        self.calls.configure(None);
+        let Mode::Enabled(settings) = mode else { return tasks };
+        self.calls.configure(Some(Arc::clone(settings)));
+        let shared = (self.connections.subscribe(), self.summaries.clone(), self.calls.clone());
+        let serve = move |peer, first, reader, writer| {
+            let (mut connections, summaries, calls) = shared.clone();
+            async move {
+                let context = connections.borrow_and_update().clone().filter(|_| first == Message::Subscribe);
+                if let Some(context) = context {
+                    tokio::select! {
+                        () = sender::serve(&context, peer, reader, writer) => {}
+                        // The daemons have failed. The peer connects again.
+                        _ = connections.changed() => {}
+                    }
+                } else if first == Message::SubscribeSummaries {
+                    let Err(error) = summaries.send(writer).await;
+                    tracing::debug!(%error, %peer, "a director receives no more summaries");
+                } else if first == Message::Call {
+                    if let Err(error) = calls.answer(peer, reader, writer).await {
+                        tracing::debug!(%error, %peer, "a director gets no answer to its call");
+                    }
+                } else {
+                    tracing::debug!(%peer, "a director requested what this one does not send");
+                }
+            }
+        };
+        for own in settings.own.clone() {
+            tasks.spawn(listener::listen(Arc::clone(settings), own, serve.clone()));
+        }
+        for peer in settings.peers.clone() {
+            tasks.spawn(self.summaries.clone().receive(Arc::clone(settings), peer));
+        }
+        tasks
+    }
+
+    /// Synchronises connections until the settings change or the daemons fail.
+    async fn synchronise(&mut self, settings: Arc<Settings>) -> anyhow::Result<()> {
+        let daemons = tokio::task::spawn_blocking(Daemons::start).await??;
+        let context = Arc::new(Context {
+            owned: self.owned.subscribe(),
+            expired: self.expired.clone(),
+            updates: broadcast::Sender::new(MAX_UPDATES),
+            backup: AsyncMutex::new(BackupSocket::open()?),
+            flushed: watch::Sender::default(),
+            listings: Listings::open().await?,
+            streams: Mutex::default(),
+            reporter: self.reporter.clone(),
+            settings,
+        });
+        let master = MasterSocket::open(daemons.interface())?;
+        // Dropping it ends all tasks.
+        let mut tasks = JoinSet::new();
+        tasks.spawn(relay(Arc::clone(&context), master));
+        tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
+        tasks.spawn(connections::keep_reading(Arc::clone(&context)));
+        for peer in context.settings.peers.clone() {
+            tasks.spawn(receiver::run(Arc::clone(&context), peer));
+        }
+        self.connections.send_replace(Some(Arc::clone(&context)));
+        tokio::select! {
+            result = self.process_requests(Some(&context)) => result,
+            Some(failed) = tasks.join_next() => failed?,
+        }
+    }
+
+    async fn remove_daemons(&self) -> anyhow::Result<()> {
+        let removed = tokio::task::spawn_blocking(remove).await?;
+        removed.context("stop the kernel's synchronisation daemons")?;
+        self.reporter.removed_daemons();
+        Ok(())
+    }
+
+    /// Processes requests until the settings change.
+    async fn process_requests(&mut self, context: Option<&Context>) -> anyhow::Result<()> {
+        loop {
+            let request = tokio::select! {
+                _ = self.settings.changed() => return Ok(()),
+                Some(request) = self.requests.recv() => request,
+            };
+            match request {
+                Request::SetOwned(vip, is_owned) => {
+                    self.owned.send_modify(|owned| {
+                        if is_owned {
+                            owned.insert(vip);
+                        } else {
+                            owned.remove(&vip);
+                        }
+                    });
+                }
+                Request::HandOver(handover) => {
+                    if let Some(context) = context {
+                        context.hand_over(handover);
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Context {
+    /// Passes a handover to the task that sends to the next owner.
+    fn hand_over(&self, handover: Handover) {
+        let stream = self.streams().get(&handover.to).filter(|stream| stream.is_ready()).cloned();
+        let (vip, to) = (handover.vip, handover.to);
+        if stream.is_none_or(|stream| stream.handovers.try_send(handover).is_err()) {
+            let connections = self.own_connections(&BTreeSet::from([vip])).count(&self.listings.latest());
+            self.report_moved(Moved { vip, to, at: Instant::now(), synced: 0, total: connections });
+        }
+    }
+
+    fn streams(&self) -> MutexGuard<'_, BTreeMap<NodeId, Stream>> {
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until the master daemon has sent all changes of connections until now, and they are in the queues of all peers. Returns
+    /// `false` if that takes too long.
+    async fn flush(&self) -> io::Result<bool> {
+        let (services, mut flushed) = (self.listings.latest(), self.flushed.subscribe());
+        self.backup.lock().await.flush(&services, &mut flushed).await.map_err(io::Error::other)
+    }
+
+    /// Reports the connections that a VIP had when it moved away from this node, also to the other directors.
+    fn report_moved(&self, moved: Moved) {
+        self.reporter.moved(&self.settings, moved.clone());
+        drop(self.updates.send(Update::Moved(moved)));
+    }
+
+    /// Lists the flows of services with `source_nat` at these VIPs.
+    async fn service_flows(&self, vips: &BTreeSet<VipId>) -> Vec<ServiceFlow> {
+        if !self.settings.has_source_nat {
+            return Vec::new();
+        }
+        let addresses = self.settings.addresses(vips);
+        let flows = tokio::task::spawn_blocking(move || transfer::list(&addresses)).await;
+        flows.unwrap_or_else(|error| Err(error.into())).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot transfer the conntrack entries of services with source_nat");
+            Vec::new()
+        })
+    }
+
+    /// Adds flows of another director to the kernel.
+    async fn add_service_flows(&self, flows: Vec<ServiceFlow>) -> Result<(), PeerError> {
+        let vips = self.settings.vips.iter().flat_map(|vip| vip.addresses.iter().copied()).collect();
+        if !flows.iter().all(|flow| flow.is_valid(&vips)) {
+            return Err(PeerError::Malformed);
+        }
+        let added = tokio::task::spawn_blocking(move || transfer::add(&flows)).await;
+        if let Err(error) = added.unwrap_or_else(|error| Err(error.into())) {
+            tracing::warn!(%error, "cannot add the conntrack entries of services with source_nat");
+        }
+        Ok(())
+    }
+
+    /// Selects the connections of these VIPs.
+    fn own_connections(&self, vips: &BTreeSet<VipId>) -> OwnConnections {
+        OwnConnections { addresses: self.settings.addresses(vips) }
+    }
+
+    fn owned(&self) -> BTreeSet<VipId> {
+        self.owned.borrow().clone()
+    }
+}
+
+/// Sends the messages of the master daemon to the tasks of all peers.
+async fn relay(context: Arc<Context>, mut master: MasterSocket) -> anyhow::Result<()> {
+    loop {
+        let mut messages = Vec::new();
+        master.receive(|message| messages.push(message.to_vec())).await?;
+        // This node may have acquired a VIP while it waited.
+        let own = context.own_connections(&context.owned());
+        let mut flushed = None;
+        for records in connections::split(own.select(&messages, |port| flushed = Some(port))) {
+            // Fails if no peer is connected.
+            drop(context.updates.send(Update::Records(records.into())));
+        }
+        if let Some(port) = flushed {
+            context.flushed.send_replace(port);
+        }
+        let lost = master.lost()?;
+        if lost > 0 {
+            drop(context.updates.send(Update::Lost(lost)));
+        }
+    }
+}
+
+async fn watch_daemons(context: Arc<Context>, daemons: Daemons) -> anyhow::Result<()> {
+    // Fails if the backup daemon does not process its messages.
+    context.flush().await?;
+    context.reporter.recover();
+    let mut daemons = Some(daemons);
+    while let Some(mut current) = daemons.take() {
+        tokio::time::sleep_until(schedule::next_read()).await;
+        daemons = Some(tokio::task::spawn_blocking(move || current.check().map(|()| current)).await??);
+    }
+    Ok(())
+}

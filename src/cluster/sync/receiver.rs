@@ -1,0 +1,142 @@
+//! Receives the connections of another director.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use failover::VipId;
+use ipvs::ServiceId;
+use ipvs::sync::{Record, records};
+use tokio::time::{sleep, timeout};
+
+use super::Context;
+use super::report::{Moved, State};
+use crate::cluster::peers::message::Message;
+use crate::cluster::peers::stream::{self, Reader, Writer};
+use crate::cluster::peers::{Peer, PeerError};
+use crate::kernel::Destinations;
+
+/// The time between two attempts to connect.
+const RETRY: Duration = Duration::from_millis(500);
+/// The other director sends at least one message each second.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Requests the connections of a director, and again whenever the stream ends.
+pub(super) async fn run(context: Arc<Context>, peer: Peer) -> anyhow::Result<()> {
+    let mut first_link = 0;
+    loop {
+        let result = async {
+            let (reader, writer) = stream::connect(first_link, &context.settings, &peer).await?;
+            receive(&context, &peer, reader, writer).await
+        };
+        let Err(error) = result.await;
+        if let PeerError::Backup(_) = error {
+            return Err(error.into());
+        }
+        let why = reason(&context, &error);
+        context.reporter.receiving(peer.id, |direction| direction.set_state(State::Failed(why)));
+        // A link on which connecting works can nevertheless lose other packets.
+        first_link += 1;
+        sleep(RETRY).await;
+    }
+}
+
+/// Explains the most frequent errors.
+fn reason(context: &Context, error: &PeerError) -> String {
+    let port = context.settings.port;
+    let PeerError::Io(cause) = error else { return error.to_string() };
+    match cause.kind() {
+        io::ErrorKind::ConnectionRefused => {
+            format!("it refuses TCP port {port}: lvsd is stopped, or is an older version")
+        }
+        io::ErrorKind::TimedOut => format!("it does not answer on TCP port {port}; does a firewall drop it?"),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+            "it has closed the connection: lvsd stops, or does not synchronise connections".to_owned()
+        }
+        _ => error.to_string(),
+    }
+}
+
+async fn receive(
+    context: &Context,
+    peer: &Peer,
+    mut reader: Reader,
+    mut writer: Writer,
+) -> Result<Infallible, PeerError> {
+    writer.send(&Message::Subscribe).await?;
+    let mut is_accepted = false;
+    loop {
+        let message = timeout(SILENCE_TIMEOUT, reader.receive()).await;
+        let message = message.map_err(|_| PeerError::Silent(SILENCE_TIMEOUT))??;
+        if !is_accepted {
+            context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
+            is_accepted = true;
+        }
+        match message {
+            Message::Records(records) => {
+                let own = context.settings.addresses(&context.owned());
+                deliver(context, &records, &own).await?;
+            }
+            Message::Flows(flows) => context.add_service_flows(flows).await?,
+            Message::Remaining(records) => deliver(context, &records, &BTreeSet::new()).await?,
+            Message::CopyComplete => {
+                drain(context).await?;
+                context.reporter.receiving(peer.id, |direction| direction.set_state(State::Complete));
+            }
+            Message::Owned { total, vips } => {
+                let vips = vips.into_iter().collect();
+                let synced = context.own_connections(&vips).count(&context.listings.latest());
+                context
+                    .reporter
+                    .receiving(peer.id, |direction| direction.set_counts(synced, total, Instant::now()));
+                writer.send(&Message::Synced(synced)).await?;
+            }
+            Message::HandOver(vip) => {
+                drain(context).await?;
+                writer.send(&Message::HandedOver(vip)).await?;
+                writer.send(&Message::Received { vip, connections: count(context, vip).await }).await?;
+            }
+            Message::Moved { vip, to, synced, total } => {
+                let moved = Moved { vip, to, at: Instant::now(), synced, total };
+                context.reporter.moved(&context.settings, moved);
+            }
+            // Only a later release sends others to a receiver.
+            _ => {}
+        }
+    }
+}
+
+/// Delivers records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
+async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<(), PeerError> {
+    let all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
+    let expired = Arc::clone(&context.expired.borrow());
+    let others = all
+        .into_iter()
+        .filter(|record| !own.contains(&record.virtual_address()) && !is_expired(*record, &expired));
+    context.backup.lock().await.deliver(others).await.map_err(PeerError::Backup)
+}
+
+/// Whether it is a flow of UDP whose realserver this director has given up before the sender. The kernel would neither end such a
+/// copy, nor replace it when the flow moves (`ip_vs_proc_conn`). After a takeover, it would lead to the dead realserver for ever.
+fn is_expired(record: Record<'_>, expired: &Destinations) -> bool {
+    let Some((service, realserver)) = record.flow() else { return false };
+    let all_ports = match service {
+        ServiceId::Address { protocol, endpoint } => {
+            ServiceId::Address { protocol, endpoint: endpoint.any_port() }
+        }
+        mark @ ServiceId::Mark { .. } => mark,
+    };
+    expired.contains(&(service, realserver)) || expired.contains(&(all_ports, realserver.any_port()))
+}
+
+async fn drain(context: &Context) -> Result<(), PeerError> {
+    context.backup.lock().await.drain().await.map_err(PeerError::Backup)
+}
+
+async fn count(context: &Context, vip: VipId) -> u64 {
+    let listing = context.listings.read().await.unwrap_or_else(|_| context.listings.latest());
+    context.own_connections(&BTreeSet::from([vip])).count(&listing)
+}

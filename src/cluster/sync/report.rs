@@ -1,0 +1,257 @@
+//! How far the connections of each director have got to the others.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use failover::{NodeId, VipId};
+use tokio::sync::watch;
+
+use crate::cluster::peers::{Peer, Settings};
+use crate::support::events::{Events, Kind};
+use crate::support::format::connections;
+
+const CAUSE: &str = "sync";
+/// The time between two reports, which are sent each second, if the network has not kept them back.
+const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(1500);
+
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    /// Why connections are not synchronised at all.
+    pub error: Option<String>,
+    /// Whether the kernel's daemons may run.
+    pub has_daemons: bool,
+    /// The other directors.
+    pub peers: BTreeMap<NodeId, PeerReport>,
+    /// The last planned move of each VIP.
+    pub moved: BTreeMap<VipId, Moved>,
+}
+
+#[derive(Clone, Debug)]
+pub struct PeerReport {
+    name: String,
+    /// The connections of this director at the other one.
+    pub sending: Direction,
+    /// The connections of the other director at this one.
+    pub receiving: Direction,
+}
+
+/// The synchronisation in one direction.
+#[derive(Clone, Debug)]
+pub struct Direction {
+    pub state: State,
+    pub since: Instant,
+    /// How many connections the receiver has.
+    pub synced: u64,
+    /// How many the sender has.
+    pub total: u64,
+    /// The last message from the other director.
+    pub last_message: Option<Instant>,
+    /// The last one that was [`PUNCTUAL`].
+    last_punctual: Option<Instant>,
+    /// The number of updates that were lost. After each loss, all connections are sent again.
+    pub lost: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum State {
+    Connecting,
+    /// The receiver gets a copy of all connections.
+    Copying,
+    /// The receiver has all connections, and gets every change.
+    Complete,
+    Failed(String),
+}
+
+/// What happened to the connections of a VIP in a planned move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Moved {
+    pub vip: VipId,
+    pub to: NodeId,
+    pub at: Instant,
+    /// How many continue at the new owner.
+    pub synced: u64,
+    pub total: u64,
+}
+
+impl Moved {
+    /// Such as `1,204 of 1,204 connections survived`.
+    #[must_use]
+    pub fn text(&self) -> String {
+        format!("{} survived", connections(self.synced, self.total))
+    }
+}
+
+impl Direction {
+    fn new() -> Self {
+        let since = Instant::now();
+        Self {
+            state: State::Connecting,
+            since,
+            synced: 0,
+            total: 0,
+            last_message: None,
+            last_punctual: None,
+            lost: 0,
+        }
+    }
+
+    /// Whether the receiver has all connections, and has heard from the sender within this time. The messages keep their order, so it then
+    /// also has what was sent before.
+    ///
+    /// The messages that TCP repeats after an interruption do not count. More of them follow, and the sender has no answer yet, so it
+    /// would release a VIP without a handover.
+    #[must_use]
+    pub fn is_complete_within(&self, time: Duration) -> bool {
+        let latest = self.last_punctual.map_or(self.since, |at| at.max(self.since));
+        self.state == State::Complete && latest.elapsed() < time
+    }
+
+    pub(super) fn set_state(&mut self, state: State) {
+        if self.state != state {
+            (self.state, self.since) = (state, Instant::now());
+        }
+    }
+
+    pub(super) fn set_counts(&mut self, synced: u64, total: u64, now: Instant) {
+        (self.synced, self.total) = (synced, total);
+        if self.last_message.replace(now).is_some_and(|before| PUNCTUAL.contains(&(now - before))) {
+            self.last_punctual = Some(now);
+        }
+    }
+}
+
+/// Changes the report, and records events.
+#[derive(Clone)]
+pub(super) struct Reporter {
+    report: watch::Sender<Arc<Report>>,
+    events: Events,
+}
+
+impl Reporter {
+    pub(super) fn new(events: Events) -> Self {
+        Self { report: watch::Sender::default(), events }
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<Report>> {
+        self.report.subscribe()
+    }
+
+    fn modify(&self, change: impl FnOnce(&mut Report)) {
+        self.report.send_modify(|report| change(Arc::make_mut(report)));
+    }
+
+    /// Begins with new settings; `None` if nothing is synchronised.
+    pub(super) fn reset(&self, peers: Option<&[Peer]>) {
+        let report = |peer: &Peer| {
+            let (name, sending, receiving) = (peer.name.clone(), Direction::new(), Direction::new());
+            (peer.id, PeerReport { name, sending, receiving })
+        };
+        self.modify(|all| {
+            (all.error, all.peers) = (None, peers.unwrap_or_default().iter().map(report).collect());
+            all.has_daemons |= peers.is_some();
+        });
+    }
+
+    pub(super) fn fail(&self, error: String) {
+        if self.report.borrow().error.as_ref() != Some(&error) {
+            let what = format!("are not synchronised: {error}");
+            self.events.record(Kind::SyncFailed, "connections", what, CAUSE);
+            self.modify(|report| report.error = Some(error));
+        }
+    }
+
+    pub(super) fn removed_daemons(&self) {
+        self.modify(|report| (report.has_daemons, report.error) = (false, None));
+    }
+
+    pub(super) fn recover(&self) {
+        self.modify(|report| report.error = None);
+    }
+
+    /// Wakes nobody, since only the status shows this direction.
+    pub(super) fn sending(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
+        self.report.send_if_modified(|report| {
+            if let Some(peer) = Arc::make_mut(report).peers.get_mut(&peer) {
+                change(&mut peer.sending);
+            }
+            false
+        });
+    }
+
+    pub(super) fn receiving(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
+        let mut event = None;
+        self.modify(|report| {
+            let Some(peer) = report.peers.get_mut(&peer) else { return };
+            let before = peer.receiving.state.clone();
+            change(&mut peer.receiving);
+            event = match (&before, &peer.receiving.state) {
+                (State::Failed(_), State::Failed(_)) => None,
+                (_, State::Failed(why)) => {
+                    let what = format!("this director does not get its connections: {why}");
+                    Some((Kind::SyncFailed, peer.name.clone(), what))
+                }
+                (State::Copying, State::Complete) => {
+                    let what = "this director has all its connections".to_owned();
+                    Some((Kind::SyncComplete, peer.name.clone(), what))
+                }
+                _ => None,
+            };
+        });
+        if let Some((kind, name, what)) = event {
+            self.events.record(kind, format!("node {name}"), what, CAUSE);
+        }
+    }
+
+    /// A VIP moved before its next owner has confirmed that it has the connections.
+    pub(super) fn unconfirmed(&self, settings: &Settings, vip: VipId, to: NodeId, error: &str) {
+        let vip = settings.vips.iter().find(|known| known.id == vip);
+        let peer = settings.peers.iter().find(|peer| peer.id == to);
+        if let Some((vip, peer)) = vip.zip(peer) {
+            let what = format!("{} did not confirm that it has its connections: {error}", peer.name);
+            self.events.record(Kind::SyncFailed, format!("vip {}", vip.name), what, CAUSE);
+        }
+    }
+
+    pub(super) fn moved(&self, settings: &Settings, moved: Moved) {
+        let vip = settings.vips.iter().find(|vip| vip.id == moved.vip);
+        let peer = settings.peers.iter().find(|peer| peer.id == moved.to);
+        // The new owner hears of the move from the former one.
+        let to = peer.map_or_else(|| "this director".to_owned(), |peer| peer.name.clone());
+        if let Some(vip) = vip {
+            let what = format!("{} at {to}", moved.text());
+            self.events.record(Kind::ConnectionsMoved, format!("vip {}", vip.name), what, CAUSE);
+        }
+        self.modify(|report| {
+            report.moved.insert(moved.vip, moved);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_are_complete_only_if_the_sender_was_heard_lately() {
+        let mut direction = Direction::new();
+        let minute = Duration::from_secs(60);
+        assert!(!direction.is_complete_within(minute), "connecting");
+        direction.set_state(State::Complete);
+        assert!(direction.is_complete_within(minute), "the copy has just ended");
+        direction.since -= minute;
+        assert!(!direction.is_complete_within(minute));
+        let mut report_after = |seconds| {
+            let now = Instant::now();
+            direction.last_message = now.checked_sub(Duration::from_secs(seconds));
+            direction.set_counts(1, 1, now);
+            direction.is_complete_within(minute)
+        };
+        assert!(!report_after(2), "it was sent during an interruption");
+        assert!(!report_after(0), "so was the next one");
+        assert!(report_after(1));
+        direction.set_state(State::Failed("it was silent".to_owned()));
+        assert!(!direction.is_complete_within(minute));
+    }
+}

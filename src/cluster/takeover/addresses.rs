@@ -1,0 +1,546 @@
+//! Keeps the addresses of VIPs on their interfaces while this node owns the VIPs, and at no other time.
+
+mod announcements;
+mod combined;
+mod lease_enforcement;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::os::fd::AsFd;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use failover::{BootTime, VipFault, VipId};
+
+use super::interfaces::Interfaces;
+use crate::cluster::leases::MIN_LIFETIME_DEADTIME;
+use crate::cluster::os::now;
+use crate::cluster::report::ClusterEvent;
+use crate::config::Interface;
+use crate::kernel::lease_filter::Lease;
+use crate::kernel::neighbour::announcement_schedule::AnnouncementSchedule;
+use crate::kernel::rtnetlink::{Error, Link};
+use crate::kernel::{InterfaceAddress, KernelState, error_text};
+
+use combined::Combined;
+
+/// How soon the removal of an address is retried. It is short because another node may be waiting for it.
+const REMOVE_RETRY: Duration = Duration::from_millis(20);
+/// How long neighbours may send packets for a VIP to the former owner. If that forwarded them, they could go round in circles: the next
+/// owner forwards them as well until it has the address.
+const DROP_AFTER_RELEASE: Duration = Duration::from_secs(1);
+/// How soon all other operations are retried.
+const RETRY: Duration = Duration::from_millis(200);
+
+/// The result of [`VipAddresses::acquire`] or [`VipAddresses::release`], for the failover core.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cluster) enum Outcome {
+    /// The kernel lists no address of the VIP any more.
+    Released(VipId),
+    /// An address could not be added, and the others were removed again.
+    AcquireFailed(VipId),
+}
+
+impl Outcome {
+    pub(in crate::cluster) const fn vip(self) -> VipId {
+        match self {
+            Self::Released(vip) | Self::AcquireFailed(vip) => vip,
+        }
+    }
+}
+
+pub(in crate::cluster) struct VipAddresses<I> {
+    interfaces: I,
+    announcements: AnnouncementSchedule,
+    links: BTreeMap<Interface, Link>,
+    /// The links have changed, but reading them failed.
+    links_outdated: bool,
+    vips: BTreeMap<VipId, Vip>,
+    /// The addresses that this node has added and for which VIP. An address stays here until the kernel does not
+    /// list it any more: until then this node answers for it, even if removing it seemed to succeed.
+    held: BTreeMap<InterfaceAddress, VipId>,
+    /// The addresses that were removed a moment ago, and until when the kernel drops packets for them.
+    removed: BTreeMap<IpAddr, BootTime>,
+    /// When to compare `held` with the interfaces, even if the kernel notifies of no change.
+    next_check: Option<BootTime>,
+    /// The last error for each address, so that a retry reports only other errors.
+    failures: BTreeMap<InterfaceAddress, String>,
+    /// The addresses whose leases the kernel does not enforce, each with the reason.
+    unenforced: BTreeMap<IpAddr, String>,
+    /// How often the lifetimes of addresses are renewed. `None` if they have none, since the kernel enforces leases or
+    /// they are too short.
+    renewal_interval: Option<Duration>,
+    next_renewal: BootTime,
+    combined: Combined,
+    outcomes: Vec<Outcome>,
+    events: Vec<ClusterEvent>,
+}
+
+#[derive(Debug, Default)]
+struct Vip {
+    /// The configured addresses. Empty if a reload removed the VIP.
+    addresses: Vec<InterfaceAddress>,
+    state: VipState,
+    /// The lease that allows this node to have the addresses.
+    lease: Option<Lease>,
+    /// The number of announcements since the VIP was acquired.
+    announcements: u64,
+    next_refresh: Option<Instant>,
+}
+
+impl Vip {
+    /// Whether this node has the lease now.
+    fn has_lease(&self) -> bool {
+        self.lease.is_some_and(|lease| now() < lease.end())
+    }
+
+    /// Whether this node should have the address.
+    fn needs(&self, address: &InterfaceAddress) -> bool {
+        self.state == VipState::Acquired && self.addresses.contains(address)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum VipState {
+    #[default]
+    Released,
+    Acquired,
+    /// Some addresses may still be on their interfaces. `failed` if this began because an address could not be added.
+    Releasing {
+        failed: bool,
+    },
+}
+
+impl<I: Interfaces> VipAddresses<I> {
+    /// Resumes the VIPs that a previous process had and whose leases are still valid. Removes the addresses of all others.
+    pub(in crate::cluster) fn new(
+        interfaces: I,
+        vips: &[(VipId, Vec<InterfaceAddress>)],
+        realservers: BTreeSet<IpAddr>,
+        deadtime: Duration,
+    ) -> Result<Self, Error> {
+        let has_lifetimes = !interfaces.enforces_leases() && deadtime >= MIN_LIFETIME_DEADTIME;
+        let mut this = Self {
+            interfaces,
+            announcements: AnnouncementSchedule::default(),
+            links: BTreeMap::new(),
+            links_outdated: false,
+            vips: BTreeMap::new(),
+            held: BTreeMap::new(),
+            removed: BTreeMap::new(),
+            next_check: None,
+            failures: BTreeMap::new(),
+            unenforced: BTreeMap::new(),
+            renewal_interval: has_lifetimes.then_some(deadtime / 10),
+            next_renewal: BootTime::default(),
+            combined: Combined::default(),
+            outcomes: Vec::new(),
+            events: Vec::new(),
+        };
+        this.links = this.interfaces.links()?;
+        this.configure(vips);
+        this.set_realservers(realservers);
+        let kernel = this.interfaces.read()?;
+        this.combined.follow(&kernel);
+        this.resume(&kernel.addresses);
+        for address in this.unowned(kernel.addresses) {
+            this.interfaces.remove(&address)?;
+            this.events.push(ClusterEvent::AddressRemoved(address));
+        }
+        this.remove_unused_leases();
+        Ok(this)
+    }
+
+    /// Resumes each VIP with all its addresses under one lease that is still valid, and that no other VIP has.
+    fn resume(&mut self, present: &BTreeSet<InterfaceAddress>) {
+        // If this fails, no lease is resumed.
+        let known = self.interfaces.leased_addresses().unwrap_or_default();
+        let (mut resumed, mut taken) = (Vec::new(), Vec::new());
+        for (id, vip) in &mut self.vips {
+            let mut leases = vip.addresses.iter().map(|address| {
+                let lease = known.get(&address.net.addr()).filter(|lease| now() < lease.end());
+                lease.filter(|_| address.is_in(present))
+            });
+            if let Some(Some(lease)) = leases.next()
+                && leases.all(|other| other == Some(lease))
+                && !taken.contains(lease)
+            {
+                taken.push(*lease);
+                (vip.state, vip.lease) = (VipState::Acquired, Some(*lease));
+                resumed.extend(vip.addresses.iter().map(|address| (address.clone(), *id)));
+            }
+        }
+        for (address, id) in resumed {
+            self.held.insert(address, id);
+            self.combined.restrict(id);
+            self.announce(id);
+        }
+        self.repair_enforcement();
+    }
+
+    /// The acquired VIPs with their leases.
+    pub(in crate::cluster) fn leases(&self) -> Vec<(VipId, Lease)> {
+        self.acquired().filter_map(|id| Some((id, self.vips.get(&id)?.lease?))).collect()
+    }
+
+    /// Applies a reloaded configuration. The next [`update`](Self::update) removes addresses that are not
+    /// configured any more. New addresses of an acquired VIP are [`missing`](Self::missing) until it is acquired
+    /// again.
+    pub(in crate::cluster) fn configure(&mut self, vips: &[(VipId, Vec<InterfaceAddress>)]) {
+        self.vips.values_mut().for_each(|vip| vip.addresses.clear());
+        for (id, addresses) in vips {
+            self.vips.entry(*id).or_default().addresses.clone_from(addresses);
+        }
+        let acquired = self.vips.values_mut().filter(|vip| vip.state == VipState::Acquired);
+        for vip in acquired.filter(|vip| vip.addresses.is_empty()) {
+            vip.state = VipState::Releasing { failed: false };
+        }
+        // An address that moves from one acquired VIP to another stays on its interface.
+        for (address, holder) in &mut self.held {
+            if let Some((id, _)) = self.vips.iter().find(|(_, vip)| vip.needs(address)) {
+                *holder = *id;
+            }
+        }
+        self.next_check = Some(BootTime::default());
+    }
+
+    /// Takes effect with the next [`update`](Self::update) after [`configure`](Self::configure).
+    pub(in crate::cluster) fn set_realservers(&mut self, realservers: BTreeSet<IpAddr>) {
+        self.combined.realservers = realservers;
+    }
+
+    pub(in crate::cluster) fn set_lease(&mut self, id: VipId, lease: Lease) {
+        if let Some(vip) = self.vips.get_mut(&id) {
+            vip.lease = Some(lease);
+        }
+    }
+
+    /// The lease on a VIP, if this node has it now.
+    fn valid_lease(&self, id: VipId) -> Option<Lease> {
+        self.vips.get(&id).filter(|vip| vip.has_lease())?.lease
+    }
+
+    /// Adds the missing addresses of a VIP if this node has the lease. Returns whether it added any.
+    ///
+    /// If that fails, the VIP is released again, unless it was acquired before and only lacks addresses from a reload.
+    pub(in crate::cluster) fn acquire(&mut self, id: VipId, now: BootTime) -> bool {
+        let lease = self.valid_lease(id);
+        let Some(vip) = self.vips.get_mut(&id) else {
+            self.outcomes.push(Outcome::AcquireFailed(id));
+            return false;
+        };
+        let Some(lease) = lease else { return false };
+        let was_acquired = std::mem::replace(&mut vip.state, VipState::Acquired) == VipState::Acquired;
+        if !was_acquired {
+            vip.announcements = 0;
+            self.combined.restrict(id);
+        }
+        let mut changed = !was_acquired;
+        for address in self.missing(id).cloned().collect::<Vec<_>>() {
+            let added = self.add(&address, lease);
+            if self.check_result(&address, added) {
+                // If a reload changed the prefix length, removing the old entry would remove the new one as well.
+                self.held.retain(|held, _| !held.is_same_address(&address));
+                self.held.insert(address, id);
+                changed = true;
+            } else if !was_acquired {
+                self.start_release(id, now, true);
+                return false;
+            }
+        }
+        // The lease can expire between the first check and the last addition, for example if the machine was suspended.
+        // Then another node may own the VIP, so the addresses must not stay.
+        if self.valid_lease(id).is_none() {
+            self.start_release(id, now, false);
+            return false;
+        }
+        if changed {
+            self.announce(id);
+            self.send_announcements();
+        }
+        changed
+    }
+
+    /// Reports that a VIP cannot be acquired. One that is acquired only lacks addresses from a reload, and stays.
+    pub(in crate::cluster) fn fail(&mut self, id: VipId, now: BootTime, error: String) {
+        if !self.acquired().any(|acquired| acquired == id) {
+            self.events.push(ClusterEvent::InterfaceError(error));
+            self.start_release(id, now, true);
+        }
+    }
+
+    /// Removes the addresses of a VIP. [`Outcome::Released`] follows once the kernel does not list them any more.
+    pub(in crate::cluster) fn release(&mut self, id: VipId, now: BootTime) {
+        self.start_release(id, now, false);
+    }
+
+    fn start_release(&mut self, id: VipId, now: BootTime, failed: bool) {
+        let Some(vip) = self.vips.get_mut(&id) else { return self.outcomes.push(Outcome::Released(id)) };
+        vip.state = VipState::Releasing { failed };
+        // Also those that could not be added: the kernel may have them nevertheless.
+        for address in &vip.addresses {
+            self.held.entry(address.clone()).or_insert(id);
+        }
+        // If this fails, `update` retries it and returns the error.
+        let _ = self.remove_released(now);
+    }
+
+    /// Removes the held addresses that no acquired VIP needs, and reads the interfaces to see which are really gone.
+    fn remove_released(&mut self, now: BootTime) -> Result<(), Error> {
+        let released = self.held.iter().filter(|(address, id)| !self.is_needed(**id, address));
+        let released: Vec<InterfaceAddress> = released.map(|(address, _)| address.clone()).collect();
+        for address in &released {
+            self.announcements.stop(address);
+            let removed = self.interfaces.remove(address);
+            self.check_result(address, removed);
+        }
+        if !released.is_empty() {
+            let present =
+                self.interfaces.read().inspect_err(|_| self.check_by(now + REMOVE_RETRY))?.addresses;
+            let remains = |address: &InterfaceAddress| {
+                !released.contains(address) || present.iter().any(|other| other.is_same_address(address))
+            };
+            self.held.retain(|address, _| remains(address));
+            for ip in released.iter().map(|address| address.net.addr()) {
+                if !self.held.keys().any(|held| held.net.addr() == ip) {
+                    self.removed.insert(ip, now + DROP_AFTER_RELEASE);
+                    self.unenforced.remove(&ip);
+                }
+            }
+            if released.iter().any(remains) {
+                self.check_by(now + REMOVE_RETRY);
+            }
+        }
+        for (id, vip) in &mut self.vips {
+            if let VipState::Releasing { failed } = vip.state
+                && !self.held.values().any(|holder| holder == id)
+            {
+                vip.state = VipState::Released;
+                self.outcomes.push(if failed { Outcome::AcquireFailed(*id) } else { Outcome::Released(*id) });
+            }
+        }
+        self.vips.retain(|_, vip| vip.state != VipState::Released || !vip.addresses.is_empty());
+        Ok(())
+    }
+
+    /// Does what is due: retries failed operations, undoes changes that other programs made, and sends announcements.
+    /// Returns whether links changed.
+    pub(in crate::cluster) fn update(&mut self, now: BootTime) -> Result<bool, Error> {
+        let links_changed = self.check(now).inspect_err(|_| self.check_by(now + RETRY));
+        self.remove_leases(now);
+        self.lift_restrictions(now);
+        self.renew_lifetimes(now);
+        self.refresh_announcements();
+        self.send_announcements();
+        links_changed
+    }
+
+    fn check(&mut self, now: BootTime) -> Result<bool, Error> {
+        let is_due = self.next_check.take_if(|at| *at <= now).is_some();
+        let changes = self.interfaces.changes().inspect_err(|_| self.links_outdated = true)?;
+        self.links_outdated |= changes.links;
+        if is_due {
+            self.remove_released(now)?;
+        }
+        let read_links = changes.links || is_due && self.links_outdated;
+        if read_links {
+            let links = self.interfaces.links()?;
+            let before = std::mem::replace(&mut self.links, links);
+            self.announce_on_new_carrier(&before);
+        }
+        if is_due || changes.addresses {
+            self.repair(now)?;
+        }
+        if is_due || changes.filters || read_links {
+            self.repair_enforcement();
+        }
+        // Only now, since the caller does not learn of new links if anything above fails.
+        self.links_outdated &= !read_links;
+        Ok(read_links)
+    }
+
+    /// Adds addresses again that another program removed, and removes those that it added.
+    fn repair(&mut self, now: BootTime) -> Result<(), Error> {
+        let kernel = self.interfaces.read()?;
+        self.combined.follow(&kernel);
+        self.serve();
+        self.repair_order(&kernel, now);
+        let present = kernel.addresses;
+        let is_lost = |(address, id): &(&InterfaceAddress, &VipId)| {
+            self.is_needed(**id, address) && !address.is_in(&present)
+        };
+        let lost = self.held.iter().filter(is_lost).map(|(address, id)| (address.clone(), *id));
+        for (address, id) in lost.collect::<Vec<_>>() {
+            let Some(lease) = self.valid_lease(id) else {
+                self.check_by(now + RETRY);
+                continue;
+            };
+            let added = self.add(&address, lease);
+            if self.check_result(&address, added) {
+                self.events.push(ClusterEvent::AddressRestored(address));
+                self.announce(id);
+            } else {
+                self.check_by(now + RETRY);
+            }
+        }
+        for address in self.unowned(present) {
+            let removed = self.interfaces.remove(&address);
+            if self.check_result(&address, removed) {
+                self.events.push(ClusterEvent::AddressRemoved(address));
+            } else {
+                self.check_by(now + REMOVE_RETRY);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds addresses again that the kernel prefers to this machine's own.
+    fn repair_order(&mut self, kernel: &KernelState, now: BootTime) {
+        let is_movable = |(address, id): &(&InterfaceAddress, &VipId)| {
+            self.is_needed(**id, address) && self.valid_lease(**id).is_some()
+        };
+        let held: BTreeMap<_, _> =
+            self.held.iter().filter(is_movable).map(|(address, id)| (address.clone(), *id)).collect();
+        for address in kernel.misplaced(&held.keys().cloned().collect()) {
+            let mut moved = self.interfaces.remove(&address);
+            // The kernel may have taken long. Without a lease, the address is lost, and comes back with the next one.
+            let lease = held.get(&address).and_then(|id| self.valid_lease(*id));
+            if let (Ok(()), Some(lease)) = (&moved, lease) {
+                moved = self.add(&address, lease);
+            }
+            if !self.check_result(&address, moved) || lease.is_none() {
+                self.check_by(now + RETRY);
+            }
+        }
+    }
+
+    /// The addresses of released VIPs among those that are present, on any interface and with any prefix length.
+    fn unowned(&self, present: BTreeSet<InterfaceAddress>) -> Vec<InterfaceAddress> {
+        let released = self.vips.values().filter(|vip| vip.state == VipState::Released);
+        let released: BTreeSet<IpAddr> =
+            released.flat_map(|vip| &vip.addresses).map(|address| address.net.addr()).collect();
+        let is_unowned = |address: &InterfaceAddress| {
+            // A realserver in direct routing has the addresses on a loopback interface, which does not answer ARP.
+            let loopback = self.links.get(&address.interface).is_some_and(|link| link.loopback);
+            // `remove_released` removes what is held.
+            released.contains(&address.net.addr()) && !loopback && !self.held.contains_key(address)
+        };
+        present.into_iter().filter(is_unowned).collect()
+    }
+
+    /// Schedules a check of all addresses, at `at` or earlier.
+    fn check_by(&mut self, at: BootTime) {
+        self.next_check = Some(self.next_check.map_or(at, |next| next.min(at)));
+    }
+
+    /// Returns whether an address was added or removed. Reports the error otherwise, unless it is the same as before.
+    fn check_result(&mut self, address: &InterfaceAddress, result: Result<(), Error>) -> bool {
+        let Err(error) = result else {
+            self.failures.remove(address);
+            return true;
+        };
+        let error = error_text(&error);
+        if self.failures.insert(address.clone(), error.clone()).as_ref() != Some(&error) {
+            self.events.push(ClusterEvent::InterfaceError(error));
+        }
+        false
+    }
+
+    /// The VIPs whose interfaces are missing or have no carrier.
+    pub(in crate::cluster) fn faults(&self) -> impl Iterator<Item = (VipId, VipFault)> {
+        let is_down =
+            |address: &InterfaceAddress| self.links.get(&address.interface).is_none_or(|link| !link.carrier);
+        self.vips
+            .iter()
+            .filter(move |(_, vip)| vip.addresses.iter().any(is_down))
+            .map(|(id, _)| (*id, VipFault::LinkDown))
+    }
+
+    pub(in crate::cluster) fn acquired(&self) -> impl Iterator<Item = VipId> {
+        self.vips.iter().filter(|(_, vip)| vip.state == VipState::Acquired).map(|(id, _)| *id)
+    }
+
+    /// Whether this VIP is acquired and has the address.
+    fn is_needed(&self, id: VipId, address: &InterfaceAddress) -> bool {
+        self.vips.get(&id).is_some_and(|vip| vip.needs(address))
+    }
+
+    /// The addresses of an acquired VIP that are on this node.
+    pub(in crate::cluster) fn present(&self, id: VipId) -> impl Iterator<Item = &InterfaceAddress> {
+        let held = self.held.iter();
+        held.filter(move |(address, holder)| **holder == id && self.is_needed(id, address))
+            .map(|(address, _)| address)
+    }
+
+    /// The addresses of a VIP that this node has not added.
+    pub(in crate::cluster) fn missing(&self, id: VipId) -> impl Iterator<Item = &InterfaceAddress> {
+        let addresses = self.vips.get(&id).map(|vip| &vip.addresses[..]).unwrap_or_default();
+        addresses.iter().filter(move |address| self.held.get(address) != Some(&id))
+    }
+
+    /// The interfaces of all VIPs.
+    pub(in crate::cluster) fn interfaces(&self) -> BTreeSet<Interface> {
+        self.vips.values().flat_map(|vip| &vip.addresses).map(|address| address.interface.clone()).collect()
+    }
+
+    pub(in crate::cluster) const fn links(&self) -> &BTreeMap<Interface, Link> {
+        &self.links
+    }
+
+    pub(in crate::cluster) fn take_outcomes(&mut self) -> Vec<Outcome> {
+        std::mem::take(&mut self.outcomes)
+    }
+
+    pub(in crate::cluster) fn take_events(&mut self) -> Vec<ClusterEvent> {
+        std::mem::take(&mut self.events)
+    }
+
+    /// When [`update`](Self::update) must be called at the latest.
+    pub(in crate::cluster) fn poll_timeout(&self, now: BootTime) -> Option<BootTime> {
+        let instant = Instant::now();
+        let boot_time = |at: Instant| now + at.saturating_duration_since(instant);
+        let renewal = self.renewal_interval.filter(|_| !self.held.is_empty()).map(|_| self.next_renewal);
+        let removed = self.removed.values().min().copied();
+        let announcement = self.next_announcement().map(boot_time);
+        let timeouts = [self.next_check, renewal, removed, announcement, self.combined.poll_timeout()];
+        timeouts.into_iter().flatten().min()
+    }
+
+    /// Readable when addresses or links have changed.
+    pub(in crate::cluster) const fn notifier(&self) -> &impl AsFd {
+        &self.interfaces
+    }
+
+    /// Lets the kernel forward packets for addresses that were removed long enough ago.
+    fn remove_leases(&mut self, now: BootTime) {
+        let due = self.removed.iter().filter(|(_, at)| **at <= now).map(|(ip, _)| *ip);
+        for ip in due.collect::<Vec<_>>() {
+            self.removed.remove(&ip);
+            self.interfaces.remove_lease(ip);
+        }
+    }
+
+    /// Removes all addresses, since the daemon ends. Those of unmanaged VIPs stay. Returns these VIPs.
+    pub(in crate::cluster) fn clear(&mut self) -> BTreeSet<VipId> {
+        let is_unmanaged = |vip: &Vip| vip.lease.is_some_and(|lease| lease.end() == BootTime::MAX);
+        let unmanaged: BTreeSet<VipId> =
+            self.vips.iter().filter(|(_, vip)| is_unmanaged(vip)).map(|(id, _)| *id).collect();
+        let configured =
+            self.vips.iter().flat_map(|(id, vip)| vip.addresses.iter().map(move |address| (address, id)));
+        let all = configured.chain(&self.held).filter(|(_, id)| !unmanaged.contains(id));
+        for address in all.map(|(address, _)| address.clone()).collect::<BTreeSet<_>>() {
+            match self.interfaces.remove(&address) {
+                Ok(()) if self.removed.contains_key(&address.net.addr()) => {}
+                Ok(()) => self.interfaces.remove_lease(address.net.addr()),
+                Err(error) => tracing::error!(error = error_text(&error), "an address of a vip stays"),
+            }
+        }
+        if let Some(end) = self.removed.values().max().copied() {
+            thread::sleep(end.since(now()));
+            self.remove_leases(end);
+        }
+        unmanaged
+    }
+}

@@ -1,0 +1,96 @@
+//! Lets this machine serve what other directors forward to it, if it has the addresses of their VIPs on its loopback interface.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use failover::{BootTime, VipId};
+
+use super::{VipAddresses, VipState};
+use crate::cluster::report::ClusterEvent;
+use crate::cluster::takeover::interfaces::Interfaces;
+use crate::config::Interface;
+use crate::kernel::lease_filter::{self, Served};
+use crate::kernel::{KernelState, error_text};
+
+/// For so long after a move, neighbours may send packets to the former owner. The next one announces the VIP again after 3 s.
+const RESTRICTION: Duration = Duration::from_secs(4);
+
+#[derive(Debug, Default)]
+pub(super) struct Combined {
+    /// The addresses of all realservers.
+    pub(super) realservers: BTreeSet<IpAddr>,
+    /// The VIPs that are placed on other nodes.
+    elsewhere: BTreeSet<VipId>,
+    on_loopback: BTreeSet<IpAddr>,
+    /// Those that have had the address of a realserver. One that has left the file may still drain.
+    interfaces: BTreeSet<Interface>,
+    /// The VIPs that this node has owned, whose packets it accepts only from their owner, and until when.
+    restricted: BTreeMap<VipId, Option<BootTime>>,
+    error: Option<String>,
+}
+
+impl Combined {
+    pub(super) fn follow(&mut self, kernel: &KernelState) {
+        self.on_loopback = kernel.on_loopback().collect();
+        let own = kernel.addresses.iter().filter(|own| self.realservers.contains(&own.net.addr()));
+        self.interfaces.extend(own.map(|own| own.interface.clone()));
+    }
+
+    /// The filter begins a restriction with each lease.
+    pub(super) fn restrict(&mut self, vip: VipId) {
+        self.restricted.insert(vip, None);
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<BootTime> {
+        self.restricted.values().flatten().min().copied()
+    }
+}
+
+impl<I: Interfaces> VipAddresses<I> {
+    pub(in crate::cluster) fn set_elsewhere(&mut self, vips: BTreeSet<VipId>) {
+        self.combined.elsewhere = vips;
+    }
+
+    /// Tells the filter what this machine serves.
+    pub(super) fn serve(&mut self) {
+        let index = |name: &Interface| Some(self.links.get(name).filter(|link| link.mac.is_some())?.index);
+        let configured = self.vips.values().flat_map(|vip| &vip.addresses);
+        let served = configured.filter(|it| self.combined.on_loopback.contains(&it.net.addr()));
+        let addresses: BTreeMap<_, _> =
+            served.filter_map(|it| Some((it.net.addr(), index(&it.interface)?))).collect();
+        let others = self.combined.interfaces.iter().filter(|_| !addresses.is_empty()).filter_map(index);
+        let interfaces = addresses.values().copied().chain(others).collect();
+        let result = self.interfaces.serve(Served { addresses, interfaces });
+        self.report_serving(result);
+    }
+
+    /// Ends the restrictions of VIPs that have been on other nodes for long enough. Nobody forwards packets of a VIP without an owner.
+    pub(super) fn lift_restrictions(&mut self, now: BootTime) {
+        let Combined { restricted, elsewhere, .. } = &mut self.combined;
+        restricted.retain(|id, _| self.vips.contains_key(id));
+        let mut addresses = Vec::new();
+        for (id, vip) in &self.vips {
+            let Some(end) = restricted.get_mut(id) else { continue };
+            let has_moved = vip.state == VipState::Released && elsewhere.contains(id);
+            *end = has_moved.then(|| end.unwrap_or(now + RESTRICTION));
+            if end.is_some_and(|end| end <= now) {
+                restricted.remove(id);
+                addresses.extend(vip.addresses.iter().map(|address| address.net.addr()));
+            }
+        }
+        for address in addresses {
+            let result = self.interfaces.accept_from_all(address);
+            self.report_serving(result);
+        }
+    }
+
+    fn report_serving(&mut self, result: Result<(), lease_filter::Error>) {
+        let error =
+            result.err().map(|it| format!("this director cannot be a realserver: {}", error_text(&it)));
+        if error != self.combined.error {
+            self.events.extend(error.clone().map(ClusterEvent::InterfaceError));
+            self.combined.error = error;
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Makes the kernel enforce the leases on addresses. If it cannot, limits the lifetimes of the addresses instead.
+
+use std::time::Duration;
+
+use failover::{BootTime, VipId};
+
+use super::VipAddresses;
+use crate::cluster::leases::not_enforced_text;
+use crate::cluster::os;
+use crate::cluster::report::ClusterEvent;
+use crate::cluster::takeover::interfaces::Interfaces;
+use crate::kernel::address::FOREVER;
+use crate::kernel::lease_filter::Lease;
+use crate::kernel::rtnetlink::Error;
+use crate::kernel::{InterfaceAddress, error_text};
+
+/// The kernel removes an address up to this long after its lifetime: `check_lifetime` in `net/ipv4/devinet.c`.
+const LIFETIME_DELAY: Duration = Duration::from_millis(1250);
+
+impl<I: Interfaces> VipAddresses<I> {
+    /// Adds an address to its interface, under a lease.
+    pub(super) fn add(&mut self, address: &InterfaceAddress, lease: Lease) -> Result<(), Error> {
+        self.removed.remove(&address.net.addr());
+        self.enforce(address, lease);
+        self.interfaces.add(address, self.lifetime(lease))
+    }
+
+    /// If the kernel does not enforce leases, it at least removes the addresses before a lease ends.
+    fn lifetime(&self, lease: Lease) -> u32 {
+        if self.renewal_interval.is_none() {
+            return FOREVER;
+        }
+        let rest = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
+        // An IPv6 address that was permanent before would give its lifetime to the route of its network.
+        u32::try_from(rest.as_secs().max(1)).unwrap_or(FOREVER - 1)
+    }
+
+    pub(super) fn renew_lifetimes(&mut self, now: BootTime) {
+        let Some(interval) = self.renewal_interval.filter(|_| self.next_renewal <= now) else { return };
+        self.next_renewal = now + interval;
+        for (address, lease) in self.leased() {
+            if os::now() + LIFETIME_DELAY < lease.end() {
+                let renewed = self.interfaces.add(&address, self.lifetime(lease));
+                self.check_result(&address, renewed);
+            }
+        }
+    }
+
+    /// Makes the kernel drop traffic for an address unless the lease is valid. Otherwise two nodes could answer if this process is
+    /// killed or hangs.
+    fn enforce(&mut self, address: &InterfaceAddress, lease: Lease) {
+        let ip = address.net.addr();
+        let Some(link) = self.links.get(&address.interface) else {
+            self.unenforced.insert(ip, format!("{}: it does not exist", address.interface));
+            return;
+        };
+        let Err(error) = self.interfaces.enforce_lease(link, ip, lease) else {
+            self.unenforced.remove(&ip);
+            return;
+        };
+        let error = format!("{}: {}", address.interface, error_text(&error));
+        // Addresses have lifetimes only if the kernel enforces no lease at all.
+        let error = not_enforced_text(&error, Duration::ZERO);
+        if !self.unenforced.values().any(|known| *known == error) {
+            self.events.push(ClusterEvent::LeasesNotEnforced(error.clone()));
+        }
+        self.unenforced.insert(ip, error);
+    }
+
+    /// Does that for all addresses again, since other programs can remove the filters, and a reload can move an address to
+    /// another VIP.
+    pub(super) fn repair_enforcement(&mut self) {
+        if self.interfaces.lost_lease_filters() {
+            self.events.push(ClusterEvent::LeaseFilterRestored);
+        }
+        for (address, lease) in self.leased() {
+            self.enforce(&address, lease);
+        }
+        self.serve();
+    }
+
+    /// The addresses of acquired VIPs that are on this node, with their leases.
+    fn leased(&self) -> Vec<(InterfaceAddress, Lease)> {
+        let held = self.held.iter().filter(|(address, id)| self.is_needed(**id, address));
+        held.filter_map(|(address, id)| Some((address.clone(), self.vips.get(id)?.lease?))).collect()
+    }
+
+    /// Removes the leases and filters of a previous process that this one has not resumed.
+    pub(super) fn remove_unused_leases(&mut self) {
+        for ip in self.interfaces.leased_addresses().unwrap_or_default().into_keys() {
+            if !self.held.keys().any(|held| held.net.addr() == ip) {
+                self.interfaces.remove_lease(ip);
+            }
+        }
+        for interface in self.interfaces() {
+            if let Some(link) = self.links.get(&interface) {
+                self.interfaces.remove_lease_filter(link);
+            }
+        }
+    }
+
+    /// Whether the kernel drops all traffic for a VIP when its lease ends.
+    pub(in crate::cluster) fn is_enforced(&self, id: VipId) -> bool {
+        let mut held =
+            self.held.iter().filter(|(_, holder)| **holder == id).map(|(address, _)| address.net.addr());
+        self.interfaces.enforces_leases() && held.all(|ip| !self.unenforced.contains_key(&ip))
+    }
+
+    /// Why the kernel does not enforce the lease on an address.
+    pub(in crate::cluster) fn enforcement_error(&self) -> Option<&String> {
+        self.unenforced.values().next()
+    }
+}

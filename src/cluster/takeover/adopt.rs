@@ -1,0 +1,43 @@
+//! Takes over VIPs whose addresses another program, such as keepalived, has added to this machine.
+
+use std::collections::BTreeSet;
+
+use failover::{BootTime, VipId};
+
+use crate::kernel::InterfaceAddress;
+use crate::kernel::address::Addresses;
+use crate::kernel::lease_filter::{Lease, LeaseFilter};
+
+/// Gives this node a lease on each VIP of which it has all addresses, as if an earlier process had it. So the addresses stay until
+/// the cluster has placed the VIP, or until that time.
+pub(in crate::cluster) fn adopt_vips(
+    filter: &mut LeaseFilter,
+    vips: &[(VipId, Vec<InterfaceAddress>)],
+    until: BootTime,
+) -> anyhow::Result<()> {
+    let mut interfaces = Addresses::open()?;
+    let (present, links): (BTreeSet<_>, _) = (interfaces.list()?, interfaces.links()?);
+    let known = filter.addresses()?;
+    let used: Vec<Lease> = known.values().copied().collect();
+    let leases = filter.leases();
+    let mut free = leases.iter().filter(|lease| !used.contains(lease));
+    for (_, addresses) in vips {
+        let is_foreign =
+            |address: &InterfaceAddress| address.is_in(&present) && !known.contains_key(&address.net.addr());
+        if addresses.is_empty() || !addresses.iter().all(is_foreign) {
+            continue;
+        }
+        let Some(lease) = free.next() else { break };
+        lease.set_end(until);
+        for address in addresses {
+            tracing::info!("{address}: taken over from another program");
+            // The takeover thread tries this again, and reports it.
+            if let Some(link) = links.get(&address.interface)
+                && let Err(error) = filter.insert(link, address.net.addr(), lease)
+            {
+                tracing::warn!("{address}: its lease is not enforced yet: {error}");
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,158 @@
+//! Access to the network interfaces: addresses, links and raw Ethernet frames.
+
+#[cfg(test)]
+pub(in crate::cluster) mod fake;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::os::fd::{AsFd, BorrowedFd};
+
+use failover::packet::{PacketError, PacketSocket};
+
+use crate::config::Interface;
+use crate::kernel::address::Addresses;
+use crate::kernel::lease_filter::{self, Lease, LeaseFilter, Served};
+use crate::kernel::rtnetlink::{Changes, Error, Link, Notices};
+use crate::kernel::{InterfaceAddress, KernelState};
+
+/// Network interfaces, which tests replace. Readable when an address or a link has changed.
+pub(in crate::cluster) trait Interfaces: AsFd {
+    /// Returns what has changed since the last call, without blocking.
+    fn changes(&mut self) -> Result<Changes, Error>;
+
+    fn links(&mut self) -> Result<BTreeMap<Interface, Link>, Error>;
+
+    /// See [`Addresses::read`].
+    fn read(&mut self) -> Result<KernelState, Error>;
+
+    /// Adds an address, or changes its lifetime. The kernel removes it after so many seconds.
+    fn add(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error>;
+
+    /// Removes an address with any prefix length. Succeeds if it does not exist.
+    fn remove(&mut self, address: &InterfaceAddress) -> Result<(), Error>;
+
+    /// Sends an Ethernet frame on the interface with this index.
+    fn send(&mut self, interface: u32, frame: &[u8]) -> Result<(), PacketError>;
+
+    /// All addresses that have a lease, also of the previous process.
+    fn leased_addresses(&mut self) -> Result<BTreeMap<IpAddr, Lease>, lease_filter::Error>;
+
+    /// Whether the kernel can enforce leases.
+    fn enforces_leases(&self) -> bool;
+
+    /// Makes the kernel drop traffic for an address unless the lease is valid.
+    fn enforce_lease(
+        &mut self,
+        link: &Link,
+        address: IpAddr,
+        lease: Lease,
+    ) -> Result<(), lease_filter::Error>;
+
+    /// Ends that. No interface may have the address any more.
+    fn remove_lease(&mut self, address: IpAddr);
+
+    /// Whether another program has removed a filter that enforces leases. [`enforce_lease`](Self::enforce_lease) restores it.
+    fn lost_lease_filters(&mut self) -> bool;
+
+    /// Removes the filter that an earlier process left, unless an address needs it.
+    fn remove_lease_filter(&mut self, link: &Link);
+
+    /// See [`LeaseFilter::serve`].
+    fn serve(&mut self, served: Served) -> Result<(), lease_filter::Error>;
+
+    /// See [`LeaseFilter::accept_from_all`].
+    fn accept_from_all(&mut self, address: IpAddr) -> Result<(), lease_filter::Error>;
+}
+
+/// The interfaces of the network namespace in which this was created.
+pub(in crate::cluster) struct Linux {
+    addresses: Addresses,
+    notices: Notices,
+    packets: PacketSocket,
+    /// `None` if the kernel cannot enforce leases.
+    lease_filter: Option<LeaseFilter>,
+}
+
+impl Linux {
+    pub(in crate::cluster) fn open(lease_filter: Option<LeaseFilter>) -> anyhow::Result<Self> {
+        Ok(Self {
+            notices: Notices::open()?,
+            addresses: Addresses::open()?,
+            packets: PacketSocket::open()?,
+            lease_filter,
+        })
+    }
+}
+
+impl Interfaces for Linux {
+    fn changes(&mut self) -> Result<Changes, Error> {
+        self.notices.drain()
+    }
+
+    fn links(&mut self) -> Result<BTreeMap<Interface, Link>, Error> {
+        self.addresses.links()
+    }
+
+    fn read(&mut self) -> Result<KernelState, Error> {
+        self.addresses.read()
+    }
+
+    fn add(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error> {
+        self.addresses.add_for(&address.interface, address.net, lifetime)
+    }
+
+    fn remove(&mut self, address: &InterfaceAddress) -> Result<(), Error> {
+        self.addresses.remove_any_prefix(&address.interface, address.net)
+    }
+
+    fn send(&mut self, interface: u32, frame: &[u8]) -> Result<(), PacketError> {
+        self.packets.send(interface, frame)
+    }
+
+    fn leased_addresses(&mut self) -> Result<BTreeMap<IpAddr, Lease>, lease_filter::Error> {
+        self.lease_filter.as_ref().map_or_else(|| Ok(BTreeMap::new()), LeaseFilter::addresses)
+    }
+
+    fn enforce_lease(
+        &mut self,
+        link: &Link,
+        address: IpAddr,
+        lease: Lease,
+    ) -> Result<(), lease_filter::Error> {
+        self.lease_filter.as_mut().map_or(Ok(()), |filter| filter.insert(link, address, lease))
+    }
+
+    fn remove_lease(&mut self, address: IpAddr) {
+        if let Some(filter) = &mut self.lease_filter {
+            filter.remove(address);
+        }
+    }
+
+    fn enforces_leases(&self) -> bool {
+        self.lease_filter.is_some()
+    }
+
+    fn lost_lease_filters(&mut self) -> bool {
+        self.lease_filter.as_mut().is_some_and(LeaseFilter::forget_lost)
+    }
+
+    fn remove_lease_filter(&mut self, link: &Link) {
+        if let Some(filter) = &mut self.lease_filter {
+            filter.detach_unused(link.index);
+        }
+    }
+
+    fn serve(&mut self, served: Served) -> Result<(), lease_filter::Error> {
+        self.lease_filter.as_mut().map_or(Ok(()), |filter| filter.serve(served))
+    }
+
+    fn accept_from_all(&mut self, address: IpAddr) -> Result<(), lease_filter::Error> {
+        self.lease_filter.as_ref().map_or(Ok(()), |filter| filter.accept_from_all(address))
+    }
+}
+
+impl AsFd for Linux {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.notices.as_fd()
+    }
+}

@@ -1,0 +1,389 @@
+//! Uses ARP to find out who has the addresses of VIPs: whether one is free before it is acquired, whether
+//! neighbours have learnt its new location, and whether another host claims it.
+//!
+//! This works for IPv4 only. IPv6 addresses are announced, but neither probed nor confirmed.
+//!
+//! ARP is not authenticated. Its results may delay or prevent a takeover, but never cause one: only a lease does that.
+
+pub(crate) mod link_probe;
+mod requests;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Duration;
+
+use failover::arp::{Arp, Operation};
+use failover::packet::{PacketError, PacketListener};
+use failover::{BootTime, VipId};
+
+use crate::cluster::report::Announced;
+use crate::config::Interface;
+use crate::kernel::Link;
+
+use link_probe::LinkTests;
+use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts, Mac, Probe};
+
+pub(in crate::cluster) use requests::ProbeResult;
+
+/// The time between two requests to a neighbour that does not reply. They are sent after 0, 100 ms, 300 ms, 1 s and
+/// 3 s.
+const CONFIRM_GAPS: [Duration; 4] = [
+    Duration::from_millis(100),
+    Duration::from_millis(200),
+    Duration::from_millis(700),
+    Duration::from_secs(2),
+];
+/// At most one conflict is reported for an address within this time.
+const CONFLICT_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of frames to read from a socket at once. By default the kernel queues fewer, so all that arrived
+/// before the end of a probe is read before its result is determined. A flood still cannot keep the caller busy.
+const BATCH: usize = 512;
+/// The length of an ARP frame without padding.
+const FRAME_BYTES: usize = 42;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::cluster) enum ArpEvent {
+    /// A probe has ended.
+    Probed(VipId, ProbeResult),
+    /// A neighbour has replied to requests from all addresses of a VIP.
+    Confirmed(VipId, Ipv4Addr),
+    /// Another host claims an address that this node has.
+    Conflict { address: IpAddr, mac: Mac },
+}
+
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Neighbours {
+    interfaces: BTreeMap<Interface, Port>,
+    listeners: BTreeMap<Interface, Listener>,
+    /// The MAC addresses of all interfaces of this machine, to ignore its own frames.
+    own_macs: BTreeSet<Mac>,
+    requests: ArpRequests,
+    link_tests: LinkTests,
+    directors: KnownHosts,
+    /// Resolved only on demand; see [`resolve_realservers`](Self::resolve_realservers).
+    realservers: KnownHosts,
+    probes: BTreeMap<VipId, Probe>,
+    /// The addresses of VIPs on this node.
+    own_addresses: BTreeMap<Ipv4Addr, OwnAddress>,
+    confirmations: BTreeMap<VipId, Confirmation>,
+}
+
+/// An Ethernet interface to which VIPs are assigned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Port {
+    index: u32,
+    mac: Mac,
+    carrier: bool,
+}
+
+#[derive(Debug)]
+struct OwnAddress {
+    interface: Interface,
+    /// Conflicts are not reported before this time.
+    next_conflict: BootTime,
+}
+
+impl Neighbours {
+    /// Listens on exactly these interfaces, except those that do not exist or are not Ethernet.
+    pub(in crate::cluster) fn listen(
+        &mut self,
+        links: &BTreeMap<Interface, Link>,
+        interfaces: &BTreeSet<Interface>,
+    ) {
+        self.set_interfaces(links, interfaces);
+        let Self { listeners, interfaces, .. } = self;
+        listeners.retain(|name, listener| interfaces.get(name).is_some_and(|it| it.index == listener.index));
+        for (name, port) in interfaces {
+            if !listeners.contains_key(name) {
+                match Listener::open(port.index) {
+                    Ok(listener) => drop(listeners.insert(name.clone(), listener)),
+                    Err(error) => tracing::warn!(%error, interface = %name, "neighbours are not heard"),
+                }
+            }
+        }
+    }
+
+    fn set_interfaces(&mut self, links: &BTreeMap<Interface, Link>, interfaces: &BTreeSet<Interface>) {
+        self.own_macs = links.values().filter_map(|link| link.mac).collect();
+        let ports = interfaces.iter().filter_map(|name| {
+            let link = links.get(name)?;
+            Some((name.clone(), Port { index: link.index, mac: link.mac?, carrier: link.carrier }))
+        });
+        let ports: BTreeMap<Interface, Port> = ports.collect();
+        if self.interfaces != ports {
+            for (name, port) in &ports {
+                let had_carrier = self.interfaces.get(name).is_some_and(|before| before.carrier);
+                match (had_carrier, port.carrier) {
+                    (false, true) => self.link_tests.start(name.clone()),
+                    (_, false) => self.link_tests.end(name),
+                    (true, true) => {}
+                }
+            }
+            self.interfaces
+                .keys()
+                .filter(|name| !ports.contains_key(*name))
+                .for_each(|name| self.link_tests.end(name));
+            self.interfaces = ports;
+            self.directors.refresh();
+            self.realservers.refresh();
+        }
+    }
+
+    /// Sets the addresses of the other directors on all links. They are resolved on every interface: a director
+    /// replies on interfaces without heartbeats as well, unless `arp_ignore` forbids it.
+    pub(in crate::cluster) fn set_directors(&mut self, addresses: BTreeSet<Ipv4Addr>) {
+        self.directors.configure(addresses);
+    }
+
+    /// Sets the hosts that answer if an interface passes packets.
+    pub(in crate::cluster) fn set_test_hosts(&mut self, addresses: BTreeSet<Ipv4Addr>) {
+        self.link_tests.set_hosts(addresses);
+    }
+
+    /// Whether an interface has a carrier, but no host has answered on it since.
+    pub(in crate::cluster) fn has_untested_link(&self) -> bool {
+        self.link_tests.is_any_running()
+    }
+
+    pub(in crate::cluster) fn set_realservers(&mut self, addresses: BTreeSet<Ipv4Addr>) {
+        self.realservers.configure(addresses);
+    }
+
+    /// Requests the MAC addresses of the realservers, so that the next probe recognises them. In direct routing
+    /// they have the addresses of VIPs as well, and misconfigured ones answer ARP for them.
+    pub(in crate::cluster) fn resolve_realservers(&mut self, now: BootTime) {
+        for request in self.realservers.poll(now, self.interfaces.keys()) {
+            // A second time, since the first request can be lost.
+            self.requests.start(now, request, vec![BURST_INTERVAL]);
+        }
+    }
+
+    /// Sends two ARP probes (RFC 5227) for each address of a VIP.
+    ///
+    /// [`ArpEvent::Probed`] follows after `timeout`, or later if the requests are delayed. An address on a missing
+    /// interface counts as free.
+    pub(in crate::cluster) fn probe(
+        &mut self,
+        now: BootTime,
+        vip: VipId,
+        addresses: &[(Interface, Ipv4Addr)],
+        timeout: Duration,
+    ) {
+        self.cancel_probe(vip);
+        let probe = Probe::new(now, addresses, timeout);
+        for (interface, address) in probe.addresses() {
+            let request = ArpRequest::Probe { vip, interface: interface.clone(), address: *address };
+            self.requests.start(now, request, vec![probe.gap()]);
+        }
+        self.probes.insert(vip, probe);
+    }
+
+    /// Ends a probe without a result.
+    pub(in crate::cluster) fn cancel_probe(&mut self, vip: VipId) {
+        self.probes.remove(&vip);
+        self.requests.retain(|it| !matches!(it, ArpRequest::Probe { vip: probed, .. } if *probed == vip));
+    }
+
+    /// Reports conflicts about this address from now on.
+    pub(in crate::cluster) fn add_address(&mut self, address: Ipv4Addr, interface: Interface) {
+        let new = OwnAddress { interface: interface.clone(), next_conflict: BootTime::default() };
+        self.own_addresses.entry(address).or_insert(new).interface = interface;
+    }
+
+    /// Removes all addresses except these.
+    pub(in crate::cluster) fn retain_addresses(&mut self, present: &BTreeSet<Ipv4Addr>) {
+        let gone: Vec<Ipv4Addr> =
+            self.own_addresses.keys().copied().filter(|it| !present.contains(it)).collect();
+        for address in gone {
+            self.remove_address(address);
+        }
+    }
+
+    fn remove_address(&mut self, removed: Ipv4Addr) {
+        self.own_addresses.remove(&removed);
+        self.requests.retain(|it| !matches!(it, ArpRequest::Confirm { address, .. } if *address == removed));
+        self.confirmations.values_mut().for_each(|confirmation| confirmation.remove_address(removed));
+        self.confirmations.retain(|_, confirmation| !confirmation.is_empty());
+    }
+
+    /// Sends ARP requests from an address of a VIP to neighbours until each replies.
+    ///
+    /// Does nothing unless this node has the address, since all hosts that receive a request update their ARP tables.
+    pub(in crate::cluster) fn confirm(
+        &mut self,
+        now: BootTime,
+        vip: VipId,
+        address: Ipv4Addr,
+        neighbours: &[Ipv4Addr],
+    ) {
+        let Some(OwnAddress { interface, .. }) = self.own_addresses.get(&address) else { return };
+        self.confirmations.entry(vip).or_default().start(address, neighbours);
+        let is_other =
+            |it: &ArpRequest| !matches!(it, ArpRequest::Confirm { address: old, .. } if *old == address);
+        self.requests.retain(is_other);
+        for neighbour in neighbours.iter().copied() {
+            let request = ArpRequest::Confirm { vip, interface: interface.clone(), address, neighbour };
+            self.requests.start(now, request, CONFIRM_GAPS.to_vec());
+        }
+    }
+
+    /// Which neighbours have confirmed a VIP. [`Announced::times`] is not set.
+    pub(in crate::cluster) fn confirmed(&self, vip: VipId) -> Announced {
+        self.confirmations.get(&vip).map(Confirmation::announced).unwrap_or_default()
+    }
+
+    /// Handles all frames that have arrived, and then the probes that have ended.
+    pub(in crate::cluster) fn receive(&mut self, now: BootTime) -> Vec<ArpEvent> {
+        let frames: Vec<(Interface, Arp)> = self
+            .listeners
+            .iter()
+            .flat_map(|(name, listener)| listener.receive().map(move |arp| (name.clone(), arp)))
+            .collect();
+        let mut events: Vec<ArpEvent> =
+            frames.iter().flat_map(|(interface, arp)| self.handle(now, interface, arp)).collect();
+        events.extend(self.finish_probes(now));
+        events
+    }
+
+    pub(in crate::cluster) fn handle(
+        &mut self,
+        now: BootTime,
+        interface: &Interface,
+        arp: &Arp,
+    ) -> Vec<ArpEvent> {
+        if self.own_macs.contains(&arp.sender_mac) {
+            return Vec::new();
+        }
+        if self.is_reply_to_us(interface, arp) {
+            self.link_tests.end(interface);
+        }
+        self.directors.received(interface, arp);
+        self.realservers.received(interface, arp);
+        self.handle_probe_reply(interface, arp);
+        let conflict = self.handle_conflict(now, interface, arp);
+        conflict.into_iter().chain(self.handle_confirmation(interface, arp)).collect()
+    }
+
+    fn handle_probe_reply(&mut self, interface: &Interface, arp: &Arp) {
+        // From a director, only a reply to this node counts: its last announcement can arrive after it has released the
+        // address.
+        if self.directors.contains(arp.sender_mac) && !self.is_reply_to_us(interface, arp) {
+            return;
+        }
+        let sender = (interface.clone(), arp.sender);
+        self.probes.values_mut().for_each(|probe| probe.received(&sender, arp.sender_mac));
+    }
+
+    fn handle_conflict(&mut self, now: BootTime, interface: &Interface, arp: &Arp) -> Option<ArpEvent> {
+        let own = self.own_addresses.get_mut(&arp.sender).filter(|own| own.interface == *interface)?;
+        if now < own.next_conflict {
+            return None;
+        }
+        own.next_conflict = now + CONFLICT_INTERVAL;
+        Some(ArpEvent::Conflict { address: arp.sender.into(), mac: arp.sender_mac })
+    }
+
+    fn handle_confirmation(&mut self, interface: &Interface, arp: &Arp) -> Option<ArpEvent> {
+        let is_own = self.own_addresses.get(&arp.target).is_some_and(|own| own.interface == *interface);
+        if !(is_own && self.is_reply_to_us(interface, arp)) {
+            return None;
+        }
+        let (address, neighbour) = (arp.target, arp.sender);
+        let receive = |(vip, it): (&VipId, &mut Confirmation)| Some((*vip, it.received(address, neighbour)?));
+        let (vip, complete) = self.confirmations.iter_mut().find_map(receive)?;
+        let interface = interface.clone();
+        self.requests.stop(&ArpRequest::Confirm { vip, interface, address, neighbour });
+        complete.then_some(ArpEvent::Confirmed(vip, neighbour))
+    }
+
+    fn is_reply_to_us(&self, interface: &Interface, arp: &Arp) -> bool {
+        let to_us = self.interfaces.get(interface).is_some_and(|port| port.mac == arp.target_mac);
+        to_us && arp.operation == Operation::Reply
+    }
+
+    fn finish_probes(&mut self, now: BootTime) -> Vec<ArpEvent> {
+        let finished = self.probes.iter().filter(|(_, probe)| probe.end().is_some_and(|at| at <= now));
+        let classify = |address, mac| {
+            if self.directors.contains(mac) {
+                ProbeResult::Director(address, mac)
+            } else if self.realservers.contains(mac) {
+                ProbeResult::Realserver(address, mac)
+            } else {
+                ProbeResult::Unknown(address, mac)
+            }
+        };
+        let results: Vec<_> = finished.map(|(vip, probe)| (*vip, probe.result(classify))).collect();
+        for (vip, _) in &results {
+            self.probes.remove(vip);
+        }
+        results.into_iter().map(|(vip, result)| ArpEvent::Probed(vip, result)).collect()
+    }
+
+    /// Returns the frames to send now, each with the index of its interface.
+    pub(in crate::cluster) fn poll(&mut self, now: BootTime) -> Vec<(u32, Vec<u8>)> {
+        let mut unanswered = self.link_tests.poll(now);
+        unanswered.extend(self.directors.poll(now, self.interfaces.keys()));
+        for request in unanswered {
+            self.requests.start(now, request, Vec::new());
+        }
+        let requests = self.requests.poll(now);
+        for request in &requests {
+            if let ArpRequest::Probe { vip, .. } = request
+                && let Some(probe) = self.probes.get_mut(vip)
+            {
+                probe.sent(now);
+            }
+        }
+        let frame = |request: &ArpRequest| {
+            let port = self.interfaces.get(request.interface())?;
+            Some((port.index, request.arp(port.mac).broadcast()))
+        };
+        requests.iter().filter_map(frame).collect()
+    }
+
+    /// When [`receive`](Self::receive) and [`poll`](Self::poll) must be called at the latest.
+    pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
+        let directors = self.directors.poll_timeout().filter(|_| !self.interfaces.is_empty());
+        let probes = self.probes.values().filter_map(Probe::end);
+        let timeouts = [self.requests.poll_timeout(), directors, self.link_tests.poll_timeout()];
+        probes.chain(timeouts.into_iter().flatten()).min()
+    }
+
+    /// Readable when frames have arrived.
+    pub(in crate::cluster) fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
+        self.listeners.values().map(|listener| listener as &dyn AsFd)
+    }
+}
+
+/// Receives ARP frames on one interface.
+#[derive(Debug)]
+struct Listener {
+    index: u32,
+    socket: PacketListener,
+}
+
+impl Listener {
+    fn open(index: u32) -> Result<Self, PacketError> {
+        Ok(Self { index, socket: PacketListener::arp(index)? })
+    }
+
+    /// Returns the frames that have arrived. An error counts as none: the socket returns one if the interface goes
+    /// down.
+    fn receive(&self) -> impl Iterator<Item = Arp> {
+        let mut buffer = [0; FRAME_BYTES];
+        let frames = std::iter::from_fn(move || {
+            let length = self.socket.receive(&mut buffer).ok().flatten()?;
+            Some(buffer.get(..length).and_then(Arp::parse))
+        });
+        frames.take(BATCH).flatten()
+    }
+}
+
+impl AsFd for Listener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}

@@ -1,0 +1,96 @@
+//! Removes the addresses of VIPs that a previous process left on interfaces.
+//!
+//! This reads nothing but the state file, so it also works if, for example, the configuration is invalid.
+
+use std::collections::BTreeSet;
+
+use anyhow::Context;
+use failover::BootTime;
+
+use crate::cluster::os::now;
+use crate::cluster::plan::Plan;
+use crate::kernel::address::Addresses;
+use crate::kernel::{InterfaceAddress, error_text, lease_filter};
+use crate::reconcile::state::{self, Found, State, Store};
+
+/// The addresses of VIPs that an earlier process left.
+#[derive(Debug, Default)]
+pub struct StaleVips {
+    pub removed: Vec<InterfaceAddress>,
+    /// The addresses that stay until their leases end. Those of unmanaged VIPs stay without an end.
+    pub expiring: Vec<InterfaceAddress>,
+}
+
+/// Removes the addresses of VIPs that no lease allows this node to have.
+///
+/// The others stay for a restarted daemon. After the lease has ended, the kernel drops their traffic.
+pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
+    // Fails if the kernel does not enforce leases.
+    let leases = lease_filter::last_leases().unwrap_or_default();
+    let is_valid =
+        |address: &InterfaceAddress| leases.get(&address.net.addr()).is_some_and(|end| now() < *end);
+    let Some(state) = last_state(store)?.filter(|state| !state.cluster_addresses.is_empty()) else {
+        return Ok(StaleVips::default());
+    };
+    let mut vips = remove(&state, &state.cluster_addresses, is_valid)?;
+    vips.expiring.retain(|address| leases.get(&address.net.addr()) != Some(&BootTime::MAX));
+    Ok(vips)
+}
+
+/// Removes the addresses of VIPs that are not in the configuration any more, and all if this node has become a witness.
+pub(crate) fn release_removed_vips(store: &Store, plan: Option<&Plan>) -> anyhow::Result<()> {
+    let plan = plan.filter(|plan| !plan.is_witness());
+    let configured = plan.iter().flat_map(|plan| &plan.vips).flat_map(|(_, addresses)| addresses);
+    let configured: BTreeSet<_> = configured.cloned().collect();
+    let Some(state) = last_state(store)?.filter(State::has_objects) else { return Ok(()) };
+    remove(&state, &configured, |address| configured.iter().any(|other| other.is_same_address(address)))
+        .map(drop)
+}
+
+fn last_state(store: &Store) -> anyhow::Result<Option<State>> {
+    Ok(match state::peek(store.directory())? {
+        Found::State(state) => Some(state),
+        Found::Nothing => None,
+        Found::Damaged(_) => {
+            tracing::warn!("the state file is damaged: an earlier run may have left addresses of vips");
+            None
+        }
+    })
+}
+
+/// Removes as many addresses as possible, and the filters unless one of `vips` needs them. Returns the first error.
+fn remove(
+    state: &State,
+    vips: &BTreeSet<InterfaceAddress>,
+    stays: impl Fn(&InterfaceAddress) -> bool,
+) -> anyhow::Result<StaleVips> {
+    let mut addresses = Addresses::open()?;
+    let kernel = addresses.read()?;
+    let (kept, expired): (Vec<_>, Vec<_>) =
+        state.of_cluster(&kernel.addresses).partition(|address| stays(address));
+    let mut result = Ok(());
+    let mut removed = Vec::new();
+    for address in expired {
+        match addresses.remove(&address.interface, address.net) {
+            Ok(()) => {
+                tracing::warn!(
+                    "removed {address}: an earlier run left it, and another director may own it now"
+                );
+                removed.push(address.clone());
+            }
+            Err(error) => result = result.and(Err(error)),
+        }
+    }
+    result.context("remove the addresses that an earlier run left")?;
+    // A director that is also a realserver keeps its filters when it stops.
+    let has_filters = !state.cluster_addresses.is_empty() || kernel.on_loopback().next().is_some();
+    let is_realserver = kernel.on_loopback().any(|ip| vips.iter().any(|vip| vip.net.addr() == ip));
+    if has_filters
+        && kept.is_empty()
+        && !is_realserver
+        && let Err(error) = lease_filter::remove_all()
+    {
+        tracing::warn!(error = error_text(&error), "the filters that enforce leases stay");
+    }
+    Ok(StaleVips { removed, expiring: kept.into_iter().cloned().collect() })
+}

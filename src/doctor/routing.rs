@@ -1,0 +1,62 @@
+//! Routes of this machine that keep clients or checks from a realserver.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::IpNet;
+
+use super::Examination;
+use crate::config::text::shell_word;
+use crate::kernel::host::{next_hop, reverse_path_drops};
+use crate::reconcile::paths::{Obstacle, Why};
+use crate::status::Finding;
+use crate::status::findings::host::rp_filter;
+use crate::status::findings::{Code, edit};
+
+/// Stands for all clients: only the default route leads to it (RFC 5737).
+const REMOTE_CLIENT: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+
+impl Examination {
+    /// Interfaces with VIPs of services that drop the packets of remote clients. As long as nothing was dropped, there may be none.
+    pub(super) fn asymmetric_routes(&self) -> Vec<Finding> {
+        let Some(drops @ 1..) = reverse_path_drops() else { return Vec::new() };
+        let strict = self
+            .config
+            .vips
+            .iter()
+            .filter(|vip| self.host.of_interface(&vip.interface, "rp_filter") == Some(1));
+        let findings = strict.filter_map(|vip| {
+            let addresses = vip.addresses.iter().map(IpNet::addr).filter(IpAddr::is_ipv4);
+            let served =
+                addresses.filter(|address| self.services().any(|service| service.has_address(*address)));
+            let hops = served.filter_map(|address| next_hop(REMOTE_CLIENT.into(), Some(address)));
+            let other = hops
+                .filter_map(|hop| self.kernel.interface(hop.interface))
+                .find(|it| **it != vip.interface)?;
+            let packets = format!(
+                "the route to clients uses {other}; the kernel has dropped {drops} packets for such reasons"
+            );
+            Some((&vip.interface, rp_filter(&vip.interface, &packets)))
+        });
+        findings.collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+
+    pub(super) fn obstacles(&self) -> impl Iterator<Item = Finding> {
+        let examined = self.obstacles.iter().filter(|it| self.config.examined.contains(&it.service));
+        examined.filter_map(|obstacle @ Obstacle { service, address, why }| {
+            let (code, command) = match why {
+                // Each director would add it.
+                Why::NotLocal if self.config.cluster.is_some() => (Code::AddressMissing, edit(&self.config)),
+                Why::NotLocal => {
+                    let near = self.kernel.addresses.iter().find(|own| own.net.contains(address));
+                    let interface = near.map_or("lo", |own| own.interface.as_str());
+                    (Code::AddressMissing, format!("ip address add {address} dev {}", shell_word(interface)))
+                }
+                Why::SourceIsVip(_) => (Code::ChecksFromVip, format!("ip route get {address}")),
+                // The router may be the realserver itself. Only its path tells.
+                Why::Router(_) => return None,
+            };
+            Some(code.finding(format!("service {service}"), obstacle.to_string(), command))
+        })
+    }
+}

@@ -1,0 +1,41 @@
+//! The rules that keep packets for the server of this machine from IPVS.
+//!
+//! netfilter cannot skip a hook, and IPVS follows its copies of connections, which can be outdated. So the packets have another
+//! destination while they pass it: a rule inverts some bits, and a later one inverts them again.
+
+use std::collections::BTreeSet;
+
+use ipvs::{Family, ServiceId};
+
+use super::{Action, Match, Rule};
+use crate::kernel::nat::chain::Chain;
+
+/// In the order of the table.
+pub(super) fn rules(services: &BTreeSet<ServiceId>) -> Vec<Rule> {
+    let rule = |chain: Chain, matches, action| Rule { owner: chain.owner().to_owned(), matches, action };
+    let invert = |chain| {
+        [Family::V4, Family::V6].map(|family| rule(chain, Match::ForOwnServer(None), Action::Invert(family)))
+    };
+    let (mut marks, mut own_clients) = (Vec::new(), Vec::new());
+    for id in services {
+        match *id {
+            ServiceId::Mark { mark, .. } => {
+                marks.push(rule(Chain::InputBeforeIpvs, Match::ForOwnServer(Some(mark)), Action::ClearMark));
+            }
+            ServiceId::Address { protocol, endpoint } => {
+                own_clients.push(rule(
+                    Chain::OutputBeforeIpvs,
+                    Match::OwnClient(protocol, endpoint),
+                    Action::ToOwnServer,
+                ));
+            }
+        }
+    }
+    marks.dedup();
+    let input = marks.into_iter().chain(invert(Chain::InputBeforeIpvs)).chain(invert(Chain::InputAfterIpvs));
+    input
+        .chain(own_clients)
+        .chain(invert(Chain::OutputBeforeIpvs))
+        .chain(invert(Chain::OutputAfterIpvs))
+        .collect()
+}

@@ -1,0 +1,192 @@
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use failover::VipId;
+
+use super::{Change, InstalledRule, Rule, RuleSet, changes};
+use crate::config::Config;
+use crate::kernel::nat::nft::{parse_listing, script};
+
+const FILE: &str = r#"
+[cluster]
+name = "web"
+nodes = [
+  { name = "litsha21", links = ["192.168.68.201"] },
+  { name = "litsha22", links = ["192.168.68.202", ] },
+  { name = "litsha23", links = ["192.168.68.203"] },
+]
+
+[[vip]]
+name = "web"
+addresses = ["192.168.71.205/24", "fd00:71::205/64"]
+interface = "eth0"
+snat = [
+  { out = "eth0", destination = "192.168.4.0/24", protocol = "udp", port = 161 },
+  { protocol = "icmp" },
+  { out = "eth0", protocol = "udp", port = [123, "6000-6010", 6011] },
+]
+
+[[vip]]
+name = "mail"
+addresses = ["192.168.71.206/24", "192.168.71.207/24"]
+interface = "eth0"
+snat = [ { source = "192.168.68.0/24", protocol = "tcp", port = 25, to = "192.168.71.207" } ]
+
+[[service]]
+name = "http"
+vip = "web"
+port = 80
+forward = "nat"
+monitor = "none"
+source_nat = true
+realservers = ["192.168.71.220", "fd00:71::220"]
+
+[[service]]
+name = "marked"
+fwmark = 7
+forward = "nat"
+monitor = "none"
+realservers = ["192.168.71.221"]
+
+[host]
+masquerade = [ { source = "192.168.68.0/24", out = "eth0" } ]
+"#;
+
+pub(in crate::kernel::nat) fn rule_set() -> RuleSet {
+    let config = Config::parse(Path::new("lvsd.toml"), FILE.as_bytes());
+    RuleSet::new(&config.unwrap_or_else(|report| panic!("{report}")))
+}
+
+fn vip_ids(vips: &[&str]) -> BTreeSet<VipId> {
+    vips.iter().map(|vip| VipId::of(vip)).collect()
+}
+
+/// The rules of a node with these VIPs.
+pub(in crate::kernel::nat) fn rules(vips: &[&str]) -> Vec<Rule> {
+    rule_set().rules(&vip_ids(vips))
+}
+
+#[test]
+fn rules_have_the_syntax_of_nft() {
+    let texts: Vec<String> = rules(&["web", "mail"]).iter().map(Rule::text).collect();
+    assert_eq!(
+        texts,
+        [
+            "ip daddr 192.168.68.201 udp dport 694 accept",
+            "ip daddr 192.168.68.202 udp dport 694 accept",
+            "ip daddr 192.168.68.203 udp dport 694 accept",
+            "meta l4proto tcp ct original ip daddr 192.168.71.205 ct original proto-dst 80 snat ip to 192.168.71.205",
+            "meta l4proto tcp ct original ip6 daddr fd00:71::205 ct original proto-dst 80 snat ip6 to fd00:71::205",
+            "meta nfproto ipv4 meta mark 7 accept",
+            "oifname \"eth0\" meta nfproto ipv4 ip daddr 192.168.4.0/24 udp dport { 161 } snat ip to 192.168.71.205",
+            "oifname != \"lo\" meta nfproto ipv4 meta l4proto 1 snat ip to 192.168.71.205",
+            "oifname \"eth0\" meta nfproto ipv4 udp dport { 123, 6000-6011 } snat ip to 192.168.71.205",
+            "oifname \"eth0\" meta nfproto ipv6 udp dport { 123, 6000-6011 } snat ip6 to fd00:71::205",
+            "oifname != \"lo\" meta nfproto ipv4 ip saddr 192.168.68.0/24 tcp dport { 25 } snat ip to 192.168.71.207",
+            "oifname \"eth0\" meta nfproto ipv4 ip saddr 192.168.68.0/24 masquerade",
+        ]
+    );
+}
+
+#[test]
+fn rules_are_described() {
+    let words: Vec<String> = rules(&["web"]).iter().map(ToString::to_string).collect();
+    assert_eq!(
+        words[3..7],
+        [
+            "clients of tcp 192.168.71.205:80, source 192.168.71.205",
+            "clients of tcp [fd00:71::205]:80, source fd00:71::205",
+            "clients of fwmark 7, source unchanged",
+            "udp to port 161 of 192.168.4.0/24 by eth0, source 192.168.71.205",
+        ]
+    );
+}
+
+#[test]
+fn a_node_has_the_rules_of_its_vips_only() {
+    let owners =
+        |vips: &[&str]| -> BTreeSet<String> { rules(vips).into_iter().map(|rule| rule.owner).collect() };
+    let always = ["cluster", "host", "service http", "service marked"];
+    assert!(owners(&[]).iter().eq(always.iter()));
+    assert_eq!(owners(&["mail"]).len(), always.len() + 1);
+    assert!(owners(&["mail"]).contains("vip mail"));
+}
+
+#[test]
+fn without_permanent_rules_only_vips_have_rules() {
+    let file = FILE.replace("source_nat = true\n", "");
+    let file = file.split("[host]").next().unwrap();
+    let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();
+    let rule_set = RuleSet::new(&config);
+    assert_eq!(rule_set.rules(&vip_ids(&[])), []);
+    assert!(!rule_set.is_empty());
+    let mail = rule_set.rules(&vip_ids(&["mail"]));
+    assert_eq!(mail.len(), 4, "three of heartbeats, and its own");
+    assert!(RuleSet::new(&config.for_witness()).is_empty());
+}
+
+#[test]
+fn clients_are_masqueraded_if_the_realservers_cannot_reach_the_vip() {
+    let standalone = FILE[FILE.find("[[vip]]").unwrap()..].to_owned();
+    for file in [FILE.replace("\"192.168.71.220\"", "\"192.0.2.1\""), standalone] {
+        let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();
+        let rules = RuleSet::new(&config).rules(&vip_ids(&["web"]));
+        let clients = "clients of tcp 192.168.71.205:80, masqueraded";
+        assert!(rules.iter().any(|rule| rule.to_string() == clients), "{rules:?}");
+    }
+}
+
+#[test]
+fn a_script_replaces_the_table_or_deletes_it_without_rules() {
+    assert_eq!(script(&[]), "add table inet lvsd\ndelete table inet lvsd\n");
+    let rules: Vec<InstalledRule> = rules(&[]).iter().map(InstalledRule::from).collect();
+    let script = script(&rules);
+    assert!(
+        script.starts_with("add table inet lvsd\ndelete table inet lvsd\ntable inet lvsd {\n"),
+        "{script}"
+    );
+    assert!(script.contains("type nat hook postrouting priority 90; policy accept;"), "{script}");
+    assert!(script.contains("masquerade comment \"host "), "{script}");
+}
+
+/// As nft 1.0.6 lists it.
+fn listing(rules: &[Rule]) -> String {
+    let rules: Vec<String> =
+        rules.iter().map(|rule| format!("\t\t{} comment \"{}\"\n", rule.text(), rule.tag())).collect();
+    format!(
+        "table inet lvsd {{\n\tchain postrouting {{\n\t\ttype nat hook postrouting priority 90; policy accept;\n{}\t}}\n}}\n",
+        rules.concat()
+    )
+}
+
+#[test]
+fn installed_rules_are_compared_by_tags_and_order() {
+    let requested = rules(&["web"]);
+    assert_eq!(changes(&requested, &parse_listing(&listing(&requested))), []);
+
+    let without = [&requested[..3], &requested[4..]].concat();
+    let missing = changes(&requested, &parse_listing(&listing(&without)));
+    assert_eq!(missing, [Change::Add(requested[3].owner.clone(), requested[3].to_string())]);
+
+    let mut reversed = requested.clone();
+    reversed.reverse();
+    assert_eq!(changes(&requested, &parse_listing(&listing(&reversed))), [Change::Reorder]);
+
+    let foreign = listing(&requested).replace("accept;\n", "accept;\n\t\tcounter accept\n");
+    let counter = Change::Remove("another program".to_owned(), "counter accept".to_owned());
+    assert_eq!(changes(&requested, &parse_listing(&foreign)), [counter]);
+
+    let twice = [&requested[..], &requested[..1]].concat();
+    assert_eq!(changes(&requested, &parse_listing(&listing(&twice))), [Change::Reorder]);
+    assert_eq!(changes(&[], &parse_listing("")), []);
+    assert_eq!(changes(&[], &[InstalledRule { tag: String::new(), text: "x".into() }]).len(), 1);
+}
+
+#[test]
+fn tags_are_unique_and_fit_into_a_comment() {
+    let tags: BTreeSet<String> = rules(&["web", "mail"]).iter().map(Rule::tag).collect();
+    assert_eq!(tags.len(), rules(&["web", "mail"]).len());
+    let longest = format!("service {}", "x".repeat(64));
+    let rule = Rule { owner: longest, ..rules(&[])[0].clone() };
+    assert!(rule.tag().len() <= 128);
+}

@@ -1,0 +1,273 @@
+//! The thread that keeps the requested rules in the kernel. No other thread runs `nft`, which may take seconds.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use tokio::sync::mpsc;
+
+use super::conntrack::StaleFlows;
+use super::handle::{Rules, Shared, Task};
+use super::nft::{Error, Table, TableChange};
+use super::rules::{Action, Change, InstalledRule, Match, Rule, changes};
+use crate::kernel::error_text;
+use crate::support::events::{Cause, Events, Kind};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum time between two reads of the table, in case another program changes it all the time.
+const READ_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_EVENTS: usize = 256;
+/// The number of changes that an event lists.
+const MAX_LISTED: usize = 3;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NatEvent {
+    /// Requested changes are in the kernel.
+    Changed(String),
+    /// Changes by another program were undone.
+    Repaired(String),
+    /// Rules or flows cannot be read or written. Reported once for each error.
+    Failed(String),
+    /// The rules can be read and written again.
+    Recovered,
+    /// The number of flows that were deleted, since their source address is obsolete.
+    FlowsDeleted(usize),
+}
+
+impl NatEvent {
+    pub fn record(self, events: &Events) {
+        let (kind, text, cause) = match self {
+            Self::Changed(changes) => (Kind::RulesChanged, changes, "rules"),
+            Self::Repaired(changes) => (Kind::DriftRepaired, changes, Cause::Drift.into()),
+            Self::Failed(error) => (Kind::RulesError, error, "rules"),
+            Self::Recovered => (Kind::RulesChanged, "can be read and written again".to_owned(), "rules"),
+            Self::FlowsDeleted(count) => {
+                let flows = if count == 1 { "flow" } else { "flows" };
+                let text = format!(
+                    "{count} {flows} deleted from conntrack, because their source address is obsolete"
+                );
+                (Kind::FlowsForgotten, text, "rules")
+            }
+        };
+        events.record(kind, "rules", text, cause);
+    }
+}
+
+/// Ends when it is dropped.
+#[derive(Debug)]
+pub struct RulesThread {
+    pub rules: Rules,
+    pub events: mpsc::Receiver<NatEvent>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl RulesThread {
+    pub fn start(table: impl Table + 'static) -> io::Result<Self> {
+        let shared = Arc::new(Shared::new()?);
+        let rules = Rules(Arc::clone(&shared));
+        let (sender, events) = mpsc::channel(MAX_EVENTS);
+        let run = move || Worker::new(&shared, table, sender).run();
+        let thread = thread::Builder::new().name("rules".into()).spawn(run)?;
+        Ok(Self { rules, events, thread: Some(thread) })
+    }
+}
+
+impl Drop for RulesThread {
+    fn drop(&mut self) {
+        self.rules.0.stop();
+        if let Some(thread) = self.thread.take() {
+            drop(thread.join());
+        }
+    }
+}
+
+struct Worker<'a, T> {
+    shared: &'a Shared,
+    table: T,
+    events: mpsc::Sender<NatEvent>,
+    /// The rules in the kernel. `None` if another program may have changed them.
+    installed: Option<Vec<InstalledRule>>,
+    /// The rules in the kernel before the first change.
+    initial: Option<Vec<InstalledRule>>,
+    /// All addresses that rules have ever set as the source.
+    former_sources: BTreeSet<IpAddr>,
+    /// Another program deleted the table.
+    is_deleted: bool,
+    /// The rules have changed since the last search for stale flows.
+    check_flows: bool,
+    next_retry: Option<Instant>,
+    next_read: Instant,
+}
+
+impl<'a, T: Table> Worker<'a, T> {
+    fn new(shared: &'a Shared, table: T, events: mpsc::Sender<NatEvent>) -> Self {
+        Self {
+            shared,
+            table,
+            events,
+            installed: None,
+            initial: None,
+            former_sources: BTreeSet::new(),
+            is_deleted: false,
+            check_flows: false,
+            next_retry: None,
+            next_read: Instant::now(),
+        }
+    }
+
+    fn run(mut self) {
+        while !self.update() {
+            self.wait();
+        }
+    }
+
+    /// Does what is due. Returns whether the thread ends.
+    fn update(&mut self) -> bool {
+        let _ = self.shared.wake.read();
+        match self.table.take_change() {
+            Ok(TableChange::None) => {}
+            Ok(TableChange::Deleted) => {
+                self.installed = Some(Vec::new());
+                self.is_deleted = true;
+            }
+            Ok(TableChange::Changed) | Err(_) => self.installed = None,
+        }
+        let Task { rules, revision, is_installed, is_new, is_stopping } = self.shared.task();
+        let Some(rules) = rules else {
+            self.restore();
+            // There is nothing to read before the first configuration.
+            self.next_read = Instant::now() + READ_INTERVAL;
+            return is_stopping;
+        };
+        let now = Instant::now();
+        let is_due = match self.next_retry {
+            Some(at) => at <= now,
+            // A deleted table is restored at once.
+            None => self.is_deleted || (self.installed.is_none() && self.next_read <= now),
+        };
+        if !is_due && !is_new {
+            // This can take long, so the rules are installed first.
+            if std::mem::take(&mut self.check_flows) {
+                self.delete_flows(rules);
+            }
+            return is_stopping;
+        }
+        self.next_read = now + READ_INTERVAL;
+        self.is_deleted = false;
+        let result = self.install(&rules);
+        self.next_retry = result.is_err().then(|| Instant::now() + RETRY_INTERVAL);
+        let error_changed = self.shared.finish(revision, result.as_ref().err().cloned());
+        match result {
+            Err(error) if error_changed => self.send(NatEvent::Failed(error)),
+            Err(_) => {}
+            Ok(changes) => {
+                if error_changed {
+                    self.send(NatEvent::Recovered);
+                }
+                if !changes.is_empty() {
+                    let text = describe(&changes);
+                    self.send(if is_installed { NatEvent::Repaired(text) } else { NatEvent::Changed(text) });
+                    self.check_flows = true;
+                }
+            }
+        }
+        is_stopping && !self.check_flows
+    }
+
+    /// Installs the rules if they differ from those in the kernel, and returns the differences.
+    fn install(&mut self, rules: &[Rule]) -> Result<Vec<Change>, String> {
+        self.former_sources.extend(sources(rules));
+        let installed = match self.installed.take() {
+            Some(installed) => installed,
+            None => match self.table.read() {
+                // Nobody needs nft without rules.
+                Err(Error::NotInstalled) if rules.is_empty() => Vec::new(),
+                installed => installed.map_err(|error| error_text(&error))?,
+            },
+        };
+        self.former_sources.extend(installed.iter().filter_map(installed_source));
+        let changes = changes(rules, &installed);
+        if changes.is_empty() {
+            self.installed = Some(installed);
+            return Ok(changes);
+        }
+        let new: Vec<InstalledRule> = rules.iter().map(InstalledRule::from).collect();
+        self.table.replace(&new).map_err(|error| error_text(&error))?;
+        self.initial.get_or_insert(installed);
+        self.installed = Some(new);
+        Ok(changes)
+    }
+
+    /// Undoes all changes.
+    fn restore(&mut self) {
+        let Some(initial) = self.initial.take() else { return };
+        self.installed = None;
+        if let Err(error) = self.table.replace(&initial) {
+            self.send(NatEvent::Failed(error_text(&error)));
+        }
+    }
+
+    fn delete_flows(&mut self, rules: Vec<Rule>) {
+        let services = rules.iter().filter_map(|rule| match &rule.matches {
+            Match::Service(ipvs::ServiceId::Address { endpoint, .. }) => Some(endpoint.address()),
+            _ => None,
+        });
+        let local = services.chain(self.former_sources.iter().copied()).collect();
+        let stale = StaleFlows { former_sources: self.former_sources.clone(), local, rules };
+        match self.table.delete_flows(&stale) {
+            Ok(0) => {}
+            Ok(count) => self.send(NatEvent::FlowsDeleted(count)),
+            Err(error) => self.send(NatEvent::Failed(error)),
+        }
+    }
+
+    fn send(&self, event: NatEvent) {
+        if let Err(error) = self.events.try_send(event) {
+            tracing::warn!("an event of the NAT rules was lost: {error}");
+        }
+    }
+
+    fn wait(&self) {
+        if self.check_flows {
+            return;
+        }
+        let next_read = self.installed.is_none().then_some(self.next_read);
+        let timeout = self.next_retry.or(next_read).map_or(PollTimeout::NONE, |at| {
+            // Rounded up, since `poll` has a resolution of a millisecond.
+            let timeout = at.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
+            PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX)
+        });
+        let fds = [Some(self.shared.wake.as_fd()), self.table.change_fd()];
+        let mut fds: Vec<PollFd<'_>> =
+            fds.into_iter().flatten().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        let _ = poll(&mut fds, timeout);
+    }
+}
+
+fn sources(rules: &[Rule]) -> impl Iterator<Item = IpAddr> {
+    rules.iter().filter_map(|rule| match rule.action {
+        Action::Snat(address) => Some(address),
+        _ => None,
+    })
+}
+
+/// The source that an installed rule sets, such as one from an earlier run.
+fn installed_source(rule: &InstalledRule) -> Option<IpAddr> {
+    rule.text.rsplit_once(" to ")?.1.trim().parse().ok()
+}
+
+fn describe(changes: &[Change]) -> String {
+    let listed: Vec<String> = changes.iter().take(MAX_LISTED).map(ToString::to_string).collect();
+    match changes.len().saturating_sub(MAX_LISTED) {
+        0 => listed.join("; "),
+        rest => format!("{}; and {rest} more", listed.join("; ")),
+    }
+}
+
+#[cfg(test)]
+mod tests;

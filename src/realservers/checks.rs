@@ -1,0 +1,217 @@
+//! Runs the checks in a thread of their own, and decides when their results are saved.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use healthcheck::{Check, Code, HealthChange, Monitor, Outcome, Prober};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tokio::sync::mpsc;
+
+use super::health::{HealthTracker, Key, PathMonitors, targets};
+use crate::config::Config;
+use crate::kernel::KernelState;
+use crate::reconcile::state::Store;
+use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Liveness};
+
+/// The maximum number of concurrent checks if this process may open enough files.
+const MAX_CHECKS: u64 = 16_000;
+/// How many of them may be programs.
+const MAX_PROGRAMS: usize = 32;
+/// Saved health is only restored if it is recent (see [`crate::reconcile::state::MAX_HEALTH_AGE`]).
+const SAVE_INTERVAL: Duration = Duration::from_secs(20);
+/// The same after a change. A daemon that is killed must not start with realservers that failed just before.
+const SAVE_DELAY: Duration = Duration::from_secs(1);
+
+/// Paths of clients, each from a VIP to a realserver.
+pub type BrokenPaths = BTreeSet<(SocketAddr, SocketAddr)>;
+
+/// The thread that checks realservers and hosts.
+pub struct Checks {
+    pub(crate) checker: healthcheck::CheckerHandle<Key>,
+    pub(crate) changes: mpsc::Receiver<Vec<HealthChange<Key>>>,
+    prober: Arc<Mutex<Arc<Prober>>>,
+    /// What the owners of VIPs have found. Their checks see more.
+    broken_at_owners: Arc<Mutex<BrokenPaths>>,
+    /// When health was last saved.
+    saved_at: Instant,
+    /// Whether it has changed since.
+    changed: bool,
+}
+
+impl Checks {
+    /// Starts the thread without any checks. Monitors that are programs may keep files in a subdirectory of `state_directory`.
+    pub fn start(state_directory: &Path, liveness: Liveness) -> io::Result<Self> {
+        // systemd-tmpfiles creates it, because lvsd cannot change owners in its unit.
+        let files = state_directory.join("mon");
+        let prober = Arc::new(Mutex::new(Arc::new(Prober::new(MAX_PROGRAMS))));
+        let current = Arc::clone(&prober);
+        let broken_at_owners = Arc::<Mutex<BrokenPaths>>::default();
+        let broken = Arc::clone(&broken_at_owners);
+        // Directors that were started together must not check together.
+        let seed = u64::from(std::process::id());
+        let report = move || liveness.report(Component::Checks);
+        let report_check = report.clone();
+        let (checker, changes, run) =
+            healthcheck::CheckerHandle::new(seed, max_checks(), move |address, monitor, held| {
+                let prober = Arc::clone(&current.lock().unwrap_or_else(PoisonError::into_inner));
+                let monitor = with_state_directory(monitor, &files);
+                // On a busy thread, the task below waits behind all checks.
+                let report = report_check.clone();
+                let broken = monitor
+                    .origin
+                    .path
+                    .as_ref()
+                    .map(|path| (path.vip, path.realserver))
+                    .filter(|path| broken.lock().unwrap_or_else(PoisonError::into_inner).contains(path));
+                async move {
+                    report();
+                    let outcome = prober.check(address, &monitor, held).await;
+                    report();
+                    match broken.filter(|_| outcome.code.passed()) {
+                        Some((vip, _)) => Outcome::new(
+                            Code::L4Connection,
+                            format!("the owner of the vip fails via {vip}"),
+                            outcome.took,
+                        ),
+                        None => outcome,
+                    }
+                }
+            });
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .on_thread_unpark(report.clone())
+            .enable_all()
+            .build()?;
+        // A task wakes without a system call, unlike the future that the runtime blocks on.
+        let run = runtime.spawn(run);
+        runtime.spawn(async move {
+            loop {
+                report();
+                tokio::time::sleep(IDLE_REPORT_INTERVAL).await;
+            }
+        });
+        thread::Builder::new().name("checks".to_owned()).spawn(move || runtime.block_on(run))?;
+        Ok(Self { checker, changes, prober, broken_at_owners, saved_at: Instant::now(), changed: false })
+    }
+
+    /// Makes no checks, so that tests determine the results.
+    #[cfg(test)]
+    pub(crate) fn fake() -> Self {
+        let (checker, changes, run) =
+            healthcheck::CheckerHandle::new(0, NonZeroUsize::MIN, |_, _, _| std::future::pending());
+        tokio::spawn(run);
+        let prober = Arc::new(Mutex::new(Arc::new(Prober::new(0))));
+        Self {
+            checker,
+            changes,
+            prober,
+            broken_at_owners: Arc::default(),
+            saved_at: Instant::now(),
+            changed: false,
+        }
+    }
+
+    /// Checks what this configuration requires, and nothing else. Certificates of authorities are read again.
+    pub async fn watch(
+        &self,
+        config: &Config,
+        health: &HealthTracker,
+        kernel: &KernelState,
+        paths: &PathMonitors,
+    ) {
+        *self.prober.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Prober::new(MAX_PROGRAMS));
+        let local = kernel.own_addresses();
+        let mut targets = targets(config, health, paths);
+        for (_, target) in &mut targets {
+            target.is_local = local.contains(&target.address.ip());
+        }
+        self.checker.watch(targets).await;
+    }
+
+    /// From now on, checks of these paths fail.
+    pub fn set_broken_at_owners(&self, paths: BrokenPaths) {
+        *self.broken_at_owners.lock().unwrap_or_else(PoisonError::into_inner) = paths;
+    }
+
+    /// Saves health soon instead of at the next interval.
+    pub fn save_soon(&mut self) {
+        self.changed = true;
+    }
+
+    /// When [`Self::save`] is due.
+    #[must_use]
+    pub fn next_save(&self) -> Instant {
+        self.saved_at + if self.changed { SAVE_DELAY } else { SAVE_INTERVAL }
+    }
+
+    /// Saves health for the next daemon.
+    pub fn save(&mut self, health: &HealthTracker, store: &Store) {
+        (self.saved_at, self.changed) = (Instant::now(), false);
+        let saved = health.to_saved();
+        if !saved.up.is_empty() {
+            store.save_health(&saved);
+        }
+    }
+}
+
+/// Sets the variable with the directory where a program may keep files, as mon does. A variable of the same name in the configuration takes precedence.
+fn with_state_directory(monitor: Arc<Monitor>, files: &Path) -> Arc<Monitor> {
+    let Check::Exec(exec) = &monitor.check else { return monitor };
+    let mut exec = exec.clone();
+    exec.environment.insert(0, ("MON_STATEDIR".to_owned(), files.display().to_string().into()));
+    Arc::new(Monitor { check: Check::Exec(exec), ..Monitor::clone(&monitor) })
+}
+
+/// Raises this process's limit of open files as far as allowed, and uses half of it: a check that cannot open a file would fail
+/// although the realserver works.
+fn max_checks() -> NonZeroUsize {
+    let files = getrlimit(Resource::RLIMIT_NOFILE)
+        .map_or(0, |(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard).map_or(soft, |()| hard));
+    let half = usize::try_from((files / 2).min(MAX_CHECKS)).unwrap_or(usize::MAX);
+    NonZeroUsize::new(half).unwrap_or(NonZeroUsize::MIN)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use healthcheck::Health;
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
+    /// What monitor programs get.
+    pub(crate) fn facts() -> impl Iterator<Item = String> {
+        let text = "[[pool]]\nname = 'web'\nrealservers = ['192.0.2.10']\n\
+                    [[service]]\nname = 'http'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\npool = 'web'\n\
+                    monitor = { type = 'exec', command = ['/bin/true', '-p'] }";
+        let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
+        let monitor = Arc::clone(&config.services[0].monitors[0]);
+        let monitor = with_state_directory(monitor, Path::new("/var/lib/lvsd/mon"));
+        let Check::Exec(exec) = &monitor.check else { panic!("{monitor:?}") };
+        let arguments = format!("arguments {:?}, hosts {:?}", exec.arguments, exec.hosts);
+        let variables = exec.environment.iter().map(|(name, value)| format!("{name}={}", value.expose()));
+        let facts: Vec<_> = variables.chain([arguments]).collect();
+        facts.into_iter().map(|fact| format!("monitor program {fact}"))
+    }
+
+    #[tokio::test]
+    async fn programs_get_the_state_directory_of_mon() {
+        // The program may run as another user than this test.
+        let everyone = Permissions::from_mode(0o755);
+        let state = tempfile::Builder::new().permissions(everyone).tempdir().unwrap();
+        fs::create_dir(state.path().join("mon")).unwrap();
+        fs::set_permissions(state.path().join("mon"), Permissions::from_mode(0o777)).unwrap();
+        let text = "[[service]]\nname = 's'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\nrealservers = ['192.0.2.10']\n\
+                    monitor = { type = 'exec', command = ['/bin/sh', '-c', 'touch \"${MON_STATEDIR:?}/seen\"'], rise = 1, fall = 1 }";
+        let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
+        let mut checks = Checks::start(state.path(), Liveness::default()).unwrap();
+        checks.watch(&config, &HealthTracker::default(), &KernelState::default(), &PathMonitors::new()).await;
+        let changes = checks.changes.recv().await.unwrap();
+        assert_eq!(changes[0].to, Health::Up, "{:?}", changes[0].cause);
+        assert!(state.path().join("mon/seen").exists());
+    }
+}

@@ -1,0 +1,512 @@
+//! Tracks the health of realservers, and decides from it which of them serve.
+
+mod paths;
+mod targets;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Instant;
+
+use failover::{Connectivity, NotReady};
+use healthcheck::{
+    Advice, Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, Override, PathHealth,
+    Reason, Reply, ServingSet, Status, Substitute, TableEntry,
+};
+use ipvs::{Endpoint, Flags, Forward, Protocol, ServiceId, Table};
+
+use serde::{Deserialize, Serialize};
+
+use super::ServiceState;
+use super::overrides::{InForce, Overrides};
+use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
+
+use targets::is_checked;
+
+pub use targets::{Key, PathMonitors, monitors, targets};
+
+/// What the next daemon starts with, by service and realserver.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedHealth {
+    #[serde(rename = "kept")]
+    pub up: BTreeMap<String, BTreeMap<String, bool>>,
+    /// As the answer of an agent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    advice: BTreeMap<String, BTreeMap<String, String>>,
+}
+
+/// Which realservers serve, by service. All realservers of a service that is missing here serve.
+pub type Decisions = BTreeMap<Name, Decision<Name>>;
+
+/// The health of a realserver or host.
+#[derive(Clone, Debug)]
+pub struct HealthRecord {
+    pub health: Health,
+    pub since: Instant,
+    /// The check that changed it.
+    pub cause: Option<LastCheck>,
+    /// What a realserver says about itself.
+    pub advice: Advice,
+    /// Whether clients reach it.
+    pub path: Option<PathHealth>,
+    /// Whether it counts as up although it is down, see [`HealthTracker::spare`].
+    is_spared: bool,
+    /// Whether it is dead, and since when this is known.
+    death: Option<(Death, Instant)>,
+    /// The address of a realserver. `None` if it was not needed yet.
+    endpoint: Option<Endpoint>,
+}
+
+impl HealthRecord {
+    fn new(health: Health, since: Instant, endpoint: Option<Endpoint>) -> Self {
+        Self {
+            health,
+            since,
+            cause: None,
+            advice: Advice::default(),
+            path: None,
+            is_spared: false,
+            death: None,
+            endpoint,
+        }
+    }
+
+    /// The health by which it is treated.
+    #[must_use]
+    pub fn effective(&self) -> Health {
+        if self.is_spared { Health::Up } else { self.health }
+    }
+}
+
+/// The health of everything that is checked, and which realservers serve because of it.
+#[derive(Clone, Debug, Default)]
+pub struct HealthTracker {
+    records: BTreeMap<Key, HealthRecord>,
+    serving_sets: BTreeMap<Name, ServingSet<Name>>,
+    decisions: Decisions,
+    services: BTreeMap<Name, ServiceHealth>,
+    /// The realservers whose checks fail here because the owner of a VIP does not reach them through it.
+    pub broken_at_owners: BTreeSet<Endpoint>,
+    /// The addresses of this machine.
+    pub own_addresses: BTreeSet<IpAddr>,
+}
+
+/// The state and the weight that operators, the realserver itself or the file ask for.
+fn wish(
+    service: &VirtualService,
+    realserver: &Realserver,
+    record: Option<&HealthRecord>,
+    overrides: &Overrides,
+) -> (Option<Override>, u32) {
+    let in_force = overrides.get(service, realserver);
+    let advice = record.map(|record| record.advice).unwrap_or_default();
+    let weight = in_force.weight().unwrap_or_else(|| advice.weight(realserver.destination.weight.get()));
+    let is_down = record.is_some_and(|record| record.health == Health::Down);
+    let state = match in_force.state().or_else(|| advice.as_override()) {
+        Some(Override::Maintenance) if !can_quiesce(service, is_down) => Some(Override::Disable),
+        state => state,
+    };
+    (state, weight)
+}
+
+/// Whether all clients are served while a realserver stays in the table with weight 0.
+fn can_quiesce(service: &VirtualService, is_down: bool) -> bool {
+    let definition = &service.definition;
+    // A flow of UDP never ends, and a persistent client returns to its realserver.
+    let is_udp = service.ids.iter().any(|id| match id {
+        ServiceId::Address { protocol, .. } => *protocol == Protocol::Udp,
+        // A mark has no protocol. Operators write `expire_after = "0s"` for UDP.
+        ServiceId::Mark { .. } => service.policy.expiry.removed.is_some_and(|time| time.is_zero()),
+    });
+    let strands_clients = is_udp || is_down && definition.persistence.is_some();
+    let refuses_clients = match definition.scheduler.as_str() {
+        "sh" | "mh" => !definition.flags.contains(Flags::FALLBACK),
+        name => name == "dh",
+    };
+    !strands_clients && !refuses_clients
+}
+
+/// The state of a service as a whole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceHealth {
+    pub state: ServiceState,
+    pub reason: String,
+    pub since: Instant,
+}
+
+impl ServiceHealth {
+    fn of(service: &VirtualService, decision: &Decision<Name>, now: Instant) -> Self {
+        let count = |test: &dyn Fn(&MemberState) -> bool| {
+            decision.members.values().filter(|member| test(member)).count()
+        };
+        let serving = count(&|member| matches!(member.entry, TableEntry::Serving { .. }));
+        let held = count(&|member| member.status == Status::Held);
+        let spared = count(&|member| member.reason == Reason::NoPathWorks);
+        let failing = count(&|member| matches!(member.status, Status::Down | Status::Held));
+        let waiting = count(&|member| member.status == Status::Probing && member.entry == TableEntry::Absent);
+        let all = decision.members.len();
+        let has_outgoing = decision.substitute == Some(Substitute::Outgoing);
+        let (state, reason) = match (&service.fallback, serving) {
+            (_, 0) if has_outgoing => (
+                ServiceState::Degraded,
+                format!(
+                    "none of the {all} realservers of the file serves, {failing} fail; deleted realservers still serve"
+                ),
+            ),
+            (Some(fallback), 0) => (
+                ServiceState::Fallback,
+                format!("no realserver serves; the fallback {} does", fallback.endpoint),
+            ),
+            (None, 0) => (ServiceState::Down, "no realserver serves".to_owned()),
+            _ if spared > 0 => (
+                ServiceState::Panic,
+                format!(
+                    "{spared} of {serving} serving realservers fail, but are kept because none passes through the vip"
+                ),
+            ),
+            _ if held > 0 => (
+                ServiceState::Panic,
+                format!(
+                    "{held} of {serving} serving realservers fail, but are kept because min_serving is {}",
+                    decision.min_serving
+                ),
+            ),
+            _ if failing + waiting > 0 => {
+                (ServiceState::Degraded, format!("{serving} of {all} realservers serve, {failing} fail"))
+            }
+            _ => (ServiceState::Up, format!("{serving} of {all} realservers serve")),
+        };
+        Self { state, reason, since: now }
+    }
+}
+
+/// A service whose state has changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServiceChange {
+    pub service: Name,
+    /// `None` if the service is new.
+    pub before: Option<ServiceHealth>,
+    pub after: ServiceHealth,
+}
+
+impl HealthTracker {
+    /// Starts with what an earlier daemon saved. `is_known` tells whether it had a realserver with this address in the service.
+    pub fn restore(
+        &mut self,
+        saved: &SavedHealth,
+        config: &Config,
+        is_known: impl Fn(&[ServiceId], Endpoint) -> bool,
+        now: Instant,
+    ) {
+        for service in config.services.iter().filter(|service| is_checked(service)) {
+            let advice = saved.advice.get(service.name.as_str());
+            let Some(saved) = saved.up.get(service.name.as_str()) else { continue };
+            for Realserver { name, endpoint, .. } in &service.realservers {
+                let Some(&up) = saved.get(name.as_str()).filter(|_| is_known(&service.ids, *endpoint)) else {
+                    continue;
+                };
+                let health = if up { Health::Up } else { Health::Down };
+                let reply =
+                    advice.and_then(|advice| advice.get(name.as_str())).map(|text| Reply::parse(text));
+                let advice = Advice::default().after(reply.unwrap_or_default());
+                let record = HealthRecord { advice, ..HealthRecord::new(health, now, Some(*endpoint)) };
+                self.records.insert(Key::Realserver(service.name.clone(), name.clone()), record);
+            }
+        }
+    }
+
+    /// Learns from the kernel's table which realservers serve. `outgoing` are the services in which others do that left the
+    /// configuration.
+    pub fn observe(&mut self, config: &Config, table: &Table, outgoing: &BTreeSet<ServiceId>) {
+        for service in config.services.iter().filter(|service| is_checked(service)) {
+            let entries = || service.ids.iter().filter_map(|id| table.get(id));
+            if entries().next().is_none() {
+                // It is new, or has a new address.
+                if let Some(serving_set) = self.serving_sets.get_mut(&service.name) {
+                    serving_set.forget_substitute();
+                }
+                continue;
+            }
+            let weight = |endpoint: Endpoint| {
+                let destinations = entries().filter_map(|entry| entry.destinations.get(&endpoint));
+                destinations.map(|destination| destination.weight.get()).max()
+            };
+            let members = service.realservers.iter();
+            let members = members.filter_map(|it| Some((it.name.clone(), weight(it.endpoint)?))).collect();
+            let substitute = if service.ids.iter().any(|id| outgoing.contains(id)) {
+                Some(Substitute::Outgoing)
+            } else {
+                let weight = service.fallback.and_then(|fallback| weight(fallback.endpoint));
+                weight.is_some_and(|weight| weight > 0).then_some(Substitute::Fallback)
+            };
+            self.serving_sets.entry(service.name.clone()).or_default().observe(&members, substitute);
+        }
+    }
+
+    #[must_use]
+    pub fn to_saved(&self) -> SavedHealth {
+        let mut saved = SavedHealth::default();
+        for (key, record) in &self.records {
+            let Key::Realserver(service, realserver) = key else { continue };
+            // A service without any result replaces what was saved before.
+            let realservers = saved.up.entry(service.to_string()).or_default();
+            if record.health != Health::Unknown {
+                realservers.insert(realserver.to_string(), record.effective() == Health::Up);
+            }
+            if record.advice != Advice::default() {
+                let advice = saved.advice.entry(service.to_string()).or_default();
+                advice.insert(realserver.to_string(), record.advice.to_string());
+            }
+        }
+        saved
+    }
+
+    /// Records a change of health. [`Self::update`] then decides what follows from it.
+    pub fn record(&mut self, change: &HealthChange<Key>, now: Instant) {
+        let record =
+            self.records.entry(change.key.clone()).or_insert_with(|| HealthRecord::new(change.to, now, None));
+        if change.from != change.to {
+            (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
+        }
+        (record.advice, record.path) = (change.findings.advice, change.findings.path);
+        record.is_spared &= record.health == Health::Down && record.path.is_some();
+        let death = change.findings.death.filter(|_| record.health == Health::Down);
+        if death != record.death.map(|(known, _)| known) {
+            record.death = death.map(|death| (death, now));
+        }
+    }
+
+    /// The health of a realserver or host, if any check of it has finished or been awaited.
+    #[must_use]
+    pub fn get(&self, key: &Key) -> Option<&HealthRecord> {
+        self.records.get(key)
+    }
+
+    /// Decides which realservers serve, for all services or only for `services`. Returns the services whose state changed.
+    pub fn update(
+        &mut self,
+        now: Instant,
+        config: &Config,
+        overrides: &Overrides,
+        services: Option<&BTreeSet<Name>>,
+    ) -> Vec<ServiceChange> {
+        let mut changes = Vec::new();
+        for service in &config.services {
+            let name = &service.name;
+            if services.is_some_and(|services| !services.contains(name)) {
+                continue;
+            }
+            // Without realservers, the fallback serves.
+            if !is_checked(service)
+                && !service.realservers.is_empty()
+                && !self.serving_sets.contains_key(name)
+                && service
+                    .realservers
+                    .iter()
+                    .all(|it| it.priority == 0 && overrides.get(service, it) == InForce::default())
+            {
+                continue;
+            }
+            if service.checks_via_vip() {
+                self.spare(service, overrides);
+            }
+            let mut spared = Vec::new();
+            let members = service.realservers.iter().map(|realserver| {
+                let record = self.record_of(service, realserver, now);
+                spared.extend(record.filter(|record| record.is_spared).map(|_| &realserver.name));
+                let (overridden, weight) = wish(service, realserver, record, overrides);
+                let (health, since) =
+                    record.map_or((Health::Up, None), |it| (it.effective(), Some(it.since)));
+                let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));
+                let is_ipv6 = realserver.endpoint.address().is_ipv6() && !is_tunnel;
+                let death = record.filter(|record| !record.is_spared).and_then(|record| record.death);
+                (
+                    realserver.name.clone(),
+                    Member {
+                        weight,
+                        priority: realserver.priority,
+                        is_ipv6,
+                        overridden,
+                        health,
+                        since,
+                        death,
+                    },
+                )
+            });
+            let members: Vec<_> = members.collect();
+            let serving_set = self.serving_sets.entry(name.clone()).or_default();
+            let mut decision = serving_set.decide(now, &service.policy, members);
+            for realserver in spared {
+                if let Some(member @ MemberState { entry: TableEntry::Serving { .. }, .. }) =
+                    decision.members.get_mut(realserver)
+                {
+                    (member.status, member.reason) = (Status::Held, Reason::NoPathWorks);
+                }
+            }
+            changes.extend(self.update_service(name, ServiceHealth::of(service, &decision, now)));
+            self.decisions.insert(name.clone(), decision);
+        }
+        changes
+    }
+
+    fn update_service(&mut self, service: &Name, mut after: ServiceHealth) -> Option<ServiceChange> {
+        let before = self.services.get(service).cloned();
+        let unchanged = before.as_ref().filter(|before| before.state == after.state);
+        if let Some(before) = unchanged {
+            after.since = before.since;
+        }
+        let is_changed = unchanged.is_none();
+        self.services.insert(service.clone(), after.clone());
+        is_changed.then(|| ServiceChange { service: service.clone(), before, after })
+    }
+
+    /// The health of a realserver. A new one, or one with a new address, is unknown from now on. `None` if it has no checks.
+    fn record_of(
+        &mut self,
+        service: &VirtualService,
+        realserver: &Realserver,
+        now: Instant,
+    ) -> Option<&HealthRecord> {
+        if monitors(service, realserver).is_empty() {
+            return None;
+        }
+        let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+        let endpoint = Some(realserver.endpoint);
+        let unknown = || HealthRecord::new(Health::Unknown, now, endpoint);
+        let record = self.records.entry(key).or_insert_with(unknown);
+        if *record.endpoint.get_or_insert(realserver.endpoint) != realserver.endpoint {
+            *record = unknown();
+        }
+        Some(record)
+    }
+
+    /// Forgets what is not in the configuration.
+    pub fn retain(&mut self, config: &Config) {
+        let known: BTreeSet<Key> =
+            targets(config, self, &PathMonitors::new()).into_iter().map(|(key, _)| key).collect();
+        self.records.retain(|key, _| known.contains(key));
+        let services: BTreeSet<&Name> = config.services.iter().map(|service| &service.name).collect();
+        self.serving_sets.retain(|name, _| services.contains(name));
+        self.decisions.retain(|name, _| services.contains(name));
+        self.services.retain(|name, _| services.contains(name));
+    }
+
+    #[must_use]
+    pub fn has_checks(&self) -> bool {
+        !self.records.is_empty()
+    }
+
+    #[must_use]
+    pub fn decisions(&self) -> &Decisions {
+        &self.decisions
+    }
+
+    /// The state of a service. `None` if nothing of it is checked and it has no overrides.
+    #[must_use]
+    pub fn service(&self, service: &Name) -> Option<&ServiceHealth> {
+        self.services.get(service)
+    }
+
+    /// Whether the first checks of all realservers of a service have finished.
+    #[must_use]
+    pub fn is_known(&self, service: &Name) -> bool {
+        let mut members =
+            self.decisions.get(service).into_iter().flat_map(|decision| decision.members.values());
+        members.all(|member| member.status != Status::Probing)
+    }
+
+    /// What was decided for a realserver. `None` like for [`Self::service`].
+    #[must_use]
+    pub fn realserver(&self, service: &Name, realserver: &Name) -> Option<&MemberState> {
+        self.decisions.get(service)?.members.get(realserver)
+    }
+
+    /// When a decision changes without a change of health, for example because slow start proceeds.
+    #[must_use]
+    pub fn next_timeout(&self) -> Option<Instant> {
+        self.serving_sets.values().filter_map(ServingSet::poll_timeout).min()
+    }
+
+    /// The services that must be updated at `now` because of [`Self::next_timeout`].
+    #[must_use]
+    pub fn timed_out(&self, now: Instant) -> BTreeSet<Name> {
+        let is_due = |set: &ServingSet<Name>| set.poll_timeout().is_some_and(|timeout| timeout <= now);
+        self.serving_sets.iter().filter(|(_, set)| is_due(set)).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The number of ping hosts that answer and of monitors that do not fail. Without any ping host, a director is cut off, whatever
+    /// its monitors say.
+    fn pings(&self, cluster: &Cluster) -> usize {
+        // Until their first results, a director that was restarted keeps its VIPs.
+        let monitors = cluster.monitors.len().saturating_sub(self.failing_monitors().count());
+        let is_up = |host: &&IpAddr| {
+            self.records.get(&Key::Ping(**host)).is_some_and(|record| record.health == Health::Up)
+        };
+        match &cluster.ping {
+            None => monitors,
+            Some(ping) => match ping.hosts.iter().filter(is_up).count() {
+                0 => 0,
+                hosts => hosts + monitors,
+            },
+        }
+    }
+
+    /// What this director reaches. It is not ready until the first checks of all realservers and monitors of the cluster have finished.
+    #[must_use]
+    pub fn connectivity(&self, cluster: Option<&Cluster>) -> (Connectivity, Option<NotReady>) {
+        let (mut all, mut up, mut unknown, mut known_monitors) = (0, 0, false, 0);
+        for (key, HealthRecord { health, path, endpoint, .. }) in &self.records {
+            match key {
+                Key::Realserver(..) => {
+                    all += 1;
+                    // Only the owner may see a broken path, and so would the next one.
+                    let is_broken =
+                        path.is_some() || endpoint.is_some_and(|it| self.broken_at_owners.contains(&it));
+                    up += usize::from(*health == Health::Up || is_broken);
+                    unknown |= *health == Health::Unknown;
+                }
+                Key::Monitor(..) => known_monitors += usize::from(*health != Health::Unknown),
+                Key::Ping(_) => {}
+            }
+        }
+        unknown |= known_monitors < cluster.map_or(0, |cluster| cluster.monitors.len());
+        let connectivity = Connectivity {
+            pings: cluster.map_or(0, |cluster| self.pings(cluster).try_into().unwrap_or(u8::MAX)),
+            realservers: match up {
+                // A director that checks nothing misses nothing.
+                0 if all > 0 => 0,
+                up if 2 * up < all => 1,
+                _ => 2,
+            },
+        };
+        (connectivity, unknown.then_some(NotReady::Checks))
+    }
+
+    /// The monitors of the cluster that fail.
+    pub fn failing_monitors(&self) -> impl Iterator<Item = (&Key, &HealthRecord)> {
+        self.records
+            .iter()
+            .filter(|(key, record)| matches!(key, Key::Monitor(..)) && record.health == Health::Down)
+    }
+
+    /// Why a failure of this service causes no alert: something that it depends on, directly or not, is down.
+    #[must_use]
+    pub fn suppressed_by(&self, config: &Config, service: &VirtualService) -> Option<String> {
+        service.depends.iter().find_map(|dependency| match dependency {
+            Dependency::Ping(address) => {
+                let down = self.records.get(&Key::Ping(*address))?.health == Health::Down;
+                down.then(|| format!("{address}, which it depends on, does not answer"))
+            }
+            Dependency::Service(name) => {
+                let substitute = self.decisions.get(name).and_then(|decision| decision.substitute);
+                if substitute == Some(Substitute::Fallback) {
+                    return Some(format!("the service {name}, which it depends on, is down"));
+                }
+                // Configurations with dependency cycles are invalid.
+                let other = config.services.iter().find(|service| service.name == *name)?;
+                self.suppressed_by(config, other)
+            }
+        })
+    }
+}

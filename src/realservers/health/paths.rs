@@ -1,0 +1,56 @@
+//! Keeps realservers in service whose checks through the VIP may fail because of this director.
+
+use std::collections::BTreeSet;
+
+use healthcheck::{Health, PathHealth, Status, Via};
+use ipvs::Family;
+
+use super::{HealthTracker, Key, monitors, wish};
+use crate::config::{Realserver, VirtualService};
+use crate::realservers::overrides::Overrides;
+
+impl HealthTracker {
+    /// Decides which realservers of a service are spared: only their checks through the VIP fail, and no other one passes them. A
+    /// sysctl or a firewall of this director would otherwise remove all. One that was removed returns only if no other one is left.
+    ///
+    /// None is spared while this machine is a realserver that works. Otherwise a pair would never remove its dead machine.
+    pub(super) fn spare(&mut self, service: &VirtualService, overrides: &Overrides) {
+        let key = |it: &Realserver| Key::Realserver(service.name.clone(), it.name.clone());
+        let families = |it: &Realserver| -> Vec<Family> {
+            service.ids.iter().filter(|id| it.serves(**id)).map(|id| id.family()).collect()
+        };
+        let [mut proven, mut served, mut served_here] = [const { BTreeSet::new() }; 3];
+        let was_removed = |tracker: &Self, it: &Realserver| {
+            tracker.realserver(&service.name, &it.name).is_some_and(|member| member.status == Status::Down)
+        };
+        for realserver in &service.realservers {
+            let record = self.records.get(&key(realserver));
+            if !matches!(wish(service, realserver, record, overrides), (None, 1..)) {
+                continue;
+            }
+            let (health, path) = record.map_or((Health::Up, None), |record| (record.health, record.path));
+            let uses_vip = monitors(service, realserver).iter().any(|it| it.origin.via == Some(Via::Vip));
+            if uses_vip && path == Some(PathHealth::Works) {
+                proven.extend(families(realserver));
+            }
+            if health == Health::Up && self.own_addresses.contains(&realserver.endpoint.address()) {
+                served_here.extend(families(realserver));
+            }
+            if health != Health::Down || path.is_some() && !was_removed(self, realserver) {
+                served.extend(families(realserver));
+            }
+        }
+        for realserver in &service.realservers {
+            let was_removed = was_removed(self, realserver);
+            let Some(record) = self.records.get_mut(&key(realserver)) else { continue };
+            record.is_spared = match (record.health, record.path) {
+                (Health::Down, Some(PathHealth::Broken { vip, is_confirmed })) => {
+                    let family = Family::from(vip);
+                    let is_needed = !proven.contains(&family) && (!was_removed || !served.contains(&family));
+                    (!is_confirmed || is_needed) && !served_here.contains(&family)
+                }
+                _ => false,
+            };
+        }
+    }
+}

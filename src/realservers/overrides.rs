@@ -1,0 +1,259 @@
+//! What operators have set for realservers, which takes precedence over the file and the checks.
+//!
+//! A director has those of the cluster's [`document`] and its own, from the [`state_file`]. For each realserver, the latest one counts.
+//! So an `enable` is an override, too, for as long as it ends an earlier one that is stored elsewhere.
+
+pub mod document;
+pub mod state_file;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::config::{Config, Realserver, VirtualService};
+use crate::support::format::instant;
+
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Action {
+    Drain,
+    Disable,
+    /// Ends all earlier overrides.
+    Enable,
+    Weight(u32),
+}
+
+impl Action {
+    const fn replaces(self, earlier: Self) -> bool {
+        matches!(
+            (self, earlier),
+            (Self::Enable, _)
+                | (Self::Weight(_), Self::Weight(_))
+                | (Self::Drain | Self::Disable, Self::Drain | Self::Disable)
+        )
+    }
+}
+
+/// The order of the fields is that in which overrides apply.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Override {
+    /// `None` if an earlier release has set it.
+    pub at: Option<Timestamp>,
+    /// The name of the realserver. Without a service, it can also be its address.
+    pub realserver: String,
+    /// `None` is all services, also those that get the realserver later.
+    pub service: Option<String>,
+    pub action: Action,
+    pub until: Option<Timestamp>,
+    /// The user who ran the command, and where.
+    pub by: Option<String>,
+    pub node: Option<String>,
+    /// Whether only this director has it.
+    pub is_local: bool,
+}
+
+impl Override {
+    #[must_use]
+    pub fn applies_to(&self, service: &VirtualService, realserver: &Realserver) -> bool {
+        let has_name = self.realserver == realserver.name.as_str();
+        match &self.service {
+            Some(name) => has_name && name == service.name.as_str(),
+            None => has_name || self.realserver.parse() == Ok(realserver.endpoint.address()),
+        }
+    }
+
+    /// The name of a realserver that was found is its address, with or without a port.
+    fn address(&self) -> Option<IpAddr> {
+        self.realserver.parse().ok().or_else(|| Some(self.realserver.parse::<SocketAddr>().ok()?.ip()))
+    }
+
+    /// Whether `earlier` has no effect any more, also after this one has ended.
+    fn replaces(&self, earlier: &Self) -> bool {
+        let ends_first = self.until.is_some_and(|end| !earlier.has_ended(end));
+        self.action.replaces(earlier.action)
+            && (self.service.is_none() || self.service == earlier.service)
+            && (!ends_first || self.action == earlier.action)
+    }
+
+    #[must_use]
+    pub fn has_ended(&self, now: Timestamp) -> bool {
+        self.until.is_some_and(|until| until <= now)
+    }
+}
+
+/// For example `drained by alice on lb1 at 2026-01-31T12:00:00Z`.
+impl fmt::Display for Override {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.action {
+            Action::Drain => f.write_str("drained")?,
+            Action::Disable => f.write_str("disabled")?,
+            Action::Enable => f.write_str("enabled")?,
+            Action::Weight(weight) => write!(f, "weight {weight} set")?,
+        }
+        write!(f, " by {}", self.by.as_deref().unwrap_or("an operator"))?;
+        let parts =
+            [("on", self.node.clone()), ("at", self.at.map(instant)), ("until", self.until.map(instant))];
+        parts
+            .iter()
+            .filter_map(|(word, part)| Some((word, part.as_ref()?)))
+            .try_for_each(|(word, part)| write!(f, " {word} {part}"))
+    }
+}
+
+/// The overrides that count for a realserver of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct InForce<'a> {
+    /// Anything but a weight.
+    pub state: Option<&'a Override>,
+    pub weight: Option<&'a Override>,
+}
+
+impl<'a> InForce<'a> {
+    #[must_use]
+    pub fn state(self) -> Option<healthcheck::Override> {
+        match self.state?.action {
+            Action::Drain => Some(healthcheck::Override::Drain),
+            Action::Disable => Some(healthcheck::Override::Disable),
+            Action::Enable | Action::Weight(_) => None,
+        }
+    }
+
+    #[must_use]
+    pub fn weight(self) -> Option<u32> {
+        match self.weight?.action {
+            Action::Weight(weight) => Some(weight),
+            _ => None,
+        }
+    }
+
+    /// Those by which this director differs from the file or from its cluster.
+    pub fn notable(self) -> impl Iterator<Item = &'a Override> {
+        self.state.into_iter().filter(|it| it.action != Action::Enable || it.is_local).chain(self.weight)
+    }
+}
+
+/// Overrides by their realserver.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Overrides(BTreeMap<String, BTreeSet<Override>>);
+
+impl FromIterator<Override> for Overrides {
+    fn from_iter<I: IntoIterator<Item = Override>>(all: I) -> Self {
+        let mut overrides = Self::default();
+        for it in all {
+            overrides.0.entry(it.realserver.clone()).or_default().insert(it);
+        }
+        overrides
+    }
+}
+
+impl Overrides {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Override> {
+        self.0.values().flatten()
+    }
+
+    /// These and `others`, as far as they have not ended.
+    #[must_use]
+    pub fn with(&self, others: &Self, now: Timestamp) -> Self {
+        self.iter().chain(others.iter()).filter(|it| !it.has_ended(now)).cloned().collect()
+    }
+
+    #[must_use]
+    pub fn get(&self, service: &VirtualService, realserver: &Realserver) -> InForce<'_> {
+        self.history(service, realserver).into_iter().fold(InForce::default(), |before, it| match it.action {
+            Action::Drain | Action::Disable => InForce { state: Some(it), ..before },
+            Action::Enable => InForce { state: Some(it), weight: None },
+            Action::Weight(_) => InForce { weight: Some(it), ..before },
+        })
+    }
+
+    /// All that apply to a realserver, oldest first.
+    fn history(&self, service: &VirtualService, realserver: &Realserver) -> BTreeSet<&Override> {
+        if self.is_empty() {
+            return BTreeSet::new();
+        }
+        let address = realserver.endpoint.address().to_string();
+        let candidates = [realserver.name.as_str(), &address].map(|key| self.0.get(key));
+        candidates.into_iter().flatten().flatten().filter(|it| it.applies_to(service, realserver)).collect()
+    }
+
+    /// The time for a new override. It is after all others, even if a clock is wrong. The document has milliseconds.
+    #[must_use]
+    pub fn next_time(&self, now: Timestamp) -> Timestamp {
+        let latest = self.iter().filter_map(|it| it.at?.checked_add(SignedDuration::from_millis(1)).ok());
+        let time = latest.fold(now, Timestamp::max);
+        Timestamp::from_millisecond(time.as_millisecond()).unwrap_or(time)
+    }
+
+    /// Adds an override, and removes those that it replaces completely.
+    pub fn set(&mut self, new: Override) {
+        let overrides = self.0.entry(new.realserver.clone()).or_default();
+        overrides.retain(|old| !new.replaces(old));
+        overrides.insert(new);
+    }
+
+    pub fn retain(&mut self, mut keep: impl FnMut(&Override) -> bool) {
+        self.0.retain(|_, overrides| {
+            overrides.retain(&mut keep);
+            !overrides.is_empty()
+        });
+    }
+
+    /// Those that have an effect, or can have one later. A realserver that a lookup omits may return.
+    #[must_use]
+    pub fn needed(&self, config: &Config) -> BTreeSet<&Override> {
+        let (mut needed, mut applied) = (BTreeSet::new(), BTreeSet::new());
+        for (service, realserver) in config.realservers().filter(|_| !self.is_empty()) {
+            let history = self.history(service, realserver);
+            let enable = history.iter().rfind(|it| it.action == Action::Enable);
+            needed.extend(history.iter().filter(|it| Some(*it) > enable));
+            needed.extend(
+                enable.filter(|enable| history.iter().any(|it| it < *enable && it.action != Action::Enable)),
+            );
+            applied.extend(history);
+        }
+        let discovered = config.services.iter().filter(|service| service.is_discovered);
+        let discovered: BTreeSet<&str> = discovered.map(|service| service.name.as_str()).collect();
+        let may_return = |it: &&Override| match &it.service {
+            Some(service) => !applied.contains(it) && discovered.contains(service.as_str()),
+            None => !discovered.is_empty() && it.address().is_some(),
+        };
+        for it in self.iter().filter(may_return) {
+            // Those for the same realserver, or for all of its address.
+            let keys = [Some(it.realserver.clone()), it.address().map(|address| address.to_string())];
+            let related = keys.iter().flatten().filter_map(|key| self.0.get(key)).flatten();
+            let mut wider = related.filter(|other| {
+                other.service.is_none()
+                    || (&other.service, &other.realserver) == (&it.service, &it.realserver)
+            });
+            let is_needed = match it.action {
+                Action::Enable => wider.any(|other| other < it && other.action != Action::Enable),
+                _ => !wider.any(|other| other > it && other.action == Action::Enable),
+            };
+            needed.extend(is_needed.then_some(it));
+        }
+        needed
+    }
+
+    /// Removes the local overrides that are not needed beside those of the cluster.
+    pub fn tidy(&mut self, shared: &Self, config: &Config, now: Timestamp) {
+        // An `enable` is needed until the override before it is gone.
+        for _ in 0..2 {
+            let all = self.with(shared, now);
+            let needed = all.needed(config);
+            self.retain(|it| needed.contains(it));
+        }
+    }
+}

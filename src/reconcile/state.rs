@@ -1,0 +1,132 @@
+//! The state file: what lvsd owns in the kernel, and which values it has replaced. It survives restarts of the daemon.
+//!
+//! It is saved before the kernel is changed, so that lvsd still owns everything after a crash in between.
+
+mod file;
+mod lock;
+mod store;
+mod sysctls;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use failover::BootTime;
+use ipvs::{Endpoint, ServiceId};
+use serde::{Deserialize, Serialize};
+use serde_with::{DisplayFromStr, MapSkipError, serde_as};
+
+use crate::kernel::{InterfaceAddress, Sysctl, sysctl};
+use crate::realservers::overrides::{self, Overrides};
+
+pub(crate) use file::write_atomically;
+pub(crate) use lock::is_disk_failure;
+pub use store::{Found, MAX_HEALTH_AGE, Store, StoreError, peek, read_discovered, read_health};
+
+/// The weights by which the scheduler `mh` counts quiesced realservers in its lookup table, 0 for those without a share. The kernel does
+/// not report them.
+pub type HashWeights = BTreeMap<ServiceId, BTreeMap<Endpoint, u32>>;
+
+/// The slots of checks through VIPs, by a description of where they lead.
+pub type PathSlots = BTreeMap<String, PathSlot>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathSlot {
+    /// See [`healthcheck::Slot`].
+    pub number: u16,
+    /// When the kernel has forgotten its last connection. `None` while it is in use.
+    pub free_at: Option<BootTime>,
+}
+
+/// Everything that lvsd owns in the kernel.
+///
+/// After a downgrade, fields of the later release are kept for the next upgrade, until the machine restarts. Unknown entries of known
+/// fields are lost, so new kinds of objects need a field of their own.
+#[serde_as]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct State {
+    #[serde_as(as = "MapSkipError<DisplayFromStr, _>")]
+    pub services: BTreeMap<ServiceId, OwnedService>,
+    /// The addresses that lvsd has added.
+    #[serde_as(as = "BTreeSet<DisplayFromStr>")]
+    pub addresses: BTreeSet<InterfaceAddress>,
+    /// The addresses of the cluster's VIPs, which the cluster thread may have added.
+    #[serde(default)]
+    #[serde_as(as = "BTreeSet<DisplayFromStr>")]
+    pub cluster_addresses: BTreeSet<InterfaceAddress>,
+    /// The former values of the sysctls that lvsd has changed.
+    #[serde(flatten, with = "sysctls")]
+    pub sysctls: BTreeMap<Sysctl, sysctl::Value>,
+    #[serde_as(as = "MapSkipError<DisplayFromStr, BTreeMap<DisplayFromStr, _>>")]
+    #[serde(default)]
+    pub hash_weights: HashWeights,
+    #[serde_as(as = "Arc<_>")]
+    #[serde(default, skip_serializing_if = "PathSlots::is_empty")]
+    pub path_slots: Arc<PathSlots>,
+    /// Those of this director alone. Also survives a restart of the machine.
+    #[serde(flatten, with = "overrides::state_file")]
+    pub overrides: Overrides,
+    /// Whether an operator has put this director into standby. Directors of a cluster have this in their document instead. Also survives
+    /// a restart of the machine.
+    #[serde(default)]
+    pub standby: bool,
+    /// The [format level](failover::wire) of the cluster when all its nodes were last heard. Also survives a restart of the machine.
+    #[serde(default)]
+    pub cluster_format_level: u8,
+    /// What later releases have added.
+    #[serde(flatten)]
+    pub extensions: serde_json::Map<String, serde_json::Value>,
+}
+
+/// The first releases refuse further fields, so new ones belong to [`State`].
+#[serde_as]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnedService {
+    pub name: String,
+    /// How long connections may continue after their realserver was removed.
+    pub drain_timeout: Duration,
+    #[serde_as(as = "Arc<BTreeSet<DisplayFromStr>>")]
+    pub realservers: Arc<BTreeSet<Endpoint>>,
+    /// The removed realservers that still have connections, and when these end.
+    #[serde_as(as = "BTreeMap<DisplayFromStr, _>")]
+    pub draining: BTreeMap<Endpoint, BootTime>,
+}
+
+impl OwnedService {
+    /// Whether it has this realserver, and does not drain it.
+    #[must_use]
+    pub fn has(&self, realserver: Endpoint) -> bool {
+        self.realservers.contains(&realserver) && !self.draining.contains_key(&realserver)
+    }
+}
+
+impl State {
+    /// Whether a realserver of a service has this address. Assumes it if the service is new.
+    #[must_use]
+    pub fn has_realserver(&self, ids: &[ServiceId], endpoint: Endpoint) -> bool {
+        let mut services = ids.iter().filter_map(|id| self.services.get(id)).peekable();
+        services.peek().is_none() || services.any(|service| service.has(endpoint))
+    }
+
+    /// Whether the kernel may have objects of lvsd.
+    #[must_use]
+    pub fn has_objects(&self) -> bool {
+        !(self.services.is_empty()
+            && self.addresses.is_empty()
+            && self.cluster_addresses.is_empty()
+            && self.sysctls.is_empty())
+    }
+
+    /// The addresses in `present` that belong to the cluster, whatever their prefix length.
+    pub fn of_cluster<'a>(
+        &self,
+        present: impl IntoIterator<Item = &'a InterfaceAddress>,
+    ) -> impl Iterator<Item = &'a InterfaceAddress> {
+        present
+            .into_iter()
+            .filter(|address| self.cluster_addresses.iter().any(|known| known.is_same_address(address)))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,168 @@
+//! A file of the state directory, which a thread writes.
+//!
+//! As long as the disk lacks the latest content, a copy in the runtime directory has it. So a daemon that restarts finds what its
+//! predecessor has saved, also if the disk is full, read-only or hangs. The copy is in memory, and ends with the kernel's tables.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+use nix::sys::statfs::{TMPFS_MAGIC, statfs};
+use sha2::{Digest, Sha256};
+
+use super::StoreError;
+use crate::support::background::Writer;
+use crate::support::format::hex;
+
+/// A disk that has not finished a write for so long counts as hung.
+const HANG: Duration = Duration::from_secs(5);
+
+/// Replaces the content of a file.
+pub(super) type Replace = fn(&Path, &[u8]) -> io::Result<()>;
+
+#[derive(Debug)]
+pub(super) struct StateFile {
+    /// Each content has the next number.
+    writer: Writer<(u64, Vec<u8>)>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    path: PathBuf,
+    copy: Option<PathBuf>,
+    progress: Mutex<Progress>,
+    attempted: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// The number of the latest content.
+    requested: u64,
+    /// The number of the latest one that the disk has taken or refused.
+    attempted: u64,
+    /// Why it has refused that one.
+    error: Option<io::Error>,
+    /// Since when the disk is behind without any success.
+    behind_since: Option<(Instant, Timestamp)>,
+}
+
+impl StateFile {
+    pub(super) fn start(name: &str, path: PathBuf, replace: Replace) -> io::Result<Self> {
+        let (progress, attempted) = Default::default();
+        let shared = Arc::new(Shared { copy: in_memory(&path), path, progress, attempted });
+        let target = Arc::clone(&shared);
+        let write = move |(number, content): &(u64, Vec<u8>)| {
+            let result = replace(&target.path, content);
+            target.record(*number, result)
+        };
+        let file = Self { writer: Writer::start(name, || write)?, shared };
+        // The disk has not taken this from the last process.
+        if let Some(Ok(content)) = file.shared.copy.as_ref().map(fs::read) {
+            file.write(content);
+        }
+        Ok(file)
+    }
+
+    /// Does not wait for the disk.
+    pub(super) fn write(&self, content: Vec<u8>) {
+        let mut progress = self.shared.progress();
+        if let Some(copy) = &self.shared.copy
+            && write_unsynchronised(copy, &content).is_err()
+        {
+            // It would hide what the disk gets.
+            drop(fs::remove_file(copy));
+        }
+        progress.requested += 1;
+        progress.behind_since.get_or_insert_with(now);
+        self.writer.write((progress.requested, content));
+    }
+
+    /// Waits until the disk has the latest content, has refused it, or `limit` is over.
+    pub(super) fn flush(&self, limit: Duration) -> Result<(), StoreError> {
+        let progress = self.shared.progress();
+        let latest = progress.requested;
+        let waited = self.shared.attempted.wait_timeout_while(progress, limit, |it| it.attempted < latest);
+        let (progress, wait) = waited.unwrap_or_else(PoisonError::into_inner);
+        self.error(&progress, wait.timed_out()).map_or(Ok(()), Err)
+    }
+
+    /// Why the disk is behind, and since when.
+    pub(super) fn failure(&self) -> Option<(Timestamp, StoreError)> {
+        let progress = self.shared.progress();
+        let (since, timestamp) = progress.behind_since?;
+        Some((timestamp, self.error(&progress, progress.error.is_none() && since.elapsed() >= HANG)?))
+    }
+
+    fn error(&self, progress: &Progress, is_hung: bool) -> Option<StoreError> {
+        let cause = match &progress.error {
+            _ if is_hung => io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer"),
+            Some(error) => io::Error::new(error.kind(), error.to_string()),
+            None => return None,
+        };
+        Some(StoreError::io("write", &self.shared.path)(cause))
+    }
+}
+
+impl Shared {
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes the result of a write, and returns whether it is a success.
+    fn record(&self, number: u64, result: io::Result<()>) -> bool {
+        let mut progress = self.progress();
+        (progress.attempted, progress.error) = (number, result.err());
+        if progress.error.is_none() {
+            progress.behind_since = (number < progress.requested).then(now);
+        }
+        if let (None, Some(copy)) = (progress.behind_since, &self.copy) {
+            drop(fs::remove_file(copy));
+        }
+        self.attempted.notify_all();
+        progress.error.is_none()
+    }
+}
+
+fn now() -> (Instant, Timestamp) {
+    (Instant::now(), Timestamp::now())
+}
+
+/// Reads the latest content.
+pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
+    in_memory(path).and_then(|copy| fs::read(copy).ok()).map_or_else(|| fs::read(path), Ok)
+}
+
+/// The counterpart of a file in the runtime directory. `None` if that is missing or on a disk.
+pub(super) fn in_memory(path: &Path) -> Option<PathBuf> {
+    let directory = std::env::var_os("RUNTIME_DIRECTORY").map_or_else(|| "/run/lvsd".into(), PathBuf::from);
+    statfs(&directory).ok().filter(|it| it.filesystem_type() == TMPFS_MAGIC)?;
+    // Daemons with different state directories can have the same runtime directory.
+    let digest = hex(&Sha256::digest(std::path::absolute(path).ok()?.as_os_str().as_bytes()));
+    Some(directory.join(format!("{digest:.16}-{}", path.file_name()?.display())))
+}
+
+/// Replaces a file. After a crash of the machine, it has either the old content or the new one.
+pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = fs::File::create(fresh(path))?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(fresh(path), path)?;
+    path.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all())
+}
+
+/// Replaces a file that is useless after a crash of the machine.
+pub(super) fn write_unsynchronised(path: &Path, content: &[u8]) -> io::Result<()> {
+    fs::write(fresh(path), content)?;
+    fs::rename(fresh(path), path)
+}
+
+fn fresh(path: &Path) -> PathBuf {
+    let mut fresh = path.as_os_str().to_owned();
+    fresh.push(".new");
+    fresh.into()
+}

@@ -1,0 +1,236 @@
+//! The state directory: the state, the health of realservers, and the realservers that were found.
+
+use std::borrow::Cow;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use failover::BootTime;
+use jiff::Timestamp;
+use nix::fcntl::Flock;
+use serde::{Deserialize, Serialize};
+
+use super::State;
+use super::file::{self, StateFile, write_atomically, write_unsynchronised};
+use super::lock::{is_disk_failure, lock};
+use crate::config::Discovered;
+use crate::realservers::health::SavedHealth;
+use crate::support::background;
+
+const STATE: &str = "state";
+const HEALTH: &str = "verdicts";
+const DISCOVERED: &str = "discovered";
+
+/// How long the end of a process waits for the disk.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The locked directory of the state. Only one process can have it. Saving never waits for the disk, and failed writes are repeated.
+#[derive(Debug)]
+pub struct Store {
+    directory: PathBuf,
+    boot: String,
+    state: StateFile,
+    health: StateFile,
+    discovered: StateFile,
+    _locks: Vec<Flock<File>>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    #[error("another lvsd is running: it holds {0}")]
+    Busy(PathBuf),
+    #[error("{attempt} {path}: {cause}", path = path.display())]
+    Io { attempt: &'static str, path: PathBuf, cause: io::Error },
+}
+
+impl StoreError {
+    pub(super) fn io(attempt: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |cause| Self::Io { attempt, path: path.to_owned(), cause }
+    }
+}
+
+/// The result of reading the state file.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Found {
+    /// After a restart of the machine, only what survives that.
+    State(State),
+    /// There is no file, or it is useless after a restart of the machine.
+    Nothing,
+    /// The file is damaged. [`Store::load`] has kept it under this name.
+    Damaged(PathBuf),
+}
+
+/// The content of the file. The kernel's tables do not survive a restart of the machine, which changes `boot`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Document {
+    pub(super) boot: String,
+    pub(super) state: State,
+}
+
+impl Store {
+    /// The directory that systemd provides, or `/var/lib/lvsd`.
+    pub fn default_directory() -> PathBuf {
+        std::env::var_os("STATE_DIRECTORY").map_or_else(|| "/var/lib/lvsd".into(), PathBuf::from)
+    }
+
+    /// Locks a directory, and creates it if necessary. A full or read-only disk is no error.
+    pub fn open(directory: &Path) -> Result<Self, StoreError> {
+        let start = |name, replace| {
+            let path = path(directory, name);
+            StateFile::start(name, path.clone(), replace).map_err(StoreError::io("start a thread for", &path))
+        };
+        Ok(Self {
+            _locks: lock(directory)?,
+            directory: directory.to_owned(),
+            boot: boot_id()?,
+            state: start(STATE, write_atomically)?,
+            health: start(HEALTH, write_unsynchronised)?,
+            discovered: start(DISCOVERED, write_atomically)?,
+        })
+    }
+
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Reads the state, and renames a damaged file if the disk allows that.
+    pub fn load(&self) -> Result<Found, StoreError> {
+        let path = path(&self.directory, STATE);
+        match peek(&self.directory)? {
+            Found::Damaged(aside) => match fs::rename(&path, &aside) {
+                Ok(()) => Ok(Found::Damaged(aside)),
+                Err(error) if is_disk_failure(&error) => Ok(Found::Damaged(path)),
+                Err(error) => Err(StoreError::io("rename", &path)(error)),
+            },
+            found => Ok(found),
+        }
+    }
+
+    /// See [`read_health`].
+    #[must_use]
+    pub fn health(&self) -> SavedHealth {
+        read_health(&self.directory)
+    }
+
+    /// Saves the health of realservers for the next daemon.
+    pub fn save_health(&self, health: &SavedHealth) {
+        let (boot, health) = (self.boot.clone(), Cow::Borrowed(health));
+        save(&self.health, &HealthDocument { boot, at: BootTime::now(), health });
+    }
+
+    /// Saves the realservers that were found by host name or in files. A start uses them, so that it does not depend on DNS.
+    pub fn save_discovered(&self, discovered: &Discovered) {
+        save(&self.discovered, &Vec::from_iter(discovered));
+    }
+
+    /// After a crash, the file has either the old state or the new one.
+    pub fn save(&self, state: &State) {
+        save(&self.state, &Document { boot: self.boot.clone(), state: state.clone() });
+    }
+
+    /// Waits in another thread until the disk has the latest state, has refused it, or `limit` is over.
+    pub fn flushed(
+        self: &Arc<Self>,
+        limit: Duration,
+    ) -> impl Future<Output = Result<(), StoreError>> + use<> {
+        let (store, path) = (Arc::clone(self), path(&self.directory, STATE));
+        async move {
+            let result = background::run("flush", Duration::MAX, move || store.state.flush(limit)).await;
+            result.unwrap_or_else(|| Err(StoreError::io("wait for", &path)(io::Error::other("no thread"))))
+        }
+    }
+
+    /// The same for all files, in this thread.
+    pub fn flush(&self, limit: Duration) -> Result<(), StoreError> {
+        let deadline = Instant::now() + limit;
+        let flush =
+            |(_, file): (_, &StateFile)| file.flush(deadline.saturating_duration_since(Instant::now()));
+        self.files().map(flush).fold(Ok(()), Result::and)
+    }
+
+    /// The names of the files that the disk does not take, since when, and why.
+    pub fn failures(&self) -> impl Iterator<Item = (&'static str, Timestamp, StoreError)> {
+        self.files().filter_map(|(name, file)| file.failure().map(|(since, error)| (name, since, error)))
+    }
+
+    fn files(&self) -> impl Iterator<Item = (&'static str, &StateFile)> {
+        [(STATE, &self.state), (HEALTH, &self.health), (DISCOVERED, &self.discovered)].into_iter()
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        if let Err(error) = self.flush(CLOSE_TIMEOUT) {
+            tracing::warn!(%error, "the disk lacks the latest state");
+        }
+    }
+}
+
+fn save(file: &StateFile, document: &impl Serialize) {
+    match serde_json::to_vec(document) {
+        Ok(text) => file.write(text),
+        Err(error) => tracing::error!(%error, "cannot encode the state"),
+    }
+}
+
+/// Older health is not restored.
+pub const MAX_HEALTH_AGE: Duration = Duration::from_secs(60);
+
+#[derive(Serialize, Deserialize)]
+struct HealthDocument<'a> {
+    boot: String,
+    at: BootTime,
+    #[serde(flatten)]
+    health: Cow<'a, SavedHealth>,
+}
+
+/// Reads the health that the last daemon saved, without locking the directory. Returns nothing if it is old or damaged.
+#[must_use]
+pub fn read_health(directory: &Path) -> SavedHealth {
+    let document = file::read(&path(directory, HEALTH)).ok().and_then(|text| {
+        let document: HealthDocument<'_> = serde_json::from_slice(&text).ok()?;
+        let is_recent =
+            document.boot == boot_id().ok()? && BootTime::now().since(document.at) <= MAX_HEALTH_AGE;
+        is_recent.then(|| document.health.into_owned())
+    });
+    document.unwrap_or_default()
+}
+
+/// Reads what [`Store::save_discovered`] has saved, without locking the directory. Returns nothing if it is damaged, and leaves out unknown
+/// sources of later releases.
+#[must_use]
+pub fn read_discovered(directory: &Path) -> Discovered {
+    let text = file::read(&path(directory, DISCOVERED)).ok();
+    let saved: Option<Vec<_>> = text.and_then(|text| serde_json::from_slice(&text).ok());
+    saved.into_iter().flatten().filter_map(|entry| serde_json::from_value(entry).ok()).collect()
+}
+
+/// Reads the state without locking the directory.
+pub fn peek(directory: &Path) -> Result<Found, StoreError> {
+    let path = path(directory, STATE);
+    let text = match file::read(&path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
+        Err(error) => return Err(StoreError::io("read", &path)(error)),
+    };
+    match serde_json::from_slice::<Document>(&text) {
+        Ok(document) if document.boot == boot_id()? => Ok(Found::State(document.state)),
+        Ok(Document { state: State { overrides, standby, cluster_format_level, .. }, .. }) => {
+            let state = State { overrides, standby, cluster_format_level, ..State::default() };
+            Ok(if state == State::default() { Found::Nothing } else { Found::State(state) })
+        }
+        Err(_) => Ok(Found::Damaged(directory.join("state.json.damaged"))),
+    }
+}
+
+fn path(directory: &Path, name: &str) -> PathBuf {
+    directory.join(name).with_extension("json")
+}
+
+pub(super) fn boot_id() -> Result<String, StoreError> {
+    let path = Path::new("/proc/sys/kernel/random/boot_id");
+    fs::read_to_string(path).map(|id| id.trim().to_owned()).map_err(StoreError::io("read", path))
+}

@@ -1,0 +1,47 @@
+//! Builds the [`Status`] from a [`Snapshot`] of the director, without I/O. [`status`](crate::status) has its forms of output.
+
+mod cluster;
+mod problems;
+mod routed_vip;
+mod services;
+mod snapshot;
+mod vips;
+
+use super::findings;
+use crate::status::{ActiveConfig, Health, Status, summary};
+
+pub(crate) use cluster::ClusterSnapshot;
+pub(crate) use problems::{ProblemStarts, SHOW_LOG};
+pub(crate) use snapshot::Snapshot;
+
+/// Returns the status, and the `starts` for the next one.
+pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status, ProblemStarts) {
+    let (mut services, vips) = (snapshot.services(), snapshot.vips());
+    let summaries = snapshot.cluster.iter().flat_map(|cluster| cluster.summaries.values().cloned());
+    summary::add_up(&mut services, &vips, &summaries.collect::<Vec<_>>());
+    let traffic = services.iter().map(|service| service.traffic).sum();
+    let cluster = snapshot.cluster.as_ref().zip(snapshot.config.cluster.as_ref());
+    let status = Status {
+        snapshot: snapshot.number,
+        generated_at: snapshot.now,
+        node: snapshot.node.to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        health: Health::Ok,
+        problems: Vec::new(),
+        findings: Vec::new(),
+        config: ActiveConfig {
+            error: snapshot.rejected.map(|(_, why)| why.clone()),
+            ..snapshot.file.clone()
+        },
+        cluster: cluster.map(|(snapshot, config)| snapshot.cluster(config, traffic)),
+        vips,
+        routed_vips: snapshot.routed_vips(),
+        services,
+        checks: services::check_counters(&snapshot.checks),
+    };
+    let (problems, starts) = problems::find(snapshot, &status, starts);
+    let health = problems.first().map_or(Health::Ok, |problem| problem.severity);
+    let mut findings = findings::findings(snapshot.config, &status, &snapshot.host);
+    findings.extend(findings::reached_limits(snapshot.config, snapshot.path_limits, &snapshot.checks));
+    (Status { health, problems, findings, ..status }, starts)
+}

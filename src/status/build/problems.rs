@@ -1,0 +1,132 @@
+//! Finds the problems that an operator has to resolve, and remembers when they began.
+
+mod cluster;
+mod local;
+mod routed_vips;
+
+use std::cmp::Reverse;
+use std::mem::Discriminant;
+use std::net::IpAddr;
+
+use failover::VipId;
+use jiff::Timestamp;
+use rustc_hash::FxHashMap;
+
+use super::snapshot::Snapshot;
+use crate::config::text::shell_word;
+use crate::reconcile::paths::Why;
+use crate::status::findings;
+use crate::status::{Health, Problem, Status, Vip};
+
+use routed_vips::RoutedVipContext;
+
+pub(crate) const SHOW_LOG: &str = "journalctl -u lvsd";
+
+/// A problem whose start no component records. With its object, this identifies it while its text changes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Kind {
+    Hung,
+    Storage,
+    Sync,
+    Enforcement,
+    OtherFile,
+    OtherRealservers,
+    OtherDocument,
+    OtherDeadtime,
+    NotReady,
+    /// With its reason, but without the VIPs that it affects.
+    Fault(String),
+    Unmanaged,
+    Reserved,
+    Interface,
+    Obstacle(IpAddr, Discriminant<Why>),
+    BrokenPath,
+    Unserved,
+    NotAdvertised,
+    OnLink(IpAddr),
+}
+
+/// When the current problems were first detected, by kind and object.
+#[derive(Debug, Default)]
+pub(crate) struct ProblemStarts(FxHashMap<(Kind, String), Timestamp>);
+
+/// Returns the problems, the worst first, and their starts. Those that are not in `before` start now.
+pub(super) fn find(
+    snapshot: &Snapshot<'_>,
+    status: &Status,
+    before: &ProblemStarts,
+) -> (Vec<Problem>, ProblemStarts) {
+    let mut list = List::new(before, snapshot.now);
+    // Those of the cluster are often the reason for the others.
+    match &status.cluster {
+        Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),
+        None => list.standalone_vips(&status.vips, snapshot.kernel),
+    }
+    list.obstacles(snapshot.obstacles);
+    let context = RoutedVipContext {
+        node: snapshot.node,
+        standby: snapshot.standby,
+        cluster: status.cluster.as_ref(),
+        addresses: &snapshot.kernel.addresses,
+        mismatch: &|vip, node| {
+            let cluster = snapshot.cluster.as_ref()?;
+            cluster.history.selection_mismatch(VipId::of(vip), cluster.names.node_named(node)?)
+        },
+    };
+    list.routed_vips(&status.routed_vips, &context);
+    list.services(&status.services);
+    if !findings::doubts_paths(snapshot.config, status, &snapshot.host) {
+        status.services.iter().for_each(|service| list.paths(service));
+    }
+    list.components(snapshot);
+    list.problems.sort_by_key(|problem| Reverse(problem.severity));
+    (list.problems, list.starts)
+}
+
+struct List<'a> {
+    problems: Vec<Problem>,
+    starts: ProblemStarts,
+    before: &'a ProblemStarts,
+    now: Timestamp,
+}
+
+impl<'a> List<'a> {
+    fn new(before: &'a ProblemStarts, now: Timestamp) -> Self {
+        Self { problems: Vec::new(), starts: ProblemStarts::default(), before, now }
+    }
+
+    /// Adds a problem, and the command that shows its cause or resolves it.
+    fn add(
+        &mut self,
+        severity: Health,
+        object: String,
+        what: String,
+        command: impl Into<String>,
+        since: Timestamp,
+    ) {
+        self.problems.push(Problem { severity, object, what, command: command.into(), since });
+    }
+
+    /// Adds a problem that began when it was first detected.
+    fn discover(
+        &mut self,
+        kind: Kind,
+        severity: Health,
+        object: String,
+        what: String,
+        command: impl Into<String>,
+    ) {
+        let key = (kind, object.clone());
+        let since = self.before.0.get(&key).copied().unwrap_or(self.now);
+        self.starts.0.insert(key, since);
+        self.add(severity, object, what, command, since);
+    }
+
+    fn conflicts(&mut self, vip: &Vip) {
+        for conflict in &vip.conflicts {
+            let what = format!("{} uses {}, too; find that host", conflict.mac, conflict.address);
+            let command = format!("arping -c 3 -I {} {}", shell_word(&vip.interface), conflict.address);
+            self.add(Health::Degraded, format!("vip {}", vip.name), what, command, conflict.at);
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Finds the problems of this director's own VIPs, services and components.
+
+use std::mem::discriminant;
+
+use super::{Kind, List, SHOW_LOG};
+use crate::config::text::shell_word;
+use crate::kernel::KernelState;
+use crate::reconcile::paths::{Obstacle, Why};
+use crate::status::build::snapshot::Snapshot;
+use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Vip};
+
+impl List<'_> {
+    pub(super) fn standalone_vips(&mut self, vips: &[Vip], kernel: &KernelState) {
+        for vip in vips {
+            let object = || format!("vip {}", vip.name);
+            let link =
+                kernel.links.iter().find(|(name, _)| name.as_str() == vip.interface).map(|(_, link)| link);
+            let found = match link {
+                None => Some((vip.reason.clone(), "ip link".to_owned())),
+                Some(_) if !vip.mine => Some((vip.reason.clone(), "lvsd reload".to_owned())),
+                Some(link) if link.carrier => None,
+                // A bridge without ports has no carrier, but a router can send packets for the address by another interface.
+                Some(link) => {
+                    let state = if link.up { "not connected" } else { "down" };
+                    Some((
+                        format!("{} is {state}", vip.interface),
+                        format!("ip link show dev {}", shell_word(&vip.interface)),
+                    ))
+                }
+            };
+            if let Some((what, command)) = found {
+                let is_served = vip.mine && link.is_some_and(|link| link.up);
+                let severity = if is_served { Health::Degraded } else { Health::Critical };
+                self.discover(Kind::Interface, severity, object(), what, command);
+            }
+            self.conflicts(vip);
+        }
+    }
+
+    pub(super) fn obstacles(&mut self, obstacles: &[Obstacle]) {
+        // The router may be the realserver itself.
+        for obstacle in obstacles.iter().filter(|obstacle| !matches!(obstacle.why, Why::Router(_))) {
+            let kind = Kind::Obstacle(obstacle.address, discriminant(&obstacle.why));
+            let object = format!("service {}", obstacle.service);
+            let command = format!("ip route get {}", obstacle.address);
+            self.discover(kind, Health::Degraded, object, obstacle.to_string(), command);
+        }
+    }
+
+    pub(super) fn services(&mut self, services: &[Service]) {
+        for service in services {
+            let severity = match service.state {
+                ServiceState::Up => Health::Ok,
+                ServiceState::Degraded | ServiceState::Panic | ServiceState::Fallback => Health::Degraded,
+                ServiceState::Down => Health::Critical,
+            };
+            if severity > Health::Ok {
+                let object = format!("service {}", service.name);
+                let what = format!("{}: {}", service.state.into_str(), service.reason);
+                let command = format!("lvsd explain {object}");
+                self.add(severity, object, what, command, service.since);
+            }
+            for it in &service.realservers {
+                if matches!(it.state, RealserverState::Down | RealserverState::Held) {
+                    let name = format!("{}/{}", service.name, it.name);
+                    let object = format!("realserver {name}");
+                    let what = format!("{}: {}", it.state.into_str(), it.reason);
+                    let command = match it.broken_path().filter(|path| path.check.code.starts_with("L4")) {
+                        Some(_) => setup(service, it),
+                        None => format!("lvsd explain realserver {}", shell_word(&name)),
+                    };
+                    self.add(Health::Degraded, object, what, command, it.since);
+                }
+            }
+        }
+    }
+
+    /// Realservers that get connections although clients do not reach them.
+    pub(super) fn paths(&mut self, service: &Service) {
+        let is_up = |it: &&Realserver| matches!(it.state, RealserverState::Up | RealserverState::Failing);
+        for it in service.realservers.iter().filter(is_up) {
+            let Some(Path { check, .. }) = it.broken_path() else { continue };
+            let object = format!("realserver {}/{}", service.name, it.name);
+            let what =
+                format!("its checks pass, but its clients get no answer: {} {}", check.code, check.detail);
+            self.discover(Kind::BrokenPath, Health::Degraded, object, what, setup(service, it));
+        }
+    }
+
+    pub(super) fn components(&mut self, snapshot: &Snapshot<'_>) {
+        if let Some((since, what)) = snapshot.kernel_error {
+            self.add(Health::Degraded, "kernel".to_owned(), what.clone(), SHOW_LOG, *since);
+        }
+        if let Some((since, error)) = &snapshot.storage_error {
+            let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
+            self.add(Health::Degraded, "state".to_owned(), what, SHOW_LOG, *since);
+        }
+        if let Some((since, error)) = &snapshot.nat_error {
+            let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
+            let what = format!("packets may {effect}leave with a wrong source: {error}");
+            self.add(Health::Degraded, "rules".to_owned(), what, SHOW_LOG, *since);
+        }
+        if snapshot.is_realserver
+            && snapshot.cluster.as_ref().is_some_and(|it| it.report.enforcement_error.is_some())
+        {
+            let what = "without enforced leases, packets for this realserver may go in circles".to_owned();
+            self.discover(
+                Kind::Enforcement,
+                Health::Degraded,
+                format!("node {}", snapshot.node),
+                what,
+                SHOW_LOG,
+            );
+        }
+        if let Some((since, _)) = snapshot.rejected {
+            let what = "the changed file was refused; the previous configuration is still active".to_owned();
+            self.add(Health::Degraded, "file".to_owned(), what, "lvsd check", *since);
+        }
+        for (source, since, what) in &snapshot.lookup_problems {
+            self.add(Health::Degraded, format!("source {source}"), what.clone(), "lvsd events", *since);
+        }
+        for (monitor, record) in snapshot.health.failing_monitors() {
+            let result =
+                record.cause.as_ref().map(|last| format!(": {} {}", last.outcome.code, last.outcome.detail));
+            let what = format!("fails, so vips avoid this director{}", result.unwrap_or_default());
+            self.add(
+                Health::Degraded,
+                monitor.to_string(),
+                what,
+                "lvsd events",
+                snapshot.timestamp(record.since),
+            );
+        }
+        self.problems.extend_from_slice(&snapshot.failed_programs);
+    }
+}
+
+fn setup(service: &Service, realserver: &Realserver) -> String {
+    format!("lvsd realserver setup {} {}", service.name, shell_word(&realserver.name))
+}

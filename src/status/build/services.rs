@@ -1,0 +1,354 @@
+//! Builds the status of services, their realservers and their checks.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, format_compact};
+use healthcheck::{Advice, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth};
+use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics};
+use rustc_hash::FxHashMap;
+
+use super::snapshot::Snapshot;
+use crate::config::{Name, Realserver, VirtualService, has_address};
+use crate::kernel::DestinationCounters;
+use crate::realservers::health::{Key, monitors};
+use crate::realservers::overrides::{Action, Override};
+use crate::status::summary::Traffic;
+use crate::status::{self, Check, CheckCounters, Histogram, RealserverState, ServiceState};
+use crate::support::format::span;
+
+/// A realserver that left the configuration still has this entry. With the rest of its drain, or `None` if it serves.
+type LeavingEntry = (ServiceId, Option<Duration>);
+
+impl Snapshot<'_> {
+    pub(super) fn services(&self) -> Vec<status::Service> {
+        let mut services = self.config.services.iter().map(|service| self.service(service)).collect();
+        self.add_leaving(&mut services);
+        services
+    }
+
+    fn destination(&self, id: ServiceId, endpoint: Endpoint) -> Option<&DestinationCounters> {
+        self.counters.get(&id)?.destinations.get(&endpoint)
+    }
+
+    fn service(&self, service: &VirtualService) -> status::Service {
+        let situation = self.health.service(&service.name);
+        let realservers: Vec<_> = service.realservers.iter().map(|it| self.realserver(service, it)).collect();
+        let is_serving = |it: &&status::Realserver| {
+            if service.ids.is_empty() {
+                it.state == RealserverState::Up
+            } else {
+                it.in_kernel && it.effective_weight > 0
+            }
+        };
+        let serving = realservers.iter().filter(is_serving).count();
+        let decision = self.health.decisions().get(&service.name);
+        let (state, reason, since) = match situation {
+            Some(situation) => {
+                let reason = match self.suppressed_alerts.get(&service.name) {
+                    Some(why) => format!("{}; alerts: {why}", situation.reason),
+                    None => situation.reason.clone(),
+                };
+                (situation.state, reason, self.timestamp(situation.since))
+            }
+            None if serving == 0 => {
+                (ServiceState::Down, "no realserver has a weight".to_owned(), self.file.loaded_at)
+            }
+            None => (ServiceState::Up, "not monitored".into(), self.file.loaded_at),
+        };
+        status::Service {
+            forward: service.realservers.first().map_or("", |it| forward(&it.destination)).to_owned(),
+            state,
+            reason,
+            since,
+            serving: number(serving),
+            min_serving: number(decision.map_or(0, |decision| decision.min_serving)),
+            check_duration: histogram(
+                &self.checks.durations.get(service.name.as_str()).cloned().unwrap_or_default(),
+            ),
+            realservers,
+            ..self.traffic(service.name.as_str(), &service.ids, &service.definition)
+        }
+    }
+
+    /// A service without realservers.
+    fn traffic(&self, name: &str, ids: &[ServiceId], definition: &Service) -> status::Service {
+        let sum = |count: fn(&Statistics) -> u64| -> u64 {
+            ids.iter().filter_map(|id| self.counters.get(id)).map(|it| count(&it.statistics)).sum()
+        };
+        let addresses: Vec<String> = ids.iter().map(address).collect();
+        status::Service {
+            name: name.to_owned(),
+            address: if addresses.is_empty() { "none".to_owned() } else { addresses.join(", ") },
+            vip: self.vip_of(ids).map(ToString::to_string),
+            protocol: match ids.first() {
+                Some(ServiceId::Address { protocol, .. }) => protocol.name().to_owned(),
+                Some(ServiceId::Mark { .. }) => "fwm".to_owned(),
+                None => String::new(),
+            },
+            scheduler: definition.scheduler.to_string(),
+            forward: String::new(),
+            state: ServiceState::Up,
+            reason: String::new(),
+            since: self.file.loaded_at,
+            serving: 0,
+            min_serving: 0,
+            connections_total: sum(|it| it.connections),
+            packets_in_total: sum(|it| it.packets_in),
+            packets_out_total: sum(|it| it.packets_out),
+            bytes_in_total: sum(|it| it.bytes_in),
+            bytes_out_total: sum(|it| it.bytes_out),
+            traffic: Traffic {
+                connections_per_second: rate(sum(|it| it.connection_rate)),
+                bytes_in_per_second: rate(sum(|it| it.byte_rate_in)),
+                bytes_out_per_second: rate(sum(|it| it.byte_rate_out)),
+            },
+            elsewhere: Traffic::default(),
+            check_duration: Histogram::default(),
+            realservers: Vec::new(),
+        }
+    }
+
+    /// The VIP with the address of a service.
+    fn vip_of(&self, ids: &[ServiceId]) -> Option<&Name> {
+        let config = self.config;
+        let owned = config.vips.iter();
+        let owned = owned.filter(|vip| vip.addresses.iter().any(|net| has_address(ids, net.addr())));
+        let routed = config.routed_vips.iter();
+        let routed = routed.filter(|vip| vip.addresses.iter().any(|it| has_address(ids, *it)));
+        owned.map(|vip| &vip.name).chain(routed.map(|vip| &vip.name)).next()
+    }
+
+    /// Adds the realservers that left the configuration and still have connections, also those of deleted services.
+    fn add_leaving(&self, services: &mut Vec<status::Service>) {
+        let mut leaving: BTreeMap<(&str, Endpoint), Vec<LeavingEntry>> = BTreeMap::new();
+        for &(id, endpoint, left) in &self.leaving {
+            if let Some(service) = self.owned.services.get(&id) {
+                leaving.entry((&service.name, endpoint)).or_default().push((id, left));
+            }
+        }
+        let mut positions: FxHashMap<String, usize> =
+            services.iter().enumerate().map(|(position, service)| (service.name.clone(), position)).collect();
+        for ((name, endpoint), entries) in leaving {
+            let Some(mut realserver) = self.leaving_realserver(endpoint, &entries) else { continue };
+            let Some(service) = positions.get(name).and_then(|position| services.get_mut(*position)) else {
+                positions.insert(name.to_owned(), services.len());
+                services.extend(self.deleted_service(name, realserver));
+                continue;
+            };
+            // At a former address of the service, it can be one of the file's as well.
+            let is_former = |address: &String| service.address.split(", ").all(|known| known != address);
+            let former = entries.iter().map(|(id, _)| address(id)).find(is_former);
+            if let Some(former) = former {
+                realserver.name = format_compact!("{} at {former}", realserver.name);
+            }
+            service.realservers.push(realserver);
+        }
+    }
+
+    /// A realserver that left the configuration, with its entry at each address of its service.
+    fn leaving_realserver(&self, endpoint: Endpoint, entries: &[LeavingEntry]) -> Option<status::Realserver> {
+        let table = &self.kernel.table;
+        let destination = entries.iter().find_map(|(id, _)| table.get(id)?.destinations.get(&endpoint))?;
+        let seen = || entries.iter().filter_map(|(id, _)| self.destination(*id, endpoint));
+        // At one address of the service, it can still serve while it drains at another one.
+        let left = entries.iter().map(|(_, left)| *left).collect::<Option<Vec<_>>>();
+        let (state, reason) = match left.and_then(|left| left.into_iter().max()) {
+            None => (RealserverState::Up, "deleted from the file; serves until enough others do".into()),
+            Some(left) => {
+                let left = span(left.as_secs());
+                let reason =
+                    format_compact!("deleted from the file; removed after its last connection, or in {left}");
+                (RealserverState::Draining, reason)
+            }
+        };
+        let is_default_port = entries.iter().any(|(id, _)| match id {
+            ServiceId::Address { endpoint: service, .. } => service.port() == endpoint.port(),
+            ServiceId::Mark { .. } => endpoint.port() == 0,
+        });
+        Some(status::Realserver {
+            // The name that a realserver without one has in the file.
+            name: if is_default_port {
+                endpoint.address().to_compact_string()
+            } else {
+                endpoint.to_compact_string()
+            },
+            address: endpoint.to_compact_string(),
+            forward: forward(destination).into(),
+            state,
+            reason,
+            since: self.file.loaded_at,
+            weight: 0,
+            effective_weight: destination.weight.get(),
+            in_kernel: true,
+            in_file: false,
+            active: seen().map(|it| it.active).fold(0, u32::saturating_add),
+            inactive: seen().map(|it| it.inactive).fold(0, u32::saturating_add),
+            active_everywhere: 0,
+            inactive_everywhere: 0,
+            connections_total: seen().map(|it| it.total).sum(),
+            check: None,
+            path: None,
+            overrides: Vec::new(),
+        })
+    }
+
+    /// A service that left the configuration, with its first realserver.
+    fn deleted_service(&self, name: &str, realserver: status::Realserver) -> Option<status::Service> {
+        let owned = self.owned.services.iter().filter(|(_, owned)| owned.name == name);
+        let ids: Vec<ServiceId> = owned.map(|(id, _)| *id).collect();
+        let entry = self.kernel.table.get(ids.first()?)?;
+        Some(status::Service {
+            forward: realserver.forward.to_string(),
+            reason: "deleted from the file; gets no new connections".to_owned(),
+            realservers: vec![realserver],
+            ..self.traffic(name, &ids, &entry.service)
+        })
+    }
+
+    fn realserver(&self, service: &VirtualService, realserver: &Realserver) -> status::Realserver {
+        let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+        let member = self.health.realserver(&service.name, &realserver.name);
+        let target = self.targets.get(&key);
+        let last_check = target.and_then(|target| target.last_check.as_ref());
+        let seen = || service.ids.iter().filter_map(|id| self.destination(*id, realserver.endpoint));
+        let table = &self.kernel.table;
+        let held = service.ids.iter().find_map(|id| table.get(id)?.destinations.get(&realserver.endpoint));
+        let (state, reason) = realserver_state(member, target, monitors(service, realserver).is_empty());
+        let in_force = self.overrides.get(service, realserver);
+        let set_by = in_force.notable().map(|it| {
+            let scope = if it.is_local && self.cluster.is_some() { ", only on this director" } else { "" };
+            format_compact!("{it}{scope}")
+        });
+        let advice = self.health.get(&key).map(|record| record.advice).filter(|it| *it != Advice::default());
+        let advice = advice.map(|advice| format_compact!("it says {advice}"));
+        let path = target.and_then(|target| target.path_check.as_ref()).and_then(|last| {
+            let works = self.health.get(&key)?.path? == PathHealth::Works;
+            Some(Box::new(status::Path {
+                works,
+                vip: last.monitor.origin.through()?.0,
+                check: self.check(last),
+            }))
+        });
+        let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
+        let unreached = path.as_ref().filter(|path| is_up && !path.works);
+        let unreached = unreached.map(|it| format_compact!("but {} {}", it.check.code, it.check.detail));
+        // These say more than that there is an override.
+        let reason = member.is_none_or(|member| member.reason != Reason::Overridden).then_some(reason);
+        let reason = reason.into_iter().chain(unreached).chain(set_by).chain(advice).join_compact("; ");
+        status::Realserver {
+            name: realserver.name.as_str().into(),
+            address: realserver.endpoint.to_compact_string(),
+            forward: forward(&realserver.destination).into(),
+            state,
+            reason,
+            since: target.map_or(self.file.loaded_at, |target| self.timestamp(target.since)),
+            weight: realserver.destination.weight.get(),
+            effective_weight: held.map_or(0, |destination| destination.weight.get()),
+            in_kernel: held.is_some(),
+            in_file: true,
+            active: seen().map(|it| it.active).fold(0, u32::saturating_add),
+            inactive: seen().map(|it| it.inactive).fold(0, u32::saturating_add),
+            active_everywhere: 0,
+            inactive_everywhere: 0,
+            connections_total: seen().map(|it| it.total).sum(),
+            check: last_check.map(|it| Box::new(self.check(it))),
+            path,
+            overrides: in_force.notable().map(override_status).collect(),
+        }
+    }
+
+    fn check(&self, last: &LastCheck) -> Check {
+        Check {
+            code: last.outcome.code.name().to_owned(),
+            detail: last.outcome.detail.clone(),
+            seconds: last.outcome.took.as_secs_f64(),
+            at: self.timestamp(last.at),
+        }
+    }
+}
+
+fn override_status(it: &Override) -> status::Override {
+    status::Override {
+        action: <&str>::from(it.action).to_owned(),
+        weight: if let Action::Weight(weight) = it.action { Some(weight) } else { None },
+        by: it.by.clone(),
+        node: it.node.clone(),
+        at: it.at,
+        until: it.until,
+        local: it.is_local,
+    }
+}
+
+/// The state of a realserver, and the reason.
+fn realserver_state(
+    member: Option<&MemberState>,
+    target: Option<&TargetHealth>,
+    unwatched: bool,
+) -> (RealserverState, CompactString) {
+    let last_check = target.and_then(|target| target.last_check.as_ref());
+    let failing = last_check.filter(|last_check| !last_check.streak.passed);
+    let Some(member) = member else { return (RealserverState::Up, "not monitored".into()) };
+    let state = match member.status {
+        healthcheck::Status::Probing => RealserverState::Probing,
+        healthcheck::Status::Up if failing.is_some() => RealserverState::Failing,
+        healthcheck::Status::Up => RealserverState::Up,
+        healthcheck::Status::Down => RealserverState::Down,
+        healthcheck::Status::Draining => RealserverState::Draining,
+        healthcheck::Status::Disabled => RealserverState::Disabled,
+        healthcheck::Status::Held => RealserverState::Held,
+    };
+    let reason = match (state, failing) {
+        (RealserverState::Failing | RealserverState::Down | RealserverState::Held, Some(last_check)) => {
+            let outcome = &last_check.outcome;
+            format_compact!("{}: {} {} ({})", member.reason, outcome.code, outcome.detail, last_check.streak)
+        }
+        (RealserverState::Up, _) if unwatched => "not monitored".into(),
+        _ => member.reason.to_compact_string(),
+    };
+    (state, reason)
+}
+
+pub(super) fn check_counters(counters: &Counters) -> CheckCounters {
+    let Counters { made, lateness, in_flight, held, durations: _, is_at_limit: _ } = counters;
+    let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
+    CheckCounters {
+        made: made.iter().map(|(code, made)| (code.name().to_owned(), *made)).collect(),
+        in_flight: count(*in_flight),
+        held: count(*held),
+        lateness: histogram(lateness),
+    }
+}
+
+fn histogram(times: &healthcheck::Histogram) -> Histogram {
+    Histogram {
+        count: times.count,
+        sum_seconds: times.sum.as_secs_f64(),
+        buckets: times.buckets().map(|(bound, count)| (bound.as_secs_f64(), count)).collect(),
+    }
+}
+
+fn address(id: &ServiceId) -> String {
+    match id {
+        ServiceId::Address { endpoint, .. } => endpoint.to_string(),
+        ServiceId::Mark { mark, .. } => format!("fwmark {mark}"),
+    }
+}
+
+fn forward(destination: &Destination) -> &'static str {
+    match destination.forward {
+        Forward::Masquerade => "nat",
+        Forward::Route => "dr",
+        Forward::Tunnel(_) => "tun",
+        Forward::Local | Forward::Bypass => "local",
+    }
+}
+
+fn number(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "an estimate of what happens in a second")]
+fn rate(count: u64) -> f64 {
+    count as f64
+}

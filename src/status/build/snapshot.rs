@@ -1,0 +1,73 @@
+//! All that the status is built from.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use healthcheck::{Counters, TargetHealth};
+use ipvs::{Endpoint, ServiceId};
+use jiff::Timestamp;
+
+use super::cluster::ClusterSnapshot;
+use crate::config::{Config, Name, Source};
+use crate::kernel::{self, KernelState};
+use crate::realservers::health::{HealthTracker, Key};
+use crate::realservers::overrides::Overrides;
+use crate::reconcile::Conflicts;
+use crate::reconcile::paths::Obstacle;
+use crate::reconcile::routed_vips::{RoutedVips, Situation};
+use crate::reconcile::state::State;
+use crate::status::{ActiveConfig, Problem};
+
+/// The components of a director at one moment.
+pub(crate) struct Snapshot<'a> {
+    pub(crate) number: u64,
+    pub(crate) now: Timestamp,
+    /// `now` on the monotonic clock.
+    pub(crate) instant: Instant,
+    pub(crate) node: &'a str,
+
+    pub(crate) config: &'a Config,
+    pub(crate) file: &'a ActiveConfig,
+    /// When and why the latest version of the file was rejected.
+    pub(crate) rejected: Option<&'a (Timestamp, String)>,
+    pub(crate) lookup_problems: Vec<(&'a Source, Timestamp, String)>,
+    /// The warnings about checks through VIPs that have no slot.
+    pub(crate) path_limits: &'a [String],
+
+    pub(crate) overrides: &'a Overrides,
+    pub(crate) health: &'a HealthTracker,
+    pub(crate) targets: BTreeMap<Key, TargetHealth>,
+    pub(crate) checks: Counters,
+    /// Why services cause no alerts.
+    pub(crate) suppressed_alerts: BTreeMap<Name, String>,
+
+    pub(crate) kernel: &'a KernelState,
+    pub(crate) host: kernel::Host,
+    pub(crate) kernel_error: Option<&'a (Timestamp, String)>,
+    /// Since when and why the disk does not take a file of the state.
+    pub(crate) storage_error: Option<(Timestamp, String)>,
+    pub(crate) counters: &'a kernel::Counters,
+    pub(crate) owned: &'a State,
+    /// The realservers that left the configuration, with the rest of their drain, or `None` if they serve.
+    pub(crate) leaving: Vec<(ServiceId, Endpoint, Option<Duration>)>,
+    pub(crate) conflicts: &'a Conflicts,
+    pub(crate) obstacles: &'a [Obstacle],
+
+    /// For each VIP of `config`: its rules, and whether the kernel has them.
+    pub(crate) nat_rules: Vec<(Vec<String>, bool)>,
+    pub(crate) nat_error: Option<(Timestamp, String)>,
+    pub(crate) failed_programs: Vec<Problem>,
+    pub(crate) routes: &'a RoutedVips,
+    /// For each routed VIP of `config`.
+    pub(crate) situations: Vec<Situation>,
+    pub(crate) standby: bool,
+    /// Whether this director is a realserver, too.
+    pub(crate) is_realserver: bool,
+    pub(crate) cluster: Option<ClusterSnapshot<'a>>,
+}
+
+impl Snapshot<'_> {
+    pub(super) fn timestamp(&self, at: Instant) -> Timestamp {
+        self.now.checked_sub(self.instant.saturating_duration_since(at)).unwrap_or(self.now)
+    }
+}

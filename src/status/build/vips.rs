@@ -1,0 +1,85 @@
+//! Builds the status of the VIPs, as this director's kernel has them.
+
+use std::iter::zip;
+
+use super::routed_vip::{ClusterView, Route, routed_vip};
+use super::snapshot::Snapshot;
+use crate::config;
+use crate::kernel::{ADVERTISED_INTERFACE, InterfaceAddress, mac_text};
+use crate::reconcile::routed_vips::{self, Situation};
+use crate::status::cluster::{Conflict, LeaseState};
+use crate::status::{RouteState, RoutedVip, Snat, Vip};
+
+impl Snapshot<'_> {
+    pub(super) fn vips(&self) -> Vec<Vip> {
+        let vips = zip(&self.config.vips, &self.nat_rules).map(|(vip, (rules, active))| {
+            let mut status = self.cluster.as_ref().map_or_else(|| self.standalone_vip(vip), |it| it.vip(vip));
+            status.snat = (!rules.is_empty()).then(|| Snat { rules: rules.clone(), active: *active });
+            for address in vip.addresses.iter().map(ipnet::IpNet::addr) {
+                let conflict = |(mac, at)| Conflict { address: address.to_string(), mac: mac_text(mac), at };
+                status.conflicts.extend(self.conflicts.current(address).map(conflict));
+                status.conflicts_total += self.conflicts.count(address);
+            }
+            status
+        });
+        vips.collect()
+    }
+
+    fn standalone_vip(&self, vip: &config::Vip) -> Vip {
+        let interface = vip.interface.clone();
+        let holds = |&net| {
+            let assignment = InterfaceAddress { interface: interface.clone(), net };
+            self.kernel.has_address(&assignment)
+        };
+        let mine = vip.addresses.iter().all(holds);
+        let has_interface = self.kernel.links.contains_key(&vip.interface);
+        let reason = match (has_interface, mine) {
+            (false, _) => format!("this machine has no interface {}", vip.interface),
+            (true, false) => "an address is missing".to_owned(),
+            (true, true) => "this director is standalone".to_owned(),
+        };
+        Vip {
+            name: vip.name.to_string(),
+            addresses: vip.addresses.iter().map(ToString::to_string).collect(),
+            interface: vip.interface.to_string(),
+            owner: mine.then(|| self.node.to_owned()),
+            mine,
+            since: self.file.loaded_at,
+            reason,
+            lease: if mine { LeaseState::Held } else { LeaseState::None },
+            ..Vip::default()
+        }
+    }
+
+    pub(super) fn routed_vips(&self) -> Vec<RoutedVip> {
+        let cluster =
+            self.cluster.as_ref().map(|it| ClusterView { me: it.me, names: it.names, view: &it.report.view });
+        let vips = zip(&self.config.routed_vips, &self.situations).map(|(vip, situation)| {
+            let services = self.config.services.iter().filter(|service| vip.has_service(service)).count();
+            routed_vip(vip, services, self.node, &self.route(vip, *situation), cluster)
+        });
+        vips.collect()
+    }
+
+    /// The route of this director to a VIP.
+    fn route(&self, vip: &config::RoutedVip, Situation { serving, standby, .. }: Situation) -> Route {
+        let route = self.routes.get(&vip.name);
+        let state = match route.map(|route| route.state) {
+            Some(routed_vips::RouteState::Advertised) => RouteState::Advertised,
+            Some(routed_vips::RouteState::Withdrawing(_)) => RouteState::Withdrawing,
+            Some(routed_vips::RouteState::Starting | routed_vips::RouteState::Withdrawn) | None => {
+                RouteState::Withdrawn
+            }
+        };
+        let advertised = self.kernel.routes().advertised;
+        let is_missing =
+            state == RouteState::Advertised && !vip.addresses.iter().all(|it| advertised.contains(it));
+        Route {
+            state: if is_missing { RouteState::Withdrawn } else { state },
+            since: route.map_or(self.now, |route| self.timestamp(route.since)),
+            serving,
+            standby,
+            error: is_missing.then(|| format!("the kernel lacks its addresses on {ADVERTISED_INTERFACE}")),
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The kinds of findings. `docs/reference/doctor.md` documents them. A name never changes.
+
+use strum::{EnumMessage, EnumString, IntoStaticStr, VariantArray};
+
+use crate::status::Finding;
+
+/// The message is what clients notice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumMessage, EnumString, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
+pub(crate) enum Code {
+    #[strum(message = "those that get this realserver hang while they connect")]
+    RealserverLacksVip,
+    #[strum(message = "those that get this realserver are refused")]
+    RealserverRefusesVip,
+    #[strum(message = "this realserver serves none")]
+    RealserverDown,
+    #[strum(message = "those that get this realserver hang while they connect")]
+    RealserverBehindRouter,
+    #[strum(message = "at times all reach this one realserver, and connections break when that changes")]
+    RealserverAnswersArp,
+    #[strum(message = "those that get this realserver hang while they connect")]
+    NatBypass,
+    #[strum(message = "those in this network hang while they connect")]
+    ClientsInRealserverNetwork,
+    #[strum(message = "uploads hang for those whose firewall drops ICMP")]
+    TunnelMss,
+    #[strum(message = "uploads hang")]
+    TunnelMtu,
+    #[strum(message = "nothing, but lvsd cannot tell whether they are served")]
+    AnswersDropped,
+    #[strum(message = "they hang while they connect, unless it treats forwarded packets differently")]
+    NatAnswersDropped,
+    #[strum(message = "either none is served, or they notice nothing")]
+    PathsUnverified,
+    #[strum(message = "nothing, but lvsd cannot tell whether these realservers serve them")]
+    PathsLimited,
+    #[strum(message = "they get a failed realserver for longer")]
+    ChecksLimited,
+    #[strum(message = "they lose realservers that work, because their checks fail")]
+    ChecksFromVip,
+    #[strum(message = "none reaches this address")]
+    AddressMissing,
+    #[strum(message = "some reach the other host, and connections break")]
+    AddressConflict,
+    #[strum(message = "all share one realserver while the others are idle")]
+    SchedulerUsesOneRealserver,
+    #[strum(message = "the kernel drops their packets, or the answers to checks through the vip")]
+    RpFilter,
+    #[strum(message = "none reaches the vip after its announcement is forgotten")]
+    ArpIgnore,
+    #[strum(message = "none is served while a backup daemon of IPVS runs")]
+    BackupOnly,
+    #[strum(message = "one that uses a port again returns to its realserver, even to a dead one")]
+    ConnReuseMode,
+    #[strum(message = "the answers of realservers by NAT do not reach them")]
+    ForwardingOff,
+    #[strum(message = "when it is full, new connections hang")]
+    ConntrackFull,
+    #[strum(message = "when it is full, realservers and routers become unreachable")]
+    NeighboursFull,
+    #[strum(message = "both programs undo each other's changes, and connections break")]
+    OtherBalancer,
+    #[strum(message = "connections stall whenever it configures the interface again")]
+    NetworkdRemovesVips,
+    #[strum(message = "connections stall whenever it configures the interface again")]
+    NetworkManagerRemovesVips,
+    #[strum(message = "all are refused")]
+    FirewalldBlocksPort,
+    #[strum(message = "the answers of realservers by NAT do not reach them")]
+    DockerDropsForwarding,
+    #[strum(message = "nothing yet, but what only one release can do changes with a failover")]
+    PeerVersion,
+    #[strum(message = "after a failover, they get other services or realservers")]
+    PeerFile,
+    #[strum(message = "they may get realservers that an operator has drained: the latest command counts")]
+    PeerClock,
+    #[strum(
+        message = "nothing yet, but large heartbeats and documents are lost, so vips may move without a reason"
+    )]
+    HeartbeatMtu,
+    #[strum(message = "they are served by the former file, until the next reload or restart")]
+    FileNotLoaded,
+    #[strum(message = "see `lvsd status`")]
+    StatusProblem,
+}
+
+impl Code {
+    /// Whether connections that work now also do after a move of their VIP, and new ones succeed.
+    pub(crate) const fn is_harmless_in_move(self) -> bool {
+        matches!(
+            self,
+            Self::ClientsInRealserverNetwork
+                | Self::TunnelMss
+                | Self::TunnelMtu
+                | Self::AnswersDropped
+                | Self::PathsUnverified
+                | Self::PathsLimited
+                | Self::ChecksLimited
+                | Self::SchedulerUsesOneRealserver
+                | Self::ConnReuseMode
+                | Self::PeerVersion
+                | Self::PeerClock
+                | Self::FileNotLoaded
+        )
+    }
+
+    pub(crate) fn finding(
+        self,
+        object: impl Into<String>,
+        what: impl Into<String>,
+        command: impl Into<String>,
+    ) -> Finding {
+        Finding {
+            code: <&str>::from(self).to_owned(),
+            object: object.into(),
+            what: what.into(),
+            effect: self.get_message().unwrap_or_default().to_owned(),
+            command: command.into(),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Sysctls and tables of this machine's kernel.
+
+use std::collections::BTreeMap;
+
+use ipvs::{Family, Forward, Protocol, ServiceId};
+
+use super::{Code, edit};
+use crate::config::text::shell_word;
+use crate::config::{Config, Interface};
+use crate::kernel::host::Host;
+use crate::status::Finding;
+
+/// A table counts as nearly full from this percentage on.
+const NEARLY_FULL: u64 = 90;
+pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
+    if config.is_witness {
+        return Vec::new();
+    }
+    let mut findings = arp_ignore(config, host);
+    let ids = || config.services.iter().flat_map(|service| &service.ids);
+    // lvsd resets it if it synchronises connections.
+    if host.sysctl("ipv4/vs/backup_only") == Some(1) && ids().next().is_some() && !config.syncs_connections()
+    {
+        let command = "sysctl -w net.ipv4.vs.backup_only=0";
+        findings.push(Code::BackupOnly.finding("host", "net.ipv4.vs.backup_only is 1", command));
+    }
+    let has_tcp = ids().any(|id| !matches!(id, ServiceId::Address { protocol: Protocol::Udp, .. }));
+    if host.sysctl("ipv4/vs/conn_reuse_mode") == Some(0) && has_tcp {
+        let (what, command) = match config.host.conn_reuse_mode {
+            Some(_) => ("[host] has conn_reuse_mode = 0; take it out", edit(config)),
+            None => {
+                ("net.ipv4.vs.conn_reuse_mode is 0", "sysctl -w net.ipv4.vs.conn_reuse_mode=1".to_owned())
+            }
+        };
+        findings.push(Code::ConnReuseMode.finding("host", what, command));
+    }
+    let uses_nat = |family| {
+        let mut all = config.realservers();
+        all.any(|(service, it)| {
+            it.destination.forward == Forward::Masquerade
+                && it.endpoint.family() == family
+                && !service.ids.is_empty()
+        })
+    };
+    let forwarding = [(Family::V4, "ipv4/ip_forward"), (Family::V6, "ipv6/conf/all/forwarding")];
+    if forwarding.iter().any(|(family, name)| host.sysctl(name) == Some(0) && uses_nat(*family)) {
+        let what = "NAT needs forwarding, but [host] has ip_forward = false; take it out";
+        findings.push(Code::ForwardingOff.finding("host", what, edit(config)));
+    }
+    let conntrack =
+        host.sysctl("netfilter/nf_conntrack_count").zip(host.sysctl("netfilter/nf_conntrack_max"));
+    findings.extend(conntrack.and_then(|(entries, limit)| {
+        nearly_full(Code::ConntrackFull, "conntrack", entries, limit, "net.netfilter.nf_conntrack_max")
+    }));
+    findings.extend(host.neighbours.iter().filter_map(|table| {
+        let (name, sysctl) =
+            (format!("{} neighbour", table.family), format!("net.{}.neigh.default.gc_thresh3", table.family));
+        nearly_full(Code::NeighboursFull, &name, table.entries, table.limit, &sysctl)
+    }));
+    findings
+}
+
+/// A `limit` of 0 is none.
+fn nearly_full(code: Code, table: &str, entries: u32, limit: u32, sysctl: &str) -> Option<Finding> {
+    (limit > 0 && u64::from(entries) * 100 >= u64::from(limit) * NEARLY_FULL).then(|| {
+        let what = format!("the {table} table has {entries} of {limit} entries");
+        code.finding("host", what, format!("sysctl -w {sysctl}={}", 4 * u64::from(limit.max(entries))))
+    })
+}
+
+/// With 8, the kernel answers nobody. With 2, it answers only hosts in the network of the address (`ip-sysctl.rst`).
+fn arp_ignore(config: &Config, host: &Host) -> Vec<Finding> {
+    let silent = config.vips.iter().filter_map(|vip| {
+        let value = host.of_interface(&vip.interface, "arp_ignore")?;
+        let mut addresses = vip.addresses.iter().filter(|net| net.addr().is_ipv4());
+        addresses
+            .any(|net| value == 8 || value == 2 && net.prefix_len() == 32)
+            .then_some((&vip.interface, value))
+    });
+    let finding = |(interface, value): (&Interface, u32)| {
+        let what = format!("arp_ignore is {value}, so nobody answers ARP for its vips");
+        let command =
+            format!("sysctl -w net.ipv4.conf.all.arp_ignore=1 {}", setting(interface, "arp_ignore=1"));
+        Code::ArpIgnore.finding(format!("interface {interface}"), what, command)
+    };
+    silent.collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
+}
+
+/// An argument of sysctl(8).
+fn setting(interface: &Interface, assignment: &str) -> String {
+    format!("net.ipv4.conf.{}.{assignment}", shell_word(&interface.as_str().replace('.', "/")))
+}
+
+/// `packets` are those that a strict `rp_filter` drops.
+pub(crate) fn rp_filter(interface: &Interface, packets: &str) -> Finding {
+    let what = format!("rp_filter is strict, and {packets}");
+    Code::RpFilter.finding(
+        format!("interface {interface}"),
+        what,
+        format!("sysctl -w {}", setting(interface, "rp_filter=2")),
+    )
+}

@@ -1,0 +1,23 @@
+//! The limits that checks have reached. Only the status has these findings: clients are served, so `lvsd doctor` must not fail.
+
+use healthcheck::Counters;
+
+use super::{Code, edit};
+use crate::config::Config;
+use crate::status::Finding;
+
+/// `paths` are the warnings about checks through VIPs that have no slot.
+pub(crate) fn reached_limits(
+    config: &Config,
+    paths: &[String],
+    checks: &Counters,
+) -> impl Iterator<Item = Finding> {
+    let paths = paths.iter().map(|warning| Code::PathsLimited.finding("file", warning, edit(config)));
+    paths.chain(checks.is_at_limit.then(|| {
+        let what = format!(
+            "the limit of {} simultaneous checks is reached, so further checks start late; use a shorter `timeout` or a longer `interval`",
+            checks.in_flight
+        );
+        Code::ChecksLimited.finding("host", what, edit(config))
+    }))
+}

@@ -1,0 +1,43 @@
+//! What the configuration and the status show about services.
+
+use ipvs::ServiceId;
+
+use super::{Code, edit};
+use crate::config::{Config, VirtualService};
+use crate::kernel::Host;
+use crate::status::{Finding, RealserverState, Service, Status};
+
+/// Finds a scheduler that selects the same realserver for all clients.
+pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Finding> {
+    let scheduler = service.definition.scheduler.as_str();
+    let by = match (scheduler, service.ids.first().filter(|_| service.realservers.len() > 1)?) {
+        // The packets of a firewall mark can have many destinations.
+        ("dh" | "lblc" | "lblcr", ServiceId::Address { .. }) => {
+            "the destination, which is the vip for all clients"
+        }
+        ("fo", _) => "the highest weight",
+        _ => return None,
+    };
+    let what =
+        format!("the scheduler {scheduler} selects by {by}; write scheduler = \"wlc\" unless you want that");
+    Some(Code::SchedulerUsesOneRealserver.finding(format!("service {}", service.name), what, edit(config)))
+}
+
+/// Whether this director may be the reason why realservers do not answer through VIPs: none does, and it filters packets.
+#[must_use]
+pub(crate) fn doubts_paths(config: &Config, status: &Status, host: &Host) -> bool {
+    // A strict `rp_filter` accepts the answers on the interface of their VIP.
+    let mut without_vips =
+        host.interfaces.iter().filter(|it| config.vips.iter().all(|vip| vip.interface != **it));
+    let is_filtering = host.sysctl("netfilter/nf_conntrack_count").is_some_and(|count| count > 0)
+        || without_vips.any(|interface| host.of_interface(interface, "rp_filter") == Some(1));
+    is_filtering && !status.services.iter().any(Service::has_working_path)
+}
+
+/// Replaces the problems of realservers that are up but do not answer through a VIP, while those are in doubt.
+pub(crate) fn unverified_paths(config: &Config, status: &Status, host: &Host) -> Option<Finding> {
+    let mut realservers = status.services.iter().flat_map(|service| &service.realservers);
+    realservers.find(|it| it.state == RealserverState::Up && it.broken_path().is_some())?;
+    let what = "no realserver answers through a vip: all lack it, or this director drops their answers";
+    doubts_paths(config, status, host).then(|| Code::PathsUnverified.finding("host", what, "lvsd doctor"))
+}

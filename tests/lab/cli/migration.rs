@@ -1,0 +1,221 @@
+//! lvsd replaces keepalived and ldirectord, and they replace lvsd.
+
+mod comparison;
+mod servers;
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use nix::sys::signal::Signal;
+use toml::{Table, Value};
+
+use crate::harness::director::{Director, LVSD};
+use crate::harness::guarantee::guarantee_one_owner;
+use crate::harness::load::Load;
+use crate::harness::network::{Lab, Node, Process};
+use crate::harness::probe_client::ProbeClient;
+use crate::harness::three_directors::{NAMES, ThreeDirectors, VIP};
+use crate::harness::wait::until;
+
+/// The configuration of one of two directors with keepalived.
+fn keepalived_conf(index: usize) -> String {
+    let (name, priority) = (NAMES[index].to_uppercase(), 150 - 50 * index);
+    let (own, peer) = (21 + index, 22 - index);
+    let realserver = |number| format!("  real_server 192.168.71.{number} 80 {{\n    TCP_CHECK {{ }}\n  }}\n");
+    let realservers = (220..226).map(realserver).collect::<Vec<_>>().concat();
+    format!(
+        "global_defs {{\n  router_id {name}\n}}\n\
+         vrrp_instance web {{\n  interface eth0\n  virtual_router_id 51\n  priority {priority}\n  advert_int 1\n  \
+         unicast_src_ip 192.168.71.{own}\n  unicast_peer {{\n    192.168.71.{peer}\n  }}\n  \
+         virtual_ipaddress {{\n    {VIP}/24\n  }}\n}}\n\
+         virtual_server {VIP} 80 {{\n  delay_loop 2\n  protocol TCP\n  lvs_sched rr\n  lvs_method NAT\n{realservers}}}\n"
+    )
+}
+
+/// Starts keepalived with a file of this name in the node's directory.
+fn start_keepalived(node: &Node, file: &str, options: &[&str]) -> Process {
+    let path = |name: &str| node.directory().join(name);
+    let mut command = Command::new("keepalived");
+    command
+        .args(["--dont-fork", "--no-syslog", "--log-console", "--use-file"])
+        .arg(path(file))
+        .arg("--pid")
+        .arg(path("keepalived.pid"))
+        .arg("--vrrp_pid")
+        .arg(path("vrrp.pid"))
+        .arg("--checkers_pid")
+        .arg(path("checkers.pid"))
+        .args(options)
+        .process_group(0);
+    node.spawn("keepalived", command)
+}
+
+/// Ends keepalived and its child processes before they can remove anything, as `lvsd migrate` does.
+fn kill_keepalived(node: &Node, mut keepalived: Process) {
+    for signal in ["-STOP", "-KILL"] {
+        node.run(["kill", signal, "--", &format!("-{}", keepalived.id())]);
+    }
+    keepalived.wait();
+}
+
+fn import(directory: &Path, arguments: &[&str]) -> String {
+    let output = Command::new(LVSD).arg("import").args(arguments).current_dir(directory).output().unwrap();
+    assert!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn lvsd_replaces_a_pair_of_keepalived_and_is_replaced_by_it() {
+    let mut cluster = ThreeDirectors::new();
+    let mut keepalived = Vec::new();
+    for index in [0, 1] {
+        let node = &cluster.nodes[index];
+        node.set_sysctl("ipv4/ip_forward", "1");
+        for interface in ["all", "eth0"] {
+            node.set_sysctl(&format!("ipv4/conf/{interface}/send_redirects"), "0");
+        }
+        fs::write(node.directory().join("keepalived.conf"), keepalived_conf(index)).unwrap();
+        keepalived.push(start_keepalived(node, "keepalived.conf", &[]));
+    }
+    until("the first director is master", || cluster.owners() == [0]);
+    until("the service answers", || cluster.client.request(&format!("{VIP}:80")).is_ok());
+    let load = Load::start(&cluster.client, &format!("{VIP}:80"), 20);
+    let watcher = cluster.watch_arp();
+
+    let file = |index: usize| cluster.nodes[index].directory().join("keepalived.conf").display().to_string();
+    let witness = ["--witness", "litsha23=192.168.71.23"];
+    let config = import(Path::new("/"), &[&["keepalived", &file(0), &file(1)], &witness[..]].concat());
+    cluster.prepare(3, &config);
+    // First the witness, then the backup, and the master last.
+    cluster.directors[2].start_with(&["--node", NAMES[2]]);
+    for index in [1, 0] {
+        kill_keepalived(&cluster.nodes[index], keepalived.pop().unwrap());
+        cluster.directors[index].start_with(&["--adopt", "--node", NAMES[index]]);
+        load.wait_for_rounds(20);
+    }
+    until("the cluster owns the VIP", || {
+        (0..3).all(|index| cluster.status(index).vips[0].owner.as_deref() == Some(NAMES[0]))
+    });
+    load.wait_for_rounds(20);
+    guarantee_one_owner(watcher);
+    let outcome = load.stop();
+    assert!(outcome.failures.is_empty(), "{:?}", outcome.failures);
+    assert!(outcome.requests_on_kept > 0);
+
+    // The other way round, the master is first: it keeps the VIP while keepalived starts.
+    let probe = ProbeClient::with_long_timeout(&cluster.client, &format!("{VIP}:80"));
+    cluster.run(0, ["vip", "unmanage", "web"]);
+    // Otherwise, keepalived removes the address at its start, and adds it after more than three seconds.
+    let master = keepalived_conf(0).replace("  priority 150\n", "  priority 255\n  state MASTER\n");
+    fs::write(cluster.nodes[0].directory().join("keepalived.conf"), master).unwrap();
+    for index in [0, 1] {
+        cluster.stop(index, Signal::SIGTERM);
+        keepalived.push(start_keepalived(&cluster.nodes[index], "keepalived.conf", &[]));
+        until("the first director is master", || cluster.owners() == [0]);
+        probe.wait_for_answers(20);
+    }
+    let results = probe.stop();
+    println!("{} requests answered, longest gap {:?}", results.count(), results.longest_gap());
+    assert_eq!(results.failed, 0);
+}
+
+/// The sample configurations in Debian's packages. `scripts/test` extracts them.
+fn samples(package: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("target/samples").join(package)
+}
+
+/// The samples of keepalived that have services, with their texts.
+fn keepalived_samples() -> Vec<(PathBuf, String)> {
+    let files = fs::read_dir(samples("keepalived/usr/share/doc/keepalived/samples")).unwrap();
+    let files = files
+        .map(|entry| entry.unwrap().path())
+        .filter(|file| file.to_string_lossy().contains("keepalived.conf"));
+    let texts =
+        files.map(|file| (file.clone(), String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()));
+    let samples: Vec<_> =
+        texts.filter(|(_, text)| text.lines().any(|line| line.starts_with("virtual_server "))).collect();
+    assert!(samples.len() >= 10, "{} samples", samples.len());
+    samples
+}
+
+/// The commands that create the IPVS table of a node.
+fn table(node: &Node) -> BTreeSet<String> {
+    node.run(["ipvsadm", "-Sn"]).lines().map(str::to_owned).collect()
+}
+
+/// Starts lvsd without a cluster and without checks, and returns the IPVS table.
+fn table_of_lvsd(node: &Node, config: &str) -> BTreeSet<String> {
+    let mut config: Table = config.parse().unwrap();
+    config.remove("cluster");
+    config.remove("vip");
+    for service in config["service"].as_array_mut().unwrap() {
+        let service = service.as_table_mut().unwrap();
+        service.insert("monitor".to_owned(), "none".into());
+        for realserver in service.get_mut("realservers").and_then(Value::as_array_mut).into_iter().flatten() {
+            if let Some(realserver) = realserver.as_table_mut() {
+                realserver.remove("monitor");
+            }
+        }
+    }
+    let mut director = Director::start(node, &config.to_string());
+    let table = table(node);
+    let output = director.lvsd(["release"]);
+    assert!(output.status.success(), "{output:?}");
+    director.wait();
+    table
+}
+
+#[test]
+fn keepalived_and_lvsd_create_the_same_table() {
+    let lab = Lab::new();
+    let switch = lab.switch();
+    // Without a route, checks would fail at once.
+    let node = lab.node("director").link(&switch, "192.168.200.1/16").gateway("192.168.255.254");
+    for (sample, text) in keepalived_samples() {
+        let config =
+            import(Path::new("/"), &["keepalived", sample.to_str().unwrap(), "--node", "director=192.0.2.1"]);
+        let expected = table_of_lvsd(&node, &config);
+        // With `alpha`, realservers are only added when their checks pass.
+        let text = text.replace("\n  alpha\n", "\n");
+        fs::write(node.directory().join("sample.conf"), text).unwrap();
+        let mut keepalived = start_keepalived(&node, "sample.conf", &["--check"]);
+        // Its checks fail after a while, and it removes the realservers.
+        until(&format!("the table of {} is {expected:#?}", sample.display()), || table(&node) == expected);
+        keepalived.signal(Signal::SIGTERM);
+        keepalived.wait();
+    }
+}
+
+#[test]
+fn ldirectord_and_lvsd_create_the_same_table() {
+    let lab = Lab::new();
+    let switch = lab.switch();
+    let node = lab.node("director").link(&switch, "192.168.6.1/16");
+    let sample =
+        fs::read_to_string(samples("ldirectord/usr/share/doc/ldirectord/examples/ldirectord.cf")).unwrap();
+    // All examples are commented out except the first one, whose address two others use as well.
+    let uncommented = |line: &str| {
+        let line = line.strip_prefix('#').filter(|line| line.starts_with(['\t', 'v'])).unwrap_or(line);
+        line.replace("checktype=negotiate", "checktype=on") + "\n"
+    };
+    let text: String = sample.lines().map(uncommented).collect();
+    let text = text.replace(
+        "virtual=192.168.6.240:80\n\treal=192.168.6.2->",
+        "virtual=192.168.6.241:80\n\treal=192.168.6.2->",
+    );
+    // ldirectord starts several processes for each realserver, which takes long in an emulated guest.
+    let end = text.match_indices("\nvirtual").nth(3).unwrap().0;
+    let text = format!("supervised=yes\n{}\n", &text[..end]);
+    fs::write(node.directory().join("ldirectord.cf"), &text).unwrap();
+    let config = import(node.directory(), &["ldirectord", "ldirectord.cf"]);
+    let expected = table_of_lvsd(&node, &config);
+    let mut command = Command::new("ldirectord");
+    command.arg(node.directory().join("ldirectord.cf")).arg("start");
+    let _ldirectord = node.spawn("ldirectord", command);
+    until(&format!("the table is {expected:#?}"), || table(&node) == expected);
+}

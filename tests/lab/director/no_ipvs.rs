@@ -1,0 +1,120 @@
+//! A kernel without IPVS. These tests run before all others, since they hide the kernel modules.
+
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
+
+use crate::harness::director::{LVSD, error_message};
+use crate::harness::unprivileged::{UNPRIVILEGED, give_to_nobody};
+use crate::harness::wait::until;
+
+const FILE: &str = r#"
+    [[vip]]
+    name = "web"
+    addresses = ["192.0.2.205/24"]
+    interface = "lo"
+
+    [[service]]
+    name = "web"
+    vip = "web"
+    port = 80
+    forward = "nat"
+    monitor = "none"
+    realservers = ["192.0.2.101"]
+"#;
+
+/// Hides the kernel modules until dropped.
+struct HiddenModules;
+
+impl HiddenModules {
+    fn new() -> Self {
+        assert!(std::env::var_os("LVSD_LAB").is_some(), "this needs the guest");
+        assert!(!Path::new("/sys/module/ip_vs").exists(), "this test must run first in the guest");
+        let hidden = Command::new("mount").args(["-t", "tmpfs", "none", MODULES]).status();
+        assert!(hidden.unwrap().success());
+        Self
+    }
+}
+
+impl Drop for HiddenModules {
+    fn drop(&mut self) {
+        assert!(Command::new("umount").arg(MODULES).status().unwrap().success());
+    }
+}
+
+const MODULES: &str = "/lib/modules";
+
+#[test]
+fn start_fails_with_a_remedy_and_changes_nothing() {
+    let _hidden = HiddenModules::new();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("lvsd.toml");
+    fs::write(&file, FILE).unwrap();
+    let lvsd = |arguments: &[&str]| {
+        let mut command = Command::new("timeout");
+        command.args(["60", LVSD]).args(arguments).arg(&file);
+        command.arg("--socket").arg(directory.path().join("lvsd.sock"));
+        command.env("STATE_DIRECTORY", directory.path()).output().unwrap()
+    };
+    for arguments in [&["run", "-c"][..], &["plan"]] {
+        let message = error_message(&lvsd(arguments));
+        assert_eq!(
+            message,
+            "lvsd: the kernel has no IPVS; load it with `modprobe ip_vs` (in a container: on the host)\n"
+        );
+    }
+    assert!(!fs::read_to_string("/proc/net/fib_trie").unwrap().contains("192.0.2.205"));
+    assert_eq!(fs::read_to_string("/proc/sys/net/ipv4/ip_forward").unwrap(), "0\n");
+    assert!(lvsd(&["check"]).status.success(), "a file can be checked anywhere");
+}
+
+/// Kernels before Linux 5.16 do not load the module by themselves.
+#[test]
+fn lvsd_loads_the_module_if_the_kernel_does_not() {
+    const LOADER: &str = "/proc/sys/kernel/modprobe";
+    assert!(std::env::var_os("LVSD_LAB").is_some(), "this needs the guest");
+    let loader = fs::read(LOADER).unwrap();
+    fs::write(LOADER, "/bin/false").unwrap();
+    let listed = Command::new(LVSD).args(["ipvs", "-L", "-n"]).output();
+    fs::write(LOADER, loader).unwrap();
+    // The other tests here need a kernel without IPVS.
+    let removed = Command::new("modprobe").args(["--remove", "ip_vs"]).status();
+    let listed = listed.unwrap();
+    assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
+    assert!(removed.unwrap().success());
+}
+
+#[test]
+fn a_witness_starts_without_privileges() {
+    const CLUSTER: &str = r#"
+        [cluster]
+        name = "web"
+        port = 1694
+        keys = "authkeys"
+        nodes = [
+          { name = "a", links = ["127.0.0.1"] },
+          { name = "b", links = ["127.0.0.2"] },
+          { name = "c", links = ["127.0.0.3"], role = "witness" },
+        ]
+    "#;
+    let _hidden = HiddenModules::new();
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name| directory.path().join(name);
+    fs::write(path("lvsd.toml"), [CLUSTER, FILE].concat()).unwrap();
+    fs::write(path("authkeys"), "auth 1\n1 sha256 the laboratory's own secret\n").unwrap();
+    fs::set_permissions(path("authkeys"), fs::Permissions::from_mode(0o600)).unwrap();
+    give_to_nobody(directory.path());
+    let lvsd = |prefix: &[&str], arguments: &[&str]| {
+        let mut command = Command::new("env");
+        command.args(prefix).arg(LVSD).arg("--socket").arg(path("lvsd.sock")).args(arguments);
+        command.env("STATE_DIRECTORY", directory.path());
+        command
+    };
+    let mut daemon =
+        lvsd(UNPRIVILEGED, &["--node", "c", "run", "-c"]).arg(path("lvsd.toml")).spawn().unwrap();
+    until("the witness shows its status", || {
+        assert_eq!(daemon.try_wait().unwrap(), None, "lvsd ended");
+        let status = lvsd(&[], &["status"]).output().unwrap();
+        String::from_utf8_lossy(&status.stdout).contains("no quorum: 1 of 3 nodes heard, 2 needed\n")
+    });
+    assert!(lvsd(&[], &["release"]).status().unwrap().success());
+    assert!(daemon.wait().unwrap().success());
+}

@@ -1,0 +1,4 @@
+//! Source NAT, as the destination sees it.
+
+mod cluster;
+mod standalone;

@@ -1,0 +1,254 @@
+//! A director: lvsd on a node, with its own configuration file.
+
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    fs,
+    io::{self, Read, Write},
+    os::unix::net::UnixStream,
+    path::{Path, PathBuf},
+    process::{Command, ExitStatus, Output},
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use nix::sys::signal::Signal;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::network::{Node, Process};
+use super::wait::until;
+
+pub(crate) const LVSD: &str = env!("CARGO_BIN_EXE_lvsd");
+
+/// lvsd on a node. Dropping it sends SIGKILL.
+pub(crate) struct Director {
+    node: Node,
+    daemon: Option<Process>,
+    environment: Vec<(&'static str, PathBuf)>,
+    /// The command that starts lvsd, without its arguments.
+    program: Vec<OsString>,
+    /// The program of all other commands.
+    lvsd: PathBuf,
+}
+
+/// An event, as the API reports it.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Event {
+    pub(crate) at: Timestamp,
+    pub(crate) kind: String,
+    pub(crate) object: String,
+    pub(crate) what: String,
+    pub(crate) cause: String,
+}
+
+impl Director {
+    /// Starts lvsd with this file and waits until it is ready.
+    pub(crate) fn start(node: &Node, config: &str) -> Self {
+        let mut director = Self::new(node, config);
+        director.start_again();
+        director
+    }
+
+    /// Writes the file without starting lvsd.
+    pub(crate) fn new(node: &Node, config: &str) -> Self {
+        if env::var_os("LVSD_LAB_CAPTURE").is_none_or(|value| value != "0") {
+            node.capture();
+        }
+        let director = Self {
+            node: node.clone(),
+            daemon: None,
+            environment: Vec::new(),
+            program: vec![LVSD.into()],
+            lvsd: LVSD.into(),
+        };
+        director.write(config);
+        director
+    }
+
+    /// Sets an environment variable for later starts.
+    pub(crate) fn set_env(&mut self, name: &'static str, value: &Path) {
+        self.environment.push((name, value.to_owned()));
+    }
+
+    /// Runs lvsd through this command from the next start on.
+    pub(crate) fn start_through(&mut self, command: &[&str]) {
+        self.program = command.iter().chain(&[LVSD]).map(OsString::from).collect();
+    }
+
+    /// Runs another file with the program from the next start on, as after an upgrade.
+    pub(crate) fn upgrade(&mut self) {
+        let program = self.node.directory().join("lvsd");
+        fs::copy(LVSD, &program).expect("the lab's directory is writable");
+        self.install(&program);
+    }
+
+    /// Runs this version of lvsd from the next start on, and for all commands.
+    pub(crate) fn install(&mut self, program: &Path) {
+        self.program = vec![program.into()];
+        self.lvsd = program.into();
+    }
+
+    /// Starts lvsd again after it was stopped.
+    pub(crate) fn start_again(&mut self) {
+        self.start_with(&[]);
+    }
+
+    /// Starts lvsd with additional arguments.
+    pub(crate) fn start_with(&mut self, arguments: &[&str]) {
+        self.launch(arguments);
+        self.wait_ready();
+    }
+
+    /// Starts lvsd without waiting until it is ready.
+    pub(crate) fn launch(&mut self, arguments: &[&str]) {
+        let mut command = self.command(&self.program[0]);
+        command.args(&self.program[1..]).args(self.run_arguments()).args(arguments);
+        self.daemon = Some(self.node.spawn("lvsd", command));
+    }
+
+    /// Runs lvsd, which must fail to start, and returns its error message.
+    #[track_caller]
+    pub(crate) fn startup_error(&self, prefix: &[&str]) -> String {
+        error_message(&self.failed_start(prefix))
+    }
+
+    /// Starts lvsd and waits until it ends.
+    pub(crate) fn failed_start(&self, prefix: &[&str]) -> Output {
+        let mut command = self.command("timeout");
+        command.arg("60").args(prefix).arg(LVSD).args(self.run_arguments());
+        self.node.enter(|| command.output()).expect("timeout can be started")
+    }
+
+    /// Sends a signal and waits until lvsd has exited.
+    pub(crate) fn stop(&mut self, signal: Signal) -> ExitStatus {
+        let mut daemon = self.daemon.take().expect("lvsd runs");
+        daemon.signal(signal);
+        daemon.wait()
+    }
+
+    /// Writes a new file and reloads it.
+    pub(crate) fn reload(&self, config: &str) -> Output {
+        self.write(config);
+        self.lvsd(["reload"])
+    }
+
+    /// Runs an lvsd command against this daemon.
+    pub(crate) fn lvsd<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Output {
+        let mut command = self.command(&self.lvsd);
+        command.arg("--socket").arg(self.socket()).args(arguments);
+        self.node.enter(|| command.output()).expect("lvsd can be started")
+    }
+
+    /// Runs `lvsd plan` with the daemon's file.
+    pub(crate) fn plan(&self) -> Output {
+        let config = self.config();
+        self.lvsd(["plan", config.to_str().expect("a UTF-8 path")])
+    }
+
+    /// Returns the output of `lvsd events`, oldest event first.
+    pub(crate) fn events_from_cli(&self) -> Vec<Value> {
+        let output = self.lvsd(["events", "--json"]);
+        let lines = String::from_utf8_lossy(&output.stdout);
+        lines.lines().map(|line| serde_json::from_str(line).expect("an event is a line of JSON")).collect()
+    }
+
+    /// Returns all events, oldest first. Does not start a program, which would be slow.
+    pub(crate) fn events(&self) -> Vec<Event> {
+        let (status, events) = self.request("GET", "/v1/events").expect("lvsd answers");
+        assert_eq!(status, 200, "{events}");
+        serde_json::from_str(&events).expect("events are JSON")
+    }
+
+    /// Reloads without starting a program.
+    pub(crate) fn request_reload(&self) {
+        let (status, verdict) = self.request("POST", "/v1/reload").expect("lvsd answers");
+        assert_eq!(status, 200, "{verdict}");
+    }
+
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.node.log("lvsd")).unwrap_or_default()
+    }
+
+    pub(crate) fn wait_ready(&mut self) {
+        until("lvsd is ready", || {
+            assert_eq!(self.daemon.as_mut().and_then(Process::exited), None, "lvsd ended");
+            self.is_ready()
+        });
+    }
+
+    fn is_ready(&self) -> bool {
+        self.request("GET", "/readyz").is_ok_and(|(status, _)| status == 200)
+    }
+
+    /// Sends a request to the daemon's socket and returns the status and the body of the response.
+    pub(crate) fn request(&self, method: &str, path: &str) -> io::Result<(u16, String)> {
+        self.request_with_body(method, path, "")
+    }
+
+    /// Sends a request with a body.
+    pub(crate) fn request_with_body(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> io::Result<(u16, String)> {
+        let mut stream = UnixStream::connect(self.socket())?;
+        stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+        write!(stream, "{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        let (head, body) = answer.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
+        let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
+        Ok((status.ok_or(io::ErrorKind::InvalidData)?, body.to_owned()))
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        self.daemon.as_ref().expect("lvsd runs").signal(signal);
+    }
+
+    pub(crate) fn id(&self) -> u32 {
+        self.daemon.as_ref().expect("lvsd runs").id()
+    }
+
+    /// Waits until lvsd exits by itself.
+    pub(crate) fn wait(&mut self) -> ExitStatus {
+        self.daemon.take().expect("lvsd runs").wait()
+    }
+
+    fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new(program);
+        command.env("STATE_DIRECTORY", self.node.directory());
+        command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+        command
+    }
+
+    fn run_arguments(&self) -> [PathBuf; 5] {
+        ["run".into(), "-c".into(), self.config(), "--socket".into(), self.socket()]
+    }
+
+    pub(crate) fn write(&self, config: &str) {
+        fs::write(self.config(), config).expect("the lab's directory is writable");
+    }
+
+    pub(crate) fn config(&self) -> PathBuf {
+        self.node.directory().join("lvsd.toml")
+    }
+
+    pub(crate) fn socket(&self) -> PathBuf {
+        self.node.directory().join("lvsd.sock")
+    }
+
+    pub(crate) fn state(&self) -> PathBuf {
+        self.node.directory().join("state.json")
+    }
+}
+
+/// Returns the error message of a command that must have failed with exit status 1 and printed nothing else.
+#[track_caller]
+pub(crate) fn error_message(output: &Output) -> String {
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{message}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "");
+    message
+}

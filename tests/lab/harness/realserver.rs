@@ -1,0 +1,123 @@
+//! Realservers for each forwarding method, and their entries in the configuration.
+
+use netlink_packet_route::link::InfoKind;
+
+use super::network::Node;
+use super::responder::Responder;
+use super::topology::{VIP, VIP6};
+
+const GUE_PORT: u16 = 6080;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Forward {
+    Nat,
+    Dr,
+    Ipip,
+    Gre,
+    Gue,
+}
+
+/// A node that answers with its name on ports 80 and 443.
+pub(crate) struct Realserver {
+    pub(crate) node: Node,
+    pub(crate) address: String,
+    pub(crate) address6: String,
+    forward: Forward,
+    _responder: Responder,
+}
+
+impl Forward {
+    /// Prepares a node to receive packets for the VIPs by this method.
+    pub(crate) fn prepare(self, node: &Node, vips: &[&str]) {
+        match self {
+            // The node needs only the director as its default gateway.
+            Self::Nat => {}
+            Self::Dr => {
+                // The node has the VIP, but must not answer ARP requests for it.
+                node.set_sysctl("ipv4/conf/all/arp_ignore", "1");
+                node.set_sysctl("ipv4/conf/all/arp_announce", "2");
+                own(node, "lo", vips);
+            }
+            Self::Ipip => tunnel(node, "tunl0", InfoKind::IpIp, vips),
+            Self::Gre => tunnel(node, "gre0", InfoKind::GreTun, vips),
+            Self::Gue => {
+                tunnel(node, "tunl0", InfoKind::IpIp, vips);
+                node.run(["ip", "fou", "add", "port", &GUE_PORT.to_string(), "gue"]);
+            }
+        }
+    }
+
+    pub(crate) fn toml(self) -> String {
+        match self {
+            Self::Nat => "forward = 'nat'".to_owned(),
+            Self::Dr => "forward = 'dr'".to_owned(),
+            Self::Ipip => "forward = 'tun'".to_owned(),
+            Self::Gre => "forward = 'tun', tunnel = { type = 'gre' }".to_owned(),
+            Self::Gue => format!("forward = 'tun', tunnel = {{ type = 'gue', port = {GUE_PORT} }}"),
+        }
+    }
+}
+
+impl Realserver {
+    pub(crate) fn new(node: Node, address: String, address6: String, forward: Forward) -> Self {
+        let mut addresses = vec![address.as_str(), address6.as_str()];
+        if !matches!(forward, Forward::Nat) {
+            addresses.extend([VIP, VIP6]);
+        }
+        let endpoints = addresses.iter().flat_map(|address| [80, 443].map(|port| endpoint(address, port)));
+        let responder = Responder::start(&node, endpoints);
+        Self { node, address, address6, forward, _responder: responder }
+    }
+
+    pub(crate) const fn node(&self) -> &Node {
+        &self.node
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.node.name()
+    }
+
+    /// Returns the entry in a service's `realservers`.
+    pub(crate) fn toml(&self) -> String {
+        self.entry(&self.address, "")
+    }
+
+    pub(crate) fn weighted(&self, weight: u32) -> String {
+        self.entry(&self.address, &format!("weight = {weight}, "))
+    }
+
+    /// Returns an entry with a port that differs from the service's.
+    pub(crate) fn at_port(&self, port: u16) -> String {
+        self.entry(&self.address, &format!("port = {port}, "))
+    }
+
+    /// Returns an entry with the IPv6 address.
+    pub(crate) fn toml6(&self) -> String {
+        self.entry(&self.address6, "")
+    }
+
+    fn entry(&self, address: &str, keys: &str) -> String {
+        let (name, forward) = (self.name(), self.forward.toml());
+        format!("{{ name = '{name}', address = '{address}', {keys}{forward} }}")
+    }
+}
+
+fn tunnel(node: &Node, name: &str, kind: InfoKind, vips: &[&str]) {
+    node.namespace().rtnl.add(name, kind);
+    // Packets from the tunnel have the client's source address, whose route is via eth0.
+    node.set_sysctl("ipv4/conf/all/rp_filter", "0");
+    node.set_sysctl(&format!("ipv4/conf/{name}/rp_filter"), "0");
+    own(node, name, vips);
+}
+
+/// Formats an endpoint as sockets and `ipvsadm` do.
+pub(crate) fn endpoint(address: &str, port: u16) -> String {
+    if address.contains(':') { format!("[{address}]:{port}") } else { format!("{address}:{port}") }
+}
+
+fn own(node: &Node, interface: &str, vips: &[&str]) {
+    for vip in vips {
+        let length = if vip.contains(':') { 128 } else { 32 };
+        node.add_address(interface, &format!("{vip}/{length}"));
+    }
+}

@@ -1,0 +1,6 @@
+//! Which realservers exist, and which of them serve.
+
+pub(crate) mod dead_realservers;
+pub(crate) mod discovery;
+pub(crate) mod drain;
+pub(crate) mod monitors;

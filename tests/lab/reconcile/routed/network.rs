@@ -1,0 +1,134 @@
+//! Directors behind a router that distributes packets over them.
+//!
+//! ```text
+//! client --outside-- router --+-- 10.0.1.0/24 --+-- directors, each with BIRD or FRR
+//!                             |                 +-- rs1, rs2 and rs3, by direct routing
+//!                             +-- 10.0.2.0/24 ----- rs4, rs5 and rs6, by tunnel
+//! ```
+
+use std::fs;
+
+use super::routing_daemon::{BFD_INTERVAL, Kind, RoutingDaemon};
+use crate::harness::director::LVSD;
+use crate::harness::network::{Lab, Node, Switch};
+use crate::harness::wait::until;
+
+pub(super) const VIP: &str = "192.0.2.1";
+pub(super) const VIP6: &str = "2001:db8::1";
+
+pub(super) struct RoutedNetwork {
+    pub(super) client: Node,
+    pub(super) router: Node,
+    pub(super) directors: Vec<Node>,
+    /// The routing daemons of the directors, and that of the router.
+    pub(super) routing: Vec<RoutingDaemon>,
+    lab: Lab,
+    outside: Switch,
+    near: Switch,
+    remote: Switch,
+}
+
+impl RoutedNetwork {
+    pub(super) fn new(directors: usize) -> Self {
+        let lab = Lab::new();
+        let [outside, near, remote] = [(); 3].map(|()| lab.switch());
+        let client = lab
+            .node("client")
+            .link(&outside, "192.168.4.100/24")
+            .address("eth0", "fd00:4::100/64")
+            .gateway("192.168.4.1")
+            .gateway("fd00:4::1");
+        let router = lab
+            .node("router")
+            .link(&outside, "192.168.4.1/24")
+            .link(&near, "10.0.1.1/24")
+            .link(&remote, "10.0.2.1/24")
+            .address("eth0", "fd00:4::1/64")
+            .address("eth1", "fd00:1::1/64")
+            .address("eth2", "fd00:2::1/64")
+            .router();
+        for family in ["ipv4", "ipv6"] {
+            router.set_sysctl(&format!("{family}/fib_multipath_hash_policy"), "1");
+        }
+        let directors =
+            (1..=directors).map(|number| host(&lab, &format!("director{number}"), &near, 1, 10 + number));
+        let directors = directors.collect();
+        Self { client, router, directors, routing: Vec::new(), lab, outside, near, remote }
+    }
+
+    /// Adds the realservers.
+    pub(super) fn realservers(&self) -> [Node; 6] {
+        [1, 2, 3, 4, 5, 6].map(|number| {
+            let (switch, network) = if number <= 3 { (&self.near, 1) } else { (&self.remote, 2) };
+            host(&self.lab, &format!("rs{number}"), switch, network, 100 + number)
+        })
+    }
+
+    /// Adds a client behind another router, whose link to it has an MTU of 1280 bytes.
+    pub(super) fn distant_client(&self) -> Node {
+        let distant = self.lab.switch();
+        let provider = self
+            .lab
+            .node("provider")
+            .link(&self.outside, "192.168.4.2/24")
+            .link(&distant, "192.168.5.1/24")
+            .address("eth0", "fd00:4::2/64")
+            .address("eth1", "fd00:5::1/64")
+            .gateway("192.168.4.1")
+            .gateway("fd00:4::1")
+            .router();
+        provider.run(["ip", "link", "set", "eth1", "mtu", "1280"]);
+        self.router.run(["ip", "route", "add", "192.168.5.0/24", "via", "192.168.4.2"]);
+        self.router.run(["ip", "route", "add", "fd00:5::/64", "via", "fd00:4::2"]);
+        self.lab
+            .node("distant-client")
+            .link(&distant, "192.168.5.100/24")
+            .address("eth0", "fd00:5::100/64")
+            .gateway("192.168.5.1")
+            .gateway("fd00:5::1")
+    }
+
+    /// Starts the routing daemons of the router and of all directors, which get the output of `lvsd route config`.
+    pub(super) fn start_routing(&mut self, router: Kind, directors: &[Kind]) {
+        let directors = self.directors.iter().zip(directors.iter().cycle());
+        self.routing = directors.map(|(node, kind)| start_routing(node, *kind)).collect();
+        self.routing.push(RoutingDaemon::start(router, &self.router, &router.router_config()));
+    }
+
+    /// Waits until the router has so many next hops for each VIP.
+    #[track_caller]
+    pub(super) fn until_next_hops(&self, count: usize, what: &str) {
+        until(what, || self.next_hops() == [count; 2]);
+    }
+
+    /// Returns the number of next hops for each VIP.
+    pub(super) fn next_hops(&self) -> [usize; 2] {
+        [VIP, VIP6].map(|vip| self.router.namespace().rtnl.next_hops(vip.parse().expect("an address")))
+    }
+}
+
+/// Adds a machine in the network `10.0.NETWORK.0/24`.
+fn host(lab: &Lab, name: &str, switch: &Switch, network: u8, number: usize) -> Node {
+    lab.node(name)
+        .link(switch, &format!("10.0.{network}.{number}/24"))
+        .address("eth0", &format!("fd00:{network}::{number}/64"))
+        .gateway(&format!("10.0.{network}.1"))
+        .gateway(&format!("fd00:{network}::1"))
+}
+
+/// Starts the routing daemon of a director.
+pub(super) fn start_routing(node: &Node, kind: Kind) -> RoutingDaemon {
+    start_routing_in("65001", node, kind)
+}
+
+/// The router is in AS 65000.
+pub(super) fn start_routing_in(local_as: &str, node: &Node, kind: Kind) -> RoutingDaemon {
+    let file = node.directory().join("vips.toml");
+    fs::write(&file, format!("[[vip]]\nname = 'web'\nrouted = true\naddresses = ['{VIP}', '{VIP6}']\n"))
+        .expect("the lab's directory is writable");
+    let file = file.to_str().expect("a UTF-8 path");
+    let neighbors =
+        ["--neighbor", "10.0.1.1=65000", "--neighbor", "fd00:1::1=65000", "--bfd-interval", BFD_INTERVAL];
+    let command = [LVSD, "route", "config", kind.name(), file, "--local-as", local_as];
+    RoutingDaemon::start(kind, node, &node.run(command.iter().chain(&neighbors)))
+}
