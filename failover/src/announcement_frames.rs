@@ -25,10 +25,10 @@ use crate::neighbour_discovery::advertisement;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Announcement {
     pub address: IpAddr,
-    /// Of the interface that has the address.
+    /// The MAC address of the interface that has the VIP address.
     pub mac: [u8; 6],
-    /// Whether that interface forwards IPv6 (`net.ipv6.conf.*.forwarding`). If not, neighbours stop using the address as their
-    /// router: RFC 4861 section 7.2.5.
+    /// Whether the VIP's interface forwards IPv6 (`net.ipv6.conf.*.forwarding`). If not, neighbours stop using the address as their router:
+    /// RFC 4861 section 7.2.5.
     pub router: bool,
 }
 

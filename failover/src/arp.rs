@@ -37,13 +37,13 @@ pub struct Arp {
     pub operation: Operation,
     pub sender_mac: [u8; 6],
     pub sender: Ipv4Addr,
-    /// Zero in a request.
+    /// The target hardware address; zero in a request.
     pub target_mac: [u8; 6],
     pub target: Ipv4Addr,
 }
 
 impl Arp {
-    /// Asks who has an address. It does not change the neighbours' ARP caches.
+    /// Builds an ARP probe (RFC 5227), which asks who has `address` without changing the neighbours' ARP caches.
     #[must_use]
     pub const fn probe(mac: [u8; 6], address: Ipv4Addr) -> Self {
         Self::request(mac, Ipv4Addr::UNSPECIFIED, address)
@@ -55,7 +55,7 @@ impl Arp {
         Self { operation: Operation::Request, sender_mac: mac, sender: from, target_mac: [0; 6], target: to }
     }
 
-    /// Returns a frame to all hosts on the network.
+    /// Encodes the ARP packet as an Ethernet broadcast frame.
     #[must_use]
     pub fn broadcast(&self) -> Vec<u8> {
         let operation = match self.operation {
@@ -68,7 +68,7 @@ impl Arp {
         [&ethernet[..], &ETHERNET_IPV4, &operation, &body].concat()
     }
 
-    /// Returns `None` unless this is an Ethernet frame with ARP for IPv4. Ignores padding after it.
+    /// Parses an Ethernet frame, ignoring trailing padding. Returns `None` unless the frame is an ARP request or reply for IPv4.
     #[must_use]
     pub fn parse(frame: &[u8]) -> Option<Self> {
         let (_, rest) = frame.split_first_chunk::<12>()?;

@@ -17,7 +17,7 @@ impl BootTime {
     #[cfg(feature = "io")]
     #[must_use]
     pub fn now() -> Self {
-        // Fails only on kernels before 2.6.39, which are too old for this daemon.
+        // Reading `CLOCK_BOOTTIME` fails only on kernels before 2.6.39, which are too old for this daemon.
         Self(nix::time::ClockId::CLOCK_BOOTTIME.now().map(Duration::from).unwrap_or_default())
     }
 
@@ -31,7 +31,7 @@ impl BootTime {
         self.0
     }
 
-    /// Zero if `earlier` is not earlier.
+    /// The time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)

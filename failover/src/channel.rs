@@ -1,5 +1,8 @@
 //! Authenticated datagrams between nodes, each accepted at most once from each link.
 //!
+//! `Channel::seal` signs a message to a peer. `Channel::open` checks the sender, MAC, token and sequence number of a datagram before its
+//! message may reach the core. A `Channel` does no I/O; the daemon's `cluster` thread owns the sockets.
+//!
 //! # Sessions and tokens
 //!
 //! Each start of a node begins a *session*: a random number, which is in the header of each datagram that the node sends.
@@ -25,9 +28,9 @@
 //!
 //! # Replay window
 //!
-//! The messages of a session are numbered. For each link, a receiver keeps the highest number and which of the 63 numbers below
-//! it were received. It accepts each of them once, and no lower one. The windows are cleared when another session of the sender
-//! is accepted. A message that was sent on two links is accepted from both; the core recognizes it by its number.
+//! The messages of a session have sequence numbers. For each link, a receiver keeps the highest number and a bitmap of the 63 numbers
+//! below. It accepts each number in this window once, and rejects older numbers. The windows are cleared when another session of the sender
+//! is accepted. A message that was sent on two links is accepted from both; the core recognises the duplicate by its sequence number.
 //!
 //! # Attacks
 //!
@@ -76,7 +79,7 @@ pub struct Channel {
     secret: Mac,
     /// Number of hellos sent.
     hellos: u64,
-    /// By node, like `peers`.
+    /// The keys for each peer, indexed by node id.
     keys: Vec<Keys>,
     peers: Vec<Peer>,
     rejections: Counters,
@@ -92,7 +95,7 @@ pub enum Received {
     Hello {
         from: NodeId,
         link: LinkId,
-        /// A datagram to send to that node on that link.
+        /// A hello response that the caller must send to `from` on `link`.
         reply: Option<Vec<u8>>,
     },
 }

@@ -1,7 +1,8 @@
 //! The cluster information base (CIB): the document that directors agree on.
 //!
-//! It contains what `lvsd.toml` declares (nodes and VIPs), what operators changed since (standby, moves, constraints), and
-//! how often VIPs failed. Directors store, send and show it as TOML.
+//! The document contains what `lvsd.toml` declares (nodes and VIPs), what operators changed since (standby, moves, constraints), and the
+//! fail counts of VIPs. Directors store, send and show it as TOML. `Cib` is the parsed content; `Document` adds the exact text, its
+//! `Digest` and its `DocumentId`. These types are plain values, which the module `core::replica` replicates.
 //!
 //! All releases refuse unknown sections and keys, since these are usually typing errors. What the placement does not need is in the
 //! table `extensions`. This crate ignores its content, and keeps it in each document that it writes. The first releases refuse a
@@ -29,23 +30,23 @@ pub use text::{MAX_BYTES, Problems};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cib {
     pub version: Version,
-    /// Changed only through `lvsd.toml`.
+    /// The part of the document that changes only through `lvsd.toml`.
     pub declaration: Declaration,
-    /// Names of declared nodes.
+    /// The names of the declared nodes that are in standby.
     pub standby: BTreeSet<String>,
-    /// By id.
+    /// The operators' constraints, by constraint id.
     pub constraints: BTreeMap<String, Constraint>,
     /// The node to which an operator moved a VIP, by VIP.
     pub moves: BTreeMap<String, String>,
     /// How often a VIP failed recently on a node, by VIP and node.
     pub failures: BTreeMap<(String, String), u32>,
-    /// By VIP.
+    /// The reservations, by VIP name.
     pub reservations: BTreeMap<String, Reservation>,
     /// The overrides of realservers and what later releases add, as a TOML table in one line. Empty if there is nothing.
     pub extensions: String,
 }
 
-/// Reserves a VIP for a node: no other one may own it, even if that node is dead.
+/// Reserves a VIP for a node: no other node may own the VIP, even if the chosen node is dead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reservation {
     pub node: String,
@@ -54,7 +55,7 @@ pub struct Reservation {
 }
 
 impl Cib {
-    /// The locations with their ids.
+    /// The location constraints with their ids.
     pub fn locations(&self) -> impl Iterator<Item = (&str, &Location)> {
         self.constraints.iter().filter_map(|(id, constraint)| match constraint {
             Constraint::Location(location) => Some((id.as_str(), location)),
@@ -62,7 +63,7 @@ impl Cib {
         })
     }
 
-    /// The colocations with their ids.
+    /// The colocation constraints with their ids.
     pub fn colocations(&self) -> impl Iterator<Item = (&str, &Colocation)> {
         self.constraints.iter().filter_map(|(id, constraint)| match constraint {
             Constraint::Colocation(colocation) => Some((id.as_str(), colocation)),
@@ -70,7 +71,7 @@ impl Cib {
         })
     }
 
-    /// The orders with their ids.
+    /// The order constraints with their ids.
     pub fn orders(&self) -> impl Iterator<Item = (&str, &Order)> {
         self.constraints.iter().filter_map(|(id, constraint)| match constraint {
             Constraint::Order(order) => Some((id.as_str(), order)),
@@ -97,9 +98,9 @@ pub const MAX_FILE_BYTES: usize = 10 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Imported {
     pub cib: Cib,
-    /// Whether it was a `<cib>`, and not a part of one as `cibadmin -x` takes.
+    /// Whether the file was a whole `<cib>`, rather than a fragment as `cibadmin -x` takes.
     pub whole: bool,
-    /// What was ignored.
+    /// Notes on the parts of the file that the import ignored.
     pub notes: Vec<String>,
 }
 
@@ -109,9 +110,9 @@ pub struct Declaration {
     pub policy: NoQuorumPolicy,
     /// What each ping host that a node reaches adds to its attribute `pingd`.
     pub multiplier: u32,
-    /// In the order of the file.
+    /// The names and roles of the nodes, in the order of `lvsd.toml`.
     pub nodes: Vec<(String, Role)>,
-    /// In the order of the file.
+    /// The VIPs, in the order of `lvsd.toml`.
     pub vips: Vec<Resource>,
 }
 
@@ -121,22 +122,22 @@ impl Default for Declaration {
     }
 }
 
-/// A VIP.
+/// A declared VIP: a resource, in Pacemaker's terms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Resource {
     pub name: String,
-    /// With the lengths of their prefixes, as in the file.
+    /// The VIP's addresses in CIDR notation, as in `lvsd.toml`.
     pub addresses: Vec<String>,
     pub interface: String,
-    /// Scores by node.
+    /// The VIP's preference scores, by node name.
     #[serde(default)]
     pub prefer: BTreeMap<String, Score>,
     #[serde(default)]
     pub stickiness: Score,
-    /// After this many failures on a node, the VIP leaves it; 0 means never.
+    /// The fail count at which the VIP leaves a node; 0 means never.
     pub migration_threshold: u32,
-    /// After this time without a failure, earlier ones no longer count.
+    /// The fail count expires after this time without a new failure.
     #[serde(deserialize_with = "duration::deserialize")]
     pub failure_timeout: Duration,
     /// For how long another node has to be preferred before the VIP leaves an owner that works.
@@ -163,15 +164,15 @@ pub struct Location {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LocationScore {
     Score(Score),
-    /// The value of this attribute of the node.
+    /// The score is the value of the named node attribute.
     Attribute(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// Every node matches an empty list.
+    /// A node must satisfy all expressions. Every node matches an empty list.
     All(Vec<Expression>),
-    /// No node matches an empty list.
+    /// A node must satisfy at least one expression. No node matches an empty list.
     Any(Vec<Expression>),
 }
 
@@ -181,12 +182,12 @@ pub enum Rule {
 pub struct Expression {
     pub attribute: String,
     pub operation: Operation,
-    /// Empty for `defined` and `not_defined`.
+    /// The value to compare the attribute with. Empty for `defined` and `not_defined`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub value: String,
 }
 
-/// Compares an attribute with a value: as numbers if both are, otherwise as text.
+/// Compares an attribute with a value: numerically if both are integers, otherwise as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Operation {
@@ -205,7 +206,7 @@ impl Operation {
     pub const ALL: [Self; 8] =
         [Self::Lt, Self::Gt, Self::Lte, Self::Gte, Self::Eq, Self::Ne, Self::Defined, Self::NotDefined];
 
-    /// The name in TOML and XML.
+    /// The operation's name in TOML and XML.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -220,20 +221,20 @@ impl Operation {
         }
     }
 
-    /// Whether there is a value to compare with.
+    /// Whether the operation takes a value to compare the attribute with.
     #[must_use]
     pub const fn compares(self) -> bool {
         !matches!(self, Self::Defined | Self::NotDefined)
     }
 }
 
-/// Adds a score for a VIP on the node of another one.
+/// Adds a score for `vip` on the node where the VIP `with` is placed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Colocation {
     pub vip: String,
-    /// Placed first, independently of `vip`.
+    /// The VIP that is placed first, independently of `vip`.
     pub with: String,
-    /// The infinite scores are strict: always together, or never.
+    /// An infinite score makes the colocation mandatory: the VIPs are always together, or never.
     pub score: Score,
 }
 

@@ -1,13 +1,24 @@
 //! The failover protocol of one node: who is alive, who is the designated coordinator (DC), and who owns which VIP.
 //!
-//! It does no I/O and has no clock. Its user calls [`Core::handle`] with each [`Event`], does what [`Core::poll_output`] returns
-//! until that is `None`, and sends [`Event::Timeout`] when [`Core::poll_timeout`] has passed.
+//! `Core` does no I/O and has no clock. Its caller, the daemon's `cluster` thread, calls [`Core::handle`] with each [`Event`], executes the
+//! outputs of [`Core::poll_output`] until `None`, and sends [`Event::Timeout`] when [`Core::poll_timeout`] has passed.
 //!
 //! The nodes elect a DC. It decides which node owns each VIP, and all heartbeats contain its placements. Safety does not
 //! depend on placements: a node owns a VIP only while a majority of the nodes grants it a lease. So old placements or two DCs
 //! can delay a failover, but cannot cause two owners. `core/lease.rs` explains why, and lists the exceptions.
 //!
-//! `Core` connects the components below. Each of them owns its state, and none of them calls another one.
+//! Each heartbeat in which an owner asks for an acknowledgement renews its leases. The receiver grants a VIP if no other node can hold a
+//! lease on it, for the longer `deadtime` of the two nodes. Once a majority has acknowledged, `Core::lease` returns a later end, which the
+//! daemon passes to the kernel's lease filter.
+//!
+//! In a failover, the DC places the VIP on another node after 0.92 × `deadtime` of silence. While the new owner waits for a majority of
+//! grants, its daemon probes whether a host still answers for the VIP. On `Output::Acquire`, it adds and announces the addresses.
+//!
+//! In a planned move, the old owner ends its lease (`Output::Release`), but keeps requesting the VIP while its daemon hands the IPVS
+//! connections over. After `Event::Released`, its heartbeats omit the VIP, and the grantors can grant the VIP to the next owner.
+//!
+//! `Core` connects components that each own their state: `membership` and `heartbeat` (peers and acknowledgements), `election`, `lease`,
+//! `replica` (the document), `fail_counts`, `trust` (flap damping) and `coordinator` (the DC's decisions).
 
 mod coordinator;
 mod election;
@@ -57,7 +68,7 @@ use replica::Replica;
 use settings::Env;
 use trust::Trust;
 
-/// One node. See the [module](self).
+/// The failover state machine of one node. See the [module](self).
 #[derive(Debug)]
 pub struct Core {
     env: Env,
@@ -86,9 +97,9 @@ pub struct Core {
 }
 
 impl Core {
-    /// Starts a node with what it had on disk. It grants nothing until its earlier grants have ended; if any of that was lost, for
-    /// `initdead`. Only VIPs that it [resumes](Self::resume) may be on its interfaces. `random` has to differ between nodes and between
-    /// starts.
+    /// Starts a node from its stored state. The node grants no lease until its earlier grants have expired, or for at least `initdead` if
+    /// the hard state or the accepted document was lost. Only VIPs that it [resumes](Self::resume) may be on its interfaces. The seed
+    /// `random` has to differ between nodes and between starts.
     #[must_use]
     pub fn new(
         settings: Settings,
@@ -105,7 +116,7 @@ impl Core {
         };
         let replica = Replica::new(documents);
         let mut stored = stored.unwrap_or_default();
-        // A document may have been written before the term in which it was accepted.
+        // The accepted document may have reached the disk before the hard state with its term did.
         if replica.accepted().term > stored.term {
             stored = HardState { term: replica.accepted().term, vote: None, ..stored };
         }
@@ -259,13 +270,13 @@ impl Core {
         };
         match self.placements.get(vip).map(|placement| placement.reason) {
             Some(Left(_) | Standby(_) | Connectivity(_) | Preferred | Moved) => true,
-            // The host that uses the address is no director, and releases nothing.
+            // With `AddressInUse`, a host outside the cluster has the address and will not release it.
             Some(Fault(_, fault)) => !matches!(fault, VipFault::AddressInUse | VipFault::Other),
             None | Some(Unowned | Dead(_) | NoCandidate) => false,
         }
     }
 
-    /// The next owner of a VIP whose addresses this node removes.
+    /// The next owner of a VIP that this node is releasing.
     #[must_use]
     pub fn successor(&self, vip: VipId) -> Option<NodeId> {
         let is_releasing = self.leases.state(vip) == Some(lease::State::Releasing);
@@ -313,7 +324,7 @@ impl Core {
         }
     }
 
-    /// Whether all nodes that are alive know placements by which this node owns nothing, or only unmanaged VIPs.
+    /// Whether the placements leave this node no managed VIP, and all live nodes have seen these placements.
     fn is_handed_over(&self) -> bool {
         let me = self.env.settings.me;
         let knows = |node: NodeId| {
@@ -330,7 +341,7 @@ impl Core {
         self.election.expire(&self.env, &context);
         let quorum = self.quorum();
         if self.leases.expire(&self.env, quorum, &mut self.out) {
-            // Another node may own the VIP before this one notices that it was disconnected.
+            // An expired lease counts as a disconnection: another node may take the VIP before this node notices the loss of its peers.
             self.membership.reconnected(self.env.now);
         }
     }
@@ -345,10 +356,10 @@ impl Core {
             Arrival::Restarted => self.heartbeats.restarted(from),
             Arrival::Overtaken | Arrival::Unchanged | Arrival::Changed => {}
         }
-        // Even if a later heartbeat has overtaken this one, it is acknowledged, and its own acknowledgement counts.
+        // Even a heartbeat that arrives out of order is acknowledged, and the acknowledgement that it carries counts.
         if heartbeat.wants_ack {
-            // A DC without VIPs that answers a heartbeat of this node, and has a majority without it, can wait for the next one.
-            // That is due after `keepalive`.
+            // Delay the acknowledgement if the sender is a DC without VIPs that is answering this node and has a majority without it. The
+            // acknowledgement is then piggybacked on the next heartbeat, which is due after `keepalive`.
             let can_wait = heartbeat.ack.is_some()
                 && heartbeat.lease_requests.is_empty()
                 && heartbeat.status.peers_heard.len() > self.quorum().acquire;
@@ -385,7 +396,7 @@ impl Core {
         arrival
     }
 
-    /// A node acknowledged a heartbeat of this one, and so granted leases.
+    /// Processes the acknowledgement in a peer's heartbeat, which extends this node's VIP leases and leader lease.
     fn on_ack(&mut self, from: NodeId, heartbeat: &Heartbeat) {
         let Some(ack) = &heartbeat.ack else { return };
         let Some(sent) = self.heartbeats.sent(from, ack.sequence) else { return };
@@ -395,7 +406,7 @@ impl Core {
         self.leases.granted(&self.env, from, sent.number, &ack.vips, until);
     }
 
-    /// A node that acts in an old term may have announced a VIP of this node to the network.
+    /// Announces this node's VIPs again if a peer acts in an old term, since the peer may have announced the same VIPs.
     fn announce_to_outdated(&mut self, from: NodeId, heartbeat: &Heartbeat) {
         let Leadership { term, leader, .. } = self.leadership();
         let has_other_dc = heartbeat.leader.is_some_and(|other| Some(other) != leader);
@@ -405,7 +416,8 @@ impl Core {
         }
     }
 
-    /// A VIP can have a fault of its link and too many failures at once. Its fault ends only when both have ended.
+    /// Emits a notice for each VIP whose fault has changed. A VIP can have a link fault and too many failures at once; its fault ends only
+    /// when both have ended.
     fn notify_faults(&mut self) {
         let mut faults = self.status.faults.clone();
         for vip in self.fail_counts.exceeded() {
@@ -460,7 +472,7 @@ impl Core {
         let leadership = self.leadership();
         let has_accepted = |node: &NodeId| {
             let heartbeat = self.membership.heartbeat(&self.env, *node);
-            // A node that accepted it after it had entered a later term did so too late.
+            // A peer that has entered a later term does not count: it may have accepted the document too late.
             let accepted = heartbeat.map(|it| (it.term, it.document.id));
             accepted == Some((leadership.term, self.replica.accepted()))
         };
@@ -471,7 +483,7 @@ impl Core {
         }
     }
 
-    /// Another document is committed.
+    /// Applies a newly committed document to the constraints, flap damping and fail counts.
     fn on_committed(&mut self) {
         let constraints =
             Constraints::new(self.replica.committed().cib(), &self.env.settings.declaration.nodes);
@@ -556,7 +568,7 @@ impl Core {
         self.grantor.retain_requested(me, &self.leases.requests());
     }
 
-    /// Sends a heartbeat to all nodes if one is due or something changed, and otherwise to those that wait for an acknowledgement.
+    /// Sends heartbeats to all peers if they are due or the state has changed, and otherwise only to peers that await an acknowledgement.
     fn send_heartbeats(&mut self) {
         let wants_ack = self.needs_acks();
         let is_urgent = std::mem::take(&mut self.out.urgent);
@@ -583,13 +595,14 @@ impl Core {
         }
     }
 
-    /// Acknowledges a heartbeat, and again if this node can grant more leases than before.
+    /// Grants a peer's lease requests and builds the acknowledgement. A heartbeat is acknowledged again if more VIPs have become grantable.
     fn acknowledge(&mut self, node: NodeId, request: AckRequest) -> Option<Ack> {
         let heartbeat = self.membership.heartbeat(&self.env, node)?;
         let lease = request.lease.max(self.env.settings.deadtime);
         let mut vips = self.grantable(node, &heartbeat.lease_requests);
         if !self.election.is_lease_stored(lease) {
-            // `store_lease` below begins to write it. This node acknowledges again when that is done, and then grants them.
+            // Grant nothing until the lease duration is on disk. `store_lease` below starts the write; a second acknowledgement then grants
+            // the VIPs.
             vips.clear();
         }
         let ack = self.heartbeats.acknowledge(node, request.sequence, vips)?;
@@ -616,7 +629,7 @@ impl Core {
         self.owes_acks() && self.heartbeats.last_broadcast().is_none_or(is_soon)
     }
 
-    /// When the next heartbeat is due. While a majority has not answered the last one, that is sooner.
+    /// When the next heartbeat is due. The interval is a quarter of `keepalive` until a majority has answered the last heartbeat.
     fn next_broadcast(&self) -> Option<BootTime> {
         let settings = &self.env.settings;
         if !self.needs_acks() {
@@ -630,7 +643,7 @@ impl Core {
         let interval = if awaits_answers {
             settings.keepalive / 4
         } else if self.leases.is_empty() && self.placements.vips.iter().any(|it| it.owner.is_some()) {
-            // The DC can answer the heartbeat of an owner, which is due before.
+            // A DC without VIPs waits longer, so that its heartbeat can be combined with the acknowledgement of an owner's heartbeat.
             settings.keepalive * 5 / 4
         } else {
             settings.keepalive

@@ -7,7 +7,7 @@ pub enum Guard {
     ReplayWindow,
     /// Prevents a datagram from before a restart of its sender or its receiver from being accepted. In `channel.rs`.
     SessionToken,
-    /// Prevents an overtaken heartbeat from replacing the state in a later one. In `core/membership.rs`.
+    /// Prevents an out-of-order heartbeat from overwriting the state from a newer heartbeat. In `core/membership.rs`.
     Order,
     /// Prevents a slow acknowledgement from extending the holder's lease beyond the grantor's. In `core.rs`.
     SendTime,
@@ -37,19 +37,19 @@ pub enum Guard {
     DurableVote,
     /// Prevents a node that was isolated from deposing a working DC with its higher term. In `core/election.rs`.
     PreVote,
-    /// Prevents nodes that hear the DC from electing another one. In `core/election.rs`.
+    /// Prevents nodes that hear the DC from electing another DC. In `core/election.rs`.
     LeaderStickiness,
     /// Prevents VIPs from moving when nodes notice the same failure at different times. In `core/reach.rs`.
     Dampening,
     /// Prevents a node that has just lost connectivity from getting a VIP. In `core/reach.rs`.
     LostConnectivity,
-    /// Prevents a node that hears no majority from getting a VIP of an owner that works. In `core/coordinator.rs`.
+    /// Prevents a node that hears no majority from taking a VIP from a working owner. In `core/reach.rs`.
     Majority,
     /// Prevents a node that returns from getting a VIP before it has the connections of the owner. In `core/recovery.rs`.
     Recovery,
     /// Prevents a node that lacks the committed document from becoming DC. In `core/election.rs`.
     UpToDate,
-    /// Prevents a node from losing a document that it accepted: it is on disk before. In `core/replica.rs`.
+    /// Prevents a node from losing an accepted document: the document is written to disk first. In `core/replica.rs`.
     DurableDocument,
     /// Prevents a DC from committing a document of an earlier term that a later DC can still replace (Raft, section
     /// 5.4.2). In `core/replica.rs`.

@@ -1,6 +1,6 @@
 //! The keys with which nodes authenticate their datagrams.
 //!
-//! Their file has the format of Heartbeat's `authkeys`:
+//! The keys file has the format of Heartbeat's `authkeys`:
 //!
 //! ```text
 //! # A comment.
@@ -24,7 +24,7 @@ use sha2::Sha256;
 
 use crate::types::{ClusterId, NodeId};
 
-/// Shorter secrets, in bytes, can be guessed.
+/// Secrets shorter than this many bytes cause a warning, because they can be guessed.
 const MIN_SECRET: usize = 16;
 
 /// The hash function of a key's HMAC.
@@ -63,14 +63,14 @@ impl Key {
         Ok(Self { number, method, secret: secret.to_owned(), line })
     }
 
-    /// From 1 to 15.
+    /// The key's number in the keys file, from 1 to 15.
     #[must_use]
     pub const fn number(&self) -> u8 {
         self.number
     }
 
-    /// Derives the key for datagrams from one node of a cluster to another one. It is valid for nothing else, so a datagram
-    /// cannot be sent back, to a third node or to another cluster.
+    /// Derives the key for one direction between two nodes of a cluster, so that a datagram cannot be reflected to its sender, or
+    /// redirected to a third node or another cluster.
     #[must_use]
     pub fn derive(&self, cluster: ClusterId, sender: NodeId, receiver: NodeId) -> Mac {
         let context =
@@ -79,7 +79,7 @@ impl Key {
     }
 }
 
-/// Does not show the secret.
+/// Keeps the secret out of debug output.
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "key {} ({:?})", self.number, self.method)
@@ -135,7 +135,7 @@ impl KeyRing {
         &self.signer
     }
 
-    /// The keys that are accepted. They include the one that signs.
+    /// The keys that are accepted from peers, including the signing key.
     #[must_use]
     pub fn keys(&self) -> &[Key] {
         &self.keys
@@ -155,7 +155,7 @@ impl KeyRing {
     }
 }
 
-/// The line `auth`. Heartbeat allows more than one number; the other keys only have to exist.
+/// The `auth` line of the keys file. Heartbeat allows several key numbers there: the first key signs, and the rest only have to exist.
 struct Auth {
     line: usize,
     signer: u8,
@@ -232,8 +232,7 @@ pub enum ReadError {
     Keys(#[from] KeyError),
 }
 
-/// Reads a file of keys. It has to belong to the user `owner`, and no other user may have access to it.
-/// Returns its bytes.
+/// Returns the bytes of a keys file. The file has to belong to the user `owner`, and be inaccessible to all other users.
 #[cfg(feature = "io")]
 pub fn read(path: &std::path::Path, owner: u32) -> Result<Vec<u8>, ReadError> {
     use std::io::Read as _;
@@ -299,7 +298,7 @@ impl Mac {
         }
     }
 
-    /// Compares in constant time.
+    /// Verifies the authentication code of `bytes`, comparing in constant time.
     #[must_use]
     pub fn verify(&self, bytes: &[u8], code: &[u8]) -> bool {
         match &self.0 {
@@ -309,7 +308,7 @@ impl Mac {
     }
 }
 
-/// Does not show the key.
+/// Keeps the key out of debug output.
 impl fmt::Debug for Mac {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = match self.0 {

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-/// The clocks of two nodes may differ by 1 in this many.
+/// The tolerated difference between the clock rates of two nodes, as a divisor: 1 %.
 const CLOCK_DRIFT: u32 = 100;
-/// The share of a lease, 1 in this many, that is left to remove addresses from an interface.
+/// The share of a lease that is reserved for removing addresses from an interface, as a divisor: 10 %.
 const RELEASE_TIME: u32 = 10;
 
 /// How long a node keeps a grant, counted from the receipt of the request.
@@ -20,22 +20,24 @@ pub(crate) fn holder_lease(lease: Duration) -> Duration {
     lease.saturating_sub(lease / CLOCK_DRIFT)
 }
 
-/// How long a VIP's addresses may stay on an interface, counted like [`holder_lease`]. They have to be gone when that ends.
+/// How long a holder uses a VIP before it starts to remove the addresses, which have to be gone when [`holder_lease`] ends. Counted from
+/// the sending of the request.
 pub(crate) fn address_lease(lease: Duration) -> Duration {
     holder_lease(lease).saturating_sub(lease / RELEASE_TIME)
 }
 
-/// How long a voter waits after the last heartbeat of the DC before it elects another one.
+/// How long a voter waits after the DC's last heartbeat before it votes for another node.
 ///
-/// It is shorter than a VIP's lease, so that a new DC is there when the old one's VIPs are free. But it is longer than two lost
-/// heartbeats, unless that exceeds the lease.
+/// The leader lease is shorter than a VIP lease, so that a new DC is in place when the old DC's VIPs become free. But it outlasts two lost
+/// heartbeats, unless that would exceed the VIP lease.
 pub(crate) fn leader_lease(lease: Duration, keepalive: Duration) -> Duration {
     (lease * 2 / 3).max(keepalive * 9 / 4).min(lease)
 }
 
-/// After this much silence, a node has normally removed its addresses: it begins at 0.89 `deadtime`.
+/// The silence after which a node has normally removed its VIP addresses: 0.92 × `deadtime`. Removal begins at 0.89 × `deadtime`.
 ///
-/// The DC then places its VIPs elsewhere, so that they are requested when the leases end. Safety does not depend on it.
+/// The DC then places the node's VIPs elsewhere, so that they are already requested when the leases end. Safety does not depend on this
+/// deadline.
 pub(crate) fn release_deadline(deadtime: Duration) -> Duration {
     deadtime * 23 / 25
 }

@@ -1,6 +1,18 @@
-//! Failover of virtual IP addresses (VIPs) between directors.
+//! Failover of virtual IP addresses (VIPs) between directors. This crate is internal to lvsd and has no stable API.
 //!
-//! The feature `io` adds what makes system calls: packet sockets and reading the keys file.
+//! The nodes of a cluster (directors, and witnesses that only vote) elect a designated coordinator (DC), as Raft elects a leader. The DC
+//! places the VIPs and replicates the cluster information base (CIB, or "the document"). A node may answer for a VIP only while a majority
+//! grants it a lease.
+//!
+//! - `core`: the protocol of one node, as the state machine `Core`. Start reading there.
+//! - `cib` and `placement`: the document, and the choice of an owner for each VIP.
+//! - `message`, `wire`, `channel` and `keys`: the messages between nodes, their encoding and their authentication.
+//! - `stream`: authenticated framing for TCP connections between nodes.
+//! - `arp`, `neighbour_discovery`, `announcement_frames` and `packet`: frames and sockets that probe and announce addresses.
+//!
+//! The crate starts no threads. The daemon drives `Channel` and `Core` from its real-time `cluster` thread.
+//!
+//! Only the feature `io` adds system calls: packet sockets, reading the keys file and reading the clock.
 
 pub mod announcement_frames;
 pub mod arp;

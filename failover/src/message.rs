@@ -1,4 +1,4 @@
-//! What nodes send each other.
+//! The messages that nodes exchange.
 //!
 //! A heartbeat carries the whole state of its sender, so a node that misses one learns the same from the next. Document
 //! messages transfer the [document](crate::cib) in chunks, which the receiver requests.
@@ -15,7 +15,7 @@ use crate::types::{
 pub struct Origin {
     pub from: NodeId,
     pub link: LinkId,
-    /// Changes with each start of the sender.
+    /// The sender's session id, which changes each time the sender starts.
     pub session: u64,
     /// Counts the sender's messages to this node. Copies on other links have the same number.
     pub sequence: u64,
@@ -43,15 +43,15 @@ impl From<DocumentMessage> for Message {
 pub struct Heartbeat {
     /// The latest term that the sender knows.
     pub term: Term,
-    /// The DC of that term, if the sender knows one.
+    /// The DC of `term`, if known to the sender.
     pub leader: Option<NodeId>,
     /// The sender's `deadtime`: the length of the leases that it requests.
     pub lease: Duration,
     pub status: NodeStatus,
     /// The latest placements that the sender knows.
     pub placements: Placements,
-    /// The VIPs that the sender owns or wants to own. Addresses of all others are not on its interfaces, and no earlier
-    /// heartbeat can bring them back.
+    /// The VIPs that the sender owns or wants to own. The sender answers for no other VIP, and no acknowledgement of an earlier heartbeat
+    /// can give such a VIP back to it.
     pub lease_requests: Vec<VipId>,
     pub election: Option<ElectionMessage>,
     pub document: ReplicaStatus,
@@ -63,7 +63,7 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Whether it has no new information about its sender, compared with an earlier one.
+    /// Whether this heartbeat has no new information about its sender, compared with `earlier`.
     pub(crate) fn repeats(&self, earlier: &Self) -> bool {
         let state =
             |it: &Self| (it.term, it.leader, it.lease, it.placements.revision, it.document, it.fail_count);
@@ -77,13 +77,13 @@ impl Heartbeat {
 /// What a node reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// It is about to stop.
+    /// The node is about to stop.
     pub leaving: bool,
     pub not_ready: Option<NotReady>,
-    /// The first 64 bits of the configuration's SHA-256. The first half also depends on the realservers that were found by host name or
-    /// in files, so directors compare only the [other half](crate::placement::file_digest) to select the configuration that counts.
+    /// A 64-bit digest of the configuration, from SHA-256. The upper half also depends on the realservers that were found by host name or
+    /// in files, so directors compare only the [lower half](crate::placement::file_digest) to find the majority's configuration.
     pub config_digest: u64,
-    /// The nodes that it hears, itself included.
+    /// The nodes that the reporting node hears, itself included.
     pub peers_heard: NodeSet,
     pub connectivity: Connectivity,
     pub faults: Vec<(VipId, VipFault)>,
@@ -92,13 +92,13 @@ pub struct NodeStatus {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionMessage {
-    /// Would you vote for me in this term?
+    /// Asks whether the receiver would vote for the sender in the given term.
     PreVoteRequest(Term),
-    /// I would vote for this node.
+    /// The sender would vote for the given node in the given term.
     PreVote(Term, NodeId),
-    /// Vote for me in this term.
+    /// Asks the receiver to vote for the sender in the given term.
     VoteRequest(Term),
-    /// I voted for this node. The vote is on disk.
+    /// The sender has voted for the given node, and the vote is on disk.
     Vote(Term, NodeId),
 }
 
@@ -107,11 +107,11 @@ pub enum ElectionMessage {
 pub struct ReplicaStatus {
     pub id: DocumentId,
     pub digest: Digest,
-    /// The node knows that a majority has it.
+    /// The node knows that a majority has accepted the document.
     pub committed: bool,
 }
 
-/// How often a VIP has failed at a node, as the document is to have it.
+/// A node's total fail count for a VIP, for the DC to record in the document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailCount {
     pub vip: VipId,
@@ -120,9 +120,9 @@ pub struct FailCount {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DocumentMessage {
-    /// To the DC: fetch this document, and replace the one of version `base` by it.
+    /// Asks the DC to fetch the document with `digest` and to commit it in place of version `base`.
     Propose { base: cib::Version, digest: Digest },
-    /// Send the chunk that begins at this offset.
+    /// Requests the chunk of a document that begins at byte `offset`.
     FetchChunk { digest: Digest, offset: u32 },
     /// At most [`CHUNK_BYTES`] of a document.
     Chunk {
@@ -140,11 +140,11 @@ pub const CHUNK_BYTES: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposalOutcome {
-    /// A majority has it.
+    /// A majority has accepted the proposed document.
     Committed,
-    /// Another proposal was first. This is the committed version.
+    /// Another change was committed first, and produced the given version.
     Conflict(cib::Version),
-    /// The DC cannot read it, or its version is not a later one.
+    /// The DC cannot read the proposed document, or its version is not newer than the committed version.
     Invalid,
 }
 

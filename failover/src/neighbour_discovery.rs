@@ -41,7 +41,7 @@ const TARGET_LINK_LAYER_ADDRESS: [u8; 2] = [2, 1];
 const ROUTER: u8 = 0x80;
 const OVERRIDE: u8 = 0x20;
 
-/// Tells all nodes the MAC address of `address`. `router` says whether the interface forwards IPv6.
+/// Builds an unsolicited neighbour advertisement of `address` to all nodes. `router` says whether the interface forwards IPv6.
 #[must_use]
 pub fn advertisement(address: Ipv6Addr, mac: [u8; 6], router: bool) -> Vec<u8> {
     let flags = if router { OVERRIDE | ROUTER } else { OVERRIDE };
@@ -49,8 +49,8 @@ pub fn advertisement(address: Ipv6Addr, mac: [u8; 6], router: bool) -> Vec<u8> {
     frame(mac, address, ALL_NODES, [ADVERTISEMENT, flags], address, &option)
 }
 
-/// Asks which host has an address. It answers only to `source`: after a question without a source, as before an address is used (RFC
-/// 4862), it would tell all nodes, which would then send their packets there.
+/// Builds a neighbour solicitation for `address`, whose holder answers only to `source`. With an unspecified source, as in duplicate
+/// address detection (RFC 4862), the holder would advertise to all nodes and so attract their traffic.
 #[must_use]
 pub fn solicitation(source: Ipv6Addr, mac: [u8; 6], address: Ipv6Addr) -> Vec<u8> {
     let [.., a, b, c] = address.octets();
@@ -60,7 +60,8 @@ pub fn solicitation(source: Ipv6Addr, mac: [u8; 6], address: Ipv6Addr) -> Vec<u8
     frame(mac, source, solicited_node, [SOLICITATION, 0], address, &option)
 }
 
-/// The address that an advertisement is about, and its MAC address. Begins after the header of IPv6. `None` for any other message.
+/// Returns the target address and MAC address of a neighbour advertisement, or `None` for any other message. `message` begins after the
+/// IPv6 header.
 #[must_use]
 pub fn parse_advertisement(message: &[u8]) -> Option<(Ipv6Addr, [u8; 6])> {
     let (&[ADVERTISEMENT, 0, _, _, _, _, _, _], rest) = message.split_first_chunk()? else { return None };
@@ -84,13 +85,13 @@ fn frame(
     let message = message(internet_checksum(&[pseudo_header, message([0, 0])].concat()));
 
     let header = [0x60, 0, 0, 0, length[0], length[1], ICMPV6, HOP_LIMIT];
-    // RFC 2464 section 7.
+    // The multicast MAC address is 33:33 and the last four bytes of the destination: RFC 2464 section 7.
     let [.., a, b, c, d] = destination;
     let ethernet = [&[0x33, 0x33, a, b, c, d][..], &mac, &IPV6].concat();
     [&ethernet[..], &header, &source, &destination, &message].concat()
 }
 
-/// RFC 1071. The number of bytes has to be even, and below 128 KiB so that the sum cannot overflow.
+/// The Internet checksum of RFC 1071. The number of bytes has to be even, and below 128 KiB so that the sum cannot overflow.
 fn internet_checksum(bytes: &[u8]) -> [u8; 2] {
     let (words, _) = bytes.as_chunks();
     let sum: u32 = words.iter().map(|word| u32::from(u16::from_be_bytes(*word))).sum();

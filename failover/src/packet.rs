@@ -1,4 +1,4 @@
-//! Packet sockets: they send Ethernet frames, and receive ARP or what this host sends.
+//! Packet sockets (`AF_PACKET`) that send Ethernet frames, or capture frames through classic BPF filters.
 
 #![expect(unsafe_code, reason = "no safe function creates a link-layer socket address")]
 
@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
 use socket2::{Domain, Protocol, SockAddr, SockAddrStorage, SockFilter, Socket, Type};
 
-/// `interface` is the index of an interface.
+/// An error of a packet socket. `interface` is an interface index.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PacketError {
@@ -32,7 +32,7 @@ pub enum PacketError {
     TooShort(usize),
 }
 
-/// Sends frames and receives none.
+/// A send-only packet socket.
 #[derive(Debug)]
 pub struct PacketSocket(Socket);
 
@@ -57,7 +57,7 @@ impl PacketSocket {
     }
 }
 
-/// Receives frames on one interface.
+/// A non-blocking socket that captures the packets that match a filter.
 #[derive(Debug)]
 pub struct PacketListener(Socket);
 
@@ -68,9 +68,9 @@ impl PacketListener {
         Self::open(interface, ARP, &packet_type_filter(0..OTHER_HOST))
     }
 
-    /// Listens for neighbour advertisements on the interface with this name. It receives them without the header of IPv6.
+    /// Listens for neighbour advertisements on the named interface. The messages arrive without their IPv6 header.
     ///
-    /// This is no packet socket: that would slow down all IPv6 packets of the interface.
+    /// Uses a raw `ICMPv6` socket, because a packet socket would slow down all IPv6 traffic of the interface.
     pub fn advertisements(interface: &str) -> Result<Self, PacketError> {
         let open = || {
             let socket = Socket::new(Domain::IPV6, Type::RAW, Some(Protocol::ICMPV6))?;
@@ -87,10 +87,11 @@ impl PacketListener {
         Self::open(interface, ALL, &packet_type_filter(OUTGOING..OUTGOING + 1))
     }
 
-    /// Listens for TCP and UDP from an address to some ports, before any firewall. It slows down all packets of the interface.
+    /// Captures TCP and UDP from `source` to `ports`, before any firewall. The capture slows down the traffic of the interface.
     #[expect(clippy::cast_sign_loss, reason = "the kernel's headers define the offsets as signed")]
     pub fn answers(interface: u32, source: IpAddr, ports: RangeInclusive<u16>) -> Result<Self, PacketError> {
-        // The last four bytes of the source, their offset, and that of the port after a header without options.
+        // The filter needs the last four bytes of the source address, their offset, and the offset of the destination port (without IP
+        // options).
         let (ethertype, [.., a, b, c, d], source_at, port_at) = match source {
             IpAddr::V4(source) => ([0x08, 0x00], source.to_ipv6_mapped().octets(), 12, 22),
             IpAddr::V6(source) => ([0x86, 0xdd], source.octets(), 20, 42),
@@ -107,7 +108,7 @@ impl PacketListener {
         Self::open(interface, ethertype, &filter)
     }
 
-    /// Listens on an interface, in both directions and before any filter, for ARP and `ICMPv6`. It slows down all its packets.
+    /// Captures ARP and `ICMPv6` in both directions, before any packet filter. The capture slows down all traffic of the interface.
     pub fn resolution(interface: u32) -> Result<Self, PacketError> {
         let filter = [
             SockFilter::new(LOAD_HALF, 0, 0, ETHERTYPE),
@@ -121,10 +122,10 @@ impl PacketListener {
         Self::open(interface, ALL, &filter)
     }
 
-    /// Listens on all interfaces, before any filter, for TCP segments that acknowledge this number or are resets. It slows down all
-    /// packets.
+    /// Captures TCP resets and segments with the given acknowledgement number on all interfaces, before any packet filter. The capture
+    /// slows down all traffic.
     pub fn segments(is_ipv4: bool, acknowledgment: u32) -> Result<Self, PacketError> {
-        // The offset of the header of TCP in an Ethernet frame without options.
+        // The offset of the TCP header in an Ethernet frame without IP options, and the RST flag.
         let (tcp, reset) = (if is_ipv4 { 34 } else { 54 }, 4);
         let filter = [
             SockFilter::new(LOAD_WORD, 0, 0, tcp + 8),
@@ -179,8 +180,8 @@ const NEXT_HEADER: u32 = 20;
 /// `ETH_P_ALL`. Only a socket with this protocol receives the frames that this host sends.
 const ALL: [u8; 2] = [0, 3];
 
-// The packet types of `linux/if_packet.h`. Lower ones are for this host.
-/// For another host: a frame of a VLAN that this host is not in, or one that arrives while the interface is in promiscuous mode.
+// The packet types of `linux/if_packet.h`. Types below `OTHER_HOST` are addressed to this host.
+/// `PACKET_OTHERHOST`: a frame of a VLAN that this host is not in, or a frame for another host that is seen in promiscuous mode.
 const OTHER_HOST: u32 = 3;
 const OUTGOING: u32 = 4;
 

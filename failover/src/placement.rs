@@ -1,4 +1,11 @@
 //! Allocates VIPs to nodes, for the placements of the DC and for predictions.
+//!
+//! `Constraints` is the document with its names resolved, and `NodeFacts` is the current state of a node. `Constraints::allocate` is a pure
+//! computation on both, without I/O or a clock. It takes each VIP after the VIPs that its colocations and orders refer to, and gives it to
+//! the eligible node with the greatest `Priority`. An `Allocation` holds the result and explains it.
+//!
+//! Readiness and connectivity rank above the Pacemaker-style score, so a mere preference never moves a VIP from a working owner to a node
+//! that cannot serve clients. A score of minus infinity makes a node ineligible. A reservation overrides the ranking.
 
 mod constraints;
 mod scores;
@@ -14,22 +21,22 @@ use crate::types::{MAX_NODES, NodeId};
 pub use constraints::{Constraints, Vip};
 pub use scores::{AllocationInput, NodeFacts, Readiness, Reason, ScoreTerm};
 
-/// How a node compares with others: the greatest that can own a VIP gets it.
+/// A node's rank for a VIP, compared field by field. The eligible node with the greatest priority gets the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Priority {
-    /// It has services in its kernel, and reaches clients and realservers.
+    /// The node has its virtual services in IPVS, and reaches clients and realservers.
     pub serves: bool,
     /// An owner counts as ready unless it hangs or gets no lease: it loses nothing when it reloads its configuration or restarts its
     /// checks.
     pub readiness: Readiness,
-    /// An operator moved the VIP there.
+    /// An operator moved the VIP to the node.
     pub moved: bool,
-    /// Without pings if the score counts them.
+    /// The node's connectivity. `pings` is 0 if the VIP's location constraints already count `pingd` in the score.
     pub connectivity: Connectivity,
-    /// [`Score::NEG_INFINITY`] if the node cannot own the VIP.
+    /// The node's total score for the VIP; [`Score::NEG_INFINITY`] if the node cannot own the VIP.
     pub score: Score,
     pub is_owner: bool,
-    /// How many VIPs were allocated to the node before this one.
+    /// How many VIPs this round has already allocated to the node; fewer is better.
     pub vips: Reverse<usize>,
     pub node: Reverse<NodeId>,
 }
@@ -40,7 +47,7 @@ impl Priority {
         self.score > Score::NEG_INFINITY
     }
 
-    /// The same node once nothing keeps it from serving any more.
+    /// The priority that the node will have once it is ready and able to serve.
     #[must_use]
     pub const fn once_ready(self) -> Self {
         Self { serves: true, readiness: Readiness::Ready, ..self }
@@ -56,7 +63,7 @@ pub struct Allocation<'a> {
     pub node: Option<NodeId>,
     /// The VIP stays on its owner, although other nodes may have a higher priority, because no node has connectivity.
     pub unconnected: bool,
-    /// By node id.
+    /// The priority of each node for the VIP, indexed by node id.
     pub candidates: &'a [Priority],
     constraints: &'a Constraints,
     index: usize,
@@ -64,10 +71,12 @@ pub struct Allocation<'a> {
 }
 
 impl Constraints {
-    /// Allocates each VIP after those that its constraints refer to, and returns what `result` makes of the allocations,
-    /// in the order of the document. `nodes` returns the nodes as they count for the VIPs of an owner. While the cluster is
-    /// `starting`, a VIP without an owner is not allocated until all nodes that can own it have set up their services and checked
-    /// the realservers. `may_preempt` returns whether a preferred node may take a VIP from an owner that works.
+    /// Allocates each VIP after the VIPs that its constraints refer to. Returns the allocations mapped through `result`, in the order of
+    /// the document.
+    ///
+    /// `nodes` returns the node facts that apply to the VIPs of a given owner. While the cluster is `starting`, a VIP without an owner is
+    /// not allocated until all eligible nodes have set up their services and checked the realservers. `may_preempt` returns whether a
+    /// preferred node may take a VIP from a working owner.
     pub fn allocate<'a, T>(
         &'a self,
         nodes: impl Fn(Option<NodeId>) -> &'a [NodeFacts<'a>],
@@ -91,7 +100,7 @@ impl Constraints {
             candidates.extend(ids.zip(nodes).zip(counts).map(|((node, facts), vips)| {
                 let readiness = match facts.readiness {
                     Readiness::Hung if owner == Some(node) => Readiness::HungOwner,
-                    // It gets no lease, so it serves nobody.
+                    // A node in a minority gets no lease, so it cannot serve even as the owner.
                     Readiness::Minority => Readiness::Minority,
                     _ if owner == Some(node) => Readiness::Ready,
                     Readiness::Checks | Readiness::Distrusted if vip.is_moving_to(node) => Readiness::Ready,
@@ -184,7 +193,7 @@ impl<'a> Allocation<'a> {
         (self.node, self.unconnected) = (Some(owner.unwrap_or(best).node.0), owner.is_some());
     }
 
-    /// The node that gets the VIP only because it is preferred to the owner, which works.
+    /// The node that takes the VIP from a working owner by preference alone, if any.
     fn preempted_by(&self) -> Option<NodeId> {
         let owner = self.candidates.get(self.owner?.index())?;
         let node = self.node.filter(|node| *node != owner.node.0)?;
@@ -228,8 +237,8 @@ pub const fn file_digest(config: u64) -> u64 {
     config & u32::MAX as u64
 }
 
-/// The configuration digest that counts: that of most nodes which are `heard`; of several, that of most `known` ones, and
-/// then that of the DC.
+/// The most common configuration digest among the `heard` nodes. A tie goes to the most common digest among all `known` nodes, and then to
+/// the DC's digest.
 #[must_use]
 pub fn majority_config(heard: &[u64], known: &[u64], of_dc: Option<u64>) -> Option<u64> {
     let count = |digests: &[u64], digest: u64| digests.iter().filter(|known| **known == digest).count();

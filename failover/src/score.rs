@@ -9,7 +9,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::Value;
 
-/// From -1,000,000 (never) to 1,000,000 (always).
+/// A placement score, from -1,000,000 (never) to 1,000,000 (always).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Score(i32);
 
@@ -19,7 +19,7 @@ impl Score {
     /// Outweighs every other score.
     pub const NEG_INFINITY: Self = Self(-Self::INFINITY.0);
 
-    /// Numbers beyond the infinities become infinite.
+    /// Creates a score, clamped to the range from `NEG_INFINITY` to `INFINITY`.
     #[must_use]
     pub fn new(number: i32) -> Self {
         Self(number).clamp(Self::NEG_INFINITY, Self::INFINITY)
@@ -31,7 +31,7 @@ impl Score {
     }
 }
 
-/// The order does not matter, because only the result is limited to the infinities.
+/// The order of the scores does not matter, because only the final sum is clamped.
 impl Sum for Score {
     fn sum<I: Iterator<Item = Self>>(scores: I) -> Self {
         let (mut finite, mut has_infinity) = (0_i64, false);

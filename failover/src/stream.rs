@@ -1,6 +1,6 @@
 //! Authenticated messages on a byte stream between two nodes, such as a TCP connection.
 //!
-//! The node that opened the stream sends a greeting, and the other one answers with its own:
+//! The node that opened the stream sends a greeting, and the peer answers with its own greeting:
 //!
 //! | field    | bytes | value                                                |
 //! |----------|-------|------------------------------------------------------|
@@ -8,7 +8,7 @@
 //! | version  | 1     | 1                                                    |
 //! | key      | 1     | number of the key with which this node signs         |
 //! | sender   | 1     | index in the configuration's list of nodes           |
-//! | receiver | 1     | the same                                             |
+//! | receiver | 1     | index in the configuration's list of nodes           |
 //! | cluster  | 8     | first bytes of the SHA-256 of its name               |
 //! | nonce    | 16    | random                                               |
 //!
@@ -27,7 +27,7 @@ use crate::keys::{KeyRing, Mac};
 use crate::types::{ClusterId, NodeId};
 
 pub const GREETING_BYTES: usize = 32;
-/// The longest body.
+/// The maximum length of a message body, in bytes.
 pub const MAX_BODY: usize = 1 << 16;
 
 const MAGIC: [u8; 4] = *b"lvss";
@@ -62,7 +62,7 @@ pub struct Greeting {
 }
 
 impl Greeting {
-    /// The nonce has to be random, and another one for each stream.
+    /// Creates this node's greeting. The nonce has to be random and fresh for each stream, or messages could be replayed.
     #[must_use]
     pub fn new(cluster: &str, sender: NodeId, receiver: NodeId, keys: &KeyRing, nonce: [u8; 16]) -> Self {
         Self { key: keys.signer().number(), sender, receiver, cluster: ClusterId::of(cluster), nonce }
@@ -123,14 +123,14 @@ impl Greeting {
 #[derive(Debug)]
 struct Direction {
     mac: Mac,
-    /// The start of what is signed.
+    /// The prefix of each MAC input: the label and both nonces.
     context: Vec<u8>,
-    /// The number of messages so far.
+    /// The number of messages so far in this direction, which is the implicit sequence number.
     messages: u64,
 }
 
 impl Direction {
-    /// Returns what is signed for the next message.
+    /// Returns the MAC input for the next message, and advances the sequence number.
     fn next(&mut self, body: &[u8]) -> Vec<u8> {
         let signed = [&self.context, &self.messages.to_be_bytes()[..], body].concat();
         self.messages += 1;
@@ -143,7 +143,7 @@ impl Direction {
 pub struct Sealer(Direction);
 
 impl Sealer {
-    /// Returns the bytes that transfer a message. Its body must not be longer than [`MAX_BODY`].
+    /// Frames and signs a message. The body must not be longer than [`MAX_BODY`].
     #[must_use]
     pub fn seal(&mut self, body: &[u8]) -> Vec<u8> {
         let signed = self.0.next(body);

@@ -5,9 +5,9 @@ use std::fmt;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
-/// The wire format has a bit for each node.
+/// The maximum number of nodes in a cluster. The wire format has a bit for each node.
 pub const MAX_NODES: usize = 9;
-/// A heartbeat with a placement for each VIP has to fit into one datagram.
+/// The maximum number of VIPs in a cluster. A heartbeat with a placement for each VIP has to fit into one datagram.
 pub const MAX_VIPS: usize = 64;
 
 /// A node: its index in the configuration's list of nodes, which is the same on every node.
@@ -15,7 +15,7 @@ pub const MAX_VIPS: usize = 64;
 pub struct NodeId(u8);
 
 impl NodeId {
-    /// Returns `None` from [`MAX_NODES`] on.
+    /// Returns `None` if `index` is [`MAX_NODES`] or greater.
     #[must_use]
     pub fn new(index: usize) -> Option<Self> {
         u8::try_from(index).ok().filter(|_| index < MAX_NODES).map(Self)
@@ -42,7 +42,7 @@ impl fmt::Display for NodeId {
 pub struct NodeSet(u16);
 
 impl NodeSet {
-    /// Ignores the bits of nodes that cannot exist.
+    /// Creates a set from a bitmap, ignoring the bits beyond `MAX_NODES`.
     #[must_use]
     pub const fn from_bits(bits: u16) -> Self {
         Self(bits & ((1 << MAX_NODES) - 1))
@@ -147,15 +147,15 @@ impl Term {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// It votes and can own VIPs.
+    /// A node that votes and can own VIPs.
     #[default]
     Director,
-    /// It only votes.
+    /// A node that votes, but never owns a VIP.
     Witness,
 }
 
 impl Role {
-    /// As in the configuration.
+    /// The role's name in the configuration.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -169,17 +169,17 @@ impl Role {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NoQuorumPolicy {
-    /// Owners release them.
+    /// Owners without quorum release their VIPs.
     #[default]
     Stop,
-    /// Owners keep them, and nobody acquires one. Unsafe: a majority elsewhere acquires them too.
+    /// Nodes without quorum keep their VIPs, but acquire no more. Unsafe: a majority elsewhere acquires the same VIPs.
     Freeze,
-    /// The nodes that are heard count as the whole cluster. Unsafe: the others do the same.
+    /// The nodes that are heard count as the whole cluster. Unsafe: every partition acquires the VIPs (split brain).
     Ignore,
 }
 
 impl NoQuorumPolicy {
-    /// As in the configuration.
+    /// The policy's name in the configuration.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -190,7 +190,7 @@ impl NoQuorumPolicy {
     }
 }
 
-/// The state of a node, as another one sees it.
+/// The state of a node, as the reporting node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "status", derive(serde::Serialize, Deserialize, schemars::JsonSchema))]
 #[cfg_attr(feature = "status", derive(strum::IntoStaticStr, strum::VariantArray))]
@@ -201,17 +201,17 @@ impl NoQuorumPolicy {
 )]
 pub enum NodeState {
     Online,
-    /// Votes, and owns no VIP because of `lvsd node standby`.
+    /// The node votes, but owns no VIP because of `lvsd node standby`.
     Standby,
-    /// Transfers its VIPs before it stops.
+    /// The node is handing over its VIPs before it stops.
     Leaving,
-    /// Stopped after a transfer of its VIPs.
+    /// The node has stopped after handing over its VIPs.
     Left,
-    /// Silent for longer than `warntime`.
+    /// The node has been silent for longer than `warntime`.
     Suspect,
-    /// Silent for longer than `deadtime`.
+    /// The node has been silent for longer than `deadtime`.
     Dead,
-    /// Not heard since this director started.
+    /// The node has not been heard since this director started.
     Unknown,
 }
 
@@ -222,14 +222,14 @@ impl NodeState {
     }
 }
 
-/// Why a node should not acquire further VIPs. It still gets those that no other node can have.
+/// Why a node should not acquire further VIPs. The node still gets the VIPs that no other node can own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotReady {
-    /// Its kernel does not have the configured virtual services yet, or lacks connections of other nodes.
+    /// The node's IPVS table lacks the configured virtual services. Earlier releases also report missing connections with this value.
     Ipvs,
-    /// Its health checks have no result yet.
+    /// The node's health checks have no results yet, or the node is still catching up after it rejoined the cluster.
     Checks,
-    /// A part of its daemon hangs.
+    /// A part of the node's daemon hangs.
     Hung,
     /// Only a later release knows the reason.
     Other,
@@ -240,11 +240,11 @@ pub enum NotReady {
 pub enum VipFault {
     /// The interface has no carrier, is down or does not exist.
     LinkDown,
-    /// A host that is no director answers for one of its addresses.
+    /// A host that is not a director answers for one of the VIP's addresses.
     AddressInUse,
-    /// It failed there `migration_threshold` times.
+    /// The VIP has failed `migration_threshold` times on the node.
     FailedTooOften,
-    /// The node's configuration does not have it.
+    /// The node's configuration does not declare the VIP.
     NotConfigured,
     /// Only a later release knows the fault.
     Other,
@@ -266,21 +266,21 @@ impl fmt::Display for VipFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RoutedVip {
     pub vip: VipId,
-    /// Routers send this node packets for it.
+    /// The node advertises the VIP, so routers send it the VIP's traffic.
     pub advertised: bool,
-    /// Number of its services that have a realserver.
+    /// The number of the VIP's services that have a realserver.
     pub serving: u8,
-    /// A hash of how its services assign clients to realservers. It is equal on nodes that assign all clients equally.
+    /// A hash of how the VIP's services assign clients to realservers. Nodes that assign all clients alike have the same hash.
     pub selection: u32,
 }
 
-/// What a node reaches. The greater value is the better one.
+/// How well a node reaches ping hosts and realservers. Greater values are better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "status", derive(serde::Serialize, Deserialize, schemars::JsonSchema))]
 pub struct Connectivity {
     /// The number of ping hosts that answer, and of monitors of the director that pass.
     pub pings: u8,
-    /// 0 if health checks see no realserver up, 1 if fewer than half, else 2. It is this coarse because two directors do not
+    /// 0 if health checks see no realserver up, 1 if fewer than half are up, otherwise 2. The scale is coarse because two directors do not
     /// notice a realserver's failure at the same time.
     pub realservers: u8,
 }
@@ -304,7 +304,7 @@ pub struct PlacementRevision {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placements {
     pub revision: PlacementRevision,
-    /// Sorted by VIP.
+    /// The placements, sorted by VIP id for binary search.
     pub vips: Vec<Placement>,
 }
 
@@ -331,18 +331,18 @@ pub struct Placement {
 /// Why the DC gave a VIP to its owner. A node in a reason is the previous owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlacementReason {
-    /// It had no owner.
+    /// The VIP had no owner.
     Unowned,
     Dead(NodeId),
     Left(NodeId),
     Standby(NodeId),
     Fault(NodeId, VipFault),
-    /// The previous owner reaches less.
+    /// The previous owner has worse connectivity.
     Connectivity(NodeId),
     /// The new owner has the higher score.
     Preferred,
-    /// An operator moved it.
+    /// An operator moved the VIP.
     Moved,
-    /// No node can own it.
+    /// No node can own the VIP.
     NoCandidate,
 }

@@ -17,7 +17,7 @@
 //! | kind     | 1        | of the body: 0 hello, 1 heartbeat, 2 document message                  |
 //! | key      | 1        | number of the key that signs                                           |
 //! | sender   | 1        | index in the configuration's list of nodes                             |
-//! | receiver | 1        | the same                                                               |
+//! | receiver | 1        | index in the configuration's list of nodes                             |
 //! | link     | 1        | index in the sender's list of links                                    |
 //! | length   | 2        | of the body                                                            |
 //! | cluster  | 8        | first bytes of the SHA-256 of its name                                 |
@@ -29,7 +29,7 @@
 //! `wire/body.rs` describes the bodies, and [`channel`](crate::channel) sessions, tokens and keys. A receiver verifies the MAC
 //! before it reads the body: the types [`Unverified`] and [`Verified`] ensure this.
 //!
-//! Hellos have their own count, without a format level.
+//! Hellos have their own sequence numbers, without a format level.
 //!
 //! # Later releases
 //!
@@ -42,7 +42,7 @@
 //! | 0            | refused                                             | refused                   |
 //! | 1            | ignored                                             | kept                      |
 //! | 2            | ignored                                             | `realservers` is applied  |
-//! | 3            | ignored; outages are also reported for others       | the same                  |
+//! | 3            | ignored; outages are also reported for others       | `realservers` is applied  |
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors
@@ -61,7 +61,7 @@ use reader::Reader;
 pub use body::Hello;
 pub use reader::WireError;
 
-/// Every link transmits a datagram of this size in one piece, tunnels included.
+/// The maximum size of a datagram in bytes, chosen to avoid fragmentation even on tunnels.
 pub const MAX_DATAGRAM: usize = 1400;
 
 const HEADER_BYTES: usize = 44;
@@ -76,9 +76,9 @@ const HELLO: u8 = 0;
 const HEARTBEAT: u8 = 1;
 const DOCUMENT: u8 = 2;
 
-/// What this release can read; see the module documentation.
+/// The format level that this release can read; see the module documentation.
 pub(crate) const FORMAT_LEVEL: u8 = 3;
-/// The first message of a session has the next number.
+/// The initial sequence counter, with the format level in its top byte. The first message of a session has this value plus 1.
 pub(crate) const SEQUENCE_START: u64 = u64::from_be_bytes([FORMAT_LEVEL, 0, 0, 0, 0, 0, 0, 0]);
 
 /// The format level of a message's sender.
@@ -87,7 +87,7 @@ pub(crate) const fn format_level(sequence: u64) -> u8 {
     level
 }
 
-/// The fields that the module documentation describes.
+/// The header of a datagram; the module documentation describes the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     pub key: u8,
@@ -100,7 +100,7 @@ pub struct Header {
     pub sequence: u64,
 }
 
-/// `M` is [`Message`], or a reference to it for [`encode`].
+/// The body of a datagram. `M` is [`Message`], or `&Message` for [`encode`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body<M> {
     Hello(Hello),
@@ -132,7 +132,7 @@ pub fn encode(header: &Header, body: &Body<&Message>, mac: &Mac) -> Vec<u8> {
     bytes
 }
 
-/// A datagram that anybody may have sent. Only its header was read.
+/// A datagram whose header is parsed, but whose MAC is not verified yet.
 #[derive(Clone, Copy, Debug)]
 pub struct Unverified<'a> {
     signed: &'a [u8],
@@ -170,7 +170,7 @@ impl<'a> Unverified<'a> {
         Ok(Self { signed, code, content: Verified { header, kind, body } })
     }
 
-    /// It can be forged.
+    /// The unauthenticated header, which may be forged.
     #[must_use]
     pub const fn header(&self) -> &Header {
         &self.content.header

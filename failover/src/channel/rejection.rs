@@ -6,21 +6,21 @@ use crate::wire::WireError;
 pub enum Rejection {
     Short,
     Oversized,
-    /// It is not from lvsd.
+    /// The datagram does not start with lvsd's magic number.
     Magic,
     FutureVersion,
     Cluster,
-    /// It is for another node, or pretends to be from this one.
+    /// The datagram is addressed to another node, or names this node as its sender.
     NotForMe,
     UnknownNode,
     UnknownLink,
     UnknownKey,
     BadMac,
-    /// It has a valid MAC, but no node of this version sends such a datagram.
+    /// The header, or the authenticated body, has a value that no node of this version sends.
     Malformed,
-    /// It belongs to an earlier session of its sender or of its receiver.
+    /// The datagram belongs to an earlier session of its sender or of its receiver.
     Stale,
-    /// The link delivered it before.
+    /// The sequence number was already received on this link, or is older than the replay window.
     Replayed,
 }
 
@@ -41,7 +41,7 @@ impl Rejection {
         Self::Replayed,
     ];
 
-    /// The label in metrics.
+    /// The rejection reason as a label value in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -76,7 +76,7 @@ impl From<WireError> for Rejection {
     }
 }
 
-/// In the order of [`Rejection::ALL`].
+/// The number of rejected datagrams per reason, in the order of [`Rejection::ALL`].
 #[derive(Debug, Default)]
 pub(super) struct Counters([u64; Rejection::ALL.len()]);
 

@@ -7,12 +7,13 @@ use crate::boot_time::BootTime;
 use crate::keys::{KeyRing, Mac};
 use crate::types::{ClusterId, LinkId, NodeId};
 
-/// A session gets one response in this time on each link, so replayed datagrams cannot cause a flood of them.
+/// The minimum time between hello responses to one session on one link, so that replayed datagrams cannot cause a flood of responses.
 const RESPONSE_INTERVAL: Duration = Duration::from_millis(50);
-/// This many sessions of a peer get a response in that time. An attacker who replays datagrams of fewer sessions cannot
-/// prevent the response to the present one.
+/// How many sessions of a peer can get a hello response per link and `RESPONSE_INTERVAL`. An attacker who replays datagrams of fewer
+/// sessions cannot suppress the response to the current session.
 const RESPONSE_SLOTS: usize = 4;
-/// A session with a message in this time is alive, so a response from another session is an old one.
+/// How long a session counts as alive after its last message. Meanwhile, a hello response from another session may be a replay, and does
+/// not replace the token in use.
 const ALIVE: Duration = Duration::from_secs(1);
 
 /// The keys for datagrams to and from a peer.
@@ -42,11 +43,11 @@ impl Keys {
 pub(super) struct Peer {
     /// The session that issued a token to this node.
     outgoing: Option<Outgoing>,
-    /// Another session that did so. It counts as soon as a message from it is accepted.
+    /// A token issued by another session of the peer while `incoming` was alive. Used once a message of the issuing session is accepted.
     offered: Option<Outgoing>,
     /// The session whose messages are accepted.
     incoming: Option<Incoming>,
-    /// How often another session became the incoming one. Tokens depend on it, so those of earlier sessions are invalid.
+    /// How often the `incoming` session has changed. Tokens are derived from this count, which invalidates the tokens of earlier sessions.
     epoch: u64,
     links: Vec<Link>,
 }
@@ -72,7 +73,7 @@ struct Link {
     responses: [Response; RESPONSE_SLOTS],
 }
 
-/// The last response to a session.
+/// When a session last got a hello response, for rate limiting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Response {
     session: u64,
@@ -102,8 +103,8 @@ impl Peer {
         }
     }
 
-    /// A session sent a message with the token that was issued to it. The tokens of all other sessions become invalid, and so
-    /// does the token that an earlier session issued to this node.
+    /// Accepts a session that has sent a message with its valid token. The tokens of the peer's other sessions become invalid, and so does
+    /// the token that an earlier session issued to this node.
     pub(super) fn accept_session(&mut self, session: u64, token: u64, now: BootTime) {
         if self.incoming.as_ref().is_some_and(|incoming| incoming.session == session) {
             return;
@@ -125,8 +126,8 @@ impl Peer {
         is_new
     }
 
-    /// A session responded to this node's session, perhaps long ago. The response replaces neither a later one of the same
-    /// session nor one of another session that is alive.
+    /// Stores the token from a hello response. The response may be a replay, so its token replaces neither a newer token of the same
+    /// session nor the token of another session that is alive.
     pub(super) fn accept_token(&mut self, session: u64, token: u64, sequence: u64, now: BootTime) {
         let is_later = |outgoing: &Outgoing| outgoing.session == session && outgoing.sequence >= sequence;
         let is_alive =
@@ -138,7 +139,7 @@ impl Peer {
         }
     }
 
-    /// Returns whether a session may get a response on this link now, and registers it.
+    /// Rate-limits hello responses: returns whether `session` may get a response on `link` now, and if so records the time.
     pub(super) fn may_respond(&mut self, link: LinkId, session: u64, now: BootTime) -> bool {
         let slots = self.link(link).into_iter().flat_map(|link| &mut link.responses);
         let its_own_or_oldest = slots.min_by_key(|slot| (slot.session != session, slot.at));
@@ -155,16 +156,16 @@ impl Peer {
     }
 }
 
-/// The sequence numbers that were received: the highest one and which of the 63 below it. Lower ones count as received.
+/// A sliding anti-replay window over the highest sequence number received and the 63 below. Older numbers count as received.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReplayWindow {
     highest: Option<u64>,
-    /// The lowest bit is for the highest number.
+    /// A bitmap in which bit n is set if sequence number `highest - n` was received.
     received: u64,
 }
 
 impl ReplayWindow {
-    /// Returns whether the number is new.
+    /// Marks a sequence number as received. Returns `false` for a duplicate, or for a number older than the window.
     pub(super) fn insert(&mut self, number: u64) -> bool {
         let ahead = match self.highest {
             None => Some(0),
@@ -182,7 +183,7 @@ impl ReplayWindow {
     }
 }
 
-/// Shifts to the left by any number of bits.
+/// A left shift that yields 0 instead of overflowing for 64 bits or more.
 fn shift(bits: u64, by: u64) -> u64 {
     u32::try_from(by).ok().and_then(|by| bits.checked_shl(by)).unwrap_or(0)
 }

@@ -12,11 +12,11 @@ use super::{Cib, Problems};
 /// The version of a document, written as in Heartbeat: `admin_epoch.epoch.num_updates`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
-    /// Increased only by operators.
+    /// The most significant part of the version, increased only by operators.
     pub admin_epoch: u32,
-    /// Increased by each change of the configuration.
+    /// Counts changes of the configuration.
     pub epoch: u32,
-    /// Increased by each other change, and set to 0 by a new epoch.
+    /// Counts changes outside the configuration, such as fail counts. A new epoch resets the count to 0.
     pub num_updates: u32,
 }
 
@@ -31,7 +31,7 @@ impl Version {
         Self { epoch: self.epoch.saturating_add(1), num_updates: 0, ..self }
     }
 
-    /// The version after any other change.
+    /// The version after a change outside the configuration, such as a new fail count.
     #[must_use]
     pub const fn next_update(self) -> Self {
         Self { num_updates: self.num_updates.saturating_add(1), ..self }
@@ -59,10 +59,10 @@ impl FromStr for Version {
     }
 }
 
-/// Identifies a document. The greater of two replaces the other.
+/// Identifies a document. Ids are ordered by term, then version; the document with the greater id wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DocumentId {
-    /// The term of the DC that proposed it.
+    /// The term of the DC that proposed the document.
     pub term: Term,
     pub version: Version,
 }
@@ -123,7 +123,7 @@ impl Document {
         Self::read(Term(0), cib.to_string().as_bytes())
     }
 
-    /// Reads a text that the DC of this term proposed.
+    /// Parses and validates the text of a document that the DC of `term` proposed.
     pub fn read(term: Term, text: &[u8]) -> Result<Self, Problems> {
         let cib = Cib::read(text)?;
         let text: Arc<str> = String::from_utf8_lossy(text).into();
@@ -131,7 +131,7 @@ impl Document {
         Ok(Self { id, digest: Digest::of(&text), text, cib: Arc::new(cib) })
     }
 
-    /// The same text, proposed by the DC of another term.
+    /// A copy of the document with unchanged text, as proposed by the DC of `term`.
     #[must_use]
     pub fn with_term(&self, term: Term) -> Self {
         let id = DocumentId { term, ..self.id };

@@ -24,7 +24,7 @@ use crate::types::{MAX_NODES, MAX_VIPS, NoQuorumPolicy, Role};
 pub const MAX_BYTES: usize = 65_536;
 const MAX_COUNT: u32 = 1_000_000;
 
-/// A kind of string: its maximum length in bytes, its characters, and what to call them.
+/// The rules for a kind of string: maximum length in bytes, allowed characters, and their description for error messages.
 type Kind = (usize, fn(char) -> bool, &'static str);
 const NAME: Kind = (128, |c| c.is_ascii_alphanumeric() || "._:-".contains(c), "letters, digits and . _ : -");
 const ATTRIBUTE: Kind = (128, |c| c.is_ascii_graphic(), "letters, digits and signs");
@@ -67,7 +67,7 @@ struct DocumentText {
     reservation: Vec<Spanned<ReservationText>>,
 }
 
-/// A part of a document. serde cannot flatten it into [`DocumentText`] without losing the places of its sections.
+/// The constraint sections of a document. serde cannot flatten this type into [`DocumentText`] without losing the spans.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ConstraintsText {
@@ -195,7 +195,7 @@ struct Reader<'a> {
     text: &'a str,
     /// The byte at which the current section starts.
     at: usize,
-    /// What must not occur again.
+    /// Descriptions of the entries read so far, to detect duplicates.
     keys: BTreeSet<String>,
     problems: Vec<String>,
 }
@@ -338,14 +338,14 @@ impl Reader<'_> {
         const MAX_PROBLEMS: usize = 100;
         if self.problems.len() < MAX_PROBLEMS {
             let line = self.text.bytes().take(self.at).filter(|byte| *byte == b'\n').count() + 1;
-            // Messages quote the text and are printed to terminals.
+            // Replace control characters: error messages quote untrusted text and are printed to terminals.
             let message = format!("line {line}: {message}").replace(char::is_control, "\u{fffd}");
             self.problems.push(message.chars().take(400).collect());
         }
     }
 }
 
-/// Equal documents have equal texts.
+/// Writes canonical TOML: equal documents have equal texts.
 impl Display for Cib {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Declaration { policy, multiplier, nodes, vips } = &self.declaration;

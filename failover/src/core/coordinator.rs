@@ -16,15 +16,15 @@ use crate::types::{Connectivity, NodeId, NodeState, Placement, PlacementReason, 
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
     reach: Reach,
-    /// Until then, the document of the previous DC may still be committed.
+    /// Until when a new DC postpones placement, so that the previous DC's uncommitted document can be committed first.
     wait_for_document: Option<BootTime>,
-    /// The last document that was invalid, such as one that is too large.
+    /// The last revision of the document that was invalid (too large, for example), kept so that it is reported only once.
     rejected: Option<Cib>,
-    /// The failures of each VIP at each node, and when the last one was reported.
+    /// The fail count of each VIP on each node, and when the count last changed.
     failures: BTreeMap<(VipId, NodeId), (u32, BootTime)>,
     /// Since when the committed document has failures that an operator has reset.
     reset_since: Option<BootTime>,
-    /// The VIPs for which another node is preferred to an owner that works, and since when.
+    /// Pending preemptions by VIP: the node that is preferred to the working owner, and when its `preempt_delay` began.
     preemptions: BTreeMap<VipId, (NodeId, BootTime)>,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Nodes<'a> {
 }
 
 impl Nodes<'_> {
-    /// Whether a node can replace the owner of a VIP. `config` is the file that counts.
+    /// How ready a node is to take a VIP over from `owner`. `config` is the file digest of the majority's configuration.
     fn readiness(
         &self,
         env: &Env,
@@ -59,7 +59,7 @@ fn connectivity(reports: &[Report<'_>]) -> impl Iterator<Item = Connectivity> {
     reports.iter().map(|report| report.status.map(|it| it.connectivity).unwrap_or_default())
 }
 
-/// The digests of this node's file and of the one that counts.
+/// The digests of this node's configuration file and of the majority's.
 fn config_digests(env: &Env, reports: &[Report<'_>]) -> Option<(u64, u64)> {
     let own = reports.iter().find(|report| report.node == env.settings.me)?.status?.config_digest;
     let own = file_digest(own);
@@ -71,8 +71,8 @@ fn config_digests(env: &Env, reports: &[Report<'_>]) -> Option<(u64, u64)> {
     Some((own, majority_config(&connected, &known, Some(own)).unwrap_or(own)))
 }
 
-/// Adds the VIPs that no DC has placed yet, but for which a node has a lease from an earlier run. It counts as their owner, so that they
-/// do not move without need.
+/// Adds the VIPs that no DC has placed yet, but for which a node has resumed a lease from an earlier run. The lease holder counts as the
+/// owner, so that these VIPs do not move needlessly.
 fn with_lease_holders(placements: &Placements, reports: &[Report<'_>]) -> Placements {
     let mut placements = placements.clone();
     for report in reports.iter().filter(|report| report.is_connected) {
@@ -93,7 +93,7 @@ impl Coordinator {
         Self { reach: Reach::new(connectivity(reports)), wait_for_document, ..Self::default() }
     }
 
-    /// Returns where each VIP is to be, or `None` while that is open.
+    /// Returns the placement of each VIP, or `None` while the DC waits for a commit or for nodes to start.
     pub(super) fn place(
         &mut self,
         env: &Env,
@@ -136,7 +136,7 @@ impl Coordinator {
             });
             facts.collect()
         };
-        // For the VIPs of each node, and at last for those without an owner that is heard.
+        // One set of node facts per possible owner, and a final set for VIPs without a connected owner.
         let owners = reports.iter().map(|report| report.connected().map(|_| report.node));
         let facts: Vec<_> = owners.chain([None]).map(facts).collect();
         let nodes = |owner: Option<NodeId>| {
@@ -153,8 +153,8 @@ impl Coordinator {
         }))
     }
 
-    /// Returns a later document if the committed one lacks failures, or differs from the declaration in this node's
-    /// configuration and that is the one that most nodes have.
+    /// Returns a new version of the committed document if its fail counts are outdated, or if its declaration differs from this node's
+    /// configuration while most nodes share that configuration.
     pub(super) fn revise(
         &mut self,
         env: &Env,
@@ -167,7 +167,7 @@ impl Coordinator {
         let failures = self.uncommitted_failures(env, reports, constraints);
         let declaration = &env.settings.declaration;
         let is_declared = committed.declaration == *declaration || majority != own;
-        // All nodes have to see that an operator has reset failures.
+        // Keep zeroed fail counts in the document for `deadtime`, so that all nodes see the operator's reset.
         let is_reset = committed.failures.values().any(|count| *count == 0);
         self.reset_since = is_reset.then(|| self.reset_since.unwrap_or(env.now));
         let has_cleaned = self.reset_since.is_some_and(|since| since + env.settings.deadtime <= env.now);
@@ -194,7 +194,7 @@ impl Coordinator {
         }
     }
 
-    /// The fail counts that the document has otherwise, by names of VIP and node. They are 0 after `failure_timeout`.
+    /// The fail counts that differ from the committed document, by VIP name and node name. A count drops to 0 after `failure_timeout`.
     fn uncommitted_failures(
         &mut self,
         env: &Env,

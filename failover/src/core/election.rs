@@ -1,7 +1,12 @@
 //! Election of the designated coordinator (DC): Raft's leader election with pre-votes and a leader lease.
 //!
-//! A node becomes the DC of a term with the votes of a majority, and votes once in each term. It stays the DC while a majority
-//! acknowledges its heartbeats. A voter that hears the DC elects no other one.
+//! A node becomes the DC of a term with the votes of a majority, and stays the DC while a majority acknowledges its heartbeats. A node
+//! votes once per term, and writes its vote to disk before sending it. It votes for no rival of a DC that it hears, and for no candidate
+//! with an older document. Two DCs could delay a failover, but cannot cause two owners.
+//!
+//! An election begins when the leader lease expires: after two thirds of `deadtime` without the DC, so that a new DC is in place when the
+//! VIP leases end, but not before 2.25 × `keepalive` (capped at `deadtime`). Directors stand before witnesses, in the order of the
+//! configuration, a third of `keepalive` apart.
 //!
 //! [`State::advance`] makes all transitions. In an empty cell, the state stays.
 //!
@@ -29,12 +34,12 @@ use crate::types::{NodeId, NodeSet, Role, Term};
 #[derive(Debug)]
 pub(super) struct Election {
     hard_state: HardState,
-    /// What is on disk.
+    /// The hard state that is known to be on disk, which may lag behind `hard_state`.
     stored: HardState,
     state: State,
     /// The DC of this term, if it is another node.
     leader: Option<Leader>,
-    /// The election timeout: this node does not become a candidate before.
+    /// The election timeout: the earliest time at which this node may start a pre-vote.
     timeout: BootTime,
     /// Since when there is no DC.
     leaderless_since: Option<BootTime>,
@@ -45,14 +50,14 @@ pub(super) struct Election {
 #[derive(Clone, Copy, Debug)]
 struct Leader {
     node: NodeId,
-    /// Until when this node elects no other.
+    /// The end of the leader lease, before which this node votes for no other candidate.
     until: BootTime,
 }
 
 #[derive(Debug)]
 enum State {
     Follower,
-    /// It asks who would vote for it, before it begins a term that would disturb a working DC.
+    /// This node collects pre-votes before it begins a new term, which would depose a working DC.
     PreCandidate {
         votes: NodeSet,
         until: BootTime,
@@ -62,7 +67,7 @@ enum State {
         since: BootTime,
         until: BootTime,
     },
-    /// By node: until when it elects no other.
+    /// This node is the DC. `followers` holds the end of the leader lease that each node has granted.
     Leader {
         followers: Grants,
     },
@@ -71,13 +76,13 @@ enum State {
 /// What can change the [`State`].
 #[derive(Clone, Copy, Debug)]
 enum Input {
-    /// There is no DC, and it is this node's turn to try.
+    /// There is no DC, and this node's election timeout has expired.
     Timeout,
     /// A majority has given its pre-votes or votes.
     Majority,
-    /// It has not done so in time.
+    /// No majority of pre-votes or votes arrived in time.
     NoMajority,
-    /// This node has given its pre-vote to another one.
+    /// This node has given its pre-vote to another candidate.
     PreVoteGranted,
     /// Another node is the DC of this term.
     OtherLeader,
@@ -122,17 +127,17 @@ pub(super) struct ElectionContext {
     pub(super) alive: usize,
     /// Number of votes that elect a DC.
     pub(super) majority: usize,
-    /// Leases from before a restart have ended.
+    /// Whether this node may vote: the leases that it granted before a restart have expired.
     pub(super) may_vote: bool,
     /// The document that this node accepted.
     pub(super) document: DocumentId,
     /// This node is about to stop.
     pub(super) leaving: bool,
-    /// It is about to stop, and all nodes know that it owns nothing.
+    /// This node is about to stop, and all live nodes know that it owns no managed VIP.
     pub(super) handed_over: bool,
 }
 
-/// Who leads, as far as this node knows.
+/// The current term and its DC, as far as this node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Leadership {
     pub(super) term: Term,
@@ -178,12 +183,12 @@ impl Election {
         self.hard_state.term
     }
 
-    /// Whether there is a majority with a DC, or was until an election began.
+    /// Whether a majority has a DC. Quorum outlasts the loss of the DC by `deadtime`, to allow for an election.
     pub(super) const fn has_quorum(&self) -> bool {
         self.has_quorum
     }
 
-    /// Whether a lease of this length is on disk, so that this node knows after a crash how long it may last.
+    /// Whether the lease duration on disk covers `lease`, so that this node knows after a crash how long its grants may last.
     pub(super) fn is_lease_stored(&self, lease: Duration) -> bool {
         lease <= self.stored.lease
     }
@@ -200,7 +205,7 @@ impl Election {
         out.push(Output::StoreHardState(self.hard_state));
     }
 
-    /// Hard state is on disk. Returns the vote that waited for it.
+    /// Records that the hard state is on disk. Returns the vote that may now be sent, with its recipient.
     pub(super) fn stored(
         &mut self,
         env: &Env,
@@ -241,7 +246,7 @@ impl Election {
         self.restart_timeout(env, context);
     }
 
-    /// Lets nodes with a lower id try first, and never two at the same time.
+    /// Restarts the election timeout, staggered by `priority` and with jitter, so that nodes do not stand at the same time.
     fn restart_timeout(&mut self, env: &Env, context: &ElectionContext) {
         let me = priority(env, env.settings.me);
         let is_first = |node: &NodeId| priority(env, *node) < me && context.recently_heard.contains(*node);
@@ -259,7 +264,7 @@ impl Election {
         self.random.to_be_bytes()[0]
     }
 
-    /// Learns from another node's heartbeat about terms, the DC and votes. Returns the answer to what it asks.
+    /// Processes the term, DC and election message in a peer's heartbeat. Returns the pre-vote or vote to send back, if any.
     pub(super) fn receive(
         &mut self,
         env: &Env,
@@ -270,7 +275,7 @@ impl Election {
     ) -> Option<ElectionMessage> {
         use ElectionMessage::{PreVoteRequest, VoteRequest};
         let is_candidate = matches!(heartbeat.election, Some(PreVoteRequest(_) | VoteRequest(_)));
-        // A candidate's term counts from the first vote on.
+        // A candidate's higher term is adopted only when this node votes for the candidate.
         if heartbeat.term > self.term() && !is_candidate {
             self.begin_term(env, heartbeat.term, context);
             self.store(out);
@@ -295,7 +300,7 @@ impl Election {
         out: &mut Outbox,
     ) {
         let was_leader = self.leader.is_some_and(|leader| leader.node == from);
-        // Without a majority, two nodes can be the DC of one term; see `NoQuorumPolicy`. The first one stays.
+        // Without a majority, two nodes can be the DC of one term; see `NoQuorumPolicy`. The node with the lower id stays the DC.
         let is_rival = self.is_dc() && from > env.settings.me;
         if heartbeat.leader == Some(from) && !is_rival {
             self.state.advance(Input::OtherLeader, env);
@@ -307,7 +312,7 @@ impl Election {
                 out.urgent = true;
             }
         } else if was_leader && heartbeat.leader.is_none() {
-            // It stepped down.
+            // The DC has stepped down.
             self.leader = None;
             self.restart_timeout(env, context);
         }
@@ -369,7 +374,7 @@ impl Election {
             && (is_up_to_date || !env.guards(Guard::UpToDate))
     }
 
-    /// Whether this node is a candidate like the other one, with the same document and the higher priority.
+    /// Whether this node is itself a pre-candidate, with the same document as `candidate` and a higher priority.
     fn goes_first(&self, env: &Env, node: NodeId, candidate: &Heartbeat, context: &ElectionContext) -> bool {
         matches!(self.state, State::PreCandidate { .. })
             && priority(env, env.settings.me) < priority(env, node)
@@ -380,8 +385,7 @@ impl Election {
         self.timeout = self.timeout.max(env.now + time);
     }
 
-    /// A node acknowledged a heartbeat of this one. If it follows this node, it elects no other for the leader lease, counted
-    /// from when that heartbeat was sent.
+    /// Extends this node's leader lease when a follower acknowledges a heartbeat. The lease counts from when the heartbeat was sent.
     pub(super) fn acknowledged(
         &mut self,
         env: &Env,
@@ -403,12 +407,12 @@ impl Election {
         }
     }
 
-    /// This node sends heartbeats, and follows itself.
+    /// Renews the leader lease that the DC grants to itself with each round of heartbeats.
     pub(super) fn on_broadcast(&mut self, env: &Env) {
         self.followed_by(env, env.settings.me, env.now, env.settings.deadtime);
     }
 
-    /// Takes the next step towards being the DC, if there is none. Returns whether this node was elected.
+    /// Advances the election: handles timeouts and counts votes. Returns whether this node has just been elected DC.
     pub(super) fn tick(&mut self, env: &Env, context: &ElectionContext, out: &mut Outbox) -> bool {
         if self.leader.is_some_and(|leader| leader.until <= env.now) {
             self.leader = None;
@@ -471,7 +475,7 @@ impl Election {
         self.timeout = self.timeout + env.settings.keepalive;
     }
 
-    /// What this node asks all others.
+    /// The pre-vote request or vote request to send to all peers, if this node is standing for election.
     pub(super) fn request(&self, env: &Env) -> Option<ElectionMessage> {
         match self.state {
             State::PreCandidate { .. } => Some(ElectionMessage::PreVoteRequest(self.term().next())),
@@ -482,7 +486,7 @@ impl Election {
         }
     }
 
-    /// Whether this node waits for votes, or for a majority that follows it since its last heartbeats.
+    /// Whether this node waits for votes or, as the DC, for a majority to acknowledge its last round of heartbeats.
     pub(super) fn awaits_answers(&self, env: &Env, last_broadcast: BootTime, votes: usize) -> bool {
         match &self.state {
             State::Follower => false,
@@ -494,7 +498,7 @@ impl Election {
         }
     }
 
-    /// Reports when a majority has a DC, and when none had one for longer than an election takes.
+    /// Reports quorum as gained when there is a DC, and as lost after `deadtime` without a DC.
     pub(super) fn update_quorum(&mut self, env: &Env, out: &mut Outbox) {
         let has_leader = self.leadership(env).leader.is_some();
         if has_leader == self.leaderless_since.is_some() {

@@ -48,9 +48,9 @@ pub enum Output {
         sequence: u64,
         message: Message,
     },
-    /// Write this to disk, then report [`Event::HardStateStored`].
+    /// Write the hard state to disk, then report [`Event::HardStateStored`].
     StoreHardState(HardState),
-    /// Write this to disk as the accepted document, then report [`Event::DocumentStored`].
+    /// Write the newly accepted document to disk, then report [`Event::DocumentStored`].
     StoreDocument(Document),
     /// A majority has this document. Write it to disk for readers after a restart; nothing waits for it.
     Committed(Document),
@@ -63,7 +63,7 @@ pub enum Output {
     Probe(VipId),
     /// Announce all owned VIPs again: a node acted on an old term, so neighbours may have believed it.
     Announce,
-    /// Another node's [`routed_vips`](crate::message::NodeStatus::routed_vips) changed, by which the daemon decides what this node advertises.
+    /// Another node's [`routed_vips`](crate::message::NodeStatus::routed_vips) changed, which can affect what this node advertises.
     RoutedVipsChanged,
     Notice(Notice),
 }
@@ -73,15 +73,15 @@ pub enum Output {
 pub enum Notice {
     NodeUp(NodeId),
     NodeRestarted(NodeId),
-    /// It has been silent on all links for `deadtime`.
+    /// The node has been silent on all links for `deadtime`.
     NodeDead(NodeId),
-    /// It announced that it stops.
+    /// The node has announced that it is stopping.
     NodeLeft(NodeId),
-    /// Whether an operator put it into standby.
+    /// An operator has put the node into standby (`true`) or ended its standby (`false`).
     Standby(NodeId, bool),
     LinkUp(NodeId, LinkId),
     LinkDown(NodeId, LinkId),
-    /// It was silent for this time, which is longer than `warntime`.
+    /// The node was silent for the given time, which is longer than `warntime`.
     HeartbeatLate(NodeId, Duration),
     Elected(NodeId, Term),
     /// Whether there is a majority with a DC.
@@ -99,7 +99,7 @@ pub enum Notice {
     Released(VipId),
     /// No majority renewed this node's lease on a VIP.
     LeaseExpired(VipId),
-    /// This node cannot own a VIP, or can again.
+    /// A fault keeps this node from owning the VIP, or the fault has ended (`None`).
     VipFault(VipId, Option<VipFault>),
     /// A node's `deadtime` differs from this node's.
     DeadtimeMismatch(NodeId, Duration),
@@ -114,21 +114,21 @@ pub enum Notice {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     pub term: Term,
-    /// This node's vote in that term.
+    /// The candidate that this node voted for in `term`.
     pub vote: Option<NodeId>,
     /// The longest lease that this node may have granted.
     pub lease: Duration,
 }
 
-/// What the daemon of this node has got since [`View::returned`](super::View::returned).
+/// How far this node's daemon has caught up since it rejoined the cluster at [`View::returned`](super::View::returned).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
-    /// For each director with all its connections here: the [`connected_since`](super::NodeView::connected_since) for which that is true.
-    /// `None` if connections are not synchronised.
+    /// The directors whose IPVS connections are fully synchronised to this node, each with the
+    /// [`connected_since`](super::NodeView::connected_since) for which this holds. `None` without connection synchronisation.
     pub synced: Option<BTreeMap<NodeId, BootTime>>,
-    /// All checks have results from after this. `None` if nothing is checked.
+    /// All health checks have results newer than this time. `None` if nothing is checked.
     pub checked: Option<BootTime>,
-    /// An interface has a carrier, but no host has answered on it since.
+    /// An interface has regained its carrier, but no host has answered on the interface since.
     pub is_untested: bool,
 }
 
@@ -164,7 +164,7 @@ pub enum ProposalError {
     Conflict(Version),
     #[error("no majority of nodes with a DC is heard, so nothing was changed")]
     NoQuorum,
-    /// The DC has it, but no majority confirmed it in time.
+    /// The DC may have received the proposed document, but no majority confirmed it in time.
     #[error("no majority has confirmed it in time; it may still take effect")]
     Uncertain,
     #[error("the DC rejected the change: it cannot read the document, or the version is not newer")]
@@ -173,7 +173,7 @@ pub enum ProposalError {
     Busy,
 }
 
-/// Collects what components want done.
+/// The queue of outputs that the components of the core produce.
 #[derive(Debug)]
 pub(super) struct Outbox {
     outputs: VecDeque<Output>,
@@ -196,7 +196,7 @@ impl Outbox {
         self.push(Output::Notice(notice));
     }
 
-    /// Returns the message's sequence number.
+    /// Queues a message to a peer and returns its sequence number.
     pub(super) fn transmit(&mut self, to: NodeId, message: impl Into<Message>) -> Option<u64> {
         let sequence = self.sequences.get_mut(to.index())?;
         *sequence += 1;

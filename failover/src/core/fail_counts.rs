@@ -25,7 +25,7 @@ struct Failures {
 }
 
 impl FailCounts {
-    /// A VIP's addresses could not be added.
+    /// Counts a failure to add a VIP's addresses.
     pub(super) fn failed(&mut self, env: &Env, vip: VipId, constraints: &Constraints, out: &mut Outbox) {
         let committed = committed(env, vip, constraints);
         let failures = self.uncommitted.entry(vip).or_insert(Failures { committed, new: 0, last: env.now });
@@ -35,11 +35,11 @@ impl FailCounts {
         self.update_exceeded(env, constraints, out);
     }
 
-    /// Another document was committed.
+    /// Drops the pending failures that a newly committed document includes.
     pub(super) fn committed(&mut self, env: &Env, constraints: &Constraints, out: &mut Outbox) {
         self.uncommitted.retain(|vip, failures| {
             let committed = committed(env, *vip, constraints);
-            // It is lower if an operator cleared it.
+            // The committed fail count decreases when an operator clears it.
             failures.committed = failures.committed.min(committed);
             committed < failures.committed + failures.new
         });
@@ -66,14 +66,14 @@ impl FailCounts {
         self.exceeded.iter().copied()
     }
 
-    /// Whether this node must not acquire a VIP: it failed too often, or a moment ago, so that the document can count that before
-    /// the next attempt.
+    /// Whether this node must not acquire a VIP: the VIP has reached `migration_threshold`, or has an uncommitted failure within the last
+    /// `keepalive`. The pause lets the document record the failure before the next attempt.
     pub(super) fn blocks(&self, env: &Env, vip: VipId) -> bool {
         let is_recent = |failures: &Failures| env.now < retry_time(env, failures);
         self.exceeded.contains(&vip) || self.uncommitted.get(&vip).is_some_and(is_recent)
     }
 
-    /// What this node reports to the DC.
+    /// The uncommitted fail count to report to the DC, for one VIP at a time.
     pub(super) fn report(&self, env: &Env, constraints: &Constraints) -> Option<FailCount> {
         let (vip, _) = self.uncommitted.first_key_value()?;
         let count = u16::try_from(self.count(env, *vip, constraints)).unwrap_or(u16::MAX);

@@ -9,12 +9,12 @@ use crate::boot_time::BootTime;
 use crate::message::{Ack, Heartbeat};
 use crate::types::{NodeId, VipId};
 
-/// This many heartbeats to each node can still be acknowledged.
+/// How many sent heartbeats are remembered per peer. Acknowledgements of older heartbeats are ignored.
 const UNACKNOWLEDGED: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Heartbeats {
-    /// By node.
+    /// The heartbeat state of each peer, indexed by node id.
     peers: Vec<Peer>,
     /// Number of heartbeats sent to all nodes.
     count: u64,
@@ -23,11 +23,11 @@ pub(super) struct Heartbeats {
 
 #[derive(Clone, Debug, Default)]
 struct Peer {
-    /// The oldest first.
+    /// The most recent heartbeats sent to the peer, oldest first.
     sent: VecDeque<Sent>,
-    /// Its latest heartbeat that requested an acknowledgement.
+    /// The peer's latest heartbeat that requested an acknowledgement.
     requested: Option<AckRequest>,
-    /// The last acknowledgement sent to it.
+    /// The last acknowledgement sent to the peer.
     acknowledged: Option<Ack>,
 }
 
@@ -35,7 +35,7 @@ struct Peer {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AckRequest {
     pub(super) sequence: u64,
-    /// The length of the leases that it requests.
+    /// The lease duration that the heartbeat requests.
     pub(super) lease: Duration,
     /// The acknowledgement can wait for the next heartbeat to the sender.
     pub(super) can_wait: bool,
@@ -46,9 +46,9 @@ pub(super) struct AckRequest {
 pub(super) struct Sent {
     sequence: u64,
     pub(super) at: BootTime,
-    /// Counts the heartbeats to all nodes.
+    /// The heartbeat's number in the count across all peers, whereas `sequence` counts per peer.
     pub(super) number: u64,
-    /// The length of the leases that it requested.
+    /// The lease duration that the heartbeat requested.
     pub(super) lease: Duration,
     is_ack: bool,
 }
@@ -102,13 +102,13 @@ impl Heartbeats {
         env.settings.others().map(|node| self.due(env, node)).min().flatten()
     }
 
-    /// The heartbeat that a node acknowledges.
+    /// Looks up a sent heartbeat by the sequence number in a peer's acknowledgement.
     pub(super) fn sent(&self, to: NodeId, sequence: u64) -> Option<Sent> {
         let sent = &self.peers.get(to.index())?.sent;
         sent.iter().rev().find(|sent| sent.sequence == sequence).copied()
     }
 
-    /// A node restarted, and so did its sequence numbers.
+    /// Forgets the acknowledgement state of a restarted peer, whose sequence numbers begin again.
     pub(super) fn restarted(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(node.index()) {
             (peer.requested, peer.acknowledged) = (None, None);
@@ -135,7 +135,7 @@ impl Heartbeats {
         self.peers.get(node.index())?.requested
     }
 
-    /// Returns an acknowledgement that grants these VIPs, unless the last one did the same.
+    /// Returns an acknowledgement that grants `vips`, or `None` if these VIPs were already granted for the same heartbeat.
     pub(super) fn acknowledge(&mut self, to: NodeId, sequence: u64, vips: Vec<VipId>) -> Option<Ack> {
         let last = &mut self.peers.get_mut(to.index())?.acknowledged;
         let is_known = last

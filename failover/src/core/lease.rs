@@ -1,4 +1,4 @@
-//! Leases on VIPs: [`Leases`] are those that this node holds, [`Grantor`] grants them to all nodes, this one included.
+//! Leases on VIPs: [`Leases`] tracks the leases that this node holds, and [`Grantor`] grants leases to all nodes, this node included.
 //!
 //! # Why at most one node owns a VIP
 //!
@@ -58,19 +58,19 @@ pub(super) struct Leases(BTreeMap<VipId, Lease>);
 
 #[derive(Debug)]
 struct Lease {
-    /// The number of the last heartbeat before this lease was requested. Acknowledgements of earlier ones do not count, since
-    /// they may belong to an earlier lease on the same VIP. If this one requested the VIP, no later heartbeat has made the
-    /// grantors free it.
+    /// The number of the last heartbeat sent before this lease was requested. Acknowledgements of earlier heartbeats do not count, since
+    /// they may belong to an earlier lease on the same VIP. Heartbeat `epoch` itself is safe: if it requested the VIP, no later heartbeat
+    /// has made the grantors free the VIP.
     epoch: u64,
     grants: Grants,
     state: State,
-    /// An operator has the VIP stay here even if this process stops, so the lease does not end.
+    /// An operator has made the VIP unmanaged: the lease does not expire, so the VIP stays even if this process stops.
     unmanaged: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// No majority has granted it yet.
+    /// No majority has granted the lease yet.
     Requested,
     /// The addresses are on the interface, or are being added.
     Held { since: BootTime },
@@ -109,7 +109,7 @@ impl Leases {
         self.0.get(&vip).map(|lease| lease.state)
     }
 
-    /// Whether a VIP can be acquired as soon as a majority grants it.
+    /// Whether any requested lease is still waiting for a majority of grants.
     pub(super) fn await_acquisition(&self) -> bool {
         self.0.values().any(|lease| lease.state == State::Requested)
     }
@@ -119,7 +119,7 @@ impl Leases {
         self.0.get(&vip).filter(|lease| lease.is_held())?.end(quorum)
     }
 
-    /// Releases what no majority grants any more. Returns whether there was anything.
+    /// Releases the VIPs whose leases have expired. Returns whether any lease had expired.
     pub(super) fn expire(&mut self, env: &Env, quorum: Quorum, out: &mut Outbox) -> bool {
         if env.settings.declaration.policy == NoQuorumPolicy::Freeze || !env.guards(Guard::Expiry) {
             return false;
@@ -167,7 +167,7 @@ impl Leases {
         self.0.insert(vip, Lease { epoch: 0, grants: [Some(end); MAX_NODES], state, unmanaged });
     }
 
-    /// Begins to request these VIPs, if it does not yet. `epoch` is the number of the last heartbeat.
+    /// Requests a lease on each wanted VIP that has no lease or request yet. `epoch` is the number of the last heartbeat.
     pub(super) fn request(&mut self, wanted: &[VipId], epoch: u64, out: &mut Outbox) {
         for vip in wanted {
             self.0.entry(*vip).or_insert_with(|| {
@@ -177,7 +177,7 @@ impl Leases {
         }
     }
 
-    /// A node granted VIPs until then, in reply to a heartbeat of this node.
+    /// Records that node `by` grants `vips` up to the time `until`, in reply to this node's heartbeat with the number `heartbeat`.
     pub(super) fn granted(&mut self, env: &Env, by: NodeId, heartbeat: u64, vips: &[VipId], until: BootTime) {
         for vip in vips {
             let Some(lease) = self.0.get_mut(vip) else { continue };
@@ -220,7 +220,7 @@ impl Leases {
         out.urgent = true;
     }
 
-    /// The addresses are gone from the interface.
+    /// Stops requesting a released VIP once its addresses are gone from the interface, which lets the grantors free the VIP.
     pub(super) fn released(&mut self, vip: VipId, out: &mut Outbox) {
         if self.state(vip) == Some(State::Releasing) {
             self.remove(vip, out);
@@ -228,7 +228,8 @@ impl Leases {
         }
     }
 
-    /// The addresses could not be added, and none of them is on the interface. Returns whether this node had requested or held the VIP.
+    /// Drops the lease on a VIP whose addresses could not be added and are not on the interface. Returns whether this node had requested or
+    /// held the VIP.
     pub(super) fn acquire_failed(&mut self, vip: VipId, out: &mut Outbox) -> bool {
         let wanted = self.contains(vip);
         if wanted {
@@ -238,8 +239,8 @@ impl Leases {
         wanted
     }
 
-    /// Whether a lease still lacks a majority that grants it until then. Without a quorum, this ignores new leases: no majority
-    /// would grant them.
+    /// Whether any lease lacks a majority of grants that last to `until`. Without quorum, new requests are ignored: no majority would grant
+    /// them.
     pub(super) fn await_grants(&self, until: BootTime, has_quorum: bool, quorum: Quorum) -> bool {
         let counts = |lease: &Lease| lease.is_held() || has_quorum && lease.state == State::Requested;
         self.0.values().any(|lease| counts(lease) && granted_by(&lease.grants, quorum.acquire) < Some(until))
@@ -254,7 +255,7 @@ impl Leases {
 #[derive(Clone, Debug)]
 pub(super) struct Grantor {
     grants: BTreeMap<VipId, Grant>,
-    /// Grants from before a restart may last until then.
+    /// The end of the hold-off after a start, during which grants of the previous process may still be valid.
     hold_off: BootTime,
 }
 
@@ -274,7 +275,7 @@ impl Grantor {
         now >= self.hold_off
     }
 
-    /// The requested VIPs that the DC placed on a node and that no other node may own.
+    /// The requested VIPs that the DC has placed on node `to` and that are not granted to another node.
     pub(super) fn grantable(
         &self,
         env: &Env,
@@ -293,7 +294,7 @@ impl Grantor {
         requested.iter().copied().filter(|vip| is_placed(vip) && is_free(vip)).collect()
     }
 
-    /// A shorter lease does not shorten an earlier grant to the same node.
+    /// Grants `vips` to a node. A shorter lease does not shorten an earlier grant to the same node.
     pub(super) fn grant(&mut self, now: BootTime, to: NodeId, vips: &[VipId], lease: Duration) {
         let until = now + grantor_lease(lease);
         for vip in vips {
@@ -303,12 +304,12 @@ impl Grantor {
         }
     }
 
-    /// Frees the VIPs that a node no longer requests. Their addresses are not on its interface.
+    /// Frees the VIPs that their holder no longer requests, and therefore no longer answers for.
     pub(super) fn retain_requested(&mut self, by: NodeId, requested: &[VipId]) {
         self.grants.retain(|vip, grant| grant.to != by || requested.contains(vip));
     }
 
-    /// When this node may vote, and when grants end that keep a VIP from the node at which it is placed.
+    /// The end of the hold-off, and the expiry of each grant that keeps a VIP from its newly placed owner.
     pub(super) fn timeouts(&self, placements: &Placements) -> impl Iterator<Item = BootTime> {
         let is_misplaced = |(vip, grant): &(&VipId, &Grant)| placements.owner(**vip) != Some(grant.to);
         self.grants.iter().filter(is_misplaced).map(|(_, grant)| grant.until).chain([self.hold_off])

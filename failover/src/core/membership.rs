@@ -14,11 +14,11 @@ use crate::wire::{FORMAT_LEVEL, format_level};
 
 #[derive(Debug)]
 pub(super) struct Membership {
-    /// By node. This node's own entry stays empty.
+    /// The state of each peer, indexed by node id. This node's own entry stays empty.
     peers: Vec<Peer>,
-    /// Before this, a fault of this node may have kept it from hearing others.
+    /// When this node started, or last recovered from a fault that may have kept it from hearing its peers.
     connected_since: BootTime,
-    /// Whether a majority of the nodes is connected; `None` until it was once.
+    /// Whether a majority of the nodes is connected; `None` until the first time that a majority is.
     has_majority: Option<bool>,
 }
 
@@ -26,34 +26,34 @@ pub(super) struct Membership {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peer {
     session: u64,
-    /// Of the latest heartbeat.
+    /// The sequence number of the peer's latest heartbeat.
     sequence: u64,
-    /// Of the latest document message.
+    /// The sequence number of the peer's latest document message.
     document_sequence: u64,
     pub(super) heartbeat: Option<Heartbeat>,
     pub(super) heard: Option<BootTime>,
-    /// When it last requested leases.
+    /// When the peer last asked for an acknowledgement, which renews its leases.
     requested: Option<BootTime>,
-    /// It restarted, and until then it may not have heard this node yet.
+    /// The end of the grace period in which a restarted peer counts as connected although it has not heard this node yet.
     reconnecting_until: Option<BootTime>,
     connection: Connection,
-    /// Since when, or since when they did before it became silent.
+    /// When the peer and this node began to hear each other. The value is kept when the peer falls silent.
     connected_since: Option<BootTime>,
     pub(super) links: Vec<Link>,
-    /// As last reported.
+    /// Whether the peer was alive at the last `tick`, kept to report changes.
     is_alive: bool,
-    /// Whether it was silent for longer than [`release_deadline`] at the last call of `tick`.
+    /// Whether the peer had been silent for longer than [`release_deadline`] at the last `tick`.
     is_silent: bool,
-    /// How often it was silent for longer than `warntime`.
+    /// How often the peer was silent for longer than `warntime`.
     pub(super) late: u64,
-    /// The latest old term in which it acted.
+    /// The last outdated term in which the peer acted, kept so that VIPs are announced again only once for that term.
     outdated_term: Option<Term>,
 }
 
 /// Whether another node and this one hear each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Connection {
-    /// They have not done so since the other one started.
+    /// The peer and this node have not heard each other since the peer started.
     Starting,
     #[default]
     Lost,
@@ -73,18 +73,18 @@ pub(super) struct Link {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Report<'a> {
     pub(super) node: NodeId,
-    /// From its last heartbeat, however long ago that was.
+    /// The status in the node's last heartbeat, however old.
     pub(super) status: Option<&'a NodeStatus>,
-    /// Both nodes hear each other.
+    /// The reported node and the local node hear each other.
     pub(super) is_connected: bool,
     /// Failures that the document does not have yet.
     pub(super) fail_count: Option<FailCount>,
-    /// As [`Heartbeat::lease_requests`].
+    /// The VIPs that the node owns or wants to own; see [`Heartbeat::lease_requests`].
     pub(super) lease_requests: &'a [VipId],
 }
 
 impl<'a> Report<'a> {
-    /// Its status, if it is connected.
+    /// The node's status, if the node is connected.
     pub(super) fn connected(&self) -> Option<&'a NodeStatus> {
         self.status.filter(|_| self.is_connected)
     }
@@ -93,14 +93,14 @@ impl<'a> Report<'a> {
 /// How a heartbeat relates to earlier ones of its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// Another link delivered it before.
+    /// A duplicate of a heartbeat that another link has already delivered.
     Copy,
-    /// A later one came before.
+    /// The heartbeat is out of order: a later heartbeat arrived first.
     Overtaken,
-    /// It has the same content as the last one.
+    /// The heartbeat reports the same state as the previous heartbeat.
     Unchanged,
     Changed,
-    /// The first one after the sender restarted.
+    /// The first heartbeat after the sender restarted.
     Restarted,
 }
 
@@ -145,7 +145,7 @@ impl Membership {
             link.heard = Some(env.now);
             link.count(sequence);
         }
-        // A request that was overtaken is still a request.
+        // Even an out-of-order heartbeat is acknowledged, and so can renew the peer's leases.
         if heartbeat.wants_ack {
             peer.requested = Some(env.now);
         }
@@ -177,8 +177,8 @@ impl Membership {
         }
     }
 
-    /// Registers a document message, and returns whether it is later than all before. It does not contain the state
-    /// of its sender.
+    /// Registers a document message, and returns whether it is the newest of the peer's current session. Unlike a heartbeat, a document
+    /// message does not update the state of its sender.
     pub(super) fn receive_document_message(&mut self, origin: Origin) -> bool {
         let Origin { from, link, session, sequence } = origin;
         let known = self.peers.get_mut(from.index()).filter(|peer| peer.session == session);
@@ -189,13 +189,13 @@ impl Membership {
         is_later
     }
 
-    /// Whether this is the first time that a node acts in this old term.
+    /// Records that a peer acts in an outdated term. Returns `false` if this term was already recorded for the peer.
     pub(super) fn note_outdated(&mut self, node: NodeId, term: Term) -> bool {
         let peer = self.peers.get_mut(node.index());
         peer.is_some_and(|peer| peer.outdated_term.replace(term) != Some(term))
     }
 
-    /// This node recovered from a fault.
+    /// Records that this node has just recovered from a fault or partition.
     pub(super) const fn reconnected(&mut self, now: BootTime) {
         self.connected_since = now;
     }
@@ -255,25 +255,28 @@ impl Membership {
         silent
     }
 
-    /// Since when this node and another one hear each other, or did before that became silent, without a fault of this node.
+    /// When this node and a peer began to hear each other, or this node last recovered from a fault, whichever is later. The value is kept
+    /// when the peer falls silent.
     pub(super) fn connected_since(&self, node: NodeId) -> Option<BootTime> {
         Some(self.peer(node)?.connected_since?.max(self.connected_since))
     }
 
-    /// Since when no fault or partition has kept this node from a majority of the nodes. `None` while one does, if it needs a majority.
+    /// When this node started or last rejoined the cluster after a fault or partition. `None` while it has lost the majority, unless the
+    /// no-quorum policy is `ignore`.
     pub(super) fn returned(&self, env: &Env) -> Option<BootTime> {
         (self.has_majority != Some(false) || ignores_quorum(env)).then_some(self.connected_since)
     }
 
-    /// Whether a node is connected, has its interfaces and does not hang; `None` while it starts or stops. `own` is the status of this
-    /// node.
+    /// Whether a node is connected, has no VIP interface down and does not hang; `None` while the node starts or stops. `own` is the local
+    /// node's status.
     pub(super) fn works(&self, env: &Env, node: NodeId, own: &NodeStatus) -> Option<bool> {
         let is_well = |status: &NodeStatus| {
             let has_link = !status.faults.iter().any(|(_, fault)| *fault == VipFault::LinkDown);
             has_link && status.not_ready != Some(NotReady::Hung)
         };
         if node == env.settings.me {
-            // Of two nodes, the other one may have failed. If each partition has a DC, it would distrust itself.
+            // A lost majority is not held against this node in a two-node cluster, where the peer may have failed, nor with the policy
+            // `ignore`, where the DC of a minority partition would distrust itself.
             let is_connected = self.has_majority? || env.settings.count() == 2 || ignores_quorum(env);
             return Some(is_connected && is_well(own));
         }
@@ -283,7 +286,7 @@ impl Membership {
             .then_some(peer.connection == Connection::Established && is_well(status))
     }
 
-    /// Whether another node that is silent has failed, and not this one.
+    /// Whether a peer's silence counts as a failure of the peer, rather than as isolation of this node.
     pub(super) fn can_blame_others(&self, env: &Env) -> bool {
         self.has_majority == Some(true) || env.settings.count() == 2
     }
@@ -309,7 +312,7 @@ impl Membership {
         heard.map(|peer| format_level(peer.sequence)).fold(FORMAT_LEVEL, u8::min)
     }
 
-    /// What is known about all nodes, if this is the status of this one.
+    /// A report for each node, in the order of node ids. The `own` arguments supply the report for this node.
     pub(super) fn reports<'a>(
         &'a self,
         env: &Env,
@@ -337,7 +340,7 @@ impl Membership {
         env.settings.nodes().map(|node| if node == me { this } else { other(node) }).collect()
     }
 
-    /// The nodes that were heard within this time, this one included.
+    /// This node, and the peers that were heard within `time`.
     pub(super) fn heard_within(&self, env: &Env, time: Duration) -> NodeSet {
         let is_heard = |node: &NodeId| {
             *node == env.settings.me || self.peer(*node).is_some_and(|peer| peer.is_heard(env.now, time))
@@ -349,7 +352,7 @@ impl Membership {
         self.heard_within(env, env.settings.deadtime)
     }
 
-    /// With a tie-break, `reaches_ping_host` decides between two nodes that do not hear each other.
+    /// The quorum sizes that apply now. With a tie-break, `reaches_ping_host` decides between two nodes that do not hear each other.
     pub(super) fn quorum(&self, env: &Env, reaches_ping_host: bool) -> Quorum {
         let count = env.settings.count();
         let has_tie_break = env.settings.tie_break && count == 2 && reaches_ping_host;
@@ -361,7 +364,8 @@ impl Membership {
         Quorum { acquire, keep: if has_tie_break { 1 } else { acquire } }
     }
 
-    /// Whether the others could have been heard, and have been silent for longer than they may rely on a grant.
+    /// Whether all peers have been silent for longer than they may rely on a grant. Silence before this node's last recovery does not
+    /// count.
     fn is_sole_survivor(&self, env: &Env) -> bool {
         let silence = grantor_lease(grantor_lease(env.settings.deadtime));
         let heard = |node: NodeId| self.peer(node).and_then(|peer| peer.heard).unwrap_or(env.started);
@@ -386,7 +390,7 @@ impl Peer {
         self.links.iter_mut().for_each(|link| link.sequence = 0);
     }
 
-    /// Whether it hears that node.
+    /// Whether the peer's last heartbeat lists `node` as heard.
     fn reports(&self, node: NodeId) -> bool {
         self.heartbeat.as_ref().is_some_and(|last| last.status.peers_heard.contains(node))
     }
@@ -395,8 +399,8 @@ impl Peer {
         self.heard.is_some_and(|heard| now < heard + within)
     }
 
-    /// When it will have been silent for [`release_deadline`]. Its leases last from its latest request; an answer renews none,
-    /// but shows that it is alive.
+    /// When the peer will have been silent for [`release_deadline`]. A lease holder's silence counts from its latest lease request. A mere
+    /// acknowledgement renews no lease, but shows that the peer is alive for another two thirds of `deadtime`.
     fn silent_from(&self, deadtime: Duration) -> Option<BootTime> {
         let heard = self.heard?;
         let has_leases = self.heartbeat.as_ref().is_some_and(|last| !last.lease_requests.is_empty());
@@ -404,7 +408,7 @@ impl Peer {
         Some((renewed + release_deadline(deadtime)).max(heard + deadtime * 2 / 3))
     }
 
-    /// Whether it is heard, and hears this node or will do so in a moment.
+    /// Whether the peer is heard, and either hears this node or is within the grace period after a restart.
     fn is_connected(&self, env: &Env) -> bool {
         let hears_us = self.reports(env.settings.me) || Some(env.now) < self.reconnecting_until;
         hears_us && !self.is_silent(env)

@@ -1,4 +1,4 @@
-//! The latest placements that this node knows. All nodes take over those with the highest revision.
+//! The latest VIP placements that this node knows. All nodes adopt the placements with the highest revision.
 
 use std::ops::Deref;
 
@@ -17,19 +17,19 @@ impl Deref for LatestPlacements {
 }
 
 impl LatestPlacements {
-    /// Takes over another node's placements if they are later. `dc_term` is the term in which this node is the DC.
+    /// Adopts a peer's placements if their revision is higher. `dc_term` is the current term if this node is the DC.
     pub(super) fn merge(&mut self, other: &Placements, dc_term: Option<Term>, out: &mut Outbox) {
         if other.revision > self.revision {
             self.replace(other.clone(), out);
         }
-        // Without a majority, two DCs can write the same revision; see `NoQuorumPolicy`. A new one replaces both.
+        // Without a majority, two DCs can write the same revision; see `NoQuorumPolicy`. A new revision supersedes both.
         let is_ambiguous = other.revision == self.revision && other.vips != self.vips;
         if let Some(term) = dc_term.filter(|_| is_ambiguous) {
             self.write(self.vips.clone(), term, out);
         }
     }
 
-    /// As the DC of this term, replaces all placements that it knows.
+    /// As the DC of `term`, publishes placements under a revision higher than any that this node knows.
     pub(super) fn write(&mut self, vips: Vec<Placement>, term: Term, out: &mut Outbox) {
         let latest = self.revision;
         // A DC without a majority, or one that lost its hard state, may have used a later term.

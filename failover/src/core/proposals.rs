@@ -17,14 +17,14 @@ pub(super) struct Proposals(VecDeque<Proposal>);
 #[derive(Debug)]
 struct Proposal {
     ticket: u64,
-    /// The version that it is to replace.
+    /// The committed version that the proposal is to replace.
     base: Version,
     document: Document,
-    /// When this node stops trying.
+    /// When this node gives up on the proposal.
     deadline: BootTime,
-    /// When it was last announced to the DC.
+    /// When the proposal was last announced to the DC.
     sent: Option<BootTime>,
-    /// A DC may have received it, so it may still be committed.
+    /// A DC may have received the document, so the proposal may be committed even after its deadline.
     is_fetched: bool,
 }
 
@@ -44,7 +44,7 @@ impl Proposals {
         self.0.push_back(Proposal { ticket, base, document, deadline, sent: None, is_fetched: false });
     }
 
-    /// The oldest one, with the version that it is to replace.
+    /// The base version and the document of the oldest proposal.
     pub(super) fn first(&self) -> Option<(Version, &Document)> {
         self.0.front().map(|proposal| (proposal.base, &proposal.document))
     }
@@ -65,7 +65,7 @@ impl Proposals {
         }
     }
 
-    /// Tells the DC about the oldest proposal, again and again until it has an outcome.
+    /// Announces the oldest proposal to the DC, and retransmits every half `keepalive` until there is an outcome.
     pub(super) fn send(&mut self, env: &Env, dc: NodeId, out: &mut Outbox) {
         let interval = env.settings.keepalive / 2;
         let Some(first) = self.0.front_mut() else { return };
@@ -76,18 +76,18 @@ impl Proposals {
         }
     }
 
-    /// The document changed, so the DC can take the next proposal at once.
+    /// Makes the oldest proposal due at once. Called after a commit, when the DC can take the next proposal.
     pub(super) fn send_again(&mut self) {
         self.0.front_mut().into_iter().for_each(|first| first.sent = None);
     }
 
-    /// A DC fetches the document with this digest.
+    /// Records that a DC is fetching the proposed document with this digest.
     pub(super) fn fetched(&mut self, digest: Digest) {
         let fetched = self.0.iter_mut().filter(|proposal| proposal.document.digest() == digest);
         fetched.for_each(|proposal| proposal.is_fetched = true);
     }
 
-    /// The DC decided about the document with this digest.
+    /// Completes the oldest proposal with the DC's outcome, if its document has this digest.
     pub(super) fn finish(&mut self, digest: Digest, outcome: ProposalOutcome, out: &mut Outbox) {
         let is_it = |first: &Proposal| first.document.digest() == digest;
         let Some(first) = self.take_first_if(is_it) else { return };

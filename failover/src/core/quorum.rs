@@ -1,4 +1,4 @@
-//! How many nodes have to agree, and until when they do.
+//! Quorum sizes, and the time until which a quorum of grants is valid.
 
 use crate::boot_time::BootTime;
 use crate::types::MAX_NODES;
@@ -6,16 +6,17 @@ use crate::types::MAX_NODES;
 /// How many nodes have to agree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Quorum {
-    /// To acquire a VIP, to elect a DC or to commit a document.
+    /// The number of nodes needed to acquire a VIP, elect a DC or commit a document.
     pub(super) acquire: usize,
-    /// To keep a VIP. It is smaller only with a tie-break; see [`Membership::quorum`](super::membership::Membership::quorum).
+    /// The number of nodes needed to keep a VIP. Smaller than `acquire` only with a tie-break; see
+    /// [`Membership::quorum`](super::membership::Membership::quorum).
     pub(super) keep: usize,
 }
 
-/// For each node, until when this one may rely on what that node granted.
+/// Until when the holder of a lease may rely on each node's grant, indexed by node id.
 pub(super) type Grants = [Option<BootTime>; MAX_NODES];
 
-/// Until when at least this many nodes grant something. `None`, which is earlier than any time, if fewer do.
+/// Until when at least `votes` grants are valid. `None`, which sorts before any time, if there are fewer grants.
 pub(super) fn granted_by(grants: &Grants, votes: usize) -> Option<BootTime> {
     let mut latest_first = *grants;
     latest_first.sort_unstable_by(|a, b| b.cmp(a));

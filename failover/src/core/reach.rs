@@ -1,8 +1,8 @@
-//! What nodes reach, as it counts for the owner of a VIP and for the other nodes.
+//! Dampening of the connectivity (ping hosts and realservers reached) by which the DC ranks nodes.
 //!
-//! Nodes notice the same failure at different times. So for `dampen`, the owner counts with the best that it has reached, and the
-//! others with the worst. A failure that all of them notice within that time moves nothing, and a node that has just lost something
-//! takes no VIP from an owner that has it.
+//! Nodes notice the same failure at different times. So a VIP's owner is ranked by its best connectivity within the last `dampen`, and the
+//! other nodes by their worst. A failure that all nodes notice within `dampen` moves no VIP, and a node that has just lost connectivity
+//! takes no VIP from an owner that still has connectivity.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use crate::boot_time::BootTime;
 use crate::guard::Guard;
 use crate::types::{Connectivity, NodeId};
 
-/// By node.
+/// The recent connectivity of each node, indexed by node id.
 #[derive(Debug, Default)]
 pub(super) struct Reach(Vec<NodeReach>);
 
 #[derive(Clone, Debug, Default)]
 struct NodeReach {
     latest: Connectivity,
-    /// What it has reached within `dampen`, and until when.
+    /// The node's earlier connectivity values within `dampen`, each with the time at which it was replaced.
     earlier: BTreeMap<Connectivity, BootTime>,
-    /// Since when it does not hear a majority of the nodes.
+    /// When the node stopped hearing a majority of the nodes.
     minority_since: Option<BootTime>,
 }
 
@@ -48,15 +48,15 @@ impl Reach {
         }
     }
 
-    /// Whether a node gets no leases. An owner has one for up to `deadtime`, and a node that has just started hears the others a little
-    /// later.
+    /// Whether a node hears no majority, and so gets no leases. An owner has a grace period of `deadtime`: its lease can last that long,
+    /// and a node that has just started takes a moment to hear its peers.
     pub(super) fn is_minority(&self, env: &Env, node: NodeId, owner: Option<NodeId>) -> bool {
         let grace = if owner == Some(node) { env.settings.deadtime } else { Duration::ZERO };
         let since = self.0.get(node.index()).and_then(|node| node.minority_since);
         since.is_some_and(|since| since + grace <= env.now) && env.guards(Guard::Majority)
     }
 
-    /// What counts for the VIPs of `owner`, or for those without an owner that is heard.
+    /// The dampened connectivity of `node` for placing the VIPs of `owner`. Without a connected owner, the latest value applies.
     pub(super) fn get(&self, env: &Env, node: NodeId, owner: Option<NodeId>) -> Connectivity {
         let Some(NodeReach { latest, earlier, .. }) = self.0.get(node.index()) else {
             return Connectivity::default();

@@ -1,4 +1,8 @@
-//! What a node lacks after it was restarted or disconnected. Until it has that, it replaces no owner of a VIP that works.
+//! Keeps a restarted or reconnected node from taking VIPs from working owners until it has caught up.
+//!
+//! `membership` records when this node regained each peer and the majority. The daemon then synchronises the IPVS connections, repeats all
+//! health checks, probes interfaces that have regained their carrier, and reports its progress as `Recovery`. While anything is `Missing`,
+//! heartbeats say that this node is not ready. Independently, `trust` on the DC holds back nodes that fail repeatedly.
 
 use std::time::Duration;
 
@@ -9,16 +13,16 @@ use crate::boot_time::BootTime;
 use crate::guard::Guard;
 use crate::types::NodeSet;
 
-/// A node is ready after this time, whatever it lacks: that may never come.
+/// The longest wait for synchronised connections and fresh health check results, which may never arrive.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// What a node lacks, compared with the owners of VIPs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Missing {
-    /// The owners whose connections it does not have.
+    /// The VIP owners whose IPVS connections are not yet synchronised to this node.
     pub connections: NodeSet,
     pub checks: bool,
-    /// An answer on an interface.
+    /// No host has answered yet on an interface that has regained its carrier.
     pub packets: bool,
 }
 
@@ -28,7 +32,8 @@ impl Missing {
         if owners.is_empty() || !env.guards(Guard::Recovery) {
             return Self::default();
         }
-        // What began before `since` ended does not count. A node that is heard may not hear this one yet.
+        // Progress from before the reconnection at `since` does not count. `since` is `None` until then: a peer that is heard may not hear
+        // this node yet.
         let lacks = |since: Option<BootTime>, got: Option<BootTime>| {
             since.is_none_or(|since| got < Some(since) && env.now < since + LIMIT)
         };

@@ -1,9 +1,9 @@
 //! This node's replica of the document: accepted means that it is on disk here, committed that a majority has it.
 //!
-//! Only the DC changes the document. Nodes accept what the DC of their term replicates, and it is committed as soon as a
-//! majority has it on disk. A voter elects no DC with an older document than its own, so each new DC has all that was
-//! committed. It replicates its document again under its own term, and so completes or replaces what an earlier DC left
-//! unfinished.
+//! Only the DC changes the document; other nodes propose changes to the committed version. Nodes accept what the DC of their term
+//! replicates, and a document is committed as soon as a majority has it on disk. A node votes for no candidate with an older document than
+//! its own, so each new DC has every committed change. A new DC replicates its document again under its own term, and so completes or
+//! replaces what an earlier DC left unfinished.
 
 use super::election::Leadership;
 use super::event::{Notice, Outbox, Output};
@@ -26,12 +26,12 @@ pub struct StoredDocuments {
 #[derive(Debug)]
 pub(super) struct Replica {
     accepted: Document,
-    /// On its way to disk.
+    /// The document that is being written to disk, and is not accepted yet.
     writing: Option<Document>,
     committed: Document,
     download: Option<Download>,
     proposals: Proposals,
-    /// As the DC: whose proposal it replicates.
+    /// On the DC: the author and digest of the proposal being replicated, kept to send the outcome.
     proposer: Option<(NodeId, Digest)>,
     /// The last document that this node could not read.
     rejected: Option<DocumentId>,
@@ -72,7 +72,7 @@ impl Replica {
         ReplicaStatus { id, digest: self.accepted.digest(), committed: id == self.committed.id() }
     }
 
-    /// Whether this node has accepted a content that may not be committed.
+    /// Whether the accepted document differs in version or text from the last document known to be committed.
     pub(super) fn has_uncommitted(&self) -> bool {
         let content = |document: &Document| (document.version(), document.digest());
         content(&self.accepted) != content(&self.committed)
@@ -83,7 +83,7 @@ impl Replica {
         self.writing.as_ref().unwrap_or(&self.accepted)
     }
 
-    /// Whether the DC may replicate another document: its own is committed in its term.
+    /// Whether this node is the DC and may replicate a new document: its latest document is committed in the current term.
     pub(super) fn is_writable(&self, env: &Env, leadership: Leadership) -> bool {
         let id = self.accepted.id();
         leadership.is_dc
@@ -99,7 +99,7 @@ impl Replica {
         }
     }
 
-    /// As the DC, replicates another document.
+    /// As the DC, starts to replicate a new document.
     pub(super) fn write(&mut self, env: &Env, document: &Document, term: Term, out: &mut Outbox) {
         self.store(env, document.with_term(term), out);
     }
@@ -113,7 +113,7 @@ impl Replica {
         out.push(Output::StoreDocument(document));
     }
 
-    /// A document is on disk, and so accepted.
+    /// Marks a document as accepted once it is on disk.
     pub(super) fn stored(&mut self, id: DocumentId, out: &mut Outbox) {
         if let Some(document) = self.writing.take_if(|writing| writing.id() == id) {
             self.accepted = document;
@@ -121,14 +121,14 @@ impl Replica {
         }
     }
 
-    /// Whether another DC wrote a document that this one cannot replace. Without a majority, two nodes can write in one term;
-    /// see `NoQuorumPolicy`. The next DC has the later document of both.
+    /// Whether another DC wrote a document that this DC cannot replace. Without a majority, two nodes can write in one term; see
+    /// `NoQuorumPolicy`. The next DC has the later of the two documents.
     pub(super) fn is_superseded_by(&self, other: ReplicaStatus) -> bool {
         let latest = self.latest();
         other.id > latest.id() || other.id == latest.id() && other.digest != latest.digest()
     }
 
-    /// Compares this replica with another node's. Returns whether that committed a document.
+    /// Learns of commits from a peer's heartbeat, and fetches a newer document from the DC. Returns whether a document became committed.
     pub(super) fn observe(
         &mut self,
         env: &Env,
@@ -155,7 +155,7 @@ impl Replica {
         has_committed
     }
 
-    /// The accepted document is committed. Returns whether it was not before.
+    /// Marks the accepted document as committed. Returns `false` if it was committed already.
     fn commit(&mut self, out: &mut Outbox) -> bool {
         if self.accepted.id() <= self.committed.id() {
             return false;
@@ -189,7 +189,7 @@ impl Replica {
                     None if self.is_writable(env, leadership) => {
                         self.fetch(env, from, digest, Purpose::Propose(base), out);
                     }
-                    // The node sends it again.
+                    // The DC is busy with another document; the proposer will retransmit.
                     None => {}
                 }
             }
@@ -200,7 +200,7 @@ impl Replica {
                 if let Some(text) = download.receive(env, (length, offset), bytes, out) {
                     let purpose = download.purpose;
                     self.download = None;
-                    // A damaged one is fetched again when the sender's next heartbeat mentions it.
+                    // A corrupt document is fetched again when the sender next announces its digest.
                     if std::str::from_utf8(&text).map(Digest::of) == Ok(digest) {
                         match purpose {
                             Purpose::Replicate(id) => {
@@ -240,7 +240,7 @@ impl Replica {
         }
     }
 
-    /// The document that the DC replicates is here.
+    /// Validates and stores a document that was downloaded from the DC.
     fn on_replicated(&mut self, env: &Env, id: DocumentId, text: &[u8], term: Term, out: &mut Outbox) {
         if !is_current(env, id, term) || id <= self.latest().id() {
             return;
@@ -254,7 +254,7 @@ impl Replica {
         out.notify(Notice::DocumentRejected(id, error));
     }
 
-    /// A document that another node proposes to this DC is here.
+    /// As the DC, handles a proposed document that was downloaded from a peer.
     fn on_proposed(
         &mut self,
         env: &Env,
@@ -273,7 +273,7 @@ impl Replica {
         }
     }
 
-    /// A user of this node proposes a document.
+    /// Queues a document that this node's daemon proposes.
     pub(super) fn propose(
         &mut self,
         env: &Env,
@@ -302,8 +302,8 @@ impl Replica {
         is_conflict.then_some(ProposalOutcome::Conflict(committed))
     }
 
-    /// As the DC, replicates a proposed document, or returns why not. `None` without a reason means that another one is being
-    /// replicated.
+    /// As the DC, starts to replicate a proposed document, or returns the outcome if that is already decided. `None` means that the
+    /// proposal is now being replicated, or has to wait for another document.
     fn accept_proposal(
         &mut self,
         env: &Env,
@@ -371,7 +371,8 @@ impl Replica {
     }
 }
 
-/// A DC of a later term has replaced what was accepted in an earlier one, even if a majority has it.
+/// Whether a document belongs to the current term. A later DC can still replace a document of an earlier term, even if a majority has
+/// accepted it (Raft, section 5.4.2).
 fn is_current(env: &Env, id: DocumentId, term: Term) -> bool {
     id.term == term || !env.guards(Guard::CurrentTerm)
 }

@@ -7,25 +7,24 @@ use crate::cib::Declaration;
 use crate::guard::Guard;
 use crate::types::{NodeId, Role};
 
-/// The same on every node, but for `me`.
+/// The cluster's settings, which are meant to be equal on all nodes except for `me`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// This node.
     pub me: NodeId,
     /// Number of links from each node to each other one.
     pub links: usize,
     /// Time between two heartbeats to a node. It may be a quarter longer if they can be combined with acknowledgements.
     pub keepalive: Duration,
-    /// A silence longer than this is reported.
+    /// A heartbeat that follows a longer silence than this is reported as late.
     pub warntime: Duration,
     /// A node that is silent for this long is dead. It is also the length of a lease.
     pub deadtime: Duration,
     /// How long VIPs without an owner wait for nodes that were not heard since the start, and how long a node that lost its
     /// hard state grants nothing.
     pub initdead: Duration,
-    /// Nodes in the order of their ids, VIPs and the policy without a majority, as the configuration declares them.
+    /// The nodes in the order of their ids, the VIPs and the no-quorum policy, as the configuration declares them.
     pub declaration: Declaration,
-    /// Of two nodes, the one that reaches a ping host is a majority while the other is silent.
+    /// In a two-node cluster, a node that reaches a ping host has quorum on its own while its peer is silent.
     pub tie_break: bool,
     /// Whether ping hosts are configured.
     pub pings: bool,

@@ -1,5 +1,4 @@
-//! Transfer of a document in chunks. The receiver requests each chunk, so it can repeat what was lost and is sent no more than
-//! it takes.
+//! Transfer of a document in chunks. The receiver requests each chunk, which provides both retransmission and flow control.
 
 use super::event::Outbox;
 use super::settings::Env;
@@ -11,7 +10,7 @@ use crate::types::NodeId;
 /// Number of chunks that are requested at the same time.
 const WINDOW: usize = 8;
 
-/// A document that another node sends.
+/// A document that is being downloaded from another node.
 #[derive(Debug)]
 pub(super) struct Download {
     pub(super) from: NodeId,
@@ -19,7 +18,7 @@ pub(super) struct Download {
     pub(super) purpose: Purpose,
     pub(super) started: BootTime,
     text: Vec<u8>,
-    /// Which chunks are complete. Empty until the first one arrives, which contains the length.
+    /// Which chunks have arrived. Empty until the first chunk tells the length of the document.
     received: Vec<bool>,
     /// The first chunk that was not requested yet.
     next: usize,
@@ -28,14 +27,14 @@ pub(super) struct Download {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The DC replicates it.
+    /// The DC replicates the document to this node.
     Replicate(DocumentId),
-    /// A node proposes it to this DC, to replace this version.
+    /// A peer proposes the document to this DC, to replace the given version.
     Propose(Version),
 }
 
 impl Download {
-    /// Requests the first chunk, which contains the length.
+    /// Starts a download by requesting the first chunk, which tells the length of the document.
     pub(super) fn start(env: &Env, from: NodeId, digest: Digest, purpose: Purpose, out: &mut Outbox) -> Self {
         let (text, received) = (Vec::new(), Vec::new());
         let (started, last_request) = (env.now, env.now);
@@ -56,7 +55,7 @@ impl Download {
         self.last_request + env.settings.keepalive / 2
     }
 
-    /// Requests missing chunks again, if it is time.
+    /// Requests missing chunks again once the retransmission timeout has expired.
     pub(super) fn tick(&mut self, env: &Env, out: &mut Outbox) {
         if env.now < self.timeout(env) {
             return;
@@ -92,7 +91,7 @@ impl Download {
         is_complete.then(|| std::mem::take(&mut self.text))
     }
 
-    /// Returns the chunks to request next.
+    /// Stores a chunk if it is valid and new. Returns the indices of the chunks to request next.
     fn insert(&mut self, length: usize, offset: usize, bytes: &[u8]) -> std::ops::Range<usize> {
         let is_first = self.received.is_empty();
         if is_first {

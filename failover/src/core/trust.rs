@@ -1,4 +1,4 @@
-//! Nodes that fail again and again get VIPs back later each time.
+//! Flap damping: a node that fails repeatedly gets VIPs back only after an exponential back-off.
 
 use std::time::Duration;
 
@@ -7,30 +7,30 @@ use crate::types::NodeId;
 
 /// A node that fails again within this time after it was trusted is distrusted for longer.
 const OBSERVATION: Duration = Duration::from_secs(600);
-/// How long a node is distrusted after its second failure. Each further one doubles that.
+/// How long a node is distrusted after its second failure. Each further failure doubles the penalty, up to `LONGEST`.
 const FIRST: Duration = Duration::from_secs(30);
 const LONGEST: Duration = Duration::from_secs(3600);
 
-/// By node.
+/// The flap damping state of each node, indexed by node id.
 #[derive(Debug)]
 pub(super) struct Trust(Vec<Record>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
     state: State,
-    /// How long it was distrusted after its last failure.
+    /// How long the node was distrusted after its last failure.
     penalty: Duration,
-    /// When it is trusted again after its last failure.
+    /// When the penalty for the node's last failure ends.
     trusted_from: Option<BootTime>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
-    /// It has never worked.
+    /// The node has not been seen working yet.
     #[default]
     Unknown,
     Working,
-    /// Not `to_blame` if its silence may be the fault of this node.
+    /// The node has failed. `to_blame` is false if the local node's own isolation may explain the silence.
     Failed {
         to_blame: bool,
     },
@@ -41,7 +41,7 @@ impl Trust {
         Self(vec![Record::default(); nodes])
     }
 
-    /// Registers whether a node works now. If it does not, `is_to_blame` says whether that is certain.
+    /// Records whether a node works now. For a failed node, `is_to_blame` says whether the failure counts towards a penalty.
     pub(super) fn update(&mut self, now: BootTime, node: NodeId, works: bool, is_to_blame: bool) {
         let Some(record) = self.0.get_mut(node.index()) else { return };
         record.state = match record.state {
@@ -64,7 +64,7 @@ impl Trust {
         self.0.get(node.index())?.trusted_from.filter(|from| now < *from)
     }
 
-    /// An operator has repaired a node.
+    /// Clears a node's penalty after an operator has reset its failures.
     pub(super) fn restore(&mut self, node: NodeId) {
         if let Some(record) = self.0.get_mut(node.index()) {
             *record = Record { state: record.state, ..Record::default() };

@@ -16,22 +16,23 @@ use crate::types::{MAX_VIPS, NodeId, NodeState, NotReady, PlacementReason, Role,
 pub struct View {
     /// There is a majority with a DC.
     pub quorate: bool,
-    /// The DC.
+    /// The current DC, if this node knows of any.
     pub leader: Option<NodeId>,
     pub term: Term,
-    /// Number of nodes that have to agree.
+    /// The number of nodes needed for quorum.
     pub needed: usize,
     /// The latest document that is known here to be committed.
     pub document: Document,
-    /// Since when no fault or partition has kept this node from a majority of the nodes. `None` while one does.
+    /// When this node started or last rejoined the cluster after a fault or partition. `None` while it has lost the majority, unless the
+    /// no-quorum policy is `ignore`.
     pub returned: Option<BootTime>,
-    /// What this node lacks since then.
+    /// What this node still has to catch up on since it rejoined the cluster.
     pub missing: Missing,
     /// The [format level](crate::wire) that all nodes can read, except those that were never heard.
     pub format_level: u8,
-    /// In the order of their ids.
+    /// All nodes, in the order of their ids.
     pub nodes: Vec<NodeView>,
-    /// In the order of the configuration.
+    /// The VIPs, in the order of the configuration.
     pub vips: Vec<VipView>,
 }
 
@@ -51,27 +52,27 @@ impl View {
     }
 }
 
-/// What was never heard is `None`.
+/// A node, as the local node sees it. The optional fields are `None` for a peer that was never heard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
     pub name: String,
     pub role: Role,
     pub state: NodeState,
-    /// Time since it was last heard.
+    /// The time since the node was last heard.
     pub silence: Option<Duration>,
-    /// Since when it and this node hear each other, or did before it became silent. `None` for this node.
+    /// When the peer and the local node began to hear each other; kept when the peer falls silent. `None` for the local node.
     pub connected_since: Option<BootTime>,
-    /// Until when it gets no VIP of an owner that works, because it has failed repeatedly.
+    /// Until when the node takes no VIP from a working owner, because the node has failed repeatedly.
     pub distrusted_until: Option<BootTime>,
-    /// How often it was silent for longer than `warntime`.
+    /// How often the node was silent for longer than `warntime`.
     pub late: u64,
-    /// What it has reported last; empty if it was never heard.
+    /// The status that the node reported last; empty if the node was never heard.
     pub status: NodeStatus,
-    /// Its `deadtime`.
+    /// The node's `deadtime`, which is the duration of the leases that it requests.
     pub lease: Option<Duration>,
-    /// The document that it has on disk.
+    /// The document that the node has on disk.
     pub document: Option<ReplicaStatus>,
-    /// Empty for this node.
+    /// The state of each link to the peer. Empty for the local node.
     pub links: Vec<LinkView>,
 }
 
@@ -85,9 +86,9 @@ impl NodeView {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkView {
-    /// Whether the node was heard on it within `deadtime`.
+    /// Whether the peer was heard on this link within `deadtime`.
     pub up: bool,
-    /// Number of messages.
+    /// The number of messages received from the peer on this link.
     pub received: u64,
     pub lost: u64,
 }
@@ -95,27 +96,27 @@ pub struct LinkView {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VipView {
     pub id: VipId,
-    /// The node at which the DC placed it.
+    /// The node on which the DC placed the VIP.
     pub owner: Option<NodeId>,
-    /// The node to which an operator moved it.
+    /// The node to which an operator moved the VIP.
     pub moved_to: Option<NodeId>,
-    /// The only node that may own it.
+    /// The only node that may own the VIP.
     pub reserved_for: Option<NodeId>,
-    /// It stays on that node even while the daemon there is stopped.
+    /// The VIP stays on the node `reserved_for` even while the daemon there is stopped.
     pub unmanaged: bool,
     pub reason: Option<PlacementReason>,
-    /// This node's lease.
+    /// The state of this node's lease on the VIP.
     pub lease: LeaseState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseState {
     None,
-    /// No majority has granted it yet.
+    /// No majority has granted the lease yet.
     Requested,
     Held {
         since: BootTime,
-        /// When it ends, unless it is renewed.
+        /// When the lease ends, unless it is renewed.
         until: BootTime,
     },
     Releasing,
@@ -263,7 +264,7 @@ impl Core {
         Missing::new(&self.env, &self.status.recovery, &self.membership, owners)
     }
 
-    /// Why this node cannot own VIPs.
+    /// The VIPs that this node cannot own, each with the reason.
     fn faults(&self) -> Vec<(VipId, VipFault)> {
         let known = self.constraints.vips.iter().map(|vip| vip.id);
         let known = known.chain(self.placements.vips.iter().map(|placement| placement.vip));

@@ -13,7 +13,7 @@ use crate::types::{NodeId, NodeSet, Placements, VipId};
 pub struct Constraints {
     /// The nodes that may own no VIP until an operator ends their standby.
     pub standby: NodeSet,
-    /// In the order of the document.
+    /// The declared VIPs, in the order of the document.
     pub vips: Vec<Vip>,
     /// Names and roles, by node id. A node that the document does not declare has no role.
     pub(super) nodes: Vec<(String, Option<Role>)>,
@@ -27,13 +27,13 @@ pub struct Constraints {
 pub struct Vip {
     pub id: VipId,
     pub declared: Resource,
-    /// The node to which an operator moved it.
+    /// The node to which an operator moved the VIP.
     pub moved_to: Option<NodeId>,
-    /// The cluster has not carried out that move yet. So the VIP moves although clients may lose something.
+    /// The operator's move is still pending. The target then gets the VIP even if it lacks connections or check results, or is distrusted.
     pub is_moving: bool,
-    /// The only node that may own it.
+    /// The only node that may own the VIP.
     pub reserved_for: Option<NodeId>,
-    /// The lease of that node does not expire.
+    /// The lease of the node `reserved_for` does not expire.
     pub unmanaged: bool,
     fail_counts: BTreeMap<NodeId, u32>,
     pub(super) locations: Vec<(String, Location)>,
@@ -44,7 +44,7 @@ pub struct Vip {
 #[derive(Clone, Debug)]
 pub(super) struct Colocation {
     pub(super) id: String,
-    /// An index of [`Constraints::vips`].
+    /// The VIP to colocate with, as an index into [`Constraints::vips`].
     pub(super) with: usize,
     pub(super) score: Score,
 }
@@ -52,7 +52,7 @@ pub(super) struct Colocation {
 #[derive(Clone, Debug)]
 pub(super) struct Order {
     pub(super) id: String,
-    /// An index of [`Constraints::vips`].
+    /// The VIP that must have an owner first, as an index into [`Constraints::vips`].
     pub(super) first: usize,
 }
 
@@ -65,7 +65,7 @@ impl Constraints {
         let node_id = |name: &String| nodes.iter().position(|(known, _)| known == name).and_then(NodeId::new);
         let role = |(name, role): &(String, Role)| {
             let (_, declared) = declared.nodes.iter().find(|(known, _)| known == name)?;
-            // While a changed file is not yet declared, a witness of either owns nothing.
+            // While the configuration file and the document disagree, a node that is a witness in either owns no VIP.
             Some(if *role == Role::Witness { *role } else { *declared })
         };
         let vips: Vec<Vip> = declared.vips.iter().map(|vip| Vip::new(cib, vip, node_id)).collect();
@@ -99,7 +99,7 @@ impl Constraints {
         }
     }
 
-    /// Notes which of these moves are carried out, or impossible because the node is not alive.
+    /// Ends the pending moves that are carried out, or whose target node is not alive.
     pub(crate) fn end_moves(&mut self, placements: &Placements, alive: NodeSet) {
         for vip in self.vips.iter_mut().filter(|vip| vip.is_moving) {
             let awaits = |node| alive.contains(node) && placements.owner(vip.id) != Some(node);
@@ -107,7 +107,7 @@ impl Constraints {
         }
     }
 
-    /// Whether an operator has just reset the failures of a node. The next document does not have them any more.
+    /// Whether an operator has just reset the failures of a node. A reset shows as a fail count of 0, which the DC's next revision removes.
     pub(crate) fn has_cleaned(&self, node: NodeId) -> bool {
         self.vips.iter().any(|vip| vip.fail_counts.get(&node) == Some(&0))
     }
@@ -117,7 +117,7 @@ impl Constraints {
         self.vips.iter().find(|vip| vip.id == id)
     }
 
-    /// Whether the locations of a VIP, an index of `vips`, count the ping hosts that a node reaches.
+    /// Whether a location constraint of the VIP at index `vip` uses the attribute `pingd`, which counts the reachable ping hosts.
     #[must_use]
     pub fn uses_pingd(&self, vip: usize) -> bool {
         let locations = self.vips.get(vip).into_iter().flat_map(|vip| &vip.locations);
@@ -182,7 +182,7 @@ impl Vip {
     }
 }
 
-/// Appends a VIP after those that its constraints refer to. A cycle is cut where it is entered.
+/// A step of a topological sort: appends a VIP after the VIPs that its constraints refer to. A cycle is cut where it is entered.
 fn visit(vip: usize, vips: &[Vip], visited: &mut BTreeSet<usize>, sequence: &mut Vec<usize>) {
     let Some(it) = vips.get(vip).filter(|_| visited.insert(vip)) else { return };
     let colocated = it.colocations.iter().map(|colocation| colocation.with);
@@ -195,12 +195,12 @@ fn visit(vip: usize, vips: &[Vip], visited: &mut BTreeSet<usize>, sequence: &mut
 
 const PINGD: &str = "pingd";
 
-/// What the expressions of a rule refer to.
+/// The node attributes that the expressions of a location rule can refer to.
 #[derive(Clone, Copy)]
 pub(super) struct NodeAttributes<'a> {
     pub(super) name: &'a str,
     is_dc: bool,
-    /// Unknown if the number of ping hosts is.
+    /// The number of reachable ping hosts times the multiplier; `None` if the number is unknown.
     pingd: Option<i64>,
 }
 
@@ -251,7 +251,7 @@ impl NodeAttributes<'_> {
 }
 
 impl Value<'_> {
-    /// Compares numbers if both are, else text.
+    /// Compares numerically if both values are integers, otherwise as text.
     fn compare(&self, other: &str) -> Ordering {
         let number = match self {
             Self::Text(text) => text.parse().ok(),

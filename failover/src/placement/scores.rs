@@ -12,11 +12,11 @@ use crate::types::{NotReady, VipFault};
 /// The current state of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct AllocationInput<'a> {
-    /// By node id.
+    /// The state of each node, indexed by node id.
     pub nodes: &'a [NodeFacts<'a>],
     /// The current owner of each VIP, in the order of the document.
     pub owners: &'a [Option<NodeId>],
-    /// The same, with the new owner where one is allocated already. Colocations and orders refer to it.
+    /// Like `owners`, but with the new owner of each VIP that is already allocated. Colocations and orders are evaluated against this list.
     pub places: &'a [Option<NodeId>],
 }
 
@@ -24,9 +24,9 @@ pub struct AllocationInput<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct NodeFacts<'a> {
     pub state: NodeState,
-    /// How many ping hosts it reaches; none if there are none, or if that is unknown.
+    /// How many ping hosts the node reaches; `None` if no ping hosts are configured or the number is unknown.
     pub pings: Option<u32>,
-    /// As [`Connectivity::realservers`](crate::types::Connectivity::realservers).
+    /// The share of realservers that the node sees up, as in [`Connectivity::realservers`](crate::types::Connectivity::realservers).
     pub realservers: u8,
     pub is_dc: bool,
     pub faults: &'a [(VipId, VipFault)],
@@ -34,31 +34,31 @@ pub struct NodeFacts<'a> {
 }
 
 impl NodeFacts<'_> {
-    /// Whether it reaches clients and realservers.
+    /// Whether the node reaches both clients (judged by its ping hosts, if any) and realservers.
     pub(super) fn reaches_both(&self) -> bool {
         self.pings != Some(0) && self.realservers > 0
     }
 }
 
-/// Whether a node can serve at once what it takes over. The greatest is the best. A node that is not ready gets only the
-/// VIPs that no other node can own.
+/// Whether a node could serve a VIP at once after a takeover, ordered from worst to best. A node that is not ready gets only the VIPs that
+/// no better node can own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Readiness {
-    /// A part of its daemon hangs.
+    /// A part of the node's daemon hangs.
     Hung,
-    /// It does not hear a majority of the nodes, so it gets no lease.
+    /// The node does not hear a majority, so it gets no lease.
     Minority,
-    /// Only a later release knows why it is not ready.
+    /// The node is not ready, for a reason that only a later release knows.
     Other,
-    /// Its kernel does not hold the configured services yet. Earlier releases also report missing connections like this.
+    /// The node's IPVS table lacks the configured services. Earlier releases also report missing connections with this value.
     Ipvs,
-    /// It does not know yet which realservers are up, or lacks connections of the present owner.
+    /// The node does not know yet which realservers are up, or lacks connections of the current owner.
     Checks,
-    /// A part of its daemon hangs, but it owns the VIP, and its kernel continues to balance.
+    /// A part of the node's daemon hangs, but the node owns the VIP, and its kernel continues to balance.
     HungOwner,
-    /// It has failed repeatedly a short time ago.
+    /// Flap damping holds the node back after repeated recent failures.
     Distrusted,
-    /// Its configuration is not that of the majority.
+    /// The node's configuration differs from the majority's.
     Config,
     Ready,
 }
@@ -76,7 +76,7 @@ impl Readiness {
         }
     }
 
-    /// What is left of it for a node that hears no majority, cannot get the connections of the owner, or has failed repeatedly.
+    /// Caps the readiness of a node that hears no majority, cannot get the owner's connections, or has failed repeatedly.
     #[must_use]
     pub fn limited(self, hears_majority: bool, hears_owner: bool, is_trusted: bool) -> Self {
         let limits =
@@ -130,7 +130,7 @@ pub enum Reason<'a> {
     Colocated {
         id: &'a str,
         with: &'a str,
-        /// Whether the node would own both.
+        /// Whether the node would own both colocated VIPs.
         together: bool,
     },
     /// The VIP `first` has no owner.
@@ -180,7 +180,7 @@ impl Constraints {
         self.terms(vip, node, input).map(|term| term.score).sum()
     }
 
-    /// The terms of that score.
+    /// The terms that add up to the score of a node for a VIP.
     pub fn terms<'a>(
         &'a self,
         vip: usize,

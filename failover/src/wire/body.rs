@@ -49,8 +49,8 @@
 //! is three numbers of 4 bytes. A chunk has 1 to [`CHUNK_BYTES`] bytes and lies within its document, which has 1 to
 //! [`MAX_BYTES`].
 //!
-//! A heartbeat without routed VIPs ends after `ack`, as in the first releases. These refuse a heartbeat with routed VIPs. They also
-//! refuse each `Other`, so it is written as the known value that has the most similar effect.
+//! A heartbeat without routed VIPs ends after `ack`. The first releases refuse a heartbeat with routed VIPs, and any `Other` value.
+//! Therefore `Other` is written as the known value with the most similar effect.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ use crate::types::{
 
 const NO_NODE: u8 = 15;
 
-/// A VIP with a fault, a placement, a lease request and an acknowledgement.
+/// The bytes that one VIP can take in a heartbeat: a fault, a placement, a lease request and an acknowledgement.
 const VIP_BYTES: usize = 5 + 6 + 4 + 4;
 const ROUTED_VIP_BYTES: usize = 10;
 pub(super) const MAX_HEARTBEAT_BYTES: usize = 107 + VIP_BYTES * MAX_VIPS;
@@ -83,7 +83,7 @@ pub enum Hello {
     Response {
         /// The session of the request, or of the message that had no valid token. Never 0.
         echo: u64,
-        /// The token for messages from that session. Never 0.
+        /// The token for messages from the session `echo`. Never 0.
         token: u64,
     },
 }
@@ -210,8 +210,8 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
     })
 }
 
-/// While a reload of one node after the other replaces VIPs, a heartbeat can have both the former and the new ones. It then contains
-/// only as many routed VIPs as fit.
+/// Writes only as many routed VIPs as fit into the datagram. During a rolling reload that replaces VIPs, a heartbeat can list both the old
+/// and the new VIPs.
 fn write_routed_vips(out: &mut Vec<u8>, vips: &[RoutedVip]) {
     let room = MAX_BODY_BYTES.saturating_sub(out.len() + 1) / ROUTED_VIP_BYTES;
     let vips = vips.get(..room).unwrap_or(vips);
@@ -282,7 +282,8 @@ fn read_placement(reader: &mut Reader<'_>) -> Result<Placement> {
 const fn fault_byte(fault: VipFault) -> u8 {
     match fault {
         VipFault::LinkDown => 0,
-        // Nodes pass placements on, and so the fault of another node. After this one, the next owner probes the addresses.
+        // Nodes relay placements, which can contain a fault of a later release. `Other` is written as `AddressInUse`, which makes the next
+        // owner probe the addresses.
         VipFault::AddressInUse | VipFault::Other => 1,
         VipFault::FailedTooOften => 2,
         VipFault::NotConfigured => 3,

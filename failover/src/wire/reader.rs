@@ -15,20 +15,20 @@ pub enum WireError {
     Magic,
     #[error("it has version {0} of a later release")]
     FutureVersion(u8),
-    /// A kind of datagram, of document message or of outcome.
+    /// The kind of datagram, document message or proposal outcome is unknown to this release.
     #[error("it has kind {0} of a later release")]
     FutureKind(u8),
-    /// No cluster has as many nodes.
+    /// A node index is `MAX_NODES` or greater.
     #[error("it names an unknown node")]
     UnknownNode,
     #[error("its MAC is wrong")]
     BadMac,
-    /// No node of this version sends it.
+    /// A field has a value that no node of this version sends.
     #[error("it is malformed")]
     Malformed,
 }
 
-/// The bytes that were not read yet.
+/// A cursor over the unread bytes of a datagram.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
