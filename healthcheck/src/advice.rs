@@ -1,46 +1,46 @@
-//! What a realserver says about itself, in the words of HAProxy's agent check.
+//! The weight and state that a realserver reports about itself ("advice"), in the protocol of HAProxy's agent check.
 
 use std::fmt;
 
 use crate::Override;
 
-/// Advice raises no weight above this. The kernel's schedulers multiply weights by numbers of connections.
+/// The highest weight to which an agent can raise a realserver. The kernel's schedulers multiply weights by connection counts.
 const MAX_WEIGHT: u32 = 65_535;
 
 /// The weight that a realserver wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Share {
-    /// Of its configured weight.
+    /// A percentage of the realserver's configured weight.
     Percent(u32),
-    /// Instead of its configured weight.
+    /// An absolute weight that replaces the configured weight.
     Weight(u32),
 }
 
-/// One answer. What it does not mention stays as it is.
+/// One reply of an agent. A field is `None` if the reply does not mention it, and the previous value then stays in effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reply {
-    /// `75%`, `weight:75%` or `weight:10`.
+    /// The requested weight: `75%`, `weight:75%` or `weight:10`.
     pub share: Option<Share>,
-    /// `ready`, `drain` or `maint`.
+    /// The requested administrative state: `ready`, `drain` or `maint`.
     pub state: Option<State>,
-    /// `up`, or `down`, `fail` and `stopped`.
+    /// The reported health: true for `up`, false for `down`, `fail`, `failed` and `stopped`.
     pub is_up: Option<bool>,
 }
 
 /// Whether a realserver wants connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// It does.
+    /// The realserver accepts new connections.
     #[default]
     Ready,
-    /// No new ones.
+    /// The realserver wants no new connections.
     Drain,
-    /// No new ones, and the realserver counts as disabled.
+    /// The realserver wants no new connections, and counts as disabled.
     Maintenance,
 }
 
 impl Reply {
-    /// Parses the first line. Unknown words, and a description after `#`, are ignored.
+    /// Parses the first line of an agent's reply. Unknown words, and a description after `#`, are ignored.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let line = text.split(['\r', '\n', '#']).next().unwrap_or_default().to_ascii_lowercase();
@@ -64,7 +64,7 @@ impl Reply {
         reply
     }
 
-    /// The same for the output of a program, which can also begin with a weight.
+    /// Parses the output of a monitor program like an agent's reply, except that a leading bare number is also taken as a weight.
     #[must_use]
     pub fn parse_output(text: &str) -> Self {
         let reply = Self::parse(text);
@@ -73,7 +73,7 @@ impl Reply {
     }
 }
 
-/// A fraction is rounded up, so that only 0 means no connections.
+/// Parses a weight or percentage. A fraction is rounded up, so that only 0 stops new connections.
 fn number(text: &str) -> Option<u32> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_number =
@@ -82,7 +82,7 @@ fn number(text: &str) -> Option<u32> {
     is_number.then(|| whole.parse().unwrap_or(u32::MAX).saturating_add(has_fraction.into()))
 }
 
-/// What follows from all answers so far. Displays as an answer that has the same effect.
+/// The accumulated effect of an agent's replies. Displays as a single reply with the same effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Advice {
     share: Option<Share>,
@@ -93,10 +93,10 @@ pub struct Advice {
 }
 
 impl Advice {
-    /// Without answers, the file and the other checks decide.
+    /// The advice of an agent that has stopped replying: the configuration and the other checks alone decide.
     pub const SILENCE: Self = Self { share: None, state: State::Ready, is_down: false, is_silent: true };
 
-    /// The advice after another answer.
+    /// Returns this advice, updated with the fields that `reply` mentions.
     #[must_use]
     pub fn after(self, reply: Reply) -> Self {
         Self {
@@ -107,7 +107,7 @@ impl Advice {
         }
     }
 
-    /// The more cautious parts of two. A percentage counts before a weight.
+    /// Combines the advice of two checks, taking the more cautious value of each field. A percentage wins over an absolute weight.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -124,7 +124,7 @@ impl Advice {
         self.is_down
     }
 
-    /// The weight instead of the configured one. A realserver that the file has quiesced stays so.
+    /// Applies the advice to the configured weight. A realserver configured with weight 0 stays quiesced.
     #[must_use]
     pub fn weight(self, configured: u32) -> u32 {
         let wanted = match self.share.filter(|_| configured > 0) {
@@ -135,7 +135,7 @@ impl Advice {
         u32::try_from(wanted).unwrap_or(u32::MAX).min(MAX_WEIGHT.max(configured))
     }
 
-    /// What takes the realserver out of service.
+    /// The override for a `drain` or `maint` that the realserver has requested.
     #[must_use]
     pub const fn as_override(self) -> Option<Override> {
         match self.state {

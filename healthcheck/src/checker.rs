@@ -1,4 +1,17 @@
-//! Which checks are due, and how their results change the health of the targets.
+//! Decides which checks are due, and derives the health of targets from their results.
+//!
+//! A `Target` is a realserver or another host with its monitors. A check (`CheckId`) is one monitor at one address, and is shared by all
+//! targets that need it. `Checker` is a state machine without I/O, clock or thread: the task in `runner` drives it, and passes each
+//! `HealthChange` on to the daemon.
+//!
+//! - `schedule` spreads the start times of checks over their intervals.
+//! - `check_state` accumulates the results of one check: the `rise` and `fall` count, and an agent's advice.
+//! - `cross_checks` probes other realservers after a failure, to tell a dead realserver from an isolated director.
+//!
+//! A target is down as soon as one of its checks has failed `fall` times in a row. It is also dead (`Death`) if another realserver has
+//! answered a cross-check since. The `expiry` module ends connections only for dead realservers.
+//!
+//! A check through the VIP is advisory unless its monitor asks for `Via::Vip`: it affects the target's `PathHealth`, but not its health.
 
 mod check_state;
 mod cross_checks;
@@ -22,7 +35,7 @@ use crate::{Advice, Check, Health, Monitor, Outcome, PathHealth, Streak};
 pub struct CheckId(u64);
 
 impl CheckId {
-    /// Returns this one, and becomes the next.
+    /// Returns the current ID and increments the counter.
     const fn take(&mut self) -> Self {
         mem::replace(self, Self(self.0 + 1))
     }
@@ -31,18 +44,18 @@ impl CheckId {
 /// A realserver, or another host, to check.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// The address at which it serves.
+    /// The address and port at which the target serves.
     pub address: SocketAddr,
     /// The monitors that must all pass. A target without monitors is up.
     pub monitors: Vec<Arc<Monitor>>,
-    /// Its health before a restart, or before its monitors changed.
+    /// The target's health before the daemon restarted or the monitors changed. New checks start from this value.
     pub initial: Health,
-    /// Its advice at that time.
+    /// The target's advice before the daemon restarted or the monitors changed.
     pub advice: Advice,
     /// The service of a realserver. The targets of a group share [`Counters::durations`](crate::Counters::durations), and confirm each
     /// other's [`Death`].
     pub group: Option<Arc<str>>,
-    /// Whether it is this machine, which answers even without a network.
+    /// Whether the target is this machine, which answers even without a network and so is of no use for cross-checks.
     pub is_local: bool,
 }
 
@@ -61,23 +74,23 @@ impl Target {
     }
 }
 
-/// A realserver is down while others answer, so the cause is not the network of this director.
+/// The kind of a confirmed failure: a realserver is down while other realservers answer, so the director's network is not the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Death {
-    /// It accepts connections, or a program has checked it.
+    /// The realserver accepts connections but fails its check, or a monitor program or agent reports the failure.
     Faulty,
-    /// It refuses connections, or does not answer at all.
+    /// The realserver refuses connections, or does not answer at all.
     Unreachable,
 }
 
 /// What the checks of a target have found besides its health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Present while it is known to be dead.
+    /// How the target has failed, while it is down and a cross-check has confirmed the failure.
     pub death: Option<Death>,
-    /// What it says about itself.
+    /// The weight and state that the target reports through an agent or monitor program.
     pub advice: Advice,
-    /// `None` if no check takes the way of the clients, or if the results say nothing about it.
+    /// The health of the path through the VIP. `None` if no check takes that path, or if the results are inconclusive.
     pub path: Option<PathHealth>,
 }
 
@@ -88,46 +101,46 @@ pub struct DueCheck {
     pub id: CheckId,
     /// The address to check.
     pub address: SocketAddr,
-    /// What to do there.
+    /// The monitor to run against `address`.
     pub monitor: Arc<Monitor>,
-    /// When it should have started.
+    /// The scheduled start time of the check.
     pub due: Instant,
 }
 
 /// The latest result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastCheck {
-    /// What was checked.
+    /// The monitor that produced the result.
     pub monitor: Arc<Monitor>,
-    /// The result.
+    /// The result code, detail and duration of the check.
     pub outcome: Arc<Outcome>,
-    /// How many results in a row were the same.
+    /// The current run of consecutive passes or failures.
     pub streak: Streak,
     /// When the result came.
     pub at: Instant,
 }
 
-/// The health of a target changed, or its findings.
+/// A change in the health or the findings of a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HealthChange<K> {
-    /// The target.
+    /// The key of the target that changed.
     pub key: K,
-    /// Its health before.
+    /// The target's health before the change.
     pub from: Health,
-    /// Its health now.
+    /// The target's health after the change.
     pub to: Health,
-    /// Its findings now.
+    /// The target's findings after the change.
     pub findings: Findings,
-    /// The result that changed it. `None` if it has new monitors, which have no result yet.
+    /// The check result that caused the change. `None` if the target has new monitors, which have no result yet.
     pub cause: Option<LastCheck>,
 }
 
 /// The health of a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetHealth {
-    /// Whether it can serve.
+    /// Whether the target can serve.
     pub health: Health,
-    /// Since when `health` is the same.
+    /// When `health` last changed.
     pub since: Instant,
     /// The result that explains `health`: of the first check that is down or failing, otherwise the latest.
     pub last_check: Option<LastCheck>,
@@ -149,7 +162,7 @@ pub struct TargetHealth {
 #[derive(Debug)]
 pub struct Checker<K> {
     targets: BTreeMap<K, TargetState>,
-    /// Boxed, because half of a B-tree's slots are empty.
+    /// The state of each check. The values are boxed, because half of a B-tree's slots are empty.
     checks: Checks<K>,
     next_id: CheckId,
     schedule: Schedule,
@@ -182,7 +195,7 @@ impl TargetState {
         self.checks.iter().filter_map(|id| all.get(id)).map(AsRef::as_ref)
     }
 
-    /// The checks that determine its health.
+    /// The checks that determine the target's health: all but the advisory checks.
     fn deciding<'a, K>(&self, all: &'a Checks<K>) -> impl DoubleEndedIterator<Item = &'a CheckState<K>> {
         self.checks(all).filter(|check| !check.is_advisory())
     }
@@ -237,8 +250,8 @@ impl<K: Ord + Clone> Checker<K> {
         }
     }
 
-    /// Replaces the targets. A check that existed before, for whatever target, keeps its health, its schedule and its
-    /// running execution. A new one starts with the `initial` health of its targets.
+    /// Replaces the targets. A check that existed before, for whatever target, keeps its health, its schedule and its running probe. A new
+    /// check starts with the `initial` health of its targets.
     #[expect(
         clippy::mutable_key_type,
         reason = "the mutable cache of a regular expression is not part of its hash"
@@ -269,7 +282,8 @@ impl<K: Ord + Clone> Checker<K> {
             }
             let checks = checks.into_boxed_slice();
             if let Some(state) = self.targets.get_mut(&key) {
-                // Another target may already have the checks of its new address. Then their results are news.
+                // A target that moved may now share checks that already have results. Reset its health, so that these results are reported
+                // as a change.
                 let is_known = |id| self.checks.get(id).is_some_and(|it| it.health() != Health::Unknown);
                 let has_moved = state.address != target.address || state.checks != checks;
                 if target.initial == Health::Unknown && has_moved && checks.iter().any(is_known) {
@@ -301,7 +315,7 @@ impl<K: Ord + Clone> Checker<K> {
         self.cross_checks.watch(self.targets.values().filter_map(|target| {
             let checks = target.checks.iter().filter_map(|id| Some((self.checks.get(id)?, *id)));
             let remote = checks.filter(|(check, _)| !target.is_local && !check.address.ip().is_loopback());
-            // Only an answer through the VIP shows that this machine can test that way.
+            // For cross-checks, prefer a check through the VIP: only its answer shows that this machine can test that path.
             let member = remote
                 .filter(|(check, _)| !check.is_advisory())
                 .min_by_key(|(check, _)| (check.is_agent(), check.vip().is_none()))
@@ -317,14 +331,14 @@ impl<K: Ord + Clone> Checker<K> {
         id
     }
 
-    /// Begins to wait until all checks have confirmed or changed the health that they have now: the surroundings of this machine may
-    /// have changed.
+    /// Marks the health of all non-advisory checks as unconfirmed, because this machine's network may have changed. `is_renewed` is false
+    /// until new results have confirmed or changed the health of each check.
     pub fn renew(&mut self) {
         let deciding = self.checks.iter().filter(|(_, check)| !check.is_advisory());
         self.unconfirmed = deciding.map(|(id, _)| *id).collect();
     }
 
-    /// Whether they have.
+    /// Whether every non-advisory check has confirmed or changed its health since the last call of `renew`.
     #[must_use]
     pub fn is_renewed(&self) -> bool {
         self.unconfirmed.is_empty()
@@ -362,12 +376,12 @@ impl<K: Ord + Clone> Checker<K> {
             let target = checks.get(&id).and_then(|check| targets.get(check.targets.first()?));
             target.is_some_and(|target| target.deciding(checks).all(CheckState::is_passing))
         };
-        // Realservers of other services say nothing about the way through this VIP.
+        // A failure through a VIP is cross-checked only within its service: other services say nothing about that path.
         let address_of = |id| Some(checks.get(&id).filter(|check| check.vip().is_none())?.address.ip());
         for (id, other) in self.cross_checks.start(now, &mut self.next_id, passes, address_of) {
             let Some(other) = checks.get(&other) else { continue };
             let monitor = match other.monitor.check {
-                // It would not end.
+                // An idle check holds its connection and would never finish, so cross-check with a TCP connect.
                 Check::Idle => Arc::new(Monitor { check: Check::Tcp, ..Monitor::clone(&other.monitor) }),
                 _ => Arc::clone(&other.monitor),
             };

@@ -34,7 +34,7 @@ const CHOOM: &str = "/usr/bin/choom";
 
 const ENV: &str = "/usr/bin/env";
 
-/// What this process needs to start programs. Both are part of util-linux.
+/// The executables through which this process starts programs. Both are part of util-linux.
 pub const LAUNCHERS: [&str; 2] = [SETPRIV, CHOOM];
 
 /// The bits of `CAP_SETGID` and `CAP_SETUID`.
@@ -50,8 +50,8 @@ const LOADED_BY_GLIBC: [&str; 4] = ["GCONV_PATH", "GLIBC_TUNABLES", "LOCPATH", "
 /// The time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Programs must not inherit files of this process. Rust opens files with `O_CLOEXEC`. The files that this process
-/// inherited itself get that flag when it starts the first program.
+/// Sets close-on-exec on the file descriptors that this process inherited, before the first program starts, so that they do not leak to
+/// programs. Rust opens all other files with `O_CLOEXEC`.
 static SET_CLOEXEC: Once = Once::new();
 
 /// Finds a user by name, and waits for at most the given time.
@@ -59,12 +59,12 @@ pub type UserLookup = fn(&str, Duration) -> Option<User>;
 
 static USER_LOOKUP: OnceLock<UserLookup> = OnceLock::new();
 
-/// Lets programs start with the groups that their users have at that time. Only the first call counts.
+/// Installs the lookup that refreshes a user's groups when a program starts. Only the first call has an effect.
 pub fn set_user_lookup(lookup: UserLookup) {
     USER_LOOKUP.get_or_init(|| lookup);
 }
 
-/// `None` if the user is not found in time, or if the name now belongs to another user.
+/// Returns the user with its current groups. `None` if the user is not found in time, or if the name now has another UID.
 async fn with_current_groups(user: Option<&User>, timeout: Duration) -> Option<User> {
     let (user, lookup) = (user.filter(|_| can_change_user())?, USER_LOOKUP.get()?);
     let name = user.name.clone();
@@ -73,7 +73,8 @@ async fn with_current_groups(user: Option<&User>, timeout: Duration) -> Option<U
     Some(with_groups_of(user, found.ok()?.ok()?.filter(|found| found.uid == user.uid)?))
 }
 
-/// Adds the groups of the loaded configuration. If a directory service refuses connections, the C library silently leaves its groups out.
+/// Adds to `found` the groups that the user had when the configuration was loaded. The C library silently omits the groups of a directory
+/// service that refuses connections.
 fn with_groups_of(loaded: &User, mut found: User) -> User {
     let is_missing = |group: &&crate::Group| found.other_groups.iter().all(|it| it.gid != group.gid);
     let missing: Vec<_> = loaded.other_groups.iter().filter(is_missing).cloned().collect();
@@ -86,18 +87,19 @@ fn with_groups_of(loaded: &User, mut found: User) -> User {
 pub struct Program<'a> {
     /// The executable.
     pub path: &'a Path,
-    /// Its arguments.
+    /// The program's arguments.
     pub arguments: &'a [String],
-    /// Its environment, in addition to `PATH`. Nothing else is passed on.
+    /// The program's environment, in addition to `PATH`. No variable of this process is inherited.
     pub environment: &'a [(String, String)],
-    /// Its standard input. If empty, it is `/dev/null`.
+    /// The bytes for the program's standard input. If empty, standard input is `/dev/null`.
     pub input: &'a [u8],
-    /// The user that runs it; `None` is that of this process. Only root can run programs as other users.
+    /// The user to run the program as; `None` keeps the user of this process. Only root can run programs as other users.
     pub user: Option<&'a User>,
 }
 
 impl Program<'_> {
-    /// The program has no capabilities, and cannot get any with set-user-ID programs. Only root keeps those of this process.
+    /// Builds the setpriv command. The program has no capabilities, and cannot gain any through set-user-ID executables. Only a program
+    /// that runs as root keeps the capabilities of this process.
     fn command(&self) -> io::Result<Command> {
         let mut command = Command::new(SETPRIV);
         // The bounding set must stay: programs with file capabilities, such as ping, do not start without it.
@@ -114,13 +116,13 @@ impl Program<'_> {
         if is_protected_from_oom_killer() {
             command.args([CHOOM, "-n", "0", "--"]);
         }
-        // Setpriv is root when it starts, and must not load the code of others. All users can read the arguments of a process, but not
-        // its environment, which may have passwords.
+        // setpriv starts as root and must not load foreign code, so `env` sets loader variables after the change of user. The other
+        // variables may hold passwords and stay in the environment, which, unlike arguments, other users cannot read.
         let (late, early): (Vec<_>, Vec<_>) =
             self.environment.iter().partition(|(name, _)| affects_loader(name));
         if !late.is_empty() {
             command.arg(ENV).args(late.iter().map(|(name, value)| format!("{name}={value}")));
-            // `env` would take such a path for another variable.
+            // `env` would mistake a path that contains `=` for another variable assignment.
             if self.path.as_os_str().as_encoded_bytes().contains(&b'=') {
                 command.args(["/bin/sh", "-c", "exec \"$0\" \"$@\""]);
             }
@@ -131,8 +133,8 @@ impl Program<'_> {
     }
 }
 
-/// The options of setpriv for a user. They need no directory service if the user and its group are in `/etc`: setpriv asks all services
-/// for `--init-groups`, and for a group with the name `995` if it gets that number.
+/// The setpriv options that switch to a user. They avoid directory services if the user and its group are in `/etc`: setpriv would query
+/// all NSS services for `--init-groups`, and for a numeric group such as `995`, which it looks up as a name.
 fn identity(user: &User) -> [String; 3] {
     let word = |group: &crate::Group| group.name.clone().unwrap_or_else(|| group.gid.to_string());
     let (group, others) = (word(&user.group), user.other_groups.iter().map(word).collect::<Vec<_>>());
@@ -144,7 +146,8 @@ fn identity(user: &User) -> [String; 3] {
     [format!("--reuid={}", user.name), format!("--regid={group}"), others]
 }
 
-/// Whether setpriv takes names for supplementary groups. Versions that do also look numbers up as names. The first call runs it.
+/// Whether setpriv accepts names for supplementary groups. Versions that do also look numbers up as names. The first call runs setpriv to
+/// find out.
 #[must_use]
 pub fn takes_group_names() -> bool {
     static TAKES_NAMES: LazyLock<bool> = LazyLock::new(|| {
@@ -172,8 +175,8 @@ pub fn affects_loader(name: &str) -> bool {
     name.starts_with("LD_") || LOADED_BY_GLIBC.contains(&name)
 }
 
-/// Programs must not inherit this protection. Without it, they keep the score, because only privileged processes can always
-/// lower a positive one.
+/// Whether this process has a negative `oom_score_adj`, which programs must not inherit. Any other score is left alone, because only
+/// privileged processes can always lower a positive score.
 fn is_protected_from_oom_killer() -> bool {
     fs::read_to_string("/proc/self/oom_score_adj").is_ok_and(|score| score.starts_with('-'))
 }
@@ -181,14 +184,14 @@ fn is_protected_from_oom_killer() -> bool {
 /// The result of a program.
 #[derive(Debug)]
 pub struct Run {
-    /// How it ended.
+    /// How the program ended.
     pub end: End,
-    /// The first [`MAX_OUTPUT`] bytes of its standard output and standard error together.
+    /// The first [`MAX_OUTPUT`] bytes of the program's combined standard output and standard error.
     pub output: Vec<u8>,
 }
 
 impl Run {
-    /// Fails unless the exit status is 0, with the first line of the output.
+    /// Returns an error that quotes the first line of the output, unless the exit status is 0.
     pub fn into_result(self) -> Result<(), String> {
         let Self { end, output } = self;
         match String::from_utf8_lossy(&output).trim().lines().next() {
@@ -198,7 +201,7 @@ impl Run {
         }
     }
 
-    /// Setpriv and choom report with their output why they could not start the program.
+    /// Turns a failure into `End::NotStarted` if the output is an error message of setpriv or choom.
     fn or_error_of_launcher(self) -> Self {
         let output = self.output.as_slice();
         match output.strip_prefix(b"setpriv: ").or_else(|| output.strip_prefix(b"choom: ")) {
@@ -214,15 +217,15 @@ impl Run {
 /// How a program ended.
 #[derive(Debug)]
 pub enum End {
-    /// With an exit status.
+    /// The program exited with this status.
     Status(i32),
-    /// By a signal.
+    /// The program was killed by this signal.
     Signal(i32),
-    /// It did not end within this time, and was killed.
+    /// The program did not end within this timeout, and was killed.
     TimedOut(Duration),
-    /// It was not started, because there was no free slot for this time.
+    /// The program was not started, because the limit of concurrent programs left no slot free within this timeout.
     NoSlot(Duration),
-    /// It could not be started.
+    /// The program could not be started.
     NotStarted(io::Error),
 }
 
@@ -268,7 +271,7 @@ pub async fn run(program: Program<'_>, timeout: Duration, slots: &Semaphore) -> 
     let user = with_current_groups(program.user, timeout).await;
     let program = Program { user: user.as_ref().or(program.user), ..program };
     let (command, has_input) = (program.command(), !program.input.is_empty());
-    // A start waits for the disk that has setpriv.
+    // Spawning can block on the disk that holds setpriv, so keep it off the runtime's thread.
     let started = timeout_at(deadline, spawn_blocking(move || Running::start(command?, has_input))).await;
     match started.map(|result| result?) {
         Ok(Ok(running)) => running.finish(program.input, deadline, timeout).await.or_error_of_launcher(),
@@ -277,15 +280,15 @@ pub async fn run(program: Program<'_>, timeout: Duration, slots: &Semaphore) -> 
     }
 }
 
-/// A process group. It is killed when this is dropped.
+/// A process group that is killed on drop.
 ///
-/// The kernel may reuse its number when the group is empty and its leader was waited for. The time between that and the
-/// last signal is too short for the kernel to assign all other numbers first.
+/// The kernel may reuse the group ID once the group is empty and its leader has been reaped. The last signal follows too soon after that
+/// for PIDs to wrap around.
 struct Group(Pid);
 
 impl Group {
     fn signal(&self, signal: Signal) {
-        // It fails if the group is empty, which is no problem.
+        // `killpg` fails if the group is already empty, which is harmless.
         killpg(self.0, signal).ok();
     }
 }
@@ -297,7 +300,7 @@ impl Drop for Group {
 }
 
 struct Running {
-    // Must be dropped before the leader, whose drop may wait for it and so release the group's number.
+    // The group must be dropped first: dropping `leader` may reap the process, which frees the group ID for reuse.
     group: Group,
     leader: Child,
     pipe: Receiver,
@@ -337,7 +340,7 @@ impl Running {
         tokio::join!(read_output(&mut self.pipe, &mut self.output), self.leader.wait()).1
     }
 
-    /// Terminates the group. Returns how the leader ended if it did so before.
+    /// Sends SIGTERM to the process group and waits for up to `GRACE`. Returns how the leader ended if it had exited before the signal.
     async fn stop(&mut self) -> Option<End> {
         let ended = self.leader.try_wait().ok().flatten().map(End::from);
         self.group.signal(Signal::SIGTERM);

@@ -18,7 +18,7 @@ use crate::{NAT_SOURCES, Origin, Slot};
 /// How long a server may take to close a connection after the conversation.
 const MAX_CLOSE: Duration = Duration::from_secs(1);
 
-/// How many more bytes of a long answer are discarded. After more, the connection is reset.
+/// How many unread bytes of a response are drained before closing. If the server sends more, the connection is reset.
 const MAX_REST: usize = 64 * 1024;
 
 /// Connects over TCP.
@@ -26,16 +26,16 @@ pub(crate) async fn connect(address: SocketAddr, origin: &Origin) -> io::Result<
     connect_tcp(address, origin, |_| Ok(())).await
 }
 
-/// Connects over TCP to send something at once. The last packet of the handshake waits for it, by up to 200 ms, which saves processor time
-/// on both sides.
+/// Connects over TCP for a protocol in which the client sends first. The final ACK of the handshake is delayed, by up to 200 ms, to travel
+/// with the first data, which saves processor time on both sides.
 pub(crate) async fn connect_to_send(address: SocketAddr, origin: &Origin) -> io::Result<TcpStream> {
     connect_tcp(address, origin, |socket| socket.set_tcp_quickack(false)).await
 }
 
-/// Connects over TCP, and resets the connection before the handshake ends. The server's program does not notice it, and no `TIME_WAIT` state
-/// is left.
+/// Connects over TCP, and resets the connection before the handshake ends. The server's program does not notice it, and no `TIME_WAIT`
+/// state is left.
 pub(crate) async fn knock(address: SocketAddr, origin: &Origin) -> io::Result<()> {
-    // This delays the last packet of the handshake, by up to 200 ms.
+    // Turning `TCP_QUICKACK` off delays the final ACK by up to 200 ms, and a linger time of 0 makes closing send a reset.
     let prepare = |socket: &Socket| {
         socket.set_tcp_quickack(false).and_then(|()| socket.set_linger(Some(Duration::ZERO)))
     };
@@ -83,19 +83,19 @@ fn dial(
     result
 }
 
-/// Closes a connection in the background, if possible after the server, whose kernel then has the `TIME_WAIT` state. Neither side resets it,
-/// because all that the server still sends is read.
+/// Closes a connection in the background, if possible after the server has, so that `TIME_WAIT` falls to the server. Remaining data is
+/// drained, because closing with unread data would reset the connection.
 pub(crate) fn close_later(connection: TcpStream, deadline: Instant) {
     tokio::spawn(async move {
-        // The result of the check comes first: it may remove a realserver from the IPVS table.
+        // Let the check's result be handled first: it may remove a realserver from the IPVS table.
         tokio::task::yield_now().await;
         let _ = timeout_at(deadline.min(Instant::now() + MAX_CLOSE), discard_rest(&connection)).await;
     });
 }
 
-/// Whether the server has closed a connection, all of which was read.
+/// Whether the server has closed the connection and no unread data is left.
 pub(crate) fn is_closed(connection: &TcpStream) -> bool {
-    // This is faster than to wait for the runtime's notice.
+    // A direct non-blocking `recv` is faster than waiting for tokio's readiness event.
     matches!(SockRef::from(connection).recv(&mut [MaybeUninit::uninit()]), Ok(0))
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn udp(address: SocketAddr, origin: &Origin) -> io::Result<UdpSocket>
 pub(crate) struct IcmpSocket {
     /// Tokio has no type for ICMP sockets, but a connected one works like a connected UDP socket.
     pub(crate) socket: UdpSocket,
-    /// Whether it is a raw socket. Only a raw socket sends the identifier as given, and receives IPv4 headers.
+    /// Whether `socket` is a raw socket. Only a raw socket sends the echo identifier as given, and receives IPv4 headers.
     pub(crate) is_raw: bool,
 }
 
@@ -149,8 +149,8 @@ pub(crate) fn icmp(mut address: SocketAddr, origin: &Origin, identifier: u16) ->
     Ok(IcmpSocket { socket: UdpSocket::from_std(socket.into())?, is_raw })
 }
 
-/// A filter for messages with an identifier. Without it, each raw socket would receive the replies to all pings, and
-/// might lose its own when its buffer is full.
+/// A socket filter that accepts only ICMP messages with this echo identifier. Without it, each raw socket would receive the replies to all
+/// pings, and might lose its own reply when its buffer is full.
 fn identifier_filter(identifier: u16, address: IpAddr) -> [SockFilter; 5] {
     // Classic BPF, Documentation/networking/filter.rst. IPv6 packets come without their header.
     const LOAD_X: u16 = 0x01;
@@ -171,7 +171,7 @@ fn identifier_filter(identifier: u16, address: IpAddr) -> [SockFilter; 5] {
     ]
 }
 
-/// Describes an error without the number that the standard library adds.
+/// Describes an I/O error without the "(os error N)" that the standard library appends.
 pub(crate) fn describe(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(number) => {
@@ -203,25 +203,25 @@ fn bind(socket: &Socket, origin: &Origin) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes IPVS send the packets of a socket to the realserver of a slot.
+/// Gives a socket the firewall mark and a source port of a slot, so that IPVS forwards its packets to the slot's realserver.
 fn bind_to_slot(socket: &Socket, kind: Type, source: SocketAddr, slot: Slot) -> io::Result<()> {
     local("set a firewall mark", socket.set_mark(slot.mark().get()))?;
     let hops = Slot::HOP_LIMIT.into();
     if source.is_ipv4() { socket.set_ttl_v4(hops) } else { socket.set_unicast_hops_v6(hops) }?;
     if kind == Type::STREAM {
-        // Connections to other VIPs and ports share the port. A reset leaves no `TIME_WAIT` state, which would block it for a minute.
+        // Connections to other VIPs and ports share the source port. Close with a reset, or `TIME_WAIT` would block the port for a minute.
         socket.set_reuse_address(true)?;
         socket.set_linger(Some(Duration::ZERO))?;
     }
     if NAT_SOURCES.contains(&source.ip()) && source.is_ipv6() {
-        // It has only a local route.
+        // The NAT source address has only a local route and is on no interface, so binding it needs `IPV6_FREEBIND`.
         socket.set_freebind_v6(true)?;
     }
     local(format_args!("send from {source}"), socket.bind(&source.into()))
 }
 
-/// Makes the kernel choose the source port when connecting. Then connections to different addresses can share a port.
-/// When binding, each would need a port of its own, and the search becomes slow when few are free.
+/// Defers the choice of the source port to `connect`, so that connections to different addresses can share a port. `bind` would need a
+/// separate port for each socket, and its search becomes slow when few ports are free.
 fn choose_port_on_connect(socket: &Socket) -> io::Result<()> {
     Ok(setsockopt(socket, sockopt::IpBindAddressNoPort, &true)?)
 }
@@ -235,7 +235,7 @@ fn report_errors(socket: &Socket, address: IpAddr) -> io::Result<()> {
     Ok(())
 }
 
-/// Describes an error with what failed on this machine, so that the realserver is not blamed.
+/// Prefixes an error with the action that failed on this machine, so that the realserver is not blamed.
 fn local<T>(action: impl Display, result: io::Result<T>) -> io::Result<T> {
     result.map_err(|error| io::Error::new(error.kind(), format!("cannot {action}: {}", describe(&error))))
 }

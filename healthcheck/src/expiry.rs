@@ -4,17 +4,18 @@ use std::time::{Duration, Instant};
 
 use crate::{Death, TableEntry};
 
-/// For how long a dead realserver keeps its connections. `None` is until they end by themselves.
+/// How long a dead realserver keeps its IPVS connections. With `None`, the connections are left to end by themselves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expiry {
-    /// If it was removed, and is [faulty](Death::Faulty). One that is unreachable loses them at once, unless this is `None`.
+    /// The delay for a realserver that was removed from IPVS and is [faulty](Death::Faulty). An unreachable realserver loses its
+    /// connections at once, unless this is `None`.
     pub removed: Option<Duration>,
-    /// If it is quiesced, and unreachable. One that is faulty may still serve them.
+    /// The delay for a realserver that is quiesced and unreachable. A faulty realserver keeps its connections, as it may still serve them.
     pub quiesced: Option<Duration>,
 }
 
 impl Expiry {
-    /// When the connections end. The realserver is down since `down`, and `death` is known since `dead`.
+    /// When the realserver's connections expire, if ever. `down` is when it went down, `dead` when `death` was confirmed.
     #[must_use]
     pub fn deadline(
         self,

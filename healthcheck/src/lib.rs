@@ -1,12 +1,20 @@
-//! Health checks of realservers.
+//! Health checks of realservers, and the decision which realservers get connections. This crate is internal to lvsd and has no stable API.
 //!
-//! - [`Monitor`] has the settings of a check, and `Prober` runs it once.
-//! - [`Checker`] schedules checks and derives from their results whether a realserver is up. `CheckerHandle` runs it.
+//! - [`Monitor`] has the settings of a check, and `Prober` runs the check once.
+//! - [`Checker`] schedules checks and derives from their results whether a realserver is up. `CheckerHandle` runs it as a tokio task.
 //! - [`ServingSet`] decides which realservers of a service get connections.
 //!
-//! Without the feature `io`, only the parts that do no I/O are built.
+//! The daemon runs all checks on its `checks` thread, which never waits for the director's event loop. The `neighbours` thread, started by
+//! this crate, finds out whether the hosts of UDP checks answer ARP or neighbour discovery. Programs are spawned and CA certificates are
+//! read on tokio's blocking pool. Without the feature `io`, only the parts that do no I/O are built.
 //!
-//! To add a type of check, add a variant to [`Check`] and a module in `probe`.
+//! When a realserver fails:
+//!
+//! 1. `rise_fall` counts consecutive failures. At `fall`, the checker sends the director a `HealthChange`.
+//! 2. `serving_set` decides whether the realserver is removed, quiesced or kept, and the daemon updates the IPVS table.
+//! 3. If another realserver has answered since (`checker::cross_checks`), `expiry` determines when the daemon ends the connections.
+//!
+//! The `path` module describes checks through the VIP. To add a type of check, add a variant to [`Check`] and a module in `probe`.
 
 mod advice;
 mod checker;

@@ -25,7 +25,7 @@ pub struct Monitor {
     pub address: Option<IpAddr>,
     /// The port to check instead of the realserver's own.
     pub port: Option<u16>,
-    /// Where the check comes from.
+    /// The source address, interface and path of the check.
     pub origin: Origin,
     /// How long a whole check may take, from its start to the last byte of the response.
     pub timeout: Duration,
@@ -44,21 +44,21 @@ impl Monitor {
     }
 }
 
-/// Where a check comes from, and which way it takes.
+/// The source of a check's packets, and whether they go directly to the realserver or through the VIP.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Origin {
     /// The source address, unless the kernel chooses it.
     pub address: Option<IpAddr>,
-    /// The interface (`SO_BINDTODEVICE`).
+    /// The interface to which the check's socket is bound (`SO_BINDTODEVICE`).
     pub interface: Option<String>,
-    /// The way that was asked for.
+    /// The monitor's `via` setting: directly to the realserver, or through the VIP.
     pub via: Option<Via>,
-    /// The way of clients that the check is about.
+    /// The path from a VIP to a realserver that the check is meant to test.
     pub path: Option<Box<Path>>,
 }
 
 impl Origin {
-    /// The VIP and the slot, if the check takes the way of the clients.
+    /// The VIP and the slot (firewall mark and source ports), if the check goes through the VIP.
     #[must_use]
     pub fn through(&self) -> Option<(SocketAddr, Slot)> {
         let path = self.path.as_ref()?;
@@ -71,9 +71,9 @@ impl Origin {
 pub struct Pace {
     /// The time from the start of a check to the start of the next one while the realserver is up.
     pub interval: Duration,
-    /// The same while the health is unknown, or the latest result contradicts it.
+    /// The check interval while the health is unknown, or the latest result contradicts it.
     pub fast_interval: Duration,
-    /// The same while the realserver is down.
+    /// The check interval while the realserver is down.
     pub down_interval: Duration,
     /// How many passes in a row change the health to up.
     pub rise: NonZeroU32,
@@ -105,12 +105,12 @@ pub enum Check {
     Exec(Exec),
     /// Holds a TCP connection and notices at once when it is lost.
     Idle,
-    /// Asks the realserver for [`Advice`](crate::Advice). It fails only if the answer says so.
+    /// Asks an agent on the realserver for [`Advice`](crate::Advice). The realserver fails only if the agent reports it down.
     Agent(Agent),
 }
 
 impl Check {
-    /// The name in the configuration file.
+    /// The name of this type of check in the configuration file.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -129,7 +129,7 @@ impl Check {
         }
     }
 
-    /// Whether it can test the way of the clients: it needs an answer from the port of the service.
+    /// Whether this type of check can test the path through the VIP, which takes an answer from the service's port.
     #[must_use]
     pub const fn can_test_path(&self) -> bool {
         !matches!(
@@ -138,13 +138,13 @@ impl Check {
         )
     }
 
-    /// Whether it uses UDP.
+    /// Whether the check uses UDP.
     #[must_use]
     pub const fn uses_udp(&self) -> bool {
         matches!(self, Self::Udp(_) | Self::Dns(_))
     }
 
-    /// Whether the realserver can choose its weight by it.
+    /// Whether the realserver can set its own weight through this check.
     #[must_use]
     pub const fn gives_advice(&self) -> bool {
         matches!(self, Self::Agent(_) | Self::Exec(Exec { weight: Some(_), .. }))
@@ -175,11 +175,11 @@ pub struct Tls {
 /// Which certificate authorities are trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Trust {
-    /// Those that this machine trusts.
+    /// The authorities in this machine's trust store.
     System,
-    /// Those in this PEM file.
+    /// The authorities in this PEM file.
     Authorities(PathBuf),
-    /// Any. Neither the issuer nor the name nor the dates of a certificate are verified.
+    /// Any certificate is accepted: neither its issuer nor its name nor its validity period is verified.
     Anybody,
 }
 
@@ -188,7 +188,7 @@ pub enum Trust {
 pub struct Exchange {
     /// Present if the connection uses TLS.
     pub tls: Option<Tls>,
-    /// What is sent.
+    /// The bytes to send after connecting.
     pub payload: Payload,
     /// What the first 4096 bytes of the answer must have.
     pub answer: Expected,
@@ -197,11 +197,11 @@ pub struct Exchange {
 /// An HTTP request and the expected response (RFC 9110, RFC 9112).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Http {
-    /// Present for HTTPS.
+    /// The TLS settings for HTTPS; `None` for plain HTTP.
     pub tls: Option<Tls>,
-    /// The version of the protocol.
+    /// The HTTP version of the request.
     pub version: HttpVersion,
-    /// The method.
+    /// The request method, such as `GET`.
     pub method: String,
     /// The path and the query, starting with a slash. It is sent as it is.
     pub path: String,
@@ -211,9 +211,9 @@ pub struct Http {
     pub headers: Vec<(String, Secret)>,
     /// The credentials for Basic authentication (RFC 7617).
     pub credentials: Option<Credentials>,
-    /// The statuses that pass.
+    /// The status codes with which the check passes.
     pub statuses: Statuses,
-    /// What the body must have.
+    /// The content expected in the response body. `None`: any body passes.
     pub body: Option<Expected>,
     /// How many bytes of the body are read. The expected text must be among them.
     pub max_body: usize,
@@ -258,19 +258,19 @@ impl Default for Statuses {
     }
 }
 
-/// What a response must have.
+/// The content that a response needs for the check to pass.
 #[derive(Clone, Debug)]
 pub enum Expected {
-    /// These bytes, at any position.
+    /// The response contains these bytes, at any position.
     Contains(Vec<u8>),
-    /// A match of this regular expression, at any position.
+    /// The response matches this regular expression, at any position.
     Matches(Arc<regex::bytes::Regex>),
     /// The MD5 digest of the whole response.
     Digest([u8; 16]),
 }
 
 impl Expected {
-    /// Whether a response has it.
+    /// Whether a response has the expected content.
     #[must_use]
     pub fn is_in(&self, response: &[u8]) -> bool {
         match self {
@@ -282,7 +282,7 @@ impl Expected {
         }
     }
 
-    /// What identifies it, because a regular expression has neither equality nor a hash.
+    /// The key for `PartialEq` and `Hash`, which a compiled regular expression does not implement.
     fn key(&self) -> (u8, &[u8]) {
         match self {
             Self::Contains(bytes) => (0, bytes),
@@ -319,16 +319,17 @@ impl Hash for Expected {
 /// A datagram and the expected reply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Udp {
-    /// The datagram.
+    /// The payload of the datagram to send.
     pub payload: Payload,
-    /// What the reply must have. `None`: no reply until the timeout passes as well, and only an ICMP error fails.
+    /// The content expected in the reply. `None`: silence until the timeout passes as well, and the check fails on an ICMP error or if the
+    /// next hop does not answer ARP or neighbour discovery.
     pub reply: Option<Expected>,
 }
 
-/// A question for an agent.
+/// The settings of an agent check, as in HAProxy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Agent {
-    /// What is sent. Most agents need nothing.
+    /// The bytes to send to the agent after connecting. Most agents need none.
     pub payload: Payload,
 }
 
@@ -346,9 +347,9 @@ pub struct Dns {
 /// The data of a DNS record.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Rdata {
-    /// Of the types A and AAAA.
+    /// The address in an A or AAAA record.
     Address(IpAddr),
-    /// Of the type PTR. Case and a final dot do not matter.
+    /// The name in a PTR record. Case and a final dot do not matter.
     Name(String),
 }
 
@@ -376,55 +377,55 @@ pub struct Exec {
     pub program: PathBuf,
     /// The arguments before the host.
     pub arguments: Vec<String>,
-    /// The last arguments.
+    /// Which host addresses are appended to the arguments.
     pub hosts: Hosts,
     /// Additional environment variables, such as `MON_GROUP` and `MON_SERVICE`.
     pub environment: Vec<(String, Secret)>,
-    /// The user that runs the program; `None` is that of this process.
+    /// The user to run the program as; `None` keeps the user of this process.
     pub user: Option<User>,
-    /// How it tells the weight of the realserver, if it does.
+    /// How the program reports the realserver's weight, if it does.
     pub weight: Option<WeightSource>,
 }
 
-/// How a program tells a weight.
+/// How a monitor program reports a realserver's weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WeightSource {
-    /// By the first line of its output: a number, or the answer of an agent.
+    /// The first line of the program's output is a weight, or a reply in the agent protocol.
     Output,
     /// As with keepalived's `misc_dynamic`: an exit status from 2 on passes, and is 2 more than the weight.
     ExitStatus,
 }
 
-/// The addresses that a program gets.
+/// The host addresses that a monitor program gets as its last arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Hosts {
-    /// None, like `;;` in mon.
+    /// No address is passed, like `;;` in mon.
     None,
-    /// That of the realserver.
+    /// The address of the realserver being checked.
     Own,
-    /// Those of all realservers. The program runs once for all of them, and the first line of its output names those that fail.
+    /// The addresses of all realservers. The program runs once for all of them, and its first line of output names the failed hosts.
     All(BTreeSet<IpAddr>),
 }
 
 /// A user that runs programs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct User {
-    /// Its name.
+    /// The login name.
     pub name: String,
-    /// Its number.
+    /// The numeric user ID.
     pub uid: u32,
-    /// Its primary group.
+    /// The user's primary group.
     pub group: Group,
-    /// Its supplementary groups.
+    /// The user's supplementary groups.
     pub other_groups: Vec<Group>,
 }
 
 /// A group of users.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Group {
-    /// Its number.
+    /// The numeric group ID.
     pub gid: u32,
-    /// Its name, if it is in `/etc/group` and setpriv takes it.
+    /// The group's name, if the group is in `/etc/group` and setpriv accepts a name for it.
     pub name: Option<String>,
 }
 

@@ -1,6 +1,7 @@
-//! Whether the next host on the way to a realserver is there, according to the kernel's neighbours (ARP, neighbour discovery).
+//! Whether the next hop towards a realserver is reachable, according to the kernel's neighbour table (ARP, neighbour discovery).
 //!
-//! A UDP socket does not learn this reliably: the kernel reports an error only to those whose datagrams wait when it gives up.
+//! A UDP socket does not learn this reliably: when address resolution fails, the kernel reports an error only to the sockets whose
+//! datagrams are queued at that moment.
 
 use std::net::IpAddr;
 use std::sync::{LazyLock, mpsc};
@@ -23,12 +24,13 @@ const FRESH: Duration = Duration::from_secs(1);
 /// The unit of the ages that the kernel reports (`USER_HZ`).
 const TICK: Duration = Duration::from_millis(10);
 
-/// Longer than any answer about one route or neighbour.
+/// The size of the receive buffer in bytes: more than any netlink reply about one route or neighbour.
 const MAX_ANSWER: usize = 4096;
 
 type Request = Box<dyn FnOnce() + Send>;
 
-/// The thread that handles all requests, since the kernel has one lock for them. Without it, there are no results.
+/// The queue of the `neighbours` thread. One thread suffices, since the kernel serialises the netlink requests with one lock. If the thread
+/// cannot be started, requests get no result.
 static REQUESTS: LazyLock<mpsc::Sender<Request>> = LazyLock::new(|| {
     let (sender, requests) = mpsc::channel::<Request>();
     let thread = thread::Builder::new().name("neighbours".to_owned());
@@ -36,7 +38,7 @@ static REQUESTS: LazyLock<mpsc::Sender<Request>> = LazyLock::new(|| {
     sender
 });
 
-/// Runs [`ask`] or [`absent`] in another thread, because other programs can hold the kernel's lock for network devices for seconds.
+/// Runs [`ask`] or [`absent`] on the `neighbours` thread, because other programs can hold the kernel's RTNL lock for seconds.
 pub(crate) fn spawn<T: Send + 'static>(request: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
     let (sender, result) = oneshot::channel();
     let _ = REQUESTS.send(Box::new(move || {
@@ -48,7 +50,7 @@ pub(crate) fn spawn<T: Send + 'static>(request: impl FnOnce() -> T + Send + 'sta
     result
 }
 
-/// Makes the kernel ask the neighbour on the way to an address. Otherwise it may do so only 50 s after the last answer.
+/// Makes the kernel probe the next hop towards an address. By itself, the kernel may wait until 50 s after the last confirmation.
 pub(crate) fn ask(address: IpAddr, origin: &Origin) -> io::Result<()> {
     let socket = Socket::new(NETLINK_ROUTE)?;
     let Some((neighbour, mut entry)) = look_up(&socket, address, origin)? else { return Ok(()) };
@@ -64,7 +66,7 @@ pub(crate) fn ask(address: IpAddr, origin: &Origin) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the neighbour on the way to an address if it does not answer. [`ask`] was called `waited` ago.
+/// Returns the next hop towards an address if it does not answer ARP or neighbour discovery. [`ask`] was called `waited` ago.
 pub(crate) fn absent(address: IpAddr, origin: &Origin, waited: Duration) -> io::Result<Option<IpAddr>> {
     let found = look_up(&Socket::new(NETLINK_ROUTE)?, address, origin)?;
     Ok(found.filter(|(_, entry)| is_absent(entry, waited)).map(|(neighbour, _)| neighbour))
@@ -73,13 +75,13 @@ pub(crate) fn absent(address: IpAddr, origin: &Origin, waited: Duration) -> io::
 fn is_absent(entry: &NeighbourMessage, waited: Duration) -> bool {
     match entry.header.state {
         NeighbourState::Incomplete | NeighbourState::Failed => true,
-        // Another check may have made the kernel ask just now.
+        // The probe state alone proves nothing: another check may have triggered the probe just now.
         NeighbourState::Probe => age(entry) > waited + FRESH,
         _ => false,
     }
 }
 
-/// Returns the time since the last answer.
+/// Returns the time since the neighbour was last confirmed reachable.
 fn age(entry: &NeighbourMessage) -> Duration {
     let ticks = entry.attributes.iter().find_map(|attribute| match attribute {
         NeighbourAttribute::CacheInfo(info) => Some(info.confirmed),
@@ -106,7 +108,7 @@ fn look_up(
     }
 }
 
-/// Returns the address and the index of the interface to which packets are sent.
+/// Looks up the route to an address, and returns the next hop and the index of the outgoing interface.
 fn next_hop(socket: &Socket, address: IpAddr, origin: &Origin) -> io::Result<Option<(IpAddr, u32)>> {
     let mut route = RouteMessage::default();
     route.header.address_family = family(address);

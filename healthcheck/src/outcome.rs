@@ -43,7 +43,7 @@ impl Code {
         matches!(self, Self::L4Ok | Self::L6Ok | Self::L7Ok | Self::ExecOk)
     }
 
-    /// The name that users see.
+    /// The name of the code as users see it, such as `L4OK`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -72,14 +72,14 @@ impl fmt::Display for Code {
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// Whether and why it passed or failed.
+    /// Whether and why the check passed or failed.
     pub code: Code,
     /// A description in one line of printable text, at most [`MAX_DETAIL`](Self::MAX_DETAIL) bytes long: `200 OK`,
     /// `connection refused`, `certificate expired 3 days ago`.
     pub detail: String,
     /// How long the check took.
     pub took: Duration,
-    /// What the realserver has said about itself.
+    /// The weight and state that an agent or monitor program has reported for the realserver.
     pub reply: Option<Reply>,
 }
 

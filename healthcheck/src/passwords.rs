@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use crate::redaction::REDACTED;
 use crate::{Agent, Check, Credentials, Payload, Secret, Udp, redact};
 
-/// The ends of the names of headers, variables, options and commands that are followed by a password.
+/// The suffixes by which the name of a header, variable, option or command shows that a password follows.
 const NAMES: [&str; 12] = [
     "auth",
     "authenticate",
@@ -27,9 +27,9 @@ const NAMES: [&str; 12] = [
 
 /// A password or a token.
 pub struct Password<'a> {
-    /// The text that a server or a program could repeat.
+    /// The password in the form in which a server or a program could echo it.
     pub text: Cow<'a, str>,
-    /// Whether it comes from a file of its own.
+    /// Whether the password was read from a separate file, rather than written in the configuration.
     pub has_file: bool,
 }
 
@@ -84,7 +84,7 @@ pub fn in_arguments(arguments: &[String]) -> impl Iterator<Item = Password<'_>> 
     }))
 }
 
-/// Hides the arguments of a program that notifies somebody in its output. Any long argument may be a token or the URL of a webhook.
+/// Redacts the arguments of an alert or VIP program from its output. Any long argument may be a token or the URL of a webhook.
 #[must_use]
 pub fn redact_arguments(output: &str, arguments: &[String]) -> String {
     const LONG: usize = 8;
@@ -94,7 +94,7 @@ pub fn redact_arguments(output: &str, arguments: &[String]) -> String {
 
 fn after_options<'a>(words: impl Iterator<Item = &'a str> + Clone) -> impl Iterator<Item = Password<'a>> {
     let is_value = |&(option, value): &(&str, &str)| match option {
-        // These are also the usual options for a port and for a path.
+        // `-p` and `-P` often take a port or a path instead of a password.
         "-p" | "-P" => value.parse::<u16>().is_err() && !value.starts_with(['/', '-']),
         _ => {
             option.starts_with('-')
@@ -106,7 +106,7 @@ fn after_options<'a>(words: impl Iterator<Item = &'a str> + Clone) -> impl Itera
     words.clone().zip(words.skip(1)).filter(is_value).map(|(_, value)| Password::inline(value))
 }
 
-/// The parts from files, and the rest of each line after a command for a login.
+/// The passwords in a payload: the parts read from files, the rest of each line after a login command, and assignments like `token=x`.
 pub(crate) fn in_payload(payload: &Payload) -> Vec<Password<'_>> {
     let mut passwords = Vec::new();
     for (index, part) in payload.parts.iter().enumerate() {
@@ -115,7 +115,7 @@ pub(crate) fn in_payload(payload: &Payload) -> Vec<Password<'_>> {
             passwords.push(Password { text, has_file: true });
             continue;
         }
-        // In a line that the next part continues, that part has the password.
+        // Skip a line that continues in the next part of the payload: the password is in that part.
         let is_last = index + 1 == payload.parts.len();
         for line in text.split_inclusive('\n').filter(|line| is_last || line.ends_with('\n')) {
             let mut words = line.split([' ', '\t', '\r', '\n']).filter(|word| !word.is_empty());
@@ -154,7 +154,7 @@ fn in_url(text: &str) -> Option<Password<'_>> {
     Some(Password::inline(login.split_once(':')?.1))
 }
 
-/// A key is often named by its path.
+/// Whether a named value is a password. An absolute path under a name that ends in `key` is taken for a key file instead.
 fn is_password(name: &str, value: &str) -> bool {
     is_name(name) && !(ends_with(name, "key") && value.starts_with('/'))
 }

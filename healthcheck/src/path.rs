@@ -1,46 +1,52 @@
 //! Checks on the path of the clients: through a VIP and this machine's IPVS to one realserver.
 //!
-//! The socket of such a check has a firewall mark. The IPVS service of this mark has only this realserver.
+//! The daemon gives each `Path` a `Slot`, which is a firewall mark with its own source ports, and creates an IPVS service for the mark with
+//! only that realserver. `dialer` connects to the VIP from a socket with this mark, and the checker reports a `PathHealth`.
+//!
+//! The daemon keeps a realserver that fails only through the VIP in service unless another realserver has passed since, because the fault
+//! may be on this director.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
-/// The sources of checks by NAT. They are outside the realservers' network, so that answers take the way to clients. No network has
-/// them (RFC 2544, RFC 5180).
+/// The source addresses of checks through a VIP with NAT forwarding. They are outside the realservers' network, so that replies are routed
+/// like replies to clients. Both are reserved for benchmarking, so no real network uses them (RFC 2544, RFC 5180).
 pub const NAT_SOURCES: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(198, 18, 0, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 0, 1))];
 
-/// The way to a realserver that a monitor asks for.
+/// How a monitor is configured to reach a realserver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Via {
-    /// To its own address.
+    /// The check goes directly to the realserver's own address.
     Realserver,
-    /// Through the VIP. Without this, the result of a check with a [`Path`] is only reported.
+    /// The check goes through the VIP and decides the health. Without this setting, the result of a check through a [`Path`] is only
+    /// reported.
     Vip,
 }
 
-/// The way of clients to a realserver.
+/// The path that client traffic takes from a VIP to one realserver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Path {
-    /// Where they connect to.
+    /// The address and port to which clients connect.
     pub vip: SocketAddr,
-    /// The realserver, as in its service.
+    /// The address and port that the realserver has in its service.
     pub realserver: SocketAddr,
-    /// `None` if this machine cannot test it. The check then goes to the realserver's own address.
+    /// The firewall mark and source ports for the path. `None` if this machine cannot test the path: the check then goes to the
+    /// realserver's own address.
     pub slot: Option<Slot>,
 }
 
 /// What the checks on the path of the clients have found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathHealth {
-    /// They pass, and so do all others.
+    /// The checks through the VIP are up, and so are the target's direct checks.
     Works,
-    /// One of them is down, and no other check is.
+    /// A check through the VIP is down, while no direct check is.
     Broken {
-        /// The address that it uses.
+        /// The VIP that the failing check connects to.
         vip: IpAddr,
-        /// Whether another realserver has answered since it last passed. Otherwise the cause may be on this machine.
+        /// Whether another realserver has answered since the failing check last passed. Otherwise the cause may be on this machine.
         is_confirmed: bool,
     },
 }
@@ -52,37 +58,38 @@ pub enum PathHealth {
 pub struct Slot(u16);
 
 impl Slot {
-    /// How many sockets can use it at the same time, for one address and port of a VIP.
+    /// The number of source ports per slot, which limits its concurrent connections to one address and port of a VIP.
     const PORTS: u16 = 8;
-    /// They use all ports from 1024 on.
+    /// The number of slots. Together they use all ports from 1024 up.
     pub const COUNT: u16 = (u16::MAX - 1023) / Self::PORTS;
-    /// "lv" in ASCII. No mark has the bits 0x4000 and 0x8000, which kube-proxy uses.
+    /// The firewall mark of slot 0; 0x6c76 is "lv" in ASCII. No mark has the bits 0x4000 and 0x8000, which kube-proxy uses.
     const FIRST_MARK: u32 = 0x6c76_0000;
-    /// The hop limit of its packets, by which a director that is the realserver tells them from those of clients (RFC 5082).
+    /// The TTL or hop limit of checks through the VIP. A director that is also the realserver uses it to tell checks from client traffic
+    /// (RFC 5082).
     pub const HOP_LIMIT: u8 = u8::MAX;
     /// The marks of all slots.
     pub const MARKS: RangeInclusive<u32> = Self::FIRST_MARK..=Self::FIRST_MARK + Self::COUNT as u32 - 1;
 
-    /// `None` from [`Self::COUNT`] on.
+    /// Returns the slot with this number, or `None` unless the number is below [`Self::COUNT`].
     #[must_use]
     pub fn new(number: u16) -> Option<Self> {
         (number < Self::COUNT).then_some(Self(number))
     }
 
-    /// Its firewall mark.
+    /// The slot's firewall mark.
     #[must_use]
     pub fn mark(self) -> NonZeroU32 {
         NonZeroU32::MIN.saturating_add(Self::FIRST_MARK - 1 + u32::from(self.0))
     }
 
-    /// Its ports.
+    /// The slot's range of source ports.
     #[must_use]
     pub const fn range(self) -> RangeInclusive<u16> {
         let last = u16::MAX - self.0 * Self::PORTS;
         last - (Self::PORTS - 1)..=last
     }
 
-    /// All its ports, in an order that `random` determines. The first slots have the highest ones.
+    /// All source ports of the slot, in an order that `random` determines. The first slots have the highest ports.
     pub fn ports(self, random: u16) -> impl Iterator<Item = u16> {
         let last = *self.range().end();
         (0..Self::PORTS).map(move |index| last - index.wrapping_add(random) % Self::PORTS)

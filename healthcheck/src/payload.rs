@@ -4,17 +4,17 @@ use std::borrow::Cow;
 
 use crate::Secret;
 
-/// The bytes that a check sends. They can have a login.
+/// The bytes that a check sends, which may contain credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Payload {
-    /// Pieces that are sent as a whole. A password from a file is a part of its own.
+    /// The parts that are concatenated for sending. A password from a file is a part of its own.
     pub parts: Vec<Secret<Vec<u8>>>,
     /// Whether the files of the parts have hexadecimal digits instead of text.
     pub is_hexadecimal: bool,
 }
 
 impl Payload {
-    /// All bytes, for the code that sends them.
+    /// The concatenated payload, secrets included, for the code that sends it.
     #[must_use]
     pub fn expose(&self) -> Cow<'_, [u8]> {
         match self.parts.as_slice() {

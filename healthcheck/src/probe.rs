@@ -1,6 +1,12 @@
 //! Probes: a single execution of a check over the network, or by a program.
 //!
-//! Each type of check has a module with a function `check`. [`Prober::check`] calls the one for a monitor's [`Check`].
+//! Each type of check has a module with a function `check`, and [`Prober::check`] dispatches on the monitor's [`Check`]. Probes run as
+//! tokio tasks on the daemon's `checks` thread, so they must not block. They open their sockets through `dialer`, and start programs
+//! through `child`.
+//!
+//! An `Attempt` holds the address and the deadline that all steps of a probe share. A step that fails returns a `ProbeResult` as its error,
+//! with a code for the layer that failed. `Prober` redacts passwords from the final result, and returns it as an `Outcome`. Counting
+//! results towards `rise` and `fall` is left to `checker`.
 
 mod agent;
 mod dns;
@@ -45,7 +51,7 @@ impl Prober {
     /// Only [`Check::Idle`] continues, until its connection is lost. Meanwhile it reports to `held` in each interval.
     pub async fn check(&self, address: SocketAddr, monitor: &Monitor, held: HeldConnection) -> Outcome {
         let attempt = Attempt::new(address, monitor);
-        // Boxed, so that a check needs no more memory than its own type does.
+        // The futures are boxed, or every check would take as much memory as the largest type of check.
         let result = match &monitor.check {
             Check::Tcp => Box::pin(tcp::check(&attempt)).await,
             Check::Tls(tls) => Box::pin(tls::check(&attempt, tls, &self.tls_configs)).await,
@@ -62,7 +68,8 @@ impl Prober {
             Check::Agent(agent) => Box::pin(agent::check(&attempt, agent)).await,
         };
         let (Ok(mut result) | Err(mut result)) = result;
-        // Servers and programs can repeat a password. The detail of a passed HTTP check, the most frequent result, has no such text.
+        // Servers and programs can echo a password. Layer 4 failures and passed HTTP checks, the most frequent result, quote no server text
+        // and need no redaction.
         if !matches!(
             (&monitor.check, result.code),
             (Check::Http(_), Code::L7Ok) | (_, Code::L4Connection | Code::L4Timeout)
@@ -107,7 +114,7 @@ struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    /// Longer than any check, but short enough to be added to an [`Instant`] and accepted by the kernel.
+    /// The cap on timeouts: longer than any check, but short enough to be added to an [`Instant`] and accepted by the kernel.
     const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
     fn new(address: SocketAddr, monitor: &'a Monitor) -> Self {
@@ -126,7 +133,7 @@ impl<'a> Attempt<'a> {
         self.start + self.timeout
     }
 
-    /// When its connection is closed at the latest. Through a VIP, the next checks need its port.
+    /// The deadline for closing the check's connection. Through a VIP it is at most one interval, as later checks need the source port.
     fn close_deadline(&self) -> Instant {
         self.start
             + if self.origin.through().is_some() { self.timeout.min(self.interval) } else { self.timeout }
@@ -146,12 +153,12 @@ impl<'a> Attempt<'a> {
         self.reach(dialer::connect(self.address, self.origin)).await
     }
 
-    /// Connects over TCP for a conversation that this side begins.
+    /// Connects over TCP for a protocol in which the client sends first.
     async fn connect_to_send(&self) -> Result<TcpStream> {
         self.reach(dialer::connect_to_send(self.address, self.origin)).await
     }
 
-    /// Awaits a connection.
+    /// Awaits a connection attempt, and maps an error to `L4CON` and a timeout to `L4TOUT`.
     async fn reach<T>(&self, connection: impl Future<Output = io::Result<T>>) -> Result<T> {
         let connected =
             async { connection.await.map_err(|error| ProbeResult::io_error(Code::L4Connection, &error)) };

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-/// The standard library seeds its hashers randomly.
+/// Returns a random number, derived from the random seed that the standard library gives its hashers.
 pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(())
 }

@@ -7,11 +7,11 @@ use std::collections::HashSet;
 
 use percent_encoding::percent_decode_str;
 
-/// So many bytes of a long word of a secret suffice for a match.
+/// A word is redacted if it contains this many consecutive bytes of a long word of a secret.
 const FRAGMENT: usize = 8;
-/// A shorter word of a secret matches only a whole word, because it occurs in too many others.
+/// A word of a secret with fewer bytes than this matches only whole words, because it occurs inside too many unrelated words.
 const MIN_FRAGMENT: usize = 4;
-/// Words in the requests of all users of a receiver, which its reasons also use.
+/// Words that do not count as secret: they occur in every user's requests to an alert receiver, and also in the receiver's error messages.
 const PUBLIC: [&str; 10] =
     ["alerts", "api", "basic", "bearer", "enqueue", "hooks", "services", "triggers", "webhook", "workflows"];
 
@@ -25,7 +25,7 @@ pub fn redact(answer: &str, secrets: impl IntoIterator<Item = impl AsRef<str>>) 
         return answer.to_owned();
     }
     let secrets = format!("{secrets} {}", percent_decoded(&secrets)).to_lowercase();
-    // JSON can escape the letters outside of ASCII.
+    // Also split at non-ASCII letters, which a JSON response may escape.
     let words = secrets.split(is_separator).chain(secrets.split(|c: char| !c.is_ascii_alphanumeric()));
     let words = words.filter(|word| !word.is_empty() && !PUBLIC.contains(word));
     let fragments: HashSet<&[u8]> =

@@ -9,23 +9,23 @@ use crate::Pace;
 /// Whether a target can serve, according to its checks. Ordered from worst to best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Health {
-    /// It cannot.
+    /// The target cannot serve.
     Down,
-    /// There are not enough results yet.
+    /// The checks have too few results to decide the health.
     #[default]
     Unknown,
-    /// It can.
+    /// The target can serve.
     Up,
 }
 
-/// Equal results in a row. Displays like `2 of 3 failures`.
+/// A run of consecutive passes or failures. Displays like `2 of 3 failures`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Streak {
     /// Whether the checks passed.
     pub passed: bool,
-    /// How many equal results there were.
+    /// The number of consecutive passes or failures so far.
     pub length: u32,
-    /// How many are needed to change the health.
+    /// The length at which the streak changes the health.
     pub of: NonZeroU32,
 }
 
@@ -81,7 +81,7 @@ impl RiseFall {
         self.health
     }
 
-    /// The latest equal results. `None` before the first result.
+    /// The current run of consecutive passes or failures. `None` before the first result.
     #[must_use]
     pub const fn streak(&self) -> Option<Streak> {
         self.streak

@@ -18,7 +18,7 @@ use tokio::time::sleep_until;
 
 use crate::{CheckId, Checker, Code, HealthChange, Monitor, Outcome, Target, TargetHealth};
 
-/// How many commands, and how many reports of held connections, may wait for the task. Then their senders wait.
+/// The capacity of the task's channels for commands and for reports of held connections. Senders wait while a channel is full.
 const QUEUE_LENGTH: usize = 64;
 
 /// A handle to the task that runs checks. The task ends when all handles, or the receiver of changes, are dropped.
@@ -47,13 +47,13 @@ pub struct Overview<K> {
 pub struct Counters {
     /// How many checks ended with each code.
     pub made: BTreeMap<Code, u64>,
-    /// How late they started.
+    /// How long after their scheduled time the checks started.
     pub lateness: Histogram,
-    /// How long they took, by [`Target::group`]. A check of several targets counts once for each of them.
+    /// How long the checks took, by [`Target::group`]. A check shared by several targets counts once for each target.
     pub durations: BTreeMap<Arc<str>, Histogram>,
-    /// How many are running. Those that hold a connection do not count.
+    /// How many checks are running, not counting idle checks that hold a connection.
     pub in_flight: usize,
-    /// How many hold a connection.
+    /// How many idle checks hold a connection.
     pub held: usize,
     /// Whether `in_flight` has reached the limit, so that further checks start late.
     pub is_at_limit: bool,
@@ -64,7 +64,7 @@ pub struct Counters {
 pub struct Histogram {
     /// The number of checks.
     pub count: u64,
-    /// The sum of their times.
+    /// The sum of all recorded durations.
     pub sum: Duration,
     buckets: [u64; Self::BOUNDS.len()],
 }
@@ -124,7 +124,7 @@ impl HeldConnection {
 
     /// Reports that the connection is still open. Each report is a result that counts towards rise and fall.
     pub async fn report(&self, outcome: Outcome) {
-        // It fails only when the task ended, which also aborts this check.
+        // Sending fails only if the runner task has ended, which also aborts this check.
         drop(self.reports.send((self.id, outcome)).await);
     }
 }
@@ -169,7 +169,7 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
 
     /// Replaces the targets, see [`Checker::watch`]. Running checks that are no longer needed are aborted.
     pub async fn watch(&self, targets: Vec<(K, Target)>) {
-        // If the task has ended, the receiver of changes shows it.
+        // Sending fails only if the task has ended, which the caller learns from the closed channel of health changes.
         drop(self.commands.send(Command::Watch(targets)).await);
     }
 
@@ -197,15 +197,15 @@ struct Runner<K, P> {
     probe: P,
     limit: usize,
     running: JoinSet<(CheckId, Outcome)>,
-    /// Of the running checks that still have a target.
+    /// The abort handles of the running checks that still have a target.
     abort_handles: BTreeMap<CheckId, AbortHandle>,
     /// The running checks that hold a connection.
     held: BTreeSet<CheckId>,
     report_sender: mpsc::Sender<(CheckId, Outcome)>,
     reports: mpsc::Receiver<(CheckId, Outcome)>,
-    /// The next batch.
+    /// The next batch of health changes to send, merged per target.
     changes: BTreeMap<K, HealthChange<K>>,
-    /// Who waits until the checks are renewed.
+    /// Wakes the caller of `renew` once all checks have confirmed or changed their health.
     renewal: Option<oneshot::Sender<()>>,
     counters: Counters,
 }
@@ -225,7 +225,7 @@ where
         let mut timer = pin!(sleep_until(now().into()));
         loop {
             self.collect_changes();
-            // The caller learns of the changes first.
+            // Complete a renewal only after all health changes are sent, or the caller would act on stale health.
             if self.changes.is_empty()
                 && self.checker.is_renewed()
                 && let Some(renewal) = self.renewal.take()
@@ -326,12 +326,12 @@ where
 
     fn finish(&mut self, now: Instant, result: Result<(CheckId, Outcome), JoinError>) {
         let Some((id, outcome)) = result.map_or_else(|error| self.panicked(&error), Some) else { return };
-        // Reports that the check sent before it ended come first.
+        // Handle queued reports first, so that none of this check's reports is applied after its final result.
         while let Ok((id, outcome)) = self.reports.try_recv() {
             self.on_report(id, outcome);
         }
         self.abort_handles.remove(&id);
-        // The duration of a held connection is not that of a check.
+        // The lifetime of a held connection is not a check duration. Its connect time was recorded at the first report.
         if !self.held.remove(&id) {
             self.record_duration(id, outcome.took);
         }

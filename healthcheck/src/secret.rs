@@ -21,7 +21,7 @@ impl<T> Secret<T> {
         Self { value, file: Some(file) }
     }
 
-    /// The value, for the code that sends it.
+    /// The secret in clear, for the code that sends it.
     pub const fn expose(&self) -> &T {
         &self.value
     }
@@ -31,7 +31,7 @@ impl<T> Secret<T> {
         self.file.as_deref()
     }
 
-    /// The same secret in another form.
+    /// Converts the secret's value, and keeps the path of the file that it came from.
     pub fn map<U>(&self, convert: impl FnOnce(&T) -> U) -> Secret<U> {
         Secret { value: convert(&self.value), file: self.file.clone() }
     }

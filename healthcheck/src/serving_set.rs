@@ -1,6 +1,12 @@
 //! Which realservers of a service get connections, and with which weight.
 //!
-//! Three things decide: what the health checks found, the operator's overrides, and the service's [`Policy`].
+//! Three things decide: what the health checks found, the operator's overrides, and the service's [`Policy`]. `ServingSet::decide` takes
+//! each realserver as a `Member`, and returns a `Decision` from which the daemon derives the IPVS table. It does no I/O and gets the time
+//! as an argument.
+//!
+//! A realserver that is down is removed or quiesced (`OnFailure`), unless `min_serving` needs it: then it is *held* in service. It is
+//! released when enough other realservers are *proven*, that is, have been up for `release_delay`. Backups serve only while too few
+//! realservers of a better priority do. A `Substitute` can stand in while too few members serve.
 
 #[cfg(test)]
 mod tests;
@@ -24,37 +30,37 @@ pub struct Policy {
     pub min_serving: MinServing,
     /// How long the weight of a realserver that comes up takes to rise to its full value.
     pub slow_start: Option<Duration>,
-    /// How long a new realserver waits for the result of its first checks while others are up. Then it serves without.
+    /// How long a new realserver waits for its first check results while other realservers are up. After that, it serves unchecked.
     pub first_check_grace: Duration,
     /// How long another realserver must be up before it replaces a failing one that serves because of `min_serving`.
     pub release_delay: Duration,
-    /// Whether another server serves while no realserver does.
+    /// Whether the service has a fallback (sorry server), which serves while no realserver does.
     pub has_fallback: bool,
 }
 
-/// Who serves in place of members.
+/// The servers that stand in for a service's realservers while too few of them serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Substitute {
     /// Realservers that left the service. They serve until enough members do.
     Outgoing,
-    /// The fallback, if there is one. No realserver serves.
+    /// No realserver serves, so the fallback server does, if the service has one.
     Fallback,
 }
 
 /// What happens to a realserver whose checks fail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum OnFailure {
-    /// It is removed from the table.
+    /// The realserver is removed from the IPVS table.
     #[default]
     Remove,
-    /// It stays in the table with weight 0.
+    /// The realserver stays in the IPVS table with weight 0.
     Quiesce,
 }
 
 /// How many realservers serve at least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MinServing {
-    /// This many.
+    /// An absolute number of realservers.
     Count(u32),
     /// This percentage of the realservers that are enabled, have a weight and are no backups, rounded up.
     Percent(u8),
@@ -83,35 +89,35 @@ impl MinServing {
 /// What an operator, or a realserver itself, has asked for. It takes precedence over the health checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Override {
-    /// No new connections.
+    /// The realserver is quiesced: it keeps its connections, but gets no new ones.
     Drain,
-    /// No new connections, and the realserver counts as disabled.
+    /// The realserver is quiesced, and shown as disabled.
     Maintenance,
-    /// No connections.
+    /// The realserver is removed from the IPVS table.
     Disable,
 }
 
 /// A realserver of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its full weight. With weight 0 it gets no new connections and does not count as serving.
+    /// The realserver's full weight. With weight 0 it gets no new connections and does not count as serving.
     pub weight: u32,
-    /// It serves only while too few members with a lower number do (RFC 2782).
+    /// The realserver serves only while too few members with a lower priority number do (RFC 2782).
     pub priority: u16,
-    /// Whether it serves only clients of IPv6. Each family has its own backups.
+    /// Whether the realserver serves only IPv6 clients. Each address family has its own backups.
     pub is_ipv6: bool,
     /// The operator's override, or what the realserver has asked for.
     pub overridden: Option<Override>,
-    /// What its checks found.
+    /// The realserver's health according to its checks.
     pub health: Health,
-    /// Since when `health` is the same. `None` if it has no checks, so that its health cannot change.
+    /// When `health` last changed. `None` if the realserver has no checks, so that its health cannot change.
     pub since: Option<Instant>,
-    /// Whether it is dead, and since when this is known.
+    /// How the realserver has failed and when that was confirmed, if it is dead.
     pub death: Option<(Death, Instant)>,
 }
 
 impl Member {
-    /// Whether it may serve if its checks pass.
+    /// Whether the realserver may serve if its checks pass.
     fn is_eligible(&self) -> bool {
         self.overridden.is_none() && self.weight > 0
     }
@@ -120,7 +126,7 @@ impl Member {
         self.since.is_none_or(|since| now.saturating_duration_since(since) >= duration)
     }
 
-    /// Whether it is up for so long that it can replace a failing member.
+    /// Whether the realserver has been up for `release_delay`, so that it can replace a failing member.
     fn is_proven(&self, policy: &Policy, now: Instant) -> bool {
         self.health == Health::Up && self.is_unchanged_for(policy.release_delay, now)
     }
@@ -133,22 +139,22 @@ pub struct Decision<K> {
     pub members: BTreeMap<K, MemberState>,
     /// How many realservers serve at least, even if their checks fail.
     pub min_serving: usize,
-    /// Who serves because no member does, or too few.
+    /// The servers that stand in because too few members serve, or none.
     pub substitute: Option<Substitute>,
 }
 
 /// What was decided about a realserver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberState {
-    /// Its entry in the IPVS table.
+    /// The realserver's entry in the IPVS table.
     pub entry: TableEntry,
     /// The status that users see.
     pub status: Status,
-    /// Why.
+    /// Why the realserver has this entry and status.
     pub reason: Reason,
-    /// [`Member::weight`], which it has in the table when it serves without a slow start.
+    /// [`Member::weight`]: the realserver's weight in the IPVS table when it serves and is not in slow start.
     pub full_weight: u32,
-    /// Whether it is dead for so long that its connections end.
+    /// Whether the realserver has been dead for so long that its connections are to be expired.
     pub is_expired: bool,
 }
 
@@ -170,7 +176,8 @@ impl MemberState {
         }
     }
 
-    /// The state of a member that does not serve. One that waits for its first checks, or is a backup, keeps the connections that it has.
+    /// The state of a member that does not serve. A backup, or a member that awaits its first checks, is quiesced if it already has an IPVS
+    /// entry, so that it keeps its connections.
     fn not_serving(member: &Member, on_failure: OnFailure, has_entry: bool) -> Self {
         let failed = match on_failure {
             OnFailure::Remove => TableEntry::Absent,
@@ -196,56 +203,56 @@ impl MemberState {
 /// A realserver's entry in the IPVS table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableEntry {
-    /// It gets connections.
+    /// The realserver gets new connections.
     Serving {
-        /// Its weight, smaller than the configured one during a slow start.
+        /// The weight in the IPVS table, which is below the full weight during slow start.
         weight: u32,
     },
-    /// It has weight 0 and gets no new connections.
+    /// The realserver has weight 0 and gets no new connections.
     Quiesced,
-    /// It has no entry.
+    /// The realserver is not in the IPVS table.
     Absent,
 }
 
 /// The status of a realserver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
-    /// Its first checks have no result yet.
+    /// The realserver's first checks have not decided its health yet.
     Probing,
-    /// Its checks pass.
+    /// The realserver's checks pass.
     Up,
-    /// Its checks fail.
+    /// The realserver's checks fail.
     Down,
-    /// The operator drains it.
+    /// The realserver is draining, at an operator's request or its own.
     Draining,
-    /// The operator disabled it.
+    /// The realserver is disabled or in maintenance, at an operator's request or its own.
     Disabled,
-    /// Its checks fail, and it serves nevertheless.
+    /// The realserver is kept in service although its checks fail.
     Held,
 }
 
 /// Why a realserver has its state. Displays as a sentence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// Its checks pass.
+    /// The realserver's checks pass.
     Passing,
-    /// Its checks have passed for less than the duration of the slow start.
+    /// The realserver's checks pass, and slow start is still raising its weight.
     SlowStart,
-    /// It is new, and others serve.
+    /// The realserver is new, and waits for its first checks while other servers serve.
     AwaitingFirstChecks,
-    /// It serves before its first checks have a result: no other was up, too few served, or it waited long enough.
+    /// The realserver serves before its first checks have a result: no other was up, too few served, or `first_check_grace` has passed.
     Unchecked,
-    /// Its checks fail.
+    /// The realserver's checks fail.
     Failing,
-    /// Its checks fail, and too few others serve or have been up for long enough.
+    /// The realserver serves despite failing checks, because too few other realservers serve or have been up for `release_delay`.
     TooFewOthers,
-    /// Its checks through the VIP fail, and no other realserver passes them.
+    /// The realserver serves although its checks through the VIP fail, because no other realserver passes them either.
     NoPathWorks,
-    /// [`Member::overridden`].
+    /// An override has taken the realserver out of service, see [`Member::overridden`].
     Overridden,
-    /// Its full weight is 0.
+    /// The realserver's full weight is 0.
     NoWeight,
-    /// Enough members with a lower [`Member::priority`] serve.
+    /// The realserver is an unused backup: enough members with a lower [`Member::priority`] serve.
     Backup,
 }
 
@@ -280,7 +287,7 @@ pub struct ServingSet<K> {
 
 #[derive(Clone, Copy, Debug)]
 struct ServingMember {
-    /// Whether it serves although its checks fail.
+    /// Whether the member serves although its checks fail.
     held: bool,
     slow_start: Option<SlowStart>,
 }
@@ -292,8 +299,8 @@ impl<K> Default for ServingSet<K> {
 }
 
 impl<K: Ord + Clone> ServingSet<K> {
-    /// Learns from the IPVS table who serves now, after a start or when realservers were replaced. `entries` are the weights of the
-    /// members that it has.
+    /// Learns from the IPVS table which members serve now, after a start or when realservers were replaced. `entries` has the weight of
+    /// each member that is in the table.
     pub fn observe(&mut self, entries: &BTreeMap<K, u32>, substitute: Option<Substitute>) {
         let mut previous = self.serving.take().unwrap_or_default();
         let (serving, quiesced): (Vec<_>, Vec<_>) = entries.iter().partition(|(_, weight)| **weight > 0);
@@ -306,7 +313,7 @@ impl<K: Ord + Clone> ServingSet<K> {
         self.substitute = substitute;
     }
 
-    /// Nobody serves in place of members any more.
+    /// Records that neither outgoing realservers nor the fallback stand in for the members any more.
     pub fn forget_substitute(&mut self) {
         self.substitute = None;
     }
@@ -377,11 +384,11 @@ struct Selection<'a, K> {
     min_serving: usize,
     /// Whether realservers that left the service still serve.
     has_outgoing: bool,
-    /// Serve because they are up, or not known to be down.
+    /// The members that serve because they are up, or not known to be down.
     regular: Vec<(&'a K, &'a Member)>,
-    /// Serve although their checks fail.
+    /// The members that serve although their checks fail, to satisfy `min_serving`.
     held: Vec<(&'a K, &'a Member)>,
-    /// Do not serve before their first checks have a result.
+    /// The members that do not serve until their first checks have a result.
     waiting: Vec<(&'a K, &'a Member)>,
 }
 
@@ -397,7 +404,7 @@ impl<'a, K: Ord> Selection<'a, K> {
         let min_serving = policy.min_serving.count(&eligible);
         let last = [false, true].map(|is_ipv6| {
             let family = eligible.iter().filter(|(_, member)| member.is_ipv6 == is_ipv6);
-            // At the first start, no member has a result.
+            // At the first start no member has a result, so unchecked members count as usable. Otherwise the backups would serve too.
             let usable = family.filter(|(key, member)| match member.health {
                 Health::Unknown => previous.is_empty() || previous.contains_key(*key),
                 health => health == Health::Up,
@@ -451,8 +458,8 @@ impl<'a, K: Ord> Selection<'a, K> {
         waiting.sort_by_key(|(_, member)| member.since);
         regular.extend(waiting.drain(..missing.min(waiting.len())));
 
-        // Members are held as soon as too few others serve, and released when enough others are proven. Those that
-        // served last are held: first those held already, then those that served until now, then the last to fail.
+        // Failing members are held in service as soon as too few members serve, and released when enough members are proven. The order of
+        // preference: members already held, then members that served until now, then the last to fail.
         let (fewest, most) = (min_serving.saturating_sub(regular.len()), min_serving.saturating_sub(proven));
         failing.sort_by_key(|(key, member)| Reverse((was_held(key), member.since)));
         failing.truncate(held_before.min(most).max(fewest));

@@ -16,7 +16,7 @@ impl SlowStart {
         Self { started: now }
     }
 
-    /// The weight at a time. `duration` is that of the whole slow start; without one, the weight is full.
+    /// The realserver's weight at `now`. `duration` is the length of the whole slow start; `None` gives the full weight.
     pub(crate) fn weight(self, now: Instant, duration: Option<Duration>, full_weight: u32) -> u32 {
         let steps_left = self.step_times(duration, full_weight).filter(|&time| time > now).count() as u64;
         let steps = u64::from(steps(full_weight).max(1));

@@ -1,4 +1,4 @@
-//! TLS for all clients of lvsd: which certificates they accept, and what is wrong with others.
+//! Shared by all TLS clients in lvsd: verifies server certificates, and explains failed handshakes.
 
 use std::error::Error as StdError;
 use std::io;
@@ -12,12 +12,12 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-/// A client that trusts these certificates and the authorities among them.
+/// A TLS client configuration that accepts the certificates in `trusted`, and certificates issued by the authorities among them.
 pub fn client(trusted: RootCertStore) -> Result<ClientConfig, Error> {
     client_with(Arc::new(Verifier::new(trusted)))
 }
 
-/// A client with its own rules for certificates.
+/// A TLS client configuration with a custom certificate verifier.
 pub(crate) fn client_with(verifier: Arc<dyn ServerCertVerifier>) -> Result<ClientConfig, Error> {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions()?;
@@ -36,8 +36,8 @@ pub fn system_store() -> RootCertStore {
     store
 }
 
-/// Accepts a certificate if it or its authority is trusted, and if its name and its dates are right. This is also what OpenSSL and curl do;
-/// rustls alone refuses a certificate that is itself trusted, unless it is marked as that of a server.
+/// Accepts a certificate if it or its authority is trusted, and if its name and validity period are right, as OpenSSL and curl do. rustls
+/// alone refuses a certificate that is itself trusted, unless it is marked as a server certificate.
 #[derive(Debug)]
 pub struct Verifier {
     trusted: RootCertStore,
@@ -51,7 +51,8 @@ impl Verifier {
         Self { trusted, provider: ring::default_provider() }
     }
 
-    /// Whether the certificate is itself a trusted one, with a right name. That of an authority for certain names is not meant for a server.
+    /// Whether the certificate is itself in the trust store, and valid for `name`. A CA certificate with name constraints does not count,
+    /// as it is not meant for a server.
     fn trusts(&self, certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<bool, Error> {
         let mut own = RootCertStore::empty();
         own.add(certificate.clone().into_owned())?;
@@ -72,7 +73,7 @@ impl Verifier {
     }
 }
 
-/// Whether a subject in DER has this common name. It counts if there is no other name, as in OpenSSL.
+/// Whether a DER-encoded subject has this common name. As in OpenSSL, the common name counts only without a `subjectAltName`.
 fn has_common_name(subject: &[u8], name: &str) -> bool {
     /// The object identifier 2.5.4.3. The type, the length and the bytes of the name follow.
     const COMMON_NAME: [u8; 5] = [6, 3, 0x55, 4, 3];
@@ -96,7 +97,8 @@ impl ServerCertVerifier for Verifier {
         let parsed = ParsedCertificate::try_from(certificate)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
         match verify_server_cert_signed_by_trust_anchor(&parsed, &self.trusted, chain, now, algorithms) {
-            // The dates were verified before.
+            // Accept a certificate that is itself trusted. webpki verifies the validity period before it looks at the issuer or the CA
+            // flag.
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_)))
                 if self.trusts(certificate, name)? => {}
             result => {
@@ -137,7 +139,7 @@ impl ServerCertVerifier for Verifier {
 pub fn describe(error: &(dyn StdError + 'static)) -> Option<String> {
     let causes = std::iter::successors(Some(error), |&error| error.source());
     let mut errors = causes.filter_map(|mut cause| {
-        // An I/O error is not the source of its own content, which can be another one.
+        // `io::Error::source` skips the wrapped error, so unwrap it with `get_ref`. I/O errors can be nested.
         while let Some(inner) = cause.downcast_ref().and_then(io::Error::get_ref) {
             cause = inner;
         }
@@ -185,7 +187,7 @@ fn describe_certificate_error(error: &CertificateError) -> String {
         | Invalid::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
             "certificate has an obsolete or unknown signature algorithm, such as SHA-1"
         }
-        // The names of the errors of webpki.
+        // rustls has no variants for these webpki errors, so they are matched by name.
         Invalid::Other(other) => match other.to_string().as_str() {
             "CaUsedAsEndEntity" => "self-signed certificate; add it to the trusted ones",
             "EndEntityUsedAsCa" => {

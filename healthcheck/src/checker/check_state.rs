@@ -20,14 +20,14 @@ pub(super) struct CheckState<K> {
     pub(super) targets: Vec<K>,
     rise_fall: RiseFall,
     latest: Option<(Instant, Arc<Outcome>)>,
-    /// `None` if the latest result is no failure.
+    /// The start times of the current run of failures. `None` unless the latest result is a failure.
     failures: Option<Failures>,
-    /// How it has failed while another realserver answered: the latest time, or at any time since it is down.
+    /// The kind of failure that a cross-check has confirmed: for the latest result, or at any time since the check went down.
     confirmed: Option<Death>,
-    /// Whether no other realserver has answered since it began to fail.
+    /// Whether no other realserver has answered a cross-check since this check began to fail.
     is_unconfirmed: bool,
     advice: Advice,
-    /// Whether an answer adds to `advice`. Otherwise it replaces it.
+    /// Whether the next reply is merged into `advice`, instead of replacing it.
     is_cumulative: bool,
     /// How many times in a row an agent has not answered.
     silences: u32,
@@ -65,7 +65,7 @@ impl<K> CheckState<K> {
         }
         if self.monitor.check.gives_advice() {
             self.advice = self.advice.and(target.advice);
-            // It can be that of another monitor.
+            // Inherited advice may stem from another monitor, so replies build on it only if this agent is its sole source.
             self.is_cumulative =
                 self.is_agent() && target.monitors.iter().filter(|it| it.check.gives_advice()).count() == 1;
         }
@@ -79,12 +79,12 @@ impl<K> CheckState<K> {
         matches!(self.monitor.check, Check::Agent(_))
     }
 
-    /// The VIP, if it takes the way of the clients.
+    /// The VIP that the check connects to. `None` if the check goes directly to its target.
     pub(super) fn vip(&self) -> Option<IpAddr> {
         self.monitor.origin.through().map(|(vip, _)| vip.ip())
     }
 
-    /// Whether its results are only reported, and change no health.
+    /// Whether this is a check through the VIP whose results are only reported, and do not affect the target's health.
     pub(super) fn is_advisory(&self) -> bool {
         self.vip().is_some() && self.monitor.origin.via != Some(Via::Vip)
     }
@@ -93,7 +93,7 @@ impl<K> CheckState<K> {
         self.health() == Health::Up && self.failures.is_none()
     }
 
-    /// Whether it is unknown if the latest failure is one of the realserver.
+    /// Whether the latest failure still needs a cross-check to show that the realserver is its cause.
     pub(super) fn is_suspect(&self) -> bool {
         self.confirmed < self.failure() && !self.is_advisory()
     }
@@ -101,18 +101,18 @@ impl<K> CheckState<K> {
     /// How the latest check failed, if it did.
     fn failure(&self) -> Option<Death> {
         let (_, outcome) = self.latest.as_ref().filter(|_| self.failures.is_some())?;
-        // An agent can end while its realserver works.
+        // An unreachable agent may just have exited while its realserver still works.
         let is_unreachable = matches!(outcome.code, Code::L4Connection | Code::L4Timeout) && !self.is_agent();
         Some(if is_unreachable { Death::Unreachable } else { Death::Faulty })
     }
 
-    /// What this check contributes to its targets.
+    /// The health and findings that this check contributes to its targets.
     pub(super) fn verdict(&self) -> (Health, Findings) {
         let death = self.confirmed.filter(|_| self.health() == Health::Down);
         (self.health(), Findings { death, advice: self.advice, path: None })
     }
 
-    /// Returns whether it passed.
+    /// Records a result, and returns whether it counts as a pass.
     pub(super) fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
         if let Some(reply) = outcome.reply {
             let before = if self.is_cumulative { self.advice } else { Advice::default() };
@@ -124,7 +124,7 @@ impl<K> CheckState<K> {
             }
         }
         let (passed, pace) = if self.is_agent() {
-            // What an agent says applies at once, and its silence is no failure of the realserver.
+            // An agent's `up` or `down` bypasses `rise` and `fall`, and a silent agent does not fail its realserver.
             (
                 !self.advice.is_down(),
                 Pace { rise: NonZeroU32::MIN, fall: NonZeroU32::MIN, ..self.monitor.pace },
@@ -150,14 +150,14 @@ impl<K> CheckState<K> {
         (1..self.monitor.pace.fall.get()).contains(&self.silences)
     }
 
-    /// Another realserver has answered since a failure of this check.
+    /// Confirms this check's failure after another realserver has answered, unless a recent network outage may explain the failure.
     pub(super) fn cross_check(&mut self, answer: &Answer) {
         if self.failures.is_some_and(|failures| answer.confirms(failures)) {
             (self.confirmed, self.is_unconfirmed) = (self.failure(), false);
         }
     }
 
-    /// The time from the latest start to the next one.
+    /// The time from the latest start of this check to its next start.
     pub(super) fn interval(&self) -> Duration {
         let pace = &self.monitor.pace;
         if self.may_answer_again() { pace.fast_interval } else { self.rise_fall.interval(pace) }
@@ -181,7 +181,7 @@ pub(super) fn last_check<'a, K: 'a>(
     best.map(|(_, result)| result)
 }
 
-/// What the checks of a target say about the way of the clients, and the check that explains it. The target has `health` since `since`.
+/// The health of a target's path through the VIP, and the check that explains it. `since` is when the target's `health` last changed.
 pub(super) fn path_health<'a, K: 'a>(
     checks: impl Iterator<Item = &'a CheckState<K>> + Clone,
     health: Health,

@@ -1,6 +1,7 @@
 //! Tells a dead realserver from a director that is cut off: after a failed check, other realservers are checked at once.
 //!
-//! These cross-checks are additional, and change no health. All failures in a group share one round of them.
+//! These cross-checks run in addition to the scheduled checks, and change no health. All failures in a group (the realservers of a service)
+//! share one round of cross-checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -12,9 +13,10 @@ use super::CheckId;
 
 /// How many realservers a round checks. One answer is enough, and several can die at the same time.
 const ROUND: usize = 3;
-/// The time from the start of a round to the next one of its group, at least.
+/// The minimum time between the starts of two rounds of cross-checks in one group.
 const PAUSE: Duration = Duration::from_millis(200);
-/// When a network returns, its hosts are not reachable at the same moment: ARP and neighbour discovery try for 3 s.
+/// How long after a network outage continuing failures are not blamed on a realserver. Hosts do not all become reachable at the same
+/// moment: ARP and neighbour discovery retry for 3 s.
 const SETTLING: Duration = Duration::from_secs(5);
 /// How many realservers of other groups are considered for a round.
 const MAX_NEIGHBOURS: usize = 256;
@@ -24,7 +26,7 @@ pub(super) struct CrossChecks {
     groups: BTreeMap<Arc<str>, Group>,
     /// The members of all groups, in the order of their addresses.
     by_address: Vec<(IpAddr, CheckId)>,
-    /// The rounds that wait for their start.
+    /// The start time and group of each pending round of cross-checks.
     starts: BTreeSet<(Instant, Arc<str>)>,
     /// The group of each running cross-check.
     running: BTreeMap<CheckId, Arc<str>>,
@@ -47,29 +49,29 @@ struct Round {
     running: BTreeSet<CheckId>,
 }
 
-/// The latest time in which no realserver answered.
+/// The latest period in which no realserver answered a cross-check, so that the director may have been cut off.
 #[derive(Clone, Copy, Debug)]
 struct Interruption {
     last_silence: Instant,
     first_answer: Option<Instant>,
 }
 
-/// When the first and the latest of the failures in a row began.
+/// The start times of the first and the latest probe in a run of consecutive failures.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failures {
     pub(super) first: Instant,
     pub(super) latest: Instant,
 }
 
-/// Another realserver has answered.
+/// The result of a round of cross-checks in which another realserver has answered.
 pub(super) struct Answer {
-    /// The checks that had failed before.
+    /// The failed checks that triggered the round.
     pub(super) suspects: BTreeSet<CheckId>,
     interruption: Option<Interruption>,
 }
 
 impl Answer {
-    /// Whether the realserver is the cause of these failures.
+    /// Whether the failures can be blamed on the realserver: they began after the last network outage, or outlasted it by `SETTLING`.
     pub(super) fn confirms(&self, failures: Failures) -> bool {
         self.interruption.is_none_or(|Interruption { last_silence, first_answer }| {
             failures.first > last_silence || first_answer.is_some_and(|at| failures.latest >= at + SETTLING)
@@ -78,7 +80,7 @@ impl Answer {
 }
 
 impl CrossChecks {
-    /// Replaces the realservers. Those without a check cannot answer in a round.
+    /// Replaces the members of all groups. A realserver given without a check is not used for cross-checks.
     pub(super) fn watch(&mut self, members: impl Iterator<Item = (Arc<str>, Option<(IpAddr, CheckId)>)>) {
         let mut former = mem::take(&mut self.groups);
         self.by_address.clear();
@@ -100,7 +102,7 @@ impl CrossChecks {
         self.running.contains_key(&id)
     }
 
-    /// Asks for a round because a check has failed.
+    /// Schedules a round of cross-checks in the group `name`, because the check `id` has failed.
     pub(super) fn suspect(&mut self, now: Instant, name: &Arc<str>, id: CheckId) {
         let Some(group) = self.groups.get_mut(name) else { return };
         if group.suspects.is_empty() && group.round.is_none() {
@@ -115,8 +117,8 @@ impl CrossChecks {
 
     /// Starts the rounds that are due, and returns each cross-check with the check that it repeats.
     ///
-    /// `passes` tells whether a realserver has passed its latest checks. If none of a group has, those of other groups in the network
-    /// of the failed one are checked, whose address `address_of` returns.
+    /// `passes` tells whether a realserver has passed its latest checks. If no member of the group has, the round uses realservers of other
+    /// groups in the subnet of the failed realserver, whose address `address_of` returns.
     pub(super) fn start(
         &mut self,
         now: Instant,
@@ -181,7 +183,7 @@ impl Group {
     }
 }
 
-/// The checks in the same /24 or /64 as an address. This director probably reaches them by the same cable.
+/// The checks in the same /24 or /64 as an address. This director probably reaches their hosts over the same link.
 fn neighbours(by_address: &[(IpAddr, CheckId)], address: IpAddr) -> impl Iterator<Item = CheckId> {
     let network = |address: IpAddr| match address {
         IpAddr::V4(v4) => (false, u128::from(v4.to_bits() >> 8)),

@@ -12,13 +12,13 @@ const JITTER: u32 = 16;
 /// Checks start at multiples of this time, so that several share one wakeup, which is a large part of their cost.
 const TICK: Duration = Duration::from_millis(20);
 
-/// Checks with an interval of fewer ticks start at any time, because rounding would distort the interval.
+/// Checks whose interval is shorter than this many ticks are not aligned to ticks, because rounding would distort the interval.
 const MIN_TICKS: u32 = 16;
 
 /// When a check starts next.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
-    /// The time without jitter: a whole number of intervals after the phase before.
+    /// The start time without jitter: a whole number of intervals after the previous phase.
     phase: Instant,
     start: Instant,
 }
@@ -28,7 +28,7 @@ pub(super) struct Slot {
 pub(super) struct Schedule {
     starts: BTreeSet<(Instant, CheckId)>,
     random: SplitMix64,
-    /// The first tick. `None` before the first check is added.
+    /// The time from which ticks are counted. `None` before the first check is added.
     origin: Option<Instant>,
 }
 
@@ -74,7 +74,7 @@ impl Schedule {
         self.starts.remove(&(slot.start, id));
     }
 
-    /// The first tick from `start` on, if the interval has enough of them.
+    /// Rounds `start` up to a tick, unless the interval is shorter than `MIN_TICKS` ticks.
     fn round_up(&self, start: Instant, interval: Duration) -> Instant {
         match self.origin {
             Some(origin) if interval >= TICK * MIN_TICKS => {

@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::{Attempt, ProbeResult, Result};
 use crate::{Agent, Code, Reply, dialer};
 
-/// The rest of a longer line is ignored.
+/// How many bytes of an agent's reply are read. The rest of a longer line is ignored.
 const MAX_LINE: u64 = 1024;
 
 pub(super) async fn check(attempt: &Attempt<'_>, agent: &Agent) -> Result {

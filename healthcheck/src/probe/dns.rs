@@ -12,7 +12,7 @@ use super::{Attempt, ProbeResult, Result, udp};
 use crate::random::random;
 use crate::{Code, Dns, Rdata};
 
-/// More than a response can have without EDNS, which is 512 bytes.
+/// The size of the UDP receive buffer: more than the 512 bytes that a response can have without EDNS.
 const MAX_RESPONSE: usize = 4096;
 
 pub(super) async fn check(attempt: &Attempt<'_>, dns: &Dns) -> Result {
@@ -36,7 +36,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, dns: &Dns) -> Result {
         .await
 }
 
-/// Each message follows its length (RFC 1035, section 4.2.2).
+/// Repeats the query over TCP, where each message is prefixed with its length (RFC 1035, section 4.2.2).
 async fn over_tcp(attempt: &Attempt<'_>, dns: &Dns, query: &Message<Vec<u8>>) -> Result {
     let mut connection = attempt.connect_to_send().await?;
     let response = async {
@@ -60,7 +60,7 @@ fn query(dns: &Dns, id: u16) -> Option<Message<Vec<u8>>> {
     Some(message.into_message())
 }
 
-/// Returns `None` for a response to another query, which may be that of an earlier check.
+/// Evaluates a DNS response. Returns `None` if its ID is not the query's: it may be a late response to an earlier check.
 fn examine(dns: &Dns, query: &Message<Vec<u8>>, response: &[u8]) -> Option<Result> {
     let Ok(response) = Message::from_octets(response) else {
         return Some(Err(ProbeResult::new(Code::L7Response, "answer is shorter than a header")));
@@ -92,7 +92,7 @@ fn examine(dns: &Dns, query: &Message<Vec<u8>>, response: &[u8]) -> Option<Resul
 struct Records {
     /// How many records have the requested type.
     count: usize,
-    /// Whether the expected one is among them.
+    /// Whether the answer section contains the expected record.
     has_expected: bool,
 }
 

@@ -21,7 +21,8 @@ pub(super) async fn check(attempt: &Attempt<'_>, exchange: &Exchange, tls_config
     match &exchange.tls {
         None => {
             let result = converse(attempt, exchange, &mut connection).await;
-            // The server may wait for another request. But the `TIME_WAIT` state would block one of the few ports of a path.
+            // Half-close, as the server may be waiting for another request. Not through a VIP, though: `TIME_WAIT` would block one of the
+            // path's few source ports.
             if attempt.origin.through().is_none() {
                 let _ = SockRef::from(&connection).shutdown(Shutdown::Write);
             }
@@ -64,7 +65,7 @@ async fn converse(
     }
 }
 
-/// Reads until the answer has what is expected. A server may keep the connection open after it.
+/// Reads until the expected content has arrived, without waiting for EOF: a server may keep the connection open after answering.
 async fn search(
     stream: &mut (impl AsyncRead + Unpin),
     expected: &Expected,

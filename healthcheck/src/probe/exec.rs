@@ -12,7 +12,7 @@ use super::{Attempt, ProbeResult, Result};
 use crate::child::{End, Program, Run, run};
 use crate::{Code, Exec, Hosts, Reply, Share, WeightSource};
 
-/// What the checks by programs share.
+/// The state shared by all `exec` checks.
 #[derive(Debug)]
 pub(super) struct Programs {
     slots: Semaphore,
@@ -22,9 +22,9 @@ pub(super) struct Programs {
 
 #[derive(Debug, Default)]
 struct GroupRun {
-    /// When it ended, and its result.
+    /// The end time and result of the program's last run.
     last: Option<(Instant, Run)>,
-    /// The realservers whose checks have used it. Each check needs a newer run than the one before.
+    /// The realservers whose checks have used the last run. Their next checks need a newer run.
     used_by: HashSet<SocketAddr>,
 }
 
@@ -34,8 +34,8 @@ impl Programs {
         Self { slots: Semaphore::new(max), groups: Mutex::default() }
     }
 
-    /// The detail is how the program ended and the first line of its output, which mon calls the summary. The timeout
-    /// includes the wait for a free slot.
+    /// Checks a host with a monitor program. The result's detail is how the program ended and the first line of its output, which mon calls
+    /// the summary. The timeout includes the wait for a free slot.
     pub(super) async fn check(&self, attempt: &Attempt<'_>, exec: &Exec, interval: Duration) -> Result {
         let host = attempt.address.ip();
         let hosts = match &exec.hosts {
@@ -47,7 +47,7 @@ impl Programs {
         let mut result = result(&run, &hosts, host);
         if let Some(reply) = exec.weight.and_then(|source| reply(&run, source)) {
             result.code = if reply.is_up == Some(false) { Code::ExecFail } else { Code::ExecOk };
-            // `rise` and `fall` decide whether it is down.
+            // Unlike an agent's `down`, a program's is an ordinary failure that is subject to `rise` and `fall`.
             result.reply = Some(Reply { is_up: None, ..reply });
         }
         Ok(result)
@@ -91,7 +91,7 @@ impl Programs {
     }
 }
 
-/// What a program has said about the realserver. `None` if it has failed.
+/// The weight and state that a program has reported for the realserver. `None` if the program has failed.
 fn reply(run: &Run, source: WeightSource) -> Option<Reply> {
     match (source, &run.end) {
         (WeightSource::Output, End::Status(0)) => {
@@ -105,7 +105,8 @@ fn reply(run: &Run, source: WeightSource) -> Option<Reply> {
     }
 }
 
-/// The result for `host` of a program that has checked `hosts`. If the first line of its output names none of them, all have failed.
+/// The result for `host` of a program that has checked `hosts`. If the program fails without naming any of `hosts` in the first line of its
+/// output, all hosts have failed.
 fn result(run: &Run, hosts: &BTreeSet<IpAddr>, host: IpAddr) -> ProbeResult {
     let output = String::from_utf8_lossy(&run.output);
     let summary = output.trim().lines().next().unwrap_or_default();

@@ -1,4 +1,12 @@
-//! Sends an HTTP request and examines the response.
+//! The HTTP and HTTPS check: sends an HTTP/1 request and examines the status and body of the response.
+//!
+//! Each request has its own connection, and all requests of a check share one deadline. `ResponseReader` reads from the connection; the
+//! submodules do no I/O:
+//!
+//! - `request` serialises the request.
+//! - `response` parses the head and the framing of the body.
+//! - `search` looks for the expected content in the first `max_body` bytes of the body.
+//! - `redirection` builds the request that follows a redirect, always to the same realserver.
 
 mod redirection;
 mod request;
@@ -18,14 +26,14 @@ use super::tls::{self, TlsConfigs};
 use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Http, dialer};
 
-/// How many bytes are read at once. Most responses without a body are shorter than the first.
+/// How many bytes are read at once for the head and for the body. Most responses without a body fit in `HEAD_READ`.
 const HEAD_READ: usize = 1024;
 const BODY_READ: usize = 16 * 1024;
 
-/// A response that is no failure.
+/// An HTTP response that does not fail the check.
 enum Answer {
     Final(ProbeResult),
-    /// With the value of the header `Location`.
+    /// A redirect, with the value of its `Location` header.
     Redirection(Vec<u8>),
 }
 
@@ -34,7 +42,8 @@ pub(super) async fn check(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsC
     for _ in 0..=http.redirects {
         let location = match fetch(&Attempt { address, ..*attempt }, &request, tls_configs).await? {
             Answer::Final(result) => return Ok(result),
-            // The way of the clients works. It has few source ports, and leads to one port only.
+            // A redirect already proves that the path through the VIP works. It is not followed, because the path has few source ports and
+            // leads to one port only.
             Answer::Redirection(_) if attempt.origin.through().is_some() => {
                 return Ok(ProbeResult::new(Code::L7Ok, "redirection"));
             }
@@ -55,18 +64,18 @@ async fn fetch(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsConfigs) -> 
     match &http.tls {
         None => {
             let result = exchange(attempt, http, &request, &mut connection).await;
-            // Most servers have closed it by now. A failure is reported before it is closed here.
+            // Most servers have closed the connection by now. After a failure, closing is deferred so that the result is reported first.
             if result.is_err() || !dialer::is_closed(&connection) {
                 dialer::close_later(connection, attempt.close_deadline());
             }
             result
         }
         Some(tls) => {
-            // Boxed, so that a check without TLS needs no memory for it.
+            // The future is boxed, so that a plain HTTP check needs no memory for TLS state.
             let encrypted = async {
                 let mut stream = tls::handshake(attempt, tls, tls_configs, connection).await?;
                 let result = exchange(attempt, http, &request, &mut stream).await;
-                // Without an end of TLS from this side, since the server closes the connection, and may have done so already.
+                // Send no `close_notify`, since the server closes the connection, and may have done so already.
                 dialer::close_later(stream.into_inner().0, attempt.close_deadline());
                 result
             };
@@ -146,7 +155,8 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
             }
             match self.read(BODY_READ).await {
                 Ok(true) => {}
-                // Nobody knows the length. A script that does not read the request ends with a reset.
+                // A body without a declared length ends with the connection, even by a reset, which a script causes if it does not read the
+                // request.
                 Ok(false) | Err(_) if head.body.ends_with_connection() => break,
                 Ok(false) => return Err(closed_early()),
                 Err(error) => return Err(error),
@@ -165,7 +175,7 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
         self.received.reserve(room);
         match self.stream.read_buf(&mut self.received).await {
             Ok(length) => Ok(length > 0),
-            // Many servers close a connection without the end that TLS requires. Clients accept that.
+            // Many servers close a connection without a TLS `close_notify`, and clients tolerate that.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
             Err(error) => Err(connection_error(&error)),
         }

@@ -38,8 +38,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, interval: Duration, held: &Held
     Err(ProbeResult::new(Code::L4Connection, "closed by the realserver"))
 }
 
-/// Makes the kernel detect a server that vanished: it sends probes when it has heard nothing for a while, and gives up
-/// after `timeout`.
+/// Enables TCP keepalive to detect a server that has vanished. The kernel gives the connection up after `timeout` (`TCP_USER_TIMEOUT`).
 fn set_keepalive(connection: &TcpStream, timeout: Duration) -> io::Result<()> {
     let interval = (timeout / 3).max(MIN_KEEPALIVE);
     let socket = SockRef::from(connection);

@@ -9,7 +9,7 @@ use crate::dialer::{self, IcmpSocket};
 use crate::random::random;
 use crate::{Code, Origin};
 
-/// The longest IPv4 header and an echo reply.
+/// The size of the receive buffer: room for the longest IPv4 header and an echo reply.
 const MAX_PACKET: usize = 60 + 24;
 
 /// The offsets of an echo message's identifier and sequence number.
@@ -26,7 +26,7 @@ pub(super) async fn check(attempt: &Attempt<'_>) -> Result {
         .await
 }
 
-/// Sends a message of at least `length` bytes, and returns the time until its reply.
+/// Sends an ICMP echo request of at least `length` bytes, and returns the round-trip time.
 pub(crate) async fn ping(address: SocketAddr, origin: &Origin, length: usize) -> io::Result<Duration> {
     let random = [random(), random()].map(u64::to_ne_bytes);
     let [[high, low, ..], _] = random;
@@ -35,7 +35,7 @@ pub(crate) async fn ping(address: SocketAddr, origin: &Origin, length: usize) ->
     let echo = Echo::new(address, is_raw, random);
     let start = Instant::now();
     let mut request = echo.request.clone();
-    // Zeros do not change the checksum.
+    // Padding with zeros does not change the checksum.
     request.resize(length.max(request.len()), 0);
     socket.send(&request).await?;
     let mut buffer = [0; MAX_PACKET];
@@ -57,7 +57,7 @@ pub(crate) async fn ping(address: SocketAddr, origin: &Origin, length: usize) ->
 /// ```
 struct Echo {
     request: Vec<u8>,
-    /// The type of the reply.
+    /// The ICMP type of the echo reply.
     reply_type: u8,
     /// Whether the reply comes with its IPv4 header.
     has_ip_header: bool,

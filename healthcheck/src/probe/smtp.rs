@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Smtp, dialer};
 
-/// Twice the limit of RFC 5321, 4.5.3.1.5, which some servers exceed.
+/// The maximum length of a reply line in bytes: twice the limit of RFC 5321, 4.5.3.1.5, which some servers exceed.
 const MAX_LINE: usize = 1024;
 const MAX_LINES: usize = 128;
 
@@ -19,14 +19,14 @@ pub(super) async fn check(attempt: &Attempt<'_>, smtp: &Smtp) -> Result {
     let mut server = BufReader::new(attempt.connect().await?);
     let greeting = attempt.step(Code::L7Timeout, "no greeting", greet(&mut server, &smtp.hello)).await;
     if greeting.is_ok() {
-        // Then the server closes the connection.
+        // `QUIT` makes the server close the connection first.
         let _ = server.get_ref().try_write(b"QUIT\r\n");
     }
     dialer::close_later(server.into_inner(), attempt.close_deadline());
     Ok(ProbeResult::new(Code::L7Ok, greeting?))
 }
 
-/// Returns the server's greeting if it also accepts ours.
+/// Returns the server's 220 greeting, if the server also accepts EHLO or, as a fallback, HELO.
 async fn greet(server: &mut BufReader<TcpStream>, hello: &str) -> Result<String> {
     let greeting = read_reply(server).await?.expect("greeting", 220)?;
     let mut reply = command(server, &format!("EHLO {hello}")).await?;
@@ -46,7 +46,7 @@ async fn command(server: &mut BufReader<TcpStream>, command: &str) -> Result<Rep
 #[derive(Debug, PartialEq, Eq)]
 struct Reply {
     code: u16,
-    /// The last line, with the code.
+    /// The last line of the reply, including the reply code.
     line: String,
 }
 

@@ -48,7 +48,7 @@ pub(super) async fn handshake(
     };
     attempt
         .step(Code::L6Timeout, "no TLS handshake", async {
-            // Otherwise the request would wait until the server acknowledges the end of the handshake.
+            // Nagle's algorithm would hold the request back until the server acknowledges the end of the handshake.
             connection
                 .set_nodelay(true)
                 .map_err(|error| ProbeResult::io_error(Code::L4Connection, &error))?;
@@ -59,13 +59,13 @@ pub(super) async fn handshake(
         .await
 }
 
-/// Ends TLS and closes the connection in the background. Servers then close it at once.
+/// Sends `close_notify`, on which servers close the connection at once, and closes the socket in the background.
 pub(super) fn close_later(stream: TlsStream<TcpStream>, deadline: Instant) {
     let (connection, mut session) = stream.into_inner();
     session.send_close_notify();
     let mut alert = Vec::new();
     if session.write_tls(&mut alert).is_ok() {
-        // If there is no room for it, the server only sees that the connection ends.
+        // If the send buffer has no room for the alert, the server only sees the TCP connection end.
         let _ = connection.try_write(&alert);
     }
     dialer::close_later(connection, deadline);
@@ -99,7 +99,7 @@ impl TlsConfigs {
         };
         let config = cell.get_or_try_init(|| async {
             let trust = trust.clone();
-            // It reads files.
+            // Loading CA certificates reads files, which must not block the other checks.
             let config = spawn_blocking(move || client_config(&trust)).await;
             config.map_err(|error| error.to_string())?.map(Arc::new)
         });
@@ -125,7 +125,7 @@ fn client_config(trust: &Trust) -> Result<ClientConfig, String> {
         }
     };
     let mut config = client.map_err(|error| error.to_string())?;
-    // When a session is resumed, the server sends no certificate. That of another realserver would count.
+    // In a resumed session the server sends no certificate, so a realserver could pass on another realserver's certificate.
     config.resumption = Resumption::disabled();
     Ok(config)
 }

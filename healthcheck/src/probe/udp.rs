@@ -27,7 +27,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, udp: &Udp) -> Result {
         .await
 }
 
-/// Passes if there is neither a reply nor an error, unless the host is absent.
+/// A UDP check that expects no reply. Silence passes, unless the next hop does not answer ARP or neighbour discovery.
 async fn check_without_reply(attempt: &Attempt<'_>, payload: &[u8]) -> Result {
     let (address, origin) = (attempt.address.ip(), attempt.origin.clone());
     let mut asked = neighbour::spawn(move || neighbour::ask(address, &origin));

@@ -7,7 +7,7 @@ use url::{Host, Position, Url};
 use super::request::authority;
 use crate::{Http, Tls, Trust};
 
-/// Returns the next request and its port, or why there is none.
+/// Returns the request that follows a redirect and its port, or why the redirect cannot be followed.
 pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Result<(Http, u16), String> {
     let (scheme, default_port) = if http.tls.is_some() { ("https", 443) } else { ("http", 80) };
     let host = http.host.clone().unwrap_or_else(|| authority(address, default_port));
@@ -24,7 +24,7 @@ pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Resul
         ("http", _) => None,
         ("https", Some(tls)) if is_same_host => Some(tls.clone()),
         ("https", Some(tls)) => Some(Tls { server_name: name, ..tls.clone() }),
-        // The first request did not authenticate the server either.
+        // Accept any certificate after a redirect from plain HTTP, which did not authenticate the server either.
         ("https", None) => Some(Tls { server_name: name, trust: Trust::Anybody }),
         _ => return Err(invalid()),
     };

@@ -1,4 +1,4 @@
-//! Serializes an HTTP/1 request (RFC 9112, section 3).
+//! Serialises an HTTP/1 request (RFC 9112, section 3).
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -8,10 +8,10 @@ use base64::prelude::BASE64_STANDARD;
 
 use crate::{Credentials, Http, HttpVersion};
 
-/// Enough for most requests, in bytes.
+/// The initial size of the request buffer in bytes, enough for most requests.
 const CAPACITY: usize = 256;
 
-/// Returns the request, or an error if one of its parts could be taken for another part.
+/// Serialises the request. Fails if the method, the path or a header is malformed, which could inject other fields into the request.
 pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, String> {
     let version = match http.version {
         HttpVersion::Http10 => "1.0",

@@ -8,10 +8,10 @@ use thiserror::Error;
 
 const MAX_HEAD: usize = 64 * 1024;
 const MAX_HEADERS: usize = 100;
-/// The longest line before a chunk. The line is parsed again after each read, so this limits the work per byte.
+/// The maximum length of a chunk-size line. The line is parsed again after each read, so this limits the work per byte.
 const MAX_CHUNK_LINE: usize = 1024;
 
-/// The statuses that clients follow (RFC 9110, section 15.4).
+/// The redirect status codes that clients follow (RFC 9110, section 15.4).
 const REDIRECTIONS: [u16; 5] = [301, 302, 303, 307, 308];
 
 /// Why a response is invalid.
@@ -45,7 +45,7 @@ impl Head {
     pub(super) fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, ParseError> {
         let mut headers = [const { MaybeUninit::uninit() }; MAX_HEADERS];
         let mut response = Response::new(&mut []);
-        // Clients accept these headers (RFC 9112, sections 5.1 and 5.2).
+        // Tolerate spaces after a header name and obsolete line folding, as clients do (RFC 9112, sections 5.1 and 5.2).
         let parsed = ParserConfig::default()
             .allow_obsolete_multiline_headers_in_responses(true)
             .allow_spaces_after_header_name_in_responses(true)
@@ -90,11 +90,11 @@ fn values<'a>(headers: &[Header<'a>], name: &str) -> impl DoubleEndedIterator<It
 /// early. So the work is linear in the length of the head, however small the pieces are.
 #[derive(Debug, Default)]
 pub(super) struct HeadParser {
-    /// How many bytes were searched for the end.
+    /// How many bytes have been searched for the empty line that ends the head.
     searched: usize,
     /// How many bytes were parsed the last time.
     parsed: usize,
-    /// Whether there was a line with text. Empty lines before it are ignored.
+    /// Whether the status line has begun. Empty lines before it are ignored.
     has_begun: bool,
     /// Whether the current line has text.
     in_text: bool,
@@ -129,20 +129,20 @@ impl HeadParser {
 /// The part of a body that is still to come.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Body {
-    /// This many bytes.
+    /// This many bytes remain of a body of known length.
     Sized(u64),
-    /// The size of the next chunk, or the end.
+    /// A chunk-size line comes next; size 0 ends the body.
     Chunks,
-    /// This many bytes of a chunk, and the line end after it.
+    /// This many bytes remain of the current chunk, followed by CRLF.
     InChunk(u64),
-    /// All bytes until the connection is closed.
+    /// The body continues until the connection is closed.
     UntilClosed,
 }
 
 /// The next part of a body.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BodyPart<'a> {
-    /// Data, and the number of bytes that it took, with the framing.
+    /// Body data, and the number of input bytes consumed, including chunk framing.
     Data { data: &'a [u8], length: usize },
     /// More bytes are needed.
     Incomplete,

@@ -4,12 +4,12 @@ use crate::Expected;
 
 /// Searches the first `max_length` bytes of a body that arrives in pieces.
 pub(super) struct Search<'a> {
-    /// `None`: any body will do.
+    /// The content to search for. `None`: any body passes.
     expected: Option<&'a Expected>,
     max_length: usize,
     /// How many bytes have arrived, up to `max_length`.
     length: usize,
-    /// These bytes, while they may still have to be searched.
+    /// The body so far. Nothing is added once the expected content is found.
     received: Vec<u8>,
     found: bool,
 }
@@ -19,7 +19,7 @@ impl<'a> Search<'a> {
         Self { expected, max_length, length: 0, received: Vec::new(), found: expected.is_none() }
     }
 
-    /// Adds the next piece.
+    /// Adds the next piece of the body, ignoring bytes beyond `max_length`.
     pub(super) fn add(&mut self, piece: &[u8]) {
         let piece = piece.get(..self.max_length - self.length).unwrap_or(piece);
         self.length += piece.len();
@@ -39,12 +39,12 @@ impl<'a> Search<'a> {
         self.found
     }
 
-    /// Whether the rest of the body does not matter.
+    /// Whether `max_length` bytes have arrived, so that the rest of the body is not searched.
     pub(super) fn is_full(&self) -> bool {
         self.length == self.max_length
     }
 
-    /// Returns what is missing in the body.
+    /// Ends the search. The error describes the content that the body lacks.
     pub(super) fn finish(&self) -> Result<(), String> {
         match self.expected {
             Some(expected) if !self.found && !expected.is_in(&self.received) => Err(if self.is_full() {
