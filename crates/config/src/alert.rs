@@ -1,4 +1,10 @@
 //! `[[alert]]`: who is notified of failures. `[downtime]`: where outages are logged.
+//!
+//! An `Alert` combines the events to report (`Occasion`), exactly one delivery method (`Action`: a program, a webhook or mail), and mon's
+//! rules for delaying and repeating notifications (`After`, `Compare`, `Period`). The submodules `mail` and `webhook` read the keys of
+//! their delivery methods, and warn about credentials that would be sent without TLS.
+//!
+//! This module only validates the settings. The daemon's `alert` module delivers the notifications.
 
 mod mail;
 #[cfg(test)]
@@ -68,7 +74,7 @@ const DOWNTIME: Schema = Schema {
     keys: &["log"],
 };
 
-/// The keys that belong to one way of notifying, and that way.
+/// Keys that are valid for only one delivery method, each with the key that selects the method.
 const DETAILS: [(&str, &str); 9] = [
     ("args", "run"),
     ("append_every", "run"),
@@ -111,13 +117,13 @@ const COMPARE: [(&str, Compare); 3] =
 pub struct Alert {
     pub on: BTreeSet<Occasion>,
     pub action: Action,
-    /// The services that it is for; `None` is all.
+    /// The services that the alert covers; `None` means all services.
     pub services: Option<BTreeSet<Name>>,
     /// When a failure is reported.
     pub after: After,
-    /// The interval at which the same failure is repeated; `None` is never.
+    /// The interval at which the notification of an unchanged failure is repeated; `None` means never.
     pub every: Option<Duration>,
-    /// Which failures count as the same.
+    /// How to tell a new failure from a repetition of the last reported failure.
     pub compare: Compare,
     /// The maximum number of messages for one outage.
     pub limit: Option<NonZeroU32>,
@@ -127,7 +133,7 @@ pub struct Alert {
     pub up_after: Duration,
     /// Whether the end of an outage is reported although the outage was not.
     pub always_up: bool,
-    /// Whether a program gets `-l` with [`Alert::every`].
+    /// Whether an alert program is passed mon's option `-l` with the value of [`Alert::every`].
     pub append_every: bool,
 }
 
@@ -142,7 +148,7 @@ pub enum Occasion {
     /// lvsd starts to check the service.
     Startup,
     Event(Kind),
-    /// `lvsd alert test`, which ignores `on`.
+    /// A test notification from `lvsd alert test`, which is sent regardless of `on`.
     Test,
 }
 
@@ -171,9 +177,9 @@ impl Occasion {
 /// How an alert is sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// Runs a program with the arguments and the environment of mon's alerts. Its own arguments come last.
+    /// Runs a program with the arguments and the environment of mon's alerts. The configured `args` come last.
     Program(Program),
-    /// Posts JSON.
+    /// Posts the alert to a URL as JSON.
     Webhook(Webhook),
     Mail(Mail),
 }
@@ -186,7 +192,7 @@ impl Action {
             || matches!(self, Self::Webhook(Webhook { format: WebhookFormat::PagerDuty { .. }, .. }))
     }
 
-    /// Whether the recipient resolves an incident that is not repeated.
+    /// Whether the recipient resolves an incident by itself unless the alert is sent again, as Alertmanager does.
     #[must_use]
     pub const fn needs_repetition(&self) -> bool {
         matches!(self, Self::Webhook(Webhook { format: WebhookFormat::Alertmanager, .. }))
@@ -221,13 +227,13 @@ pub enum Compare {
     /// The names of the failing realservers.
     #[default]
     Summary,
-    /// Their names and errors.
+    /// The names and the errors of the failing realservers.
     Detail,
-    /// Nothing, so that only [`Alert::every`] limits the messages, even across outages.
+    /// All failures count as equal, so that only [`Alert::every`] limits the messages, even across outages.
     Nothing,
 }
 
-/// Reads every `[[alert]]`. `services` are known unless they are invalid.
+/// Reads every `[[alert]]`. `services` is `None` if a `[[service]]` is invalid; references to services are then not checked.
 pub(crate) fn alerts(
     root: &Section<'_>,
     directory: Directory<'_>,

@@ -19,7 +19,7 @@ pub struct CertificateFiles {
 }
 
 impl CertificateFiles {
-    /// Fails if the key does not belong to the certificate.
+    /// Loads the PEM files into a TLS server configuration. Fails if the private key does not match the certificate.
     pub fn read(&self) -> anyhow::Result<ServerConfig> {
         let (certificate, key) = (self.certificate.display(), self.key.display());
         let read = |path: &Path| {

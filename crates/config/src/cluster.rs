@@ -49,13 +49,13 @@ const POLICIES: [(&str, NoQuorumPolicy); 3] = [
     (NoQuorumPolicy::Ignore.name(), NoQuorumPolicy::Ignore),
 ];
 
-/// The port of Heartbeat.
+/// The UDP port that Linux-HA Heartbeat uses.
 const DEFAULT_PORT: u16 = 694;
 const DEFAULT_KEYS: &str = "authkeys";
 
 const DEFAULT_KEEPALIVE: Duration = Duration::from_millis(200);
 const DEFAULT_DEADTIME: Duration = Duration::from_secs(1);
-/// Switches take a few seconds to forward the traffic of a port that came up.
+/// The lower bound of the default `initdead`. Switches take a few seconds to start forwarding on a port that has come up.
 const MIN_DEFAULT_INITDEAD: Duration = Duration::from_secs(5);
 
 const MAX_PING_HOSTS: usize = 16;
@@ -82,14 +82,14 @@ pub struct Cluster {
     pub initdead: Duration,
     /// What a director does with its VIPs when it has no majority.
     pub policy: NoQuorumPolicy,
-    /// Only set if there are two voters and a ping host.
+    /// How quorum is decided when two nodes lose contact. Only set if there are exactly two voters and a ping host.
     pub tie_break: Option<TieBreak>,
     pub ping: Option<Ping>,
-    /// Each one that passes on a director counts like a ping host that answers.
+    /// Checks that each director runs for itself. A passing monitor adds to the director's connectivity like a reachable ping host.
     pub monitors: Vec<Arc<Monitor>>,
 }
 
-/// Which of two halves of the cluster has the majority.
+/// Decides which half of a partitioned two-node cluster has quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TieBreak {
     /// The half that reaches the ping hosts. This is unsafe, since both halves may reach them.
@@ -105,12 +105,12 @@ impl TieBreak {
     }
 }
 
-/// The hosts that a connected node reaches.
+/// The hosts that directors ping to measure their connectivity, as Pacemaker's pingd does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ping {
     /// The 1 to 16 addresses. None belongs to a node or a VIP.
     pub hosts: Vec<IpAddr>,
-    /// How long a change must last before it counts.
+    /// How long a change in the reachability of ping hosts must last before it takes effect.
     pub dampen: Duration,
     /// What each reachable host adds to the attribute `pingd` of a node.
     pub multiplier: u32,
@@ -147,7 +147,7 @@ impl Cluster {
     }
 }
 
-/// Reads `[cluster]` and what VIPs need to know of it.
+/// Reads `[cluster]`. Also returns the nodes, links and ping hosts against which VIPs are validated.
 pub(crate) fn cluster(
     root: &Section<'_>,
     directory: Directory<'_>,
@@ -195,7 +195,7 @@ fn read_cluster(
     })
 }
 
-/// Reads `monitor`. There is no realserver whose address and port could be checked.
+/// Reads `monitor` of `[cluster]`. These monitors have no realserver from which to inherit an address and a port.
 fn monitors_of_directors(
     section: &Section<'_>,
     context: &MonitorContext<'_>,
@@ -229,7 +229,8 @@ fn keys(section: &Section<'_>, directory: Directory<'_>, nodes: &[Node]) -> Resu
         text => Ok(text),
     });
     let path = path?.unwrap_or(At { value: DEFAULT_KEYS, span: section.span });
-    // This can be the file of a witness. `Plan::new` knows the role of this node.
+    // This node may be a witness, so apply the laxer ownership rule if the cluster has one. The daemon checks the key file again with the
+    // real role of the node.
     let role = nodes.iter().map(|node| node.role).find(|role| *role == Role::Witness).unwrap_or_default();
     directory.keys(path.value, role).map_err(|fault| section.problems.add(path.span, fault.what, fault.help))
 }
@@ -237,7 +238,7 @@ fn keys(section: &Section<'_>, directory: Directory<'_>, nodes: &[Node]) -> Resu
 /// Reads `keepalive`, `warntime`, `deadtime` and `initdead`, in this order.
 fn times(section: &Section<'_>) -> Result<[Duration; 4], Reported> {
     let problems = section.problems;
-    // `deadtime` must be more than twice as long.
+    // `keepalive` is limited to half the longest `deadtime`, because `deadtime` must be more than twice as long.
     let keepalive_at = section.optional_at("keepalive", value::duration_between("10ms", "30s"));
     let deadtime_at = section.optional_at("deadtime", value::duration_between("10ms", "60s"));
     let warntime_at = section.optional_at("warntime", value::duration);
@@ -286,14 +287,14 @@ fn ping(section: &Section<'_>, context: &mut ClusterContext) -> Result<Option<Pi
         return Ok(None);
     };
     let hosts = ping_hosts(&section, context);
-    // It should be longer than `deadtime`, which is at most 60 s.
+    // The limit of 120 s lets `dampen` exceed `deadtime`, as it should, even at the longest `deadtime` of 60 s.
     let dampen = section.optional("dampen", value::duration_between("0s", "120s"));
-    // Larger scores are infinite.
+    // The multiplier is a score, and scores saturate at 1,000,000 (INFINITY).
     let multiplier = section.optional("multiplier", value::integer(1..=1_000_000));
     Ok(Some(Ping {
         hosts: hosts?,
         dampen: dampen?.unwrap_or(DEFAULT_DAMPEN),
-        // The default of pingd(8).
+        // A multiplier of 1 is the default of pingd(8).
         multiplier: multiplier?.unwrap_or(1),
     }))
 }

@@ -7,19 +7,19 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// Where realservers come from that the configuration does not list itself.
+/// A DNS name or file from which realservers are discovered at run time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Source {
     /// All addresses of a host name.
     Host(String),
-    /// The lines of a file.
+    /// A file that lists one realserver per line.
     File(PathBuf),
     /// The SRV records of a name.
     Srv(String),
 }
 
 impl Source {
-    /// The name of SRV records has the form `_service._protocol.domain` (RFC 2782).
+    /// Classifies a DNS name: `_service._protocol.domain` names SRV records (RFC 2782), anything else a host.
     pub(crate) fn of_name(name: &str) -> Self {
         let name = name.to_ascii_lowercase();
         let is_srv = name.split('.').take(2).filter(|label| label.starts_with('_')).count() == 2;
@@ -27,19 +27,19 @@ impl Source {
     }
 }
 
-/// A realserver that was found.
+/// A realserver discovered in DNS or in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "Saved", into = "Saved")]
 pub struct Server {
     pub address: IpAddr,
     pub port: Option<u16>,
-    /// Only SRV records have it.
+    /// The priority and weight of the SRV record; `None` for other sources.
     pub preference: Option<Preference>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Preference {
-    /// The lowest is the best.
+    /// The SRV priority; lower values are preferred.
     pub priority: u16,
     pub weight: u16,
 }
@@ -51,7 +51,7 @@ impl Server {
     }
 }
 
-/// Earlier releases read only the first form.
+/// The serialised form of a `Server`. Servers without SRV data use `Plain`, the only form that older lvsd versions can read.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Saved {
@@ -74,7 +74,7 @@ impl From<Server> for Saved {
     }
 }
 
-/// The sorted realservers of each source. There are none before the first answer.
+/// The sorted realservers of each discovery source. A source has no realservers until its first lookup has answered.
 pub type Discovered = BTreeMap<Source, Vec<Server>>;
 
 impl fmt::Display for Source {

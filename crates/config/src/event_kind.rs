@@ -24,15 +24,15 @@ use tracing::Level;
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Kind {
-    /// The kernel has the configuration.
+    /// The configuration was applied to the kernel.
     Applied,
     /// A reload was refused.
     Refused,
-    /// Another program changed something that lvsd manages.
+    /// lvsd undid another program's change to something that lvsd manages.
     DriftRepaired,
     /// The realservers of a host name or a file are unknown, or many fewer than before.
     LookupFailed,
-    /// Another program added a service.
+    /// Another program added an IPVS service that lvsd does not manage.
     ForeignAppeared,
     ForeignGone,
     DrainStarted,
@@ -52,20 +52,20 @@ pub enum Kind {
     ConnectionsExpired,
     /// The state of a service changed.
     ServiceChanged,
-    /// A ping host answers or not, or a monitor of the cluster passes or fails.
+    /// A ping host started or stopped answering, or a monitor of the cluster started or stopped passing.
     ConnectivityChanged,
     /// An operator ran a command that changes a realserver, a node, a VIP or the cluster document.
     OperatorCommand,
     /// An override of a realserver began or ended at this director, wherever the command ran.
     OverrideChanged,
     AlertFailed,
-    /// This director made an attempt to deliver an alert of another one.
+    /// This director attempted to deliver an alert on behalf of another director.
     AlertRelayed,
     /// The configuration is valid but risky.
     Warned,
     NodeUp,
     NodeDead,
-    /// A node stops.
+    /// A node left the cluster because its daemon is stopping.
     NodeLeft,
     NodeStandby,
     NodeOnline,
@@ -76,24 +76,24 @@ pub enum Kind {
     DcElected,
     QuorumGained,
     QuorumLost,
-    /// The DC placed a VIP at another node.
+    /// The DC (the elected coordinator of the cluster) placed a VIP on another node.
     VipMoved,
-    /// This director owns a VIP.
+    /// This director became the owner of a VIP.
     VipAcquired,
     VipReleased,
     /// This director released a VIP because no majority renewed the lease.
     LeaseExpired,
-    /// Routers send packets for a routed VIP to this director.
+    /// This director began to advertise a routed VIP, so routers send the VIP's packets here.
     VipAdvertised,
-    /// Routers send no more packets for a routed VIP to this director.
+    /// This director withdrew a routed VIP, so routers stop sending the VIP's packets here.
     VipWithdrawn,
-    /// This director cannot own a VIP, or can again.
+    /// A fault keeps this director from owning a VIP, or the fault has ended.
     VipFault,
     /// Another host uses an address of a VIP.
     VipConflict,
     /// `on_acquire` or `on_release` failed.
     VipProgramFailed,
-    /// A majority has a new cluster document.
+    /// A majority of the nodes has committed a new version of the cluster document.
     CibChanged,
     /// This node cannot read or write a cluster document.
     CibRejected,
@@ -103,16 +103,16 @@ pub enum Kind {
     RulesError,
     /// Connections were deleted from conntrack because their source address is obsolete.
     FlowsForgotten,
-    /// This director has all connections of another one.
+    /// This director has received all IPVS connection entries of another director.
     SyncComplete,
-    /// This director does not get the connections of another one, or of any.
+    /// This director does not receive the IPVS connection entries of one or all other directors.
     SyncFailed,
     /// A VIP moved as planned, with its connections.
     ConnectionsMoved,
 }
 
 impl Kind {
-    /// The name in the first release, if it was another one.
+    /// The alternative name under which older lvsd versions know this kind of event, if any.
     #[must_use]
     pub const fn former_name(self) -> Option<&'static str> {
         match self {

@@ -1,7 +1,8 @@
-//! What one load of the configuration has read from other files.
+//! Caches the files and user lookups that one load of the configuration depends on.
 //!
-//! Each new result of DNS parses the configuration again. That must neither apply a password or a cluster key which the operator has not
-//! reloaded yet, nor fail because the program of another service is being replaced. Only a reload starts with an empty cache.
+//! The configuration is parsed again whenever DNS returns other realservers. Without the cache, this would apply a password or a cluster
+//! key that the operator has not reloaded yet, or fail because the program of another service is being replaced. Only a reload starts with
+//! an empty cache.
 
 use std::fmt;
 use std::hash::Hash;
@@ -14,7 +15,7 @@ use rustc_hash::FxHashMap;
 
 use crate::program::Runnable;
 
-/// Clones share the content, which takes no part in comparisons of configurations.
+/// The files that a configuration has read. Clones share the entries. All caches compare equal, so they do not affect `Config` equality.
 #[derive(Clone, Default)]
 pub struct FileCache(pub(crate) Arc<Entries>);
 
@@ -25,7 +26,7 @@ pub(crate) struct Entries {
     /// The keys of the cluster, by their path and by whether a director reads them.
     pub(crate) keys: Cache<(PathBuf, bool), KeyRing>,
     pub(crate) users: Cache<String, User>,
-    /// Programs, by their text and their named user. Thousands of monitors can name the same program.
+    /// Validated programs, keyed by the path as written and the configured `user`. Thousands of monitors can name the same program.
     pub(crate) programs: Cache<(String, Option<User>), Runnable>,
     /// The values of variables such as `LD_PRELOAD` that are safe for root.
     pub(crate) libraries: Cache<String, ()>,
@@ -34,7 +35,8 @@ pub(crate) struct Entries {
 pub(crate) struct Cache<K, V>(Mutex<FxHashMap<K, V>>);
 
 impl<K: Eq + Hash, V: Clone> Cache<K, V> {
-    /// Errors are not cached. `read` runs without the lock, since a disk or a directory service can hang.
+    /// Returns the cached value, or calls `read`. Errors are not cached. `read` runs unlocked, since a disk or a directory service can
+    /// hang.
     pub(crate) fn get_or_read<E>(&self, key: K, read: impl FnOnce() -> Result<V, E>) -> Result<V, E> {
         let entries = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(value) = entries().get(&key) {

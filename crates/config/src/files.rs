@@ -18,14 +18,14 @@ use crate::report::quoted;
 use crate::text;
 use crate::value::Fault;
 
-/// The maximum size of a file with certificates or a password. All public authorities together take 220 kB.
+/// The maximum size of a certificate or password file. The bundle of all public CAs takes 220 kB.
 pub(crate) const MAX_BYTES: usize = 4 * 1024 * 1024;
 
 /// The directory of the configuration file, to which paths in it are relative.
 #[derive(Clone, Copy)]
 pub(crate) struct Directory<'c> {
     pub(crate) base: &'c Path,
-    /// Whether this machine has the files with secrets.
+    /// Whether secret files must exist on this machine. If not, placeholders stand in for their content.
     pub(crate) has_secrets: bool,
     pub(crate) cache: &'c Entries,
 }
@@ -48,7 +48,7 @@ impl Directory<'_> {
         }
     }
 
-    /// Checks that a PEM file has a certificate of an authority.
+    /// Checks that a PEM file contains a CA certificate, and returns the absolute path.
     pub(crate) fn authorities(self, text: &str) -> Result<PathBuf, Fault> {
         const HELP: &str = "name a PEM file with the certificates of authorities; a relative path begins where this \
                             file is";
@@ -61,7 +61,8 @@ impl Directory<'_> {
         }
     }
 
-    /// Checks the keys of a cluster. Where the configuration is checked, their file may be missing, unreadable, or readable to others.
+    /// Validates the cluster's key file. A missing or unreadable file, or a wrong owner or mode, is tolerated: the configuration may be
+    /// checked on another machine or by another user.
     pub(crate) fn keys(self, text: &str, role: Role) -> Result<PathBuf, Fault> {
         let path = self.path(text);
         match self.cache.keys(&path, role) {
@@ -99,7 +100,7 @@ pub(crate) fn mode(path: &Path, text: &str, purpose: &str, help: &'static str) -
     Ok(metadata.permissions().mode())
 }
 
-/// Reads a file of at most `limit` bytes, a whole number of MiB. A wrong path can name a device without an end.
+/// Reads a file of at most `limit` bytes, a whole number of MiB. The limit guards against endless devices such as `/dev/zero`.
 pub fn read_limited(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     if File::open(path)?.take(limit as u64 + 1).read_to_end(&mut content)? > limit {
@@ -124,8 +125,8 @@ impl Entries {
     }
 }
 
-/// Reads the keys of a cluster. If this process is root, only a witness may use a file of another user, since it can also run as that
-/// user. Other users can only read their own files, since nobody else may have access.
+/// Reads the cluster's key file. For a director running as root, root must own the file. A witness may use another user's file, since a
+/// witness can also run as that user. Other users need no owner check: the file must be private, so they can read only their own.
 pub fn read_keys(path: &Path, role: Role) -> Result<KeyRing, ReadError> {
     let owner = if geteuid().is_root() && role == Role::Director { 0 } else { fs::metadata(path)?.uid() };
     let bytes = keys::read(path, owner)?;

@@ -24,14 +24,14 @@ const HOST: Schema = Schema {
     ],
 };
 
-/// The system settings of this machine. lvsd chooses those that are `None`.
+/// The sysctls and other system settings of this machine. lvsd chooses the value of each setting that is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Host {
     /// `net.ipv4.ip_forward` and `net.ipv6.conf.all.forwarding`.
     pub ip_forward: Option<bool>,
     /// `net.ipv4.conf.*.send_redirects` of the interfaces in use.
     pub send_redirects: Option<bool>,
-    /// The traffic whose source becomes the address of the outgoing interface.
+    /// The traffic to masquerade: its source address is rewritten to the address of the outgoing interface.
     pub masquerade: Vec<Traffic>,
     /// `net.ipv4.vs.conn_reuse_mode`.
     pub conn_reuse_mode: Option<u32>,
@@ -39,7 +39,7 @@ pub struct Host {
     pub expire_nodest_conn: Option<bool>,
     /// Whether lvsd sets up a director that is also a realserver by direct routing.
     pub prepare_realserver: Option<bool>,
-    /// Those that are 0 stay as they are.
+    /// The IPVS connection timeouts in seconds. A timeout of 0 leaves the kernel's value unchanged.
     pub timeouts: Timeouts,
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
     })
 }
 
-/// The kernel accepts 2^31 - 1 ticks, and can have 1000 in a second.
+/// Reads an IPVS timeout in seconds. The kernel accepts at most 2^31 - 1 jiffies, which is just over 24 days at HZ=1000.
 fn timeout(value: &DeValue<'_>) -> Result<u32, Fault> {
     value::duration_between("1s", "24d")(value)?;
     value::seconds(value).map_err(|fault| Fault::new(fault.what, "round it, for example to \"2s\""))

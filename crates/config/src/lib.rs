@@ -1,7 +1,25 @@
-//! The configuration file `lvsd.toml`.
+//! Parses and validates the configuration file `lvsd.toml`. This crate is internal to lvsd and has no stable API.
 //!
-//! Each table has a module with its type, its keys and their readers. A reader adds the problems that it finds to
-//! `Problems` and returns `Reported` instead of the value. The file is valid if there are none.
+//! Loading a file yields either a valid `Config` or a `Report` that lists all errors at once:
+//!
+//! 1. `text` decodes the bytes, and `source` parses the TOML while keeping the span of every value.
+//! 2. `size` refuses a file that would expand to too many IPVS entries or checks, before anything is expanded.
+//! 3. Each table has a module (`cluster`, `vip`, `pool`, `service`, `alert`, ...) with its type, its keys and their readers, built on
+//!    `section` and `value`. A reader adds each error to `Problems` and returns `Reported` instead of the value, so that the other keys are
+//!    still checked. serde is not used for this because it stops at the first error.
+//!
+//! Host names and files that list realservers are not resolved here. The daemon looks them up and calls `Config::with_discovered`, which
+//! parses the same text again and takes secrets, keys and programs from the `FileCache` of the original load.
+//!
+//! # Threads
+//!
+//! Loading blocks on the disk and on user lookups, so the daemon runs a reload on its `config` thread; after an error, the previous
+//! configuration stays active. The only threads that this crate starts are the short-lived `users` threads of `program::users`.
+//!
+//! # Secrets
+//!
+//! Logs, events and alerts are public. Passwords and the text of the file are therefore wrapped in `Secret`, which has no `Display`, and
+//! the `Display` of a `Report` quotes nothing from the file.
 
 mod alert;
 mod certificate;
@@ -93,9 +111,9 @@ const FILE: Schema = Schema {
 /// A valid configuration. Lists are in the order of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
-    /// The directors that share the VIPs; `None` if there is only this one.
+    /// The cluster whose directors share the VIPs; `None` for a standalone director.
     pub cluster: Option<Cluster>,
-    /// The VIPs with one owner.
+    /// The failover VIPs: each is active on one director at a time.
     pub vips: Vec<Vip>,
     pub routed_vips: Vec<RoutedVip>,
     pub services: Vec<VirtualService>,
@@ -108,30 +126,30 @@ pub struct Config {
     pub status: Option<StatusPage>,
     /// The realservers that were found by host name or in files.
     pub discovered: Discovered,
-    /// What may be unintended about single lines, such as the permissions of a program.
+    /// Warnings that refer to a line of the file, for example about the permissions of a program.
     pub line_warnings: Vec<String>,
-    /// The number of the first line that has a secret itself, and not the name of its file.
+    /// The number of the first line that contains a secret inline instead of naming a secret file.
     pub first_secret: Option<usize>,
-    /// Whether this is [for a witness](Self::for_witness).
+    /// Whether the configuration has been reduced [for a witness](Self::for_witness).
     pub is_witness: bool,
-    /// What the file was read for.
+    /// The purpose for which the file was loaded, which decides which secret files were read.
     pub purpose: Purpose,
-    /// The services that `lvsd doctor` examines now. They have checks through the VIP for all realservers.
+    /// The services that `lvsd doctor` is examining. All their realservers are also checked through the VIP.
     pub examined: BTreeSet<Name>,
-    /// The content of the file.
+    /// The raw content of the configuration file.
     pub text: Secret<Vec<u8>>,
-    /// The path of the file.
+    /// The path of the configuration file.
     pub path: PathBuf,
     pub files: FileCache,
 }
 
 impl Config {
-    /// Reads a file.
+    /// Reads and validates a configuration file, with all the secret files that it names.
     pub fn load(path: &Path) -> Result<Self, Report> {
         Self::load_for(&Purpose::Any, path)
     }
 
-    /// Reads a file, and only the secrets that this purpose needs.
+    /// Reads and validates a configuration file, with only the secret files that `purpose` needs.
     pub fn load_for(purpose: &Purpose, path: &Path) -> Result<Self, Report> {
         Self::parse_for(purpose, path, &source::read(path)?)
     }
@@ -146,7 +164,7 @@ impl Config {
         Self::parse_with(purpose, path, bytes, &Discovered::new(), &FileCache::default())
     }
 
-    /// Parses the file again, with the realservers that were found. Reads no file again.
+    /// Parses the stored text again with newly discovered realservers. Other files come from the cache, not from the disk.
     pub fn with_discovered(&self, discovered: &Discovered) -> Result<Self, Report> {
         Self::parse_with(&self.purpose, &self.path, self.text.expose(), discovered, &self.files)
     }
@@ -213,7 +231,7 @@ impl Config {
         let alerts = alert::alerts(&root, directory, services.as_deref().ok());
         let downtime_log = alert::downtime_log(&root);
         let host = host::host(&root);
-        // A witness serves the page, too.
+        // A witness also serves the status page, so even a witness needs the page's password file.
         let status = status_page::status_page(
             &root,
             Directory { has_secrets: *purpose != Purpose::Description, ..directory },
@@ -270,7 +288,7 @@ impl Config {
         ))
     }
 
-    /// Returns what may be unintended although it is valid, as one line each.
+    /// Returns a one-line warning for each setting that is valid but may be unintended.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
@@ -289,7 +307,7 @@ impl Config {
         warnings
     }
 
-    /// Warns if all users of this machine can read secrets in the file. Its group may read them, since a witness needs that.
+    /// Warns if the file contains a secret and is world-readable. Group access is accepted, because a witness needs it.
     #[must_use]
     pub fn permission_warning(&self) -> Option<String> {
         fs::metadata(&self.path).ok().filter(|file| file.is_file() && file.mode() & 0o004 != 0)?;
@@ -300,10 +318,10 @@ impl Config {
         ))
     }
 
-    /// Whether this director synchronises its connections with the others of the cluster.
+    /// Whether this director synchronises its IPVS connection entries with the other directors.
     #[must_use]
     pub fn syncs_connections(&self) -> bool {
-        // All directors select the same realservers for routed VIPs, without knowing each other's connections.
+        // Routed VIPs need no connection sync: all directors select the same realserver for a connection independently.
         let is_useful = !self.vips.is_empty() || self.routed_vips.is_empty();
         self.cluster.is_some() && self.sync.unwrap_or_else(|| is_useful && sync::is_possible(&self.services))
     }
@@ -330,7 +348,7 @@ impl Config {
         }
     }
 
-    /// Returns the SHA-256 of the file. Directors compare it with those of the others.
+    /// Returns the SHA-256 of the file, which directors compare to detect differing configurations.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
         Sha256::digest(self.text.expose()).into()

@@ -1,4 +1,11 @@
-//! `monitor`: how realservers are checked.
+//! `monitor`: the health checks of realservers and directors.
+//!
+//! A monitor is written as a type name, a table, or a list of either. `KEYS` lists which keys each type accepts. This module reads the
+//! target, source and timing. `http` and `probes` read the keys of the individual types, `payload` the bytes to send, and `answer` the
+//! expected response.
+//!
+//! The result is a `MonitorSpec`, which `realservers` or `cluster` validates against the hosts to be checked. `MonitorContext` interns
+//! equal monitors and compiled regular expressions across the file. The `healthcheck` crate runs the checks.
 
 mod answer;
 mod http;
@@ -59,7 +66,7 @@ const WAYS: [(&str, Via); 2] = [("realserver", Via::Realserver), ("vip", Via::Vi
 
 const ALL: &[Kind] = &[Kind::None, Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
 const CHECKS: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
-/// The types that do not run another program.
+/// The monitor types that lvsd implements itself, without running a program.
 const BUILT_IN: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Idle, Agent];
 const WITH_PORT: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Dns, Smtp, Idle, Agent];
 const WITH_TLS: &[Kind] = &[Tls, Https];
@@ -67,7 +74,7 @@ const WITH_HTTP: &[Kind] = &[Http, Https];
 const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
-/// The keys and the types that have them.
+/// Each key of a monitor, with the monitor types that accept the key.
 const KEYS: [(&str, &[Kind]); 38] = [
     ("type", ALL),
     ("address", CHECKS),
@@ -132,10 +139,10 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_DEFAULT_FAST_INTERVAL: Duration = Duration::from_secs(1);
 const DEFAULT_RISE: u32 = 2;
 const DEFAULT_FALL: u32 = 3;
-/// A connection that was held is not lost by chance.
+/// The default `fall` of `idle` monitors. One failure suffices, because an established connection does not break by chance.
 const DEFAULT_IDLE_FALL: u32 = 1;
 
-/// What the monitors of a file share.
+/// State shared while reading all monitors of a file: the base directory, compiled regular expressions and interned monitors.
 pub(crate) struct MonitorContext<'c> {
     directory: Directory<'c>,
     regexes: RegexCache,
@@ -147,7 +154,7 @@ impl<'c> MonitorContext<'c> {
         Self { directory, regexes: RegexCache::default(), monitors: RefCell::default() }
     }
 
-    /// Shares equal monitors, since many realservers have the same one.
+    /// Interns a monitor, so that the many realservers with equal monitors share one allocation.
     pub(crate) fn share(&self, monitor: &Monitor) -> Arc<Monitor> {
         let mut monitors = self.monitors.borrow_mut();
         if let Some(shared) = monitors.get(monitor) {
@@ -164,7 +171,7 @@ impl<'c> MonitorContext<'c> {
 pub(crate) struct MonitorSpec {
     pub(crate) monitor: Monitor,
     pub(crate) span: Span,
-    /// Its `address` and its `source`.
+    /// The monitor's `address` and `source` with their spans, for reporting a mismatch of address families.
     pub(crate) addresses: Vec<At<IpAddr>>,
 }
 
@@ -192,7 +199,7 @@ pub(crate) fn monitors(
     collect_all(monitors).map(Some)
 }
 
-/// Reads `monitor` of a service, which must have it.
+/// Reads the mandatory key `monitor` of a service.
 pub(crate) fn required_monitors(
     section: &Section<'_>,
     context: &MonitorContext<'_>,
@@ -224,7 +231,7 @@ fn monitor(
     }
 }
 
-/// Reports the keys that belong to other types.
+/// Reports the keys that a monitor of type `kind` does not accept.
 fn check_keys(section: &Section<'_>, kind: Kind) -> Result<(), Reported> {
     let name = |kind| KINDS.iter().find(|&&(_, other)| other == kind).map_or("", |&(name, _)| name);
     let foreign = KEYS.iter().filter(|(_, kinds)| !kinds.contains(&kind));
@@ -284,7 +291,7 @@ fn spec(
     Ok(Some(MonitorSpec { monitor, span: section.span, addresses }))
 }
 
-/// Notes the passwords that readers of the file or of the network would get.
+/// Records a monitor's inline passwords as secrets in the file, and warns about passwords sent without TLS.
 fn note_passwords(section: &Section<'_>, monitor: &Monitor) {
     let passwords = passwords::in_check(&monitor.check);
     if passwords.iter().any(|password| !password.has_file) {
@@ -301,7 +308,7 @@ fn note_passwords(section: &Section<'_>, monitor: &Monitor) {
     section.problems.warn(section.span, format!("this monitor sends a password without TLS; use {remedy}"));
 }
 
-/// Refuses a monitor that cannot take the way of the clients.
+/// Refuses `via = "vip"` for a monitor that cannot test the path through the VIP.
 fn check_via_vip(section: &Section<'_>, monitor: &Monitor) -> Result<(), Reported> {
     let (key, what, help) = match &monitor.check {
         Check::Udp(udp) if udp.reply.is_none() => (

@@ -23,10 +23,10 @@ impl Name {
         (fits && name.bytes().all(plain)).then(|| Self(name.into()))
     }
 
-    /// Names a realserver after its address, which the file has as `text`.
+    /// Names a realserver after its address and port. `text` is the address as written in the file.
     pub(crate) fn of_realserver(text: &str, address: IpAddr, port: Option<u16>) -> Self {
         Self(match (address, port) {
-            // Rust parses IPv4 addresses in canonical form only.
+            // Rust parses IPv4 addresses only in canonical form, so `text` needs no reformatting.
             (IpAddr::V4(_), None) => text.into(),
             (IpAddr::V6(address), None) => address.to_string().into(),
             (address, Some(port)) => SocketAddr::new(address, port).to_string().into(),

@@ -1,4 +1,4 @@
-//! Names of hosts and users from the system, and of ports from `/etc/services`.
+//! Lookups of hosts, users and groups through the system's name services, and of ports in `/etc/services`.
 
 use std::net::{IpAddr, ToSocketAddrs};
 use std::process::{Command, Stdio};
@@ -20,12 +20,12 @@ pub fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
     Ok((host, 0).to_socket_addrs()?.map(|address| address.ip()).collect())
 }
 
-/// The numbers of a user and its group, if only other programs of the system can find the user.
+/// The UID and primary GID of a user according to `getent`. Always `None` unless this is a static musl build.
 pub(crate) fn user(name: &str) -> Option<(u32, u32)> {
     parse_user(&system_database("passwd", name)?, name)
 }
 
-/// The numbers of the groups of a user, if only other programs of the system can find them.
+/// The GIDs of a user's groups according to `getent`. Always `None` unless this is a static musl build.
 pub(crate) fn groups(user: &str) -> Option<Vec<u32>> {
     let line = system_database("initgroups", user)?;
     line.split_ascii_whitespace().skip(1).map(|gid| gid.parse().ok()).collect()
@@ -37,13 +37,12 @@ pub fn canonical(host: &str) -> Option<String> {
     getent("ahosts", host)?.lines().next()?.split_ascii_whitespace().nth(2).map(str::to_owned)
 }
 
-/// Asks `getent`, if this program is a static one. Its own functions know neither directory services nor more than 48 addresses of a
-/// host.
+/// Runs `getent`, but only in a static musl build: musl cannot use NSS directory services and returns at most 48 addresses per host.
 fn system_database(database: &str, key: &str) -> Option<String> {
     if cfg!(target_env = "musl") { getent(database, key) } else { None }
 }
 
-/// `None` if there is no such entry, or no program `getent`.
+/// Returns the output of `getent`; `None` if the entry does not exist or `getent` is not installed.
 fn getent(database: &str, key: &str) -> Option<String> {
     let output = Command::new("getent")
         .args(["--", database, key])
@@ -54,20 +53,20 @@ fn getent(database: &str, key: &str) -> Option<String> {
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Each address is there once for each type of socket.
+/// Parses the output of `getent ahosts`, which repeats each address for every socket type.
 fn parse_addresses(lines: &str) -> Vec<IpAddr> {
     let addresses = lines.lines().filter(|line| line.contains("STREAM"));
     addresses.filter_map(|line| line.split_ascii_whitespace().next()?.parse().ok()).collect()
 }
 
-/// `getent` also finds users by number.
+/// Parses a passwd(5) line into UID and GID. The name must match, because `getent` also finds users by UID.
 fn parse_user(line: &str, name: &str) -> Option<(u32, u32)> {
     let mut fields = line.trim_end().split(':');
     (fields.next()? == name).then_some(())?;
     Some((fields.nth(1)?.parse().ok()?, fields.next()?.parse().ok()?))
 }
 
-/// The port of a service, whose protocols all have the same one.
+/// Looks up a port name in `/etc/services`, assuming that the name has the same port for all protocols.
 pub(crate) fn port(service: &str) -> Option<u16> {
     Protocol::ALL.into_iter().find_map(|protocol| SERVICES.port(service, protocol))
 }

@@ -30,7 +30,7 @@ const TRAFFIC_KEYS: [&str; 5] = ["out", "source", "destination", "protocol", "po
 
 const PORT_HELP: &str = "use a number from 1 to 65535, a range like \"6000-6010\", or a list of both";
 
-/// Selects packets that match all fields. At least one field is set, and all are of one address family.
+/// The match of a NAT rule: packets must match all fields. At least one field is set, and all are of one address family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// The interface by which the packets leave; `None` is any but the loopback.
@@ -82,7 +82,7 @@ impl Carried {
         }
     }
 
-    /// Returns the address family of the protocol, or `None` if both have it.
+    /// Returns the address family of the protocol, or `None` if the protocol exists in both IPv4 and IPv6.
     #[must_use]
     pub const fn family(self) -> Option<Family> {
         match self {
@@ -98,7 +98,7 @@ impl Carried {
     }
 }
 
-/// Traffic whose source becomes an address of a VIP.
+/// A source NAT rule that rewrites the source of matching traffic to an address of a VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snat {
     pub traffic: Traffic,
@@ -106,7 +106,7 @@ pub struct Snat {
     pub to: Vec<IpAddr>,
 }
 
-/// For example `udp to port 161 of 192.168.4.0/24 by eth0`.
+/// Describes the match in words, for example `udp to port 161 of 192.168.4.0/24 by eth0`.
 impl fmt::Display for Traffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.protocol.map_or("all", Carried::name))?;
@@ -190,7 +190,7 @@ pub(crate) fn masquerade(section: &Section<'_>) -> Result<Vec<Traffic>, Reported
     })
 }
 
-/// Reads [`TRAFFIC_KEYS`]. Also returns the address family if the rule is for only one.
+/// Reads the match of a NAT rule ([`TRAFFIC_KEYS`]). Also returns the address family if the match is limited to IPv4 or IPv6.
 fn traffic(section: &Section<'_>) -> Result<(Traffic, Option<Family>), Reported> {
     let out = section.optional("out", outgoing_interface);
     let source = section.optional_at("source", network);

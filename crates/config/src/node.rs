@@ -37,14 +37,14 @@ pub struct Node {
     pub role: Role,
 }
 
-/// A node whose links have their places, to report mismatches between nodes.
+/// A node with the spans of its links, for reporting mismatches between nodes.
 struct NodeSpec {
     name: Name,
     role: Role,
     links: At<Vec<At<IpAddr>>>,
 }
 
-/// What VIPs need to know of the cluster. It may be known although other parts of `[cluster]` are invalid.
+/// The nodes, links and ping hosts against which VIPs are validated. Available even if other parts of `[cluster]` are invalid.
 pub(crate) struct ClusterContext {
     /// The nodes; `None` in a file without a cluster.
     nodes: Result<Option<Vec<(Name, Role)>>, Reported>,
@@ -81,7 +81,7 @@ impl ClusterContext {
         })
     }
 
-    /// Checks that an address of a VIP is neither a link nor a ping host: those do not move.
+    /// Checks that a VIP address is neither a heartbeat link nor a ping host, which must not move in a failover.
     pub(crate) fn check_vip_address(&self, problems: &Problems, vip: At<IpAddr>) -> Result<(), Reported> {
         for (addresses, kind) in [(&self.links, "a link of a node"), (&self.ping_hosts, "a ping host")] {
             if let Some(earlier) = addresses.get(&vip.value) {
@@ -96,7 +96,7 @@ impl ClusterContext {
         Ok(self.nodes.as_ref()?.is_some())
     }
 
-    /// Finds the director called `name`, which is at `span`.
+    /// Finds the director called `name`. Reports an unknown name or a witness at `span`.
     pub(crate) fn director(&self, problems: &Problems, name: &str, span: Span) -> Result<Name, Reported> {
         let nodes = self.nodes.as_ref()?.as_deref().unwrap_or_default();
         let what = match nodes.iter().find(|(node, _)| node.as_str() == name) {
@@ -204,7 +204,7 @@ fn links(section: &Section<'_>, context: &mut ClusterContext) -> Result<At<Vec<A
 }
 
 impl NodeSpec {
-    /// Checks that link `i` of this node can reach link `i` of the other.
+    /// Checks that both nodes have equally many links, and that links with the same index have the same address family.
     fn check_links(&self, other: &Self, problems: &Problems) -> Result<(), Reported> {
         let count = |node: &Self| match node.links.value.len() {
             1 => "one link".to_owned(),
@@ -228,7 +228,8 @@ impl NodeSpec {
     }
 }
 
-/// Whether the file makes this node a witness. That must be known before any table is read; the readers report invalid values later.
+/// Whether the node `name` is a witness. Looks at the raw TOML, because the role decides which secret files the readers open. The readers
+/// report invalid values later.
 pub(crate) fn is_witness(root: &Section<'_>, name: &str) -> bool {
     let nodes = root.get("cluster").and_then(|cluster| cluster.get_ref().get("nodes")?.get_ref().as_array());
     nodes.into_iter().flatten().any(|node| {

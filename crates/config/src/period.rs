@@ -1,7 +1,7 @@
 //! Periods in the syntax of mon, for example `wd {Mon-Fri} hr {9am-5pm}`.
 //!
-//! All scales of a period must match. Commas separate alternatives. A range includes all of its last value and can wrap
-//! around: `hr {10pm-6am}`.
+//! A scale is a calendar field such as `wd` (weekday) or `hr` (hour). Commas separate alternatives, and all scales of an alternative must
+//! match. A range includes the whole of its last value and can wrap around: `hr {10pm-6am}`.
 //!
 //! Source: `Time::Period`(3pm).
 
@@ -9,18 +9,18 @@ use std::fmt;
 
 use jiff::civil::{DateTime, Weekday};
 
-/// A set of local times. The default has all of them.
+/// A set of local times. The default period contains all times.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Period {
-    /// At least one must match.
+    /// A time is in the period if at least one alternative matches.
     alternatives: Vec<Alternative>,
 }
 
-/// For each scale, at least one range must match.
+/// One comma-separated part of a period. A time matches if, for each scale, it lies in at least one range.
 type Alternative = Vec<(Scale, Vec<Range>)>;
 
 impl Period {
-    /// Parses a period. An empty one has all times, and `none` has no time.
+    /// Parses a period. An empty text matches always, and `none` matches never.
     pub fn parse(text: &str) -> Result<Self, PeriodError> {
         let text = text.trim().to_lowercase();
         let alternatives = match text.as_str() {
@@ -42,7 +42,7 @@ impl Period {
     }
 }
 
-/// With numbers instead of names.
+/// Formats the period in mon's syntax, with numbers instead of month and weekday names.
 impl fmt::Display for Period {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let range = |Range { first, last }: &Range| {
@@ -67,10 +67,10 @@ impl Default for Period {
     }
 }
 
-/// A part of a text that is not a period.
+/// A syntax error in a period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeriodError {
-    /// The part in lower case.
+    /// The offending part of the text, in lower case.
     part: String,
     what: String,
 }
@@ -142,7 +142,7 @@ impl Scale {
     }
 }
 
-/// The syntax of a scale.
+/// The names and valid values of a calendar field, such as `wd` or `hr`.
 struct Grammar {
     scale: Scale,
     names: [&'static str; 2],

@@ -19,18 +19,21 @@ const ON_FAILURE: [(&str, OnFailure); 2] = [("remove", OnFailure::Remove), ("qui
 /// Schedulers whose hash tables depend on the weights, so that each change of a weight moves clients.
 pub(crate) const HASH_SCHEDULERS: [&str; 2] = ["mh", "sh"];
 
-/// How long enough realservers must be up before those that `min_serving` kept are removed.
+/// How long enough realservers must be up before the failed realservers that `min_serving` kept in service are removed.
 const RELEASE_DELAY: Duration = Duration::from_secs(10);
 
-/// A realserver that still accepts connections may return in this time, and then continues them.
+/// How long the connections of a removed realserver are kept. A realserver that still accepts connections may recover in this time and
+/// resume them.
 const DEFAULT_EXPIRE_AFTER: Duration = Duration::from_secs(30);
-/// A server that shuts down gracefully refuses new connections, and finishes the others.
+/// How long the connections of a quiesced realserver are kept. In a graceful shutdown, a server refuses new connections but still finishes
+/// established ones.
 const DEFAULT_EXPIRE_QUIESCED_AFTER: Duration = Duration::from_secs(300);
 
 const MIN_FIRST_CHECK_GRACE: Duration = Duration::from_secs(1);
 const MAX_FIRST_CHECK_GRACE: Duration = Duration::from_secs(60);
 
-/// Reads all keys but `depends` and `fallback`. The caller sets [`Policy::first_check_grace`] and [`Policy::has_fallback`]. `is_routed` if the service is on a routed VIP.
+/// Reads a service's failure policy, except for `depends` and `fallback`. The caller sets [`Policy::first_check_grace`] and
+/// [`Policy::has_fallback`]. `is_routed` says whether the service is on a routed VIP.
 pub(crate) fn policy(
     section: &Section<'_>,
     protocol: Result<Protocol, Reported>,
@@ -66,7 +69,7 @@ fn on_failure(
     is_routed: bool,
 ) -> Result<OnFailure, Reported> {
     let Some(at) = section.optional_at("on_failure", value::word(&ON_FAILURE))? else {
-        // Without the removed realserver, `mh` also gives clients of the others another one.
+        // Routed services quiesce by default: removing a realserver would make `mh` also remap clients of the remaining realservers.
         let quiesces = is_routed && protocol? != Protocol::Udp;
         return Ok(if quiesces { OnFailure::Quiesce } else { OnFailure::default() });
     };
@@ -87,7 +90,7 @@ fn expiry(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Result
         })
     };
     let (removed, quiesced) = (time("expire_after"), time("expire_quiesced_after"));
-    // Another realserver can continue a flow of UDP.
+    // UDP flows expire at once by default, because another realserver can take them over.
     let default = if protocol? == Protocol::Udp { Duration::ZERO } else { DEFAULT_EXPIRE_AFTER };
     Ok(Expiry {
         removed: removed?.unwrap_or(Some(default)),
@@ -127,7 +130,7 @@ fn slow_start(
 
 const DEPENDS_HELP: &str = "write depends = [\"http\", \"ping 192.0.2.1\"]";
 
-/// A dependency of a service. While it is down, there are no notifications about the service.
+/// A dependency of a service. While the dependency is down, alerts about the service are suppressed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dependency {
     Service(Name),
@@ -183,10 +186,10 @@ impl<'a> Dependencies<'a> {
     /// Reports services that depend on each other.
     pub(crate) fn check_cycles(&self, problems: &Problems) -> Result<(), Reported> {
         let mut outcome = Ok(());
-        // With the index that each service has or had in the path.
+        // Maps each visited service to the index that it has, or had, in the path of the depth-first search.
         let mut visited = BTreeMap::new();
         for start in self.edges.keys() {
-            // The services from `start` to the current one, each with the dependencies that are not visited yet.
+            // The search stack: the services from `start` to the current service, each with its unvisited dependencies.
             let mut path: Vec<(&str, &[At<Name>])> = Vec::new();
             if let Entry::Vacant(entry) = visited.entry(start.as_str()) {
                 entry.insert(0);

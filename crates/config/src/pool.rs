@@ -46,7 +46,7 @@ const FALLBACK: Schema = Schema {
     keys: &["address", "port", "forward", "tunnel"],
 };
 
-/// A realserver as the file describes it. The service provides what it does not set.
+/// A realserver as written in the file. Unset values are inherited from the service.
 #[derive(Clone, Debug)]
 pub(crate) struct RealserverSpec {
     pub(crate) span: Span,
@@ -58,18 +58,18 @@ pub(crate) struct RealserverSpec {
     pub(crate) thresholds: Thresholds,
     pub(crate) forwarding: Forwarding,
     pub(crate) monitors: Option<Vec<MonitorSpec>>,
-    /// Whether it was found by a host name or in a file.
+    /// Whether the realserver was discovered in DNS or in a file.
     pub(crate) is_discovered: bool,
 }
 
 /// The realservers of a pool or a service.
 #[derive(Clone, Debug)]
 pub(crate) struct RealserverList {
-    /// The valid ones.
+    /// The realservers that were read without errors.
     pub(crate) valid: Vec<RealserverSpec>,
-    /// Whether all are valid.
+    /// `Err` if any realserver of the list is invalid.
     pub(crate) complete: Result<(), Reported>,
-    /// Whether other realservers can be found later.
+    /// Whether the list names a DNS name or file, so that its realservers can change at run time.
     pub(crate) is_discovered: bool,
 }
 
@@ -181,11 +181,11 @@ fn wrong_realserver(value: &DeValue<'_>, span: Span, schema: &Schema, problems: 
     problems.add(span, wrong_type("an address or a table", value), schema.help)
 }
 
-/// The realservers that were found outside of the file.
+/// Expands the DNS names and files in `realservers` to the realservers discovered so far.
 pub(crate) struct Sources<'c> {
     directory: Directory<'c>,
     known: &'c Discovered,
-    /// Those that the file uses.
+    /// The discovery sources that the configuration refers to, with their realservers.
     used: RefCell<Discovered>,
 }
 
@@ -198,7 +198,7 @@ impl<'c> Sources<'c> {
         self.used.into_inner()
     }
 
-    /// The source of an element of `realservers`, unless the element is an address.
+    /// The DNS name or file that an element of `realservers` names; `None` for a literal address.
     fn named_by(&self, value: &DeValue<'_>) -> Option<Source> {
         let key = |key: &str| value.as_table()?.get(key)?.get_ref().as_str();
         if let Some(file) = key("file") {
@@ -218,17 +218,17 @@ impl<'c> Sources<'c> {
             .map_or(1, |servers| servers.len().max(1))
     }
 
-    /// The realservers of a source, with the port `port`. One in a file takes precedence, but not one in an SRV record.
+    /// The realservers of a discovery source. The configured `port` overrides the port of an SRV record, but not a port listed in a file.
     fn specs(&self, source: Source, port: Option<u16>, span: Span) -> Vec<RealserverSpec> {
         let servers = self.known.get(&source).cloned().unwrap_or_default();
         let best =
             servers.iter().filter_map(|server| server.preference).map(|it| it.priority).min().unwrap_or(0);
         let spec = |&Server { address, port: own_port, preference }: &Server| {
             let port = if preference.is_some() { port.or(own_port) } else { own_port.or(port) };
-            // In a record, 0 is the smallest share, and usual if all are equal.
+            // SRV weight 0 means the smallest share and is usual when all targets are equal; in IPVS it would quiesce the realserver.
             let weight =
                 preference.and_then(|it| Weight::new(it.weight.max(1).into()).ok()).unwrap_or(Weight::ONE);
-            // The best ones serve together with the other realservers of the list.
+            // Shift the best SRV priority to 0, so that these targets serve together with the other realservers of the list.
             let priority = preference.map_or(0, |it| it.priority - best);
             let name = Name::of_realserver(&address.to_string(), address, port);
             let port = port.map(|value| At { value, span });
@@ -291,7 +291,7 @@ impl RealserverSpec {
 
     fn check_address(self, vips: &VipIndex<'_>, problems: &Problems) -> Result<Self, Reported> {
         if let Some(vip) = vips.span_of(self.address) {
-            // Its packets would return to this machine.
+            // Packets forwarded to a VIP would loop back to the director.
             let what = format!("{} is the address of a vip", self.address);
             return Err(problems.add_collision(self.span, vip, what, "use the realserver's own address"));
         }

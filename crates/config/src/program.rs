@@ -1,4 +1,10 @@
-//! Programs that the configuration names, and the users that run them.
+//! Programs that the configuration names (monitors, alerts and VIP hooks), and the users that run them.
+//!
+//! A `Program` is validated when the configuration is loaded, and is not run here. The file must be executable by the selected user, and
+//! root never runs a file that other users could replace. Without `user`, the program runs as `_lvsd` or `nobody` if possible.
+//!
+//! `access` checks the owner and mode of every path component. `users` looks up users and groups on background threads, so that a directory
+//! service that hangs cannot block the load indefinitely.
 
 mod access;
 pub(crate) mod users;
@@ -19,7 +25,7 @@ use crate::value::{self, Fault};
 
 use access::{Access, Obstacle};
 
-/// The users that run programs if the file names none. Debian's package creates the first one.
+/// The users that run programs without a `user` key, in order of preference. The Debian package creates `_lvsd`.
 const DEFAULT_USERS: [&str; 2] = ["_lvsd", "nobody"];
 
 /// Why root cannot run programs as another user.
@@ -32,7 +38,7 @@ pub struct Program {
     /// An absolute path.
     pub path: PathBuf,
     pub arguments: Vec<String>,
-    /// The user that runs it; `None` is that of this process.
+    /// The user that runs the program; `None` means the user of this process.
     pub user: Option<User>,
 }
 
@@ -71,7 +77,7 @@ pub(crate) fn named_user(section: &Section<'_>, directory: Directory<'_>) -> Res
     })
 }
 
-/// The user that runs programs if the file names none. `None` is that of this process, which cannot change it.
+/// The user that runs programs without a `user` key. `None` if this process cannot switch users, or no default user exists.
 pub(crate) fn default_user() -> Option<User> {
     let mut names = DEFAULT_USERS.iter().filter(|_| can_change_user());
     names.find_map(|name| users::find(name).ok().flatten())
@@ -81,13 +87,13 @@ pub(crate) fn default_user() -> Option<User> {
 #[derive(Clone, Debug)]
 pub(crate) struct Runnable {
     path: PathBuf,
-    /// As in [`Program`].
+    /// The user that runs the program; `None` means the user of this process.
     user: Option<User>,
     warning: Option<String>,
 }
 
 impl Runnable {
-    /// Reports the warning. Returns the path and the user.
+    /// Adds any warning about the program to `problems`, and returns the program's path and user.
     pub(crate) fn accept(at: At<Self>, problems: &Problems) -> (PathBuf, Option<User>) {
         let Self { path, user, warning } = at.value;
         let unanswered = user.as_ref().filter(|user| users::is_unanswered(&user.name)).map(|user| {
@@ -106,8 +112,8 @@ impl Runnable {
 impl Directory<'_> {
     /// Checks that a program can be run, and selects its user.
     ///
-    /// A named user runs only what nobody else can change. Without one, lvsd also accepts other programs, as its first release did. But
-    /// root never runs what others can replace.
+    /// With an explicit `user`, a program that other users can replace is an error. Without `user` it is only a warning, for backward
+    /// compatibility, unless root would run the program.
     pub(crate) fn program(
         self,
         text: &str,
@@ -156,7 +162,7 @@ impl Directory<'_> {
         Ok(Runnable { path, user, warning })
     }
 
-    /// Checks that a program exists, and what is needed to start it.
+    /// Checks that a program is an executable file and, for root, that the util-linux launchers are installed.
     fn executable(self, text: &str, help: &'static str) -> Result<(PathBuf, Access), Fault> {
         let path = self.path(text);
         let name = quoted(text);
@@ -194,7 +200,7 @@ fn closed(name: &str, access: &Access, user: &User) -> Option<Fault> {
     Some(Fault::new(what, remedy))
 }
 
-/// Whether this is root without the right to run programs as another user, as with the unit of the first release.
+/// Whether this process is root but lacks `CAP_SETUID` or `CAP_SETGID`, as under an outdated `lvsd.service`.
 fn is_unprivileged_root() -> bool {
     geteuid().is_root() && !can_change_user()
 }
@@ -221,7 +227,7 @@ pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
     fault.map_or(Ok(()), |fault| Err(fault.what))
 }
 
-/// Checks the files that a variable such as `LD_LIBRARY_PATH` makes a program load.
+/// If root runs the program, checks that other users cannot change the files named by a loader variable such as `LD_LIBRARY_PATH`.
 pub(crate) fn check_loaded_files(
     directory: Directory<'_>,
     value: &str,

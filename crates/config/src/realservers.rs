@@ -18,14 +18,14 @@ use crate::value;
 /// A realserver of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Realserver {
-    /// Unique in its service.
+    /// The realserver's name, unique within its service.
     pub name: Name,
-    /// Unique in its service. The port is 0 if packets keep their port.
+    /// The realserver's address and port, unique within its service. The port is 0 if packets keep their destination port.
     pub endpoint: Endpoint,
     pub destination: Destination,
-    /// Above 0, it is a backup for those with a lower number.
+    /// A realserver with a priority above 0 is a backup for the realservers with lower values.
     pub priority: u16,
-    /// The monitors that replace those of the service.
+    /// The realserver's own monitors, which replace the service's monitors.
     pub monitors: Option<Vec<Arc<Monitor>>>,
 }
 
@@ -68,7 +68,7 @@ impl Fallback {
     }
 }
 
-/// Only tunnels can carry packets of one address family to a server of the other.
+/// Whether a server can receive the packets of `id`. Only tunnelling can forward between IPv4 and IPv6.
 fn can_serve(endpoint: Endpoint, destination: Destination, id: ServiceId) -> bool {
     matches!(destination.forward, Forward::Tunnel(_)) || endpoint.family() == id.family()
 }
@@ -84,7 +84,7 @@ fn port_of(id: ServiceId) -> Option<u16> {
 /// The service whose realservers are read.
 pub(crate) struct ServiceContext<'a> {
     pub(crate) section: &'a Section<'a>,
-    /// The service as messages call it.
+    /// How error messages refer to the service.
     pub(crate) label: String,
     pub(crate) ids: &'a [ServiceId],
     pub(crate) forwarding: Forwarding,
@@ -103,7 +103,7 @@ impl ServiceContext<'_> {
         let mut complete = list.complete;
         for spec in &list.valid {
             let method = spec.forwarding.method.or(self.forwarding.method).ok_or_else(|| *missing_method);
-            // A host name can have addresses of both families.
+            // A host name can resolve to both IPv4 and IPv6 addresses. Skip addresses that the service cannot use instead of failing.
             if spec.is_discovered
                 && method.is_ok_and(|method| !self.accepts(Family::from(spec.address), method))
             {
@@ -292,7 +292,7 @@ impl ServiceContext<'_> {
         let service = self.section.raw_text("name").unwrap_or_default();
         let group = self.section.raw_text("pool").unwrap_or(service);
         let variables = [("MON_GROUP", group), ("MON_SERVICE", service)];
-        // The variables of the file come last, so that they take precedence.
+        // The configured `environment` comes last, so that it overrides mon's variables.
         exec.environment.splice(0..0, variables.map(|(name, value)| (name.to_owned(), value.into())));
         Ok(self.monitors.share(&Monitor { check: Check::Exec(exec), ..monitor.clone() }))
     }
@@ -323,7 +323,7 @@ impl ServiceContext<'_> {
         Err(self.problems().add(spec.span, what, help))
     }
 
-    /// Reads `source_nat`. Only a realserver by NAT sends its answers through the director.
+    /// Reads `source_nat`, which requires NAT forwarding: with direct routing or tunnels, replies bypass the director.
     pub(crate) fn source_nat(
         &self,
         realservers: &[Realserver],

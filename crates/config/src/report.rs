@@ -30,8 +30,8 @@ impl From<std::ops::Range<usize>> for Span {
 
 /// Proof that a problem was added to [`Problems`].
 ///
-/// It stands for a value that could not be read. A reader that needs such a value returns the same `Reported` instead
-/// of adding a problem that follows from the first.
+/// `Reported` stands in for a value that could not be read. A reader that depends on the value passes `Reported` on instead of adding a
+/// follow-up error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reported(());
 
@@ -45,11 +45,11 @@ impl From<&Self> for Reported {
 /// A mistake in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
-    /// Its place, or `None` for the whole file.
+    /// Where the problem is; `None` if it concerns the whole file.
     pub(crate) span: Option<Span>,
-    /// Text of the file stands here only in [`quoted`] form, unless that text is a valid name, address or number.
+    /// The error message. Text from the file must be [`quoted`], so that logs can redact it, unless it is a valid name, address or number.
     pub(crate) what: String,
-    /// The place of the earlier item that it conflicts with.
+    /// For a conflict between two items, the span of the earlier item.
     pub(crate) earlier: Option<Span>,
     pub(crate) help: Cow<'static, str>,
 }
@@ -59,14 +59,14 @@ pub(crate) struct Problem {
 pub(crate) struct Problems {
     kept: RefCell<Vec<Problem>>,
     dropped: Cell<usize>,
-    /// By their place. Several services can share a table, which is then read more than once.
+    /// Warnings with their byte offsets. The set removes duplicates from tables that are read once for each service sharing them.
     warnings: RefCell<BTreeSet<(usize, String)>>,
     first_secret: Cell<Option<Span>>,
 }
 
 impl Problems {
-    /// Problems are found in another order than that of the file, so more are kept than a [`Report`] shows. The bound
-    /// limits the memory that an invalid file takes.
+    /// How many problems are stored, which bounds the memory that an invalid file takes. Problems are not found in file order, so more are
+    /// stored than a [`Report`] shows.
     const KEPT: usize = 10_000;
 
     pub(crate) fn add(
@@ -96,22 +96,22 @@ impl Problems {
         self.push(None, what.into(), None, help.into())
     }
 
-    /// Notes what may be unintended although it is valid.
+    /// Records a warning about a setting that is valid but may be unintended.
     pub(crate) fn warn(&self, span: Span, warning: String) {
         self.warnings.borrow_mut().insert((span.start, warning));
     }
 
-    /// Notes that the file itself has a secret at this place.
+    /// Records that a secret is written inline at `span`.
     pub(crate) fn note_secret(&self, span: Span) {
         self.first_secret.set(self.first_secret.get().into_iter().chain([span]).min());
     }
 
-    /// Returns the number of the first line with a secret in the file with this text.
+    /// Returns the number of the first line with an inline secret. `text` is the content of the file.
     pub(crate) fn first_secret(&self, text: &str) -> Option<usize> {
         self.first_secret.get().map(|span| Source::new(text).position(span.start).0)
     }
 
-    /// Returns the warnings about the file with this text, with their lines.
+    /// Returns the warnings, each prefixed with its line number. `text` is the content of the file.
     pub(crate) fn into_warnings(self, text: &str) -> Vec<String> {
         let source = Source::new(text);
         let warnings = self.warnings.into_inner().into_iter();
@@ -140,7 +140,7 @@ impl Problems {
         word: &str,
         candidates: impl IntoIterator<Item = &'c str>,
     ) -> Option<&'c str> {
-        // The search takes long, and a report does not show more problems.
+        // Searching for a suggestion is slow, so stop once there are as many problems as a report shows.
         if self.kept.borrow().len() >= Report::SHOWN {
             return None;
         }
@@ -163,7 +163,7 @@ impl Problems {
 
     pub(crate) fn into_report(self, path: &Path, text: String) -> Report {
         let mut problems = self.kept.into_inner();
-        // Each service that uses a pool reports the pool's problems.
+        // Remove duplicates: each service that uses a pool reports the pool's problems again.
         problems.sort_by(|a, b| (a.span, &a.what).cmp(&(b.span, &b.what)));
         problems.dedup();
         let count = problems.len() + self.dropped.get();
@@ -171,9 +171,9 @@ impl Problems {
     }
 }
 
-/// Why a file is invalid: its problems, sorted by their place.
+/// The problems of an invalid file, in file order.
 ///
-/// A wrong line can have a password. `Display`, `Debug` and [`Report::headline`] therefore quote nothing of the file.
+/// An invalid line can contain a password. `Display`, `Debug` and [`Report::headline`] therefore quote nothing from the file.
 #[derive(Clone)]
 pub struct Report {
     path: PathBuf,
@@ -183,7 +183,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// The number of problems that are shown. The others are only counted.
+    /// How many problems a report shows. Further problems are only counted.
     const SHOWN: usize = 100;
 
     /// Returns the number of problems; at least one.
@@ -192,7 +192,7 @@ impl Report {
         self.count
     }
 
-    /// Returns each problem with its remedy, after the number of its line. That of the whole file is 0.
+    /// Returns the line number and the message, including help, of each problem. Line 0 stands for the whole file.
     #[must_use]
     pub fn by_line(&self) -> Vec<(usize, String)> {
         let source = Source::new(self.text.expose());
@@ -279,7 +279,7 @@ impl Rendered<'_> {
         if problem.earlier.is_some() {
             writeln!(f, "    the other one: {}", self.report.place(source, problem.earlier))?;
         }
-        // A borrowed remedy is a constant of the program. Other remedies can repeat a value.
+        // Borrowed help texts are constants and safe to log. Formatted help texts can contain a value from the file.
         if self.has_excerpts || matches!(problem.help, Cow::Borrowed(_)) {
             writeln!(f, "    {help}help:{end} {}", problem.help)?;
         }
@@ -313,7 +313,7 @@ pub(crate) fn quoted(word: &str) -> String {
     }
 }
 
-/// Empties each result of [`quoted`] in a message.
+/// Redacts every [`quoted`] string in a message.
 fn without_quotations(message: &str) -> Cow<'_, str> {
     static QUOTATION: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*""#).expect("a valid pattern"));

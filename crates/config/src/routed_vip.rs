@@ -10,7 +10,7 @@ use crate::report::{Reported, quoted};
 use crate::section::Section;
 use crate::value::{self, Fault};
 
-/// The keys of a `[[vip]]` that a routed one can have. The others are for a VIP with one owner.
+/// The keys of `[[vip]]` that a routed VIP accepts. All other keys apply only to failover VIPs.
 const KEYS: [&str; 4] = ["name", "addresses", "routed", "withdraw_delay"];
 
 /// The default time in which routers learn that a route was withdrawn.
@@ -19,9 +19,9 @@ const DEFAULT_WITHDRAW_DELAY: Duration = Duration::from_secs(5);
 /// Virtual addresses to which each director advertises a route. Routers distribute the packets over the directors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoutedVip {
-    /// Unique among all VIPs.
+    /// The VIP's name, unique among routed and failover VIPs.
     pub name: Name,
-    /// At least one. No address appears twice in a file.
+    /// The VIP's addresses; never empty. No VIP address appears twice in a file.
     pub addresses: Vec<IpAddr>,
     /// How long a director accepts packets after it has withdrawn the routes.
     pub withdraw_delay: Duration,
@@ -46,7 +46,7 @@ pub(crate) fn routed_vip(
     Ok(RoutedVip { name: name?, addresses: addresses?, withdraw_delay })
 }
 
-/// Reads an address of a routed VIP. It can have the prefix length of a single address.
+/// Reads an address of a routed VIP, optionally with the host prefix /32 or /128.
 pub(crate) fn host_address(value: &DeValue<'_>) -> Result<IpAddr, Fault> {
     const HELP: &str = "write \"192.0.2.1/32\" or \"2001:db8::1/128\"";
     let text = value::text(value, HELP)?;

@@ -18,13 +18,13 @@ const PERSISTENT: Schema = Schema {
     keys: &["timeout", "netmask", "engine"],
 };
 
-/// The default of ipvsadm(8).
+/// Weighted least-connection, the default scheduler of ipvsadm(8).
 const DEFAULT_SCHEDULER: &str = "wlc";
 
-/// The default for routed VIPs. It selects the same realserver on all directors.
+/// The default scheduler for routed VIPs: Maglev hashing selects the same realserver on all directors.
 const ROUTED_SCHEDULER: &str = "mh";
 
-/// `is_routed` if the service is on a routed VIP.
+/// Reads the IPVS scheduling settings of a service. `is_routed` says whether the service is on a routed VIP, which changes the defaults.
 pub(crate) fn scheduling(
     section: &Section<'_>,
     ids: &Result<Vec<ServiceId>, Reported>,
@@ -108,7 +108,7 @@ fn persistence(
         Some(table) => table.required_at("timeout", "add timeout = \"300s\"", value::seconds),
         None => read(section.problems, value, value::seconds),
     };
-    // `netmask` and `engine` are in the table or beside it.
+    // `netmask` and `engine` can be written inside the `persistent` table or directly in the service.
     let parent = |key| match &table {
         Some(table) if table.get(key).is_some() => {
             if let (Some(beside), Some(inside)) = (section.key_span(key), table.key_span(key)) {

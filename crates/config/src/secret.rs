@@ -1,4 +1,4 @@
-//! Secrets, each written as a string or as `{ file = "PATH" }`. No problem quotes the value, which may come from another file.
+//! Secrets, each written as a string or as `{ file = "PATH" }`. Error messages never quote the value, which may come from another file.
 
 use healthcheck::Secret;
 use reqwest::header::HeaderName;
@@ -11,13 +11,14 @@ use crate::value::{self, Fault};
 
 const FILE_HELP: &str = "name a file that holds the value and that only its owner may read; a relative path begins where this file is";
 
-/// A valid value for each kind of secret. With these, a witness validates the rest of the checks and alerts, which it never runs.
+/// Stand-ins for unread secret files, one valid value for each kind of secret. They let a witness validate the remaining keys of monitors
+/// and alerts, which it never runs.
 const PLACEHOLDERS: [&str; 3] = ["00", "https://localhost", "smtps://user@localhost"];
 
 /// What a configuration is read for. This decides which files with secrets must exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Purpose {
-    /// Needs all secrets.
+    /// General use, for which all secret files must exist.
     #[default]
     Any,
     /// The daemon of this node. A witness neither checks nor alerts, and needs only the password of the status page.
@@ -26,7 +27,7 @@ pub enum Purpose {
     Description,
 }
 
-/// Returns the reader of a secret. The faults of `parse` must not quote its text.
+/// Returns the reader of a secret. The errors of `parse` must not quote the secret.
 pub(crate) fn secret<T>(
     directory: Directory<'_>,
     help: &'static str,

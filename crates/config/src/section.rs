@@ -12,10 +12,10 @@ use crate::name::Name;
 use crate::report::{Problems, Reported, Span, did_you_mean, listed, quoted};
 use crate::value::{self, Fault, wrong_type};
 
-/// An unread value of the file with its place.
+/// A raw TOML value with its span.
 pub(crate) type Value<'a> = Spanned<DeValue<'a>>;
 
-/// A value that was read, with its place.
+/// A validated value with its span in the file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct At<T> {
     pub(crate) value: T,
@@ -46,16 +46,16 @@ pub(crate) fn collect_all<T, C: FromIterator<T>>(
     outcome.map(|()| values)
 }
 
-/// The keys of a table.
+/// The keys that a TOML table accepts, and the texts for errors about the table.
 pub(crate) struct Schema {
-    /// The table as messages call it.
+    /// How error messages refer to the table.
     pub(crate) title: &'static str,
-    /// How to write the table.
+    /// A help text that shows how to write the table.
     pub(crate) help: &'static str,
     pub(crate) keys: &'static [&'static str],
 }
 
-/// Keys, and what people write in their place: settings of keepalived and ldirectord, or keys of a table within.
+/// Keys of lvsd, each with the names that users write by mistake: keepalived and ldirectord settings, or keys of a nested table.
 const EQUIVALENTS: [(&str, &[&str]); 10] = [
     ("scheduler", &["lb_algo", "lvs_sched"]),
     ("forward", &["lb_kind", "lvs_method"]),
@@ -83,13 +83,13 @@ const EQUIVALENTS: [(&str, &[&str]); 10] = [
     ),
 ];
 
-/// A table of the file. Its unknown keys are reported.
+/// A TOML table being read against its `Schema`. Creating a `Section` reports the table's unknown keys.
 pub(crate) struct Section<'a> {
     pub(crate) schema: &'static Schema,
     pub(crate) span: Span,
     pub(crate) problems: &'a Problems,
     table: &'a DeTable<'a>,
-    /// Known keys of which the table has a misspelling. They are not reported as missing.
+    /// Known keys that appear misspelt in the table, and so are not also reported as missing.
     misspelt: Vec<(&'static str, Reported)>,
 }
 
@@ -145,7 +145,7 @@ impl<'a> Section<'a> {
         })
     }
 
-    /// Opens a value that is a table or something else.
+    /// Opens a value if it is a table. For other types, returns `None` without reporting a problem.
     pub(crate) fn open_if_table(
         schema: &'static Schema,
         value: &'a Value<'a>,
@@ -179,7 +179,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Returns the unread value of a key.
+    /// Returns the raw TOML value of a key.
     pub(crate) fn get(&self, key: &'static str) -> Option<&'a Value<'a>> {
         debug_assert!(self.schema.keys.contains(&key), "{key} is missing in {}", self.schema.title);
         self.table.get(key)
@@ -190,12 +190,12 @@ impl<'a> Section<'a> {
         self.get(key)?.get_ref().as_str()
     }
 
-    /// Returns the place of a key, without its value.
+    /// Returns the span of a key, without its value.
     pub(crate) fn key_span(&self, key: &'static str) -> Option<Span> {
         self.table.get_key_value(key).map(|(key, _)| key.span().into())
     }
 
-    /// Returns the place of a key, or that of the table if the key is absent.
+    /// Returns the span of a key, or the span of the table if the key is absent.
     pub(crate) fn key_or_table_span(&self, key: &'static str) -> Span {
         self.key_span(key).unwrap_or(self.span)
     }
@@ -268,7 +268,7 @@ impl<'a> Section<'a> {
         Err(self.problems.add_collision(one.max(other), one.min(other), what, "keep one of them"))
     }
 
-    /// Returns the unread elements of a list that must be present.
+    /// Returns the raw elements of a mandatory list.
     pub(crate) fn list(&self, key: &'static str, help: &'static str) -> Result<&'a [Value<'a>], Reported> {
         let Some(value) = self.get(key) else {
             return Err(self.missing(key, help));
@@ -337,7 +337,7 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Keys that only one item can have, with the place of that item.
+/// Detects duplicates: maps each name, address or other key to the span of the item that uses it.
 pub(crate) struct Unique<K>(FxHashMap<K, Span>);
 
 impl<K: Hash + Eq> Unique<K> {
@@ -349,7 +349,7 @@ impl<K: Hash + Eq> Unique<K> {
         Self(FxHashMap::with_capacity_and_hasher(capacity, FxBuildHasher))
     }
 
-    /// Claims `key` for the item at `span`. If another item has it, returns the place of that one.
+    /// Claims `key` for the item at `span`. If the key is taken, returns the span of the earlier item.
     pub(crate) fn claim(&mut self, key: K, span: Span) -> Result<(), Span> {
         match self.0.insert(key, span) {
             None => Ok(()),

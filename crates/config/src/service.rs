@@ -61,33 +61,33 @@ const FAMILIES: [(&str, Family); 2] = [("ipv4", Family::V4), ("ipv6", Family::V6
 
 const DEFAULT_DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A virtual service. It is one IPVS service for each address of its VIP.
+/// A virtual service, which becomes one IPVS service for each address of its VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VirtualService {
-    /// Unique among services.
+    /// The service's name, unique in the file.
     pub name: Name,
-    /// The group in mon's terms: the name of the pool, or else that of the service.
+    /// The hostgroup in mon's terms: the name of the pool or, without a pool, of the service.
     pub group: Name,
-    /// The IPVS services: one for each address of the VIP, or a single one. No id belongs to two services. There is none if lvsd only
-    /// checks the realservers.
+    /// The IPVS services: one per address of the VIP, or one for `address` or `fwmark`. No id belongs to two virtual services. Empty if
+    /// lvsd only checks the realservers.
     pub ids: Vec<ServiceId>,
     pub definition: Service,
     /// The realservers of all ids; see [`VirtualService::realservers_of`].
     pub realservers: Vec<Realserver>,
-    /// Whether some are found in DNS or in files, so that they can come and go.
+    /// Whether any realservers are discovered in DNS or in files, so that the list can change without a reload.
     pub is_discovered: bool,
     /// How long the connections to a removed realserver may continue; zero closes them at once.
     pub drain_timeout: Duration,
-    /// The monitors of realservers without their own. All must pass. Without any, realservers count as up.
+    /// The monitors for realservers that have no monitors of their own. All must pass. Without monitors, realservers count as up.
     pub monitors: Vec<Arc<Monitor>>,
     /// What happens to realservers when their checks fail or pass.
     pub policy: Policy,
     pub fallback: Option<Fallback>,
     pub depends: Vec<Dependency>,
-    /// A realserver or fallback by NAT, because of which `one_packet` is ignored. IPVS keeps no entry for such a packet, so it would not
-    /// translate the answer.
+    /// The NAT realserver or fallback that makes lvsd ignore `one_packet`. One-packet scheduling keeps no connection entry, so IPVS would
+    /// not translate the reply.
     pub one_packet_obstacle: Option<Endpoint>,
-    /// Whether realservers see an address of the VIP or of this director instead of the client's. All of them use NAT then.
+    /// Whether realservers see an address of the VIP or of this director instead of the client's. Requires NAT forwarding throughout.
     pub source_nat: bool,
 }
 
@@ -110,13 +110,13 @@ impl VirtualService {
         self.ids.iter().filter_map(|id| id.endpoint())
     }
 
-    /// Whether clients use it at this address.
+    /// Whether clients reach the service at `address`.
     #[must_use]
     pub fn has_address(&self, address: IpAddr) -> bool {
         has_address(&self.ids, address)
     }
 
-    /// Whether a monitor is a program.
+    /// Whether any monitor of the service or its realservers has the type `exec`.
     #[must_use]
     pub fn runs_programs(&self) -> bool {
         self.all_monitors().any(|monitor| matches!(monitor.check, Check::Exec(_)))
@@ -128,13 +128,13 @@ impl VirtualService {
         self.all_monitors().any(|monitor| monitor.origin.via == Some(Via::Vip))
     }
 
-    /// The monitors of the service and those of single realservers.
+    /// The monitors of the service, followed by the monitors of individual realservers.
     fn all_monitors(&self) -> impl Iterator<Item = &Monitor> {
         let own = self.realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
         self.monitors.iter().chain(own).map(AsRef::as_ref)
     }
 
-    /// Returns what may be unintended although it is valid.
+    /// Returns warnings about settings of the service that are valid but may be unintended.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.all_monitors().any(accepts_any_certificate) {
@@ -149,7 +149,7 @@ impl VirtualService {
                     .to_owned(),
             );
         }
-        // A backup is quiesced after it has served. `mh` then leaves it out of its table.
+        // A backup realserver is quiesced after it has served. That is harmless with `mh`, which omits the backup from its lookup table.
         let has_backups = self.realservers.iter().any(|it| it.priority > 0) && !self.definition.uses_maglev();
         if (self.policy.on_failure == OnFailure::Quiesce || has_backups)
             && policy::HASH_SCHEDULERS.contains(&self.definition.scheduler.as_str())
@@ -248,7 +248,7 @@ pub(crate) fn services<'a>(
     services
 }
 
-/// What the services of the file share.
+/// State shared while reading all `[[service]]` tables, for resolving references and detecting duplicates.
 struct ServiceReader<'a, 'v> {
     vips: &'v VipIndex<'a>,
     pools: &'v Pools<'a>,
@@ -259,7 +259,7 @@ struct ServiceReader<'a, 'v> {
     dependencies: Dependencies<'a>,
 }
 
-/// The servers of a service and what depends on them.
+/// The realservers and fallback of a service, with the settings that are validated against them.
 struct Servers {
     realservers: Vec<Realserver>,
     is_discovered: bool,
@@ -305,7 +305,7 @@ impl ServiceReader<'_, '_> {
         })
     }
 
-    /// Whether all directors serve the address at the same time.
+    /// Whether the service address belongs to a routed VIP.
     fn is_routed(&self, id: ServiceId) -> bool {
         match id {
             ServiceId::Address { endpoint, .. } => self.vips.is_routed(endpoint.address()),
@@ -435,9 +435,9 @@ impl ServiceReader<'_, '_> {
 /// The value of `address` if lvsd only checks the realservers.
 const NO_ADDRESS: &str = "none";
 
-/// The packets that a service takes.
+/// What a service matches: destination addresses or a firewall mark.
 enum Target {
-    /// There are none if lvsd only checks the realservers.
+    /// The service's addresses; empty if lvsd only checks the realservers.
     Addresses(Vec<IpAddr>),
     Mark {
         mark: NonZeroU32,
@@ -471,7 +471,7 @@ fn protocol(section: &Section<'_>) -> Result<Protocol, Reported> {
     }
 }
 
-/// Reads the port. A persistent service can take every port, and one with a firewall mark does: both have port 0.
+/// Reads a service's port. Port 0 matches all ports: it is allowed for persistent services, and implied by a firewall mark.
 fn port(section: &Section<'_>) -> Result<u16, Reported> {
     let port = section.optional_at("port", value::port_or_zero)?;
     let by_mark = section.key_span("fwmark").is_some();
@@ -500,7 +500,7 @@ fn port(section: &Section<'_>) -> Result<u16, Reported> {
 fn forwarding(section: &Section<'_>) -> Result<Forwarding, Reported> {
     let mut forwarding = Forwarding::read(section)?;
     if section.raw_text("address") == Some(NO_ADDRESS) {
-        // No packets are forwarded. With this method, realservers can have any port.
+        // A check-only service forwards no packets. Default to NAT, which lets realservers have any port.
         forwarding.method = forwarding.method.or(Some(Method::Nat));
     }
     match (forwarding.method, forwarding.tunnel) {

@@ -1,4 +1,4 @@
-//! What a file expands to. Pools, VIPs with many addresses and sources multiply what a short file describes.
+//! Limits on the expanded size of a configuration. Pools, VIPs with many addresses and discovery multiply what a short file describes.
 
 mod regexes;
 
@@ -9,16 +9,16 @@ use crate::pool::Sources;
 use crate::report::Reported;
 use crate::section::{Section, Value};
 
-/// The maximum size of the table. A realserver is an entry for each address of each of its services.
+/// The maximum number of entries in the IPVS table. A realserver takes one entry for each address of each of its services.
 pub const MAX_ENTRIES: usize = 1_000_000;
 
-/// Counts the entries without building them. The readers of the tables report invalid values later.
+/// Enforces the size limits on the raw TOML, before any IPVS entry is built. The readers of the tables report invalid values later.
 pub(crate) fn check(root: &Section<'_>, sources: &Sources<'_>) -> Result<(), Reported> {
     let tables = |key| elements(root.get(key)).iter();
     let realservers =
         |table| list(table, "realservers").iter().map(|it| sources.count(it.get_ref())).sum::<usize>();
     let pools: Vec<_> = tables("pool").map(|pool| (pool, realservers(pool))).collect();
-    // Of tables with equal names, the readers use the first.
+    // Iterate in reverse, so that the first of several tables with equal names wins, as in the readers.
     let pool_sizes: FxHashMap<_, _> =
         pools.iter().rev().filter_map(|(pool, size)| Some((text(pool, "name")?, *size))).collect();
     let vip_sizes: FxHashMap<_, _> = tables("vip")
@@ -46,7 +46,7 @@ pub(crate) fn check(root: &Section<'_>, sources: &Sources<'_>) -> Result<(), Rep
     regexes::check(root)
 }
 
-/// A list of monitors multiplies the checks of realservers.
+/// Limits the number of additional checks that lists of monitors create, beyond the first monitor of each realserver.
 fn check_monitors(
     root: &Section<'_>,
     sources: &Sources<'_>,

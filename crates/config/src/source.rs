@@ -14,11 +14,10 @@ use crate::text::find_raw;
 /// The maximum size of the file in bytes. A hundred thousand realservers take less.
 pub const MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// The most separators of values and lines. The parser takes about 200 bytes for each. 16 MiB of realservers have fewer.
+/// The limit on value and line separators, each of which costs the TOML parser about 200 bytes. 16 MiB of realservers stay below the limit.
 const MAX_SEPARATORS: usize = 4_000_000;
 
-/// In a larger file, only the first syntax error is reported: the parser allocates each error, and a binary file has
-/// millions.
+/// Above this file size, only the first syntax error is reported: the parser allocates each error, and a binary file has millions.
 const MAX_RECOVERABLE_BYTES: usize = 1024 * 1024;
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Report> {
@@ -80,7 +79,7 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
         let reported = syntax(text, error, problems);
         if fatal {
             readable = Err(reported);
-            // Most later errors in the same line follow from this one.
+            // Skip the rest of the line: further errors there mostly follow from the first error.
             let rest = text.get(start(error)..).unwrap_or_default();
             line_end = start(error) + rest.find('\n').unwrap_or(rest.len());
         }
@@ -88,7 +87,7 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
     readable.map(|()| file.into_inner())
 }
 
-/// Finds a byte that is not UTF-8. Comments may have some, but only a `file` that could be parsed tells where they are.
+/// Finds a non-UTF-8 byte outside comments, which may have any encoding. Without a parsed `file`, comments are guessed from `#`.
 fn first_raw_byte(text: &str, file: Option<&DeTable<'_>>) -> Option<Span> {
     let within = |span: Range<usize>| {
         let found = find_raw(text.get(span.clone())?)?;
@@ -114,10 +113,10 @@ fn first_raw_byte(text: &str, file: Option<&DeTable<'_>>) -> Option<Span> {
     strings.into_iter().filter_map(within).min()
 }
 
-/// The message of [`toml`]'s parser.
+/// The error message of [`toml`]'s parser for a duplicate key.
 const DUPLICATE: &str = "duplicate key";
 
-/// Returns the offset of an error. Errors without a place sort first.
+/// Returns the byte offset of a syntax error. Errors without a span sort first.
 fn start(error: &Error) -> usize {
     error.span().map_or(0, |span| span.start)
 }
@@ -134,7 +133,7 @@ fn syntax(text: &str, error: &Error, problems: &Problems) -> Reported {
     }
     let (before, rest) = text.split_at_checked(span.start).unwrap_or_default();
     let line = [before.rsplit('\n').next(), rest.lines().next()].map(Option::unwrap_or_default).concat();
-    // The text of a value can have them as well.
+    // Search only outside quotes: strings may contain typographic quotes and no-break spaces.
     let mut outside = line.split(['"', '\'']).step_by(2);
     let lookalike = |part: &str| LOOKALIKES.iter().find(|(characters, ..)| part.contains(*characters));
     if let Some((_, what, help)) = outside.find_map(lookalike).filter(|_| !line.contains('#')) {
@@ -161,7 +160,7 @@ const LOOKALIKES: [(&[char], &str, &str); 2] = [
     (&['\u{a0}', '\u{202f}'], "this line has a no-break space", "replace it by an ordinary blank"),
 ];
 
-/// Returns the word between `before` and `rest` if it is the value of a key or in a list.
+/// Returns the unquoted word that spans the boundary of `before` and `rest`, if the word stands where TOML expects a value.
 fn bare_word(before: &str, rest: &str) -> Option<(Span, String)> {
     let ends = |c: char| c.is_whitespace() || "=,[]{}#\"'".contains(c);
     let (head, tail) = (before.rsplit(ends).next()?, rest.split(ends).next()?);

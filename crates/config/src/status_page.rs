@@ -30,7 +30,7 @@ pub struct StatusPage {
     pub names: Vec<String>,
     /// Clients must use TLS if there is a certificate.
     pub certificate: Option<CertificateFiles>,
-    /// What clients must send.
+    /// The user name and password that clients must send.
     pub credentials: Option<Credentials>,
 }
 
@@ -88,7 +88,7 @@ fn listen(value: &DeValue<'_>) -> Result<SocketAddr, Fault> {
                         \"[::1]:8694\"; host names are not looked up";
     let text = value::text(value, HELP)?;
     if let Ok(address) = text.parse::<IpAddr>() {
-        // The port can look like the last part of an IPv6 address.
+        // Without brackets, a port parses as the last group of an IPv6 address. Suggest the bracketed form.
         let bracketed =
             text.rsplit_once(':').and_then(|(host, port)| format!("[{host}]:{port}").parse().ok());
         let example = bracketed.unwrap_or_else(|| SocketAddr::new(address, 8694));
@@ -101,7 +101,8 @@ fn listen(value: &DeValue<'_>) -> Result<SocketAddr, Fault> {
     }
 }
 
-/// The files may be missing where the configuration is checked. Without them, only the page fails.
+/// Reads the paths `certificate` and `key`. The files may be missing where the configuration is checked; without them, only the status page
+/// fails.
 fn certificate(
     section: &Section<'_>,
     directory: Directory<'_>,

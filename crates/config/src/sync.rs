@@ -50,7 +50,7 @@ fn has_mixed_families(service: &VirtualService) -> bool {
     service.ids.iter().any(is_mixed)
 }
 
-/// What to report if connections are not replicated, although the file does not say so.
+/// The warning for a cluster in which mixed address families implicitly disable connection synchronisation.
 pub(crate) fn warning(services: &[VirtualService]) -> Option<String> {
     let VirtualService { name, .. } = services.iter().find(|service| has_mixed_families(service))?;
     Some(format!(

@@ -1,15 +1,15 @@
-//! The text of the files that people write, in the encodings in which editors save them.
+//! Decodes text files in the encodings that editors use, and has helpers for text in messages.
 //!
-//! A byte that is not UTF-8 becomes a character of a private use area. So a comment can have any encoding, and a value can get its
-//! bytes back.
+//! Each byte that is not valid UTF-8 is mapped to a Unicode private-use character. Comments can therefore have any encoding, and the
+//! original bytes of a value can be recovered.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// The character for the byte 0. Only those from 0x80 on are used.
+/// The base code point for raw bytes: the byte `b` maps to `RAW_BYTES + b`. Only bytes from 0x80 upwards are mapped.
 const RAW_BYTES: u32 = 0x10_FF00;
 
-/// Reads UTF-8 or UTF-16 without the byte-order mark. Lines end as [`str::lines`] expects.
+/// Decodes UTF-8 or UTF-16 and strips the byte-order mark. CR-only line endings become LF, as [`str::lines`] expects.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
     let text = match bytes {
@@ -25,7 +25,7 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     char::decode_utf16(units).map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
 }
 
-/// Reads UTF-8, and keeps all other bytes.
+/// Decodes UTF-8, and preserves invalid bytes as private-use characters.
 #[must_use]
 pub fn from_bytes(bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = str::from_utf8(bytes) {
@@ -43,7 +43,7 @@ fn raw_byte(character: char) -> Option<u8> {
     u8::try_from(u32::from(character).checked_sub(RAW_BYTES)?).ok().filter(|byte| !byte.is_ascii())
 }
 
-/// Finds the first character that stands for a byte that is not UTF-8. Returns its place in bytes.
+/// Returns the byte range of the first character that stands for a non-UTF-8 byte.
 #[must_use]
 pub fn find_raw(text: &str) -> Option<Range<usize>> {
     let (start, found) = Some(text).filter(|text| !text.is_ascii())?.match_indices(is_raw).next()?;
@@ -69,7 +69,7 @@ pub fn to_bytes(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// The text for people. Bytes that are not UTF-8 count as Latin-1, the most frequent other encoding.
+/// Converts decoded text for display. Non-UTF-8 bytes are read as Latin-1, the most common other encoding.
 #[must_use]
 pub fn readable(text: &str) -> String {
     if text.is_ascii() {
@@ -89,14 +89,14 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
     }
 }
 
-/// The candidate that needs the fewest corrections of `word`, and at most `max_distance`. Case does not count.
+/// The candidate with the smallest edit distance from `word`, up to `max_distance`. Case is ignored.
 pub fn nearest<'c>(
     word: &str,
     candidates: impl IntoIterator<Item = &'c str>,
     max_distance: usize,
 ) -> Option<&'c str> {
     let word = word.to_lowercase();
-    // The distance takes quadratic time. A correction changes the length by at most one, and supplies at most one missing character.
+    // Edit distance takes quadratic time, so filter first: an edit changes the length by at most one and adds at most one character.
     let is_possible = |candidate: &&str| {
         let is_missing = |byte: &u8| !word.as_bytes().contains(&byte.to_ascii_lowercase());
         candidate.len().abs_diff(word.len()) <= max_distance

@@ -134,7 +134,7 @@ pub(crate) fn interface(value: &DeValue<'_>) -> Result<Interface, Fault> {
     })
 }
 
-/// The longest time in the file, which is also ipvsadm(8)'s limit.
+/// The longest duration that the file accepts, which is also ipvsadm(8)'s limit.
 pub(crate) const MAX_DURATION: &str = "31d";
 
 /// Reads a time of at most [`MAX_DURATION`].
@@ -181,7 +181,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     if digits.is_empty() {
         return None;
     }
-    // A number that does not fit into an integer is too long as well.
+    // Saturate on overflow, so that the duration is reported as too long instead of malformed.
     let count = digits.parse().unwrap_or(u64::MAX);
     Some(Duration::from_millis(count.saturating_mul(milliseconds)))
 }
@@ -236,9 +236,9 @@ fn socket_address(text: &str) -> Option<(IpAddr, Option<u16>)> {
     Some((address, Some(port_number(port)?)))
 }
 
-/// Parses a port, which can have a name of services(5).
+/// Parses a port number, or a port name from services(5).
 fn port_number(text: &str) -> Option<u16> {
-    // `parse` accepts "+80" as well.
+    // Check for digits first, because `parse` would also accept "+80".
     if text.bytes().all(|byte| byte.is_ascii_digit()) { text.parse().ok() } else { names::port(text) }
 }
 
@@ -284,7 +284,7 @@ pub(crate) fn client_address(address: IpAddr) -> Result<IpAddr, Fault> {
     Ok(address)
 }
 
-/// Parses a host name with or without a port. Returns `None` if it is rather an address.
+/// Parses a host name with an optional port. Returns `None` if the text is invalid or looks like an IP address.
 pub(crate) fn host(text: &str) -> Option<(&str, Option<u16>)> {
     let (name, port) = match text.split_once(':') {
         Some((name, port)) => (name, Some(port_number(port)?)),
@@ -297,7 +297,7 @@ pub(crate) fn host(text: &str) -> Option<(&str, Option<u16>)> {
     let labels = name.strip_suffix('.').unwrap_or(name);
     let top = labels.rsplit('.').next()?;
     let is_number = |label: &str| label.bytes().all(|byte| byte.is_ascii_digit());
-    // A range such as 192.0.2.1-5, or a typing error.
+    // Do not mistake a range such as 192.0.2.1-5, or a mistyped address, for a host name.
     let is_like_address = labels.contains('.')
         && top.starts_with(|c: char| c.is_ascii_digit())
         && labels.split('.').take(2).all(is_number);
@@ -306,7 +306,7 @@ pub(crate) fn host(text: &str) -> Option<(&str, Option<u16>)> {
     is_name.then_some((name, port))
 }
 
-/// Refuses addresses that the kernel refuses as a destination and those at which no service can answer.
+/// Refuses an address that the kernel rejects as a destination, or at which no service can answer.
 pub(crate) fn unicast(address: IpAddr) -> Result<IpAddr, Fault> {
     let kind = match address {
         // 0.0.0.0/8, as in the kernel's `ipv4_is_zeronet`.

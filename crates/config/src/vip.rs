@@ -52,7 +52,7 @@ const ON_RELEASE: Schema = Schema {
 
 const PROGRAM_KEYS: [&str; 4] = ["run", "args", "user", "timeout"];
 
-/// The keys that need a cluster.
+/// The keys of `[[vip]]` that control placement, and so require a `[cluster]`.
 const PLACEMENT_KEYS: [&str; 5] =
     ["prefer", "stickiness", "preempt_delay", "migration_threshold", "failure_timeout"];
 
@@ -60,17 +60,17 @@ const DEFAULT_MIGRATION_THRESHOLD: u32 = 3;
 const DEFAULT_FAILURE_TIMEOUT: Duration = Duration::from_secs(600);
 const DEFAULT_PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Virtual addresses that move together. One director owns them.
+/// A failover VIP: virtual addresses that move together and are active on one director at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vip {
-    /// Unique among VIPs.
+    /// The VIP's name, unique among failover and routed VIPs.
     pub name: Name,
     /// At least one address with the length of its prefix. No address appears twice in a file.
     pub addresses: Vec<IpNet>,
     pub interface: Interface,
     /// The score of each director; 0 for directors that are not listed. Empty without a cluster.
     pub prefer: BTreeMap<Name, Score>,
-    /// The score of the current owner; at least 0.
+    /// The score bonus of the current owner, like Pacemaker's resource stickiness; at least 0.
     pub stickiness: Score,
     /// After this number of failures on a director, the VIP moves away from it; at least 1.
     pub migration_threshold: u32,
@@ -78,7 +78,7 @@ pub struct Vip {
     pub failure_timeout: Duration,
     /// How long another director must have the higher score before the VIP leaves a working owner.
     pub preempt_delay: Duration,
-    /// The traffic that the owner sends from an address of the VIP.
+    /// Source NAT rules for traffic that the owner sends from an address of the VIP.
     pub snat: Vec<Snat>,
     /// Runs when this director has acquired the VIP.
     pub on_acquire: Option<VipProgram>,
@@ -93,7 +93,7 @@ pub struct VipProgram {
 }
 
 impl Vip {
-    /// How long it can take until `on_release` has ended, if `on_acquire` still runs.
+    /// The longest time until `on_release` has finished, including the wait for an `on_acquire` that is still running.
     #[must_use]
     pub fn program_timeout(&self) -> Duration {
         [&self.on_acquire, &self.on_release].into_iter().flatten().map(|program| program.timeout).sum()
@@ -138,12 +138,12 @@ impl<'a> VipIndex<'a> {
         })
     }
 
-    /// Returns the place of an address that belongs to a VIP.
+    /// Returns the span at which a VIP declares `address`, if any VIP does.
     pub(crate) fn span_of(&self, address: IpAddr) -> Option<Span> {
         self.addresses.get(&address)
     }
 
-    /// Whether all directors serve this address at the same time.
+    /// Whether `address` belongs to a routed VIP.
     pub(crate) fn is_routed(&self, address: IpAddr) -> bool {
         self.routed.contains(&address)
     }
@@ -192,7 +192,7 @@ pub(crate) fn vips<'a>(
     (count.and(read).map(|()| vips), index)
 }
 
-/// Reads the keys of a VIP with one owner except for `name` and `addresses`.
+/// Reads the keys of a failover VIP, except for `name` and `addresses`.
 fn vip(
     section: &Section<'_>,
     directory: Directory<'_>,
@@ -239,12 +239,12 @@ fn vip_program(
         return Err(section.problems.add(table.span, what, help));
     }
     let program = program(&table, directory);
-    // A stopping daemon waits for these programs.
+    // The timeout is capped because a stopping daemon waits for `on_acquire` and `on_release`.
     let timeout = table.optional("timeout", value::duration_between("1s", "30s"));
     Ok(Some(VipProgram { program: program?, timeout: timeout?.unwrap_or(DEFAULT_PROGRAM_TIMEOUT) }))
 }
 
-/// Heartbeats have room for a limited number of VIPs.
+/// Refuses more VIPs in a cluster than fit into a heartbeat.
 fn check_count(vips: &[Section<'_>], cluster: &ClusterContext) -> Result<(), Reported> {
     match vips.get(MAX_VIPS) {
         Some(vip) if cluster.has_cluster()? => {
@@ -256,7 +256,7 @@ fn check_count(vips: &[Section<'_>], cluster: &ClusterContext) -> Result<(), Rep
     }
 }
 
-/// Heartbeats identify VIPs by a hash of their names.
+/// Refuses VIP names whose hashes collide, because heartbeats identify a VIP by the hash of its name.
 fn check_id(
     section: &Section<'_>,
     name: &Name,
@@ -355,7 +355,7 @@ fn score(value: &DeValue<'_>) -> Result<Score, Fault> {
     }
 }
 
-/// Reads a score that is not negative: with a negative one, the VIP would move for ever.
+/// Reads `stickiness`. A negative score is refused, because the VIP would keep leaving every new owner.
 fn stickiness(value: &DeValue<'_>) -> Result<Score, Fault> {
     const HELP: &str = "use 0 to fail back, up to 1000000 or \"always\" to stay";
     match score(value) {

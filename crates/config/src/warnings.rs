@@ -8,7 +8,7 @@ use failover::cib::Time;
 
 use crate::cluster::{Cluster, TieBreak};
 
-/// A quarter of the longest `deadtime`.
+/// A quarter of the longest `deadtime`. Above this `keepalive`, no valid `deadtime` covers four heartbeats.
 const MAX_SAFE_KEEPALIVE: Duration = Duration::from_secs(15);
 
 impl Cluster {
@@ -84,7 +84,7 @@ impl Cluster {
         ))
     }
 
-    /// Returns the times that cause false alarms or needless moves of VIPs.
+    /// Returns warnings about cluster timers that cause false alarms or needless failovers.
     #[must_use]
     pub fn timing(&self) -> Vec<TimingWarning> {
         let Self { keepalive, warntime, deadtime, initdead, .. } = *self;
@@ -94,7 +94,7 @@ impl Cluster {
         } else {
             ("deadtime", at_least(keepalive * 4))
         };
-        // (whether it applies, key, problem, remedy)
+        // Each row has the condition of a warning, the key, the problem and the advice.
         let table = [
             (
                 deadtime < keepalive * 4,
@@ -118,7 +118,7 @@ impl Cluster {
                 at_least(keepalive * 2),
             ),
             (
-                // Clocks may differ by 1 % each.
+                // The margin is 2 %, because the clock of each node may drift by 1 %.
                 initdead < deadtime + deadtime / 50,
                 "initdead",
                 format!(
@@ -149,7 +149,7 @@ fn at_least(min: Duration) -> String {
     format!("use {} or more", Time(min))
 }
 
-/// A time of `[cluster]` that is valid, but does not fit another one.
+/// A warning about a timer of `[cluster]` that is valid, but does not suit the other timers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimingWarning {
     pub key: &'static str,

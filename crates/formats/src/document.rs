@@ -10,7 +10,7 @@ use compact_str::CompactString;
 use failover::Score;
 use failover::cib::Time;
 
-/// The longest line. Longer lists have a line for each element.
+/// The maximum line width. A list that would exceed the width is written with one element per line.
 const MAX_WIDTH: usize = 110;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -48,7 +48,7 @@ impl From<u16> for Value {
 
 impl From<Duration> for Value {
     fn from(time: Duration) -> Self {
-        // Seconds are the unit of most other programs.
+        // Write durations below an hour in seconds, the unit of most other programs.
         let is_short = time.subsec_nanos() == 0 && time.as_secs() < 3600;
         Self::Text(if is_short { format!("{}s", time.as_secs()) } else { Time(time).to_string() })
     }
@@ -70,7 +70,7 @@ impl From<&Path> for Value {
     }
 }
 
-/// As the user has written it: a secret with a file of its own stays there.
+/// Writes a secret as the user configured it: a secret from a file stays a reference to that file.
 impl<T: AsRef<str>> From<&config::Secret<T>> for Value {
     fn from(secret: &config::Secret<T>) -> Self {
         match secret.file() {
@@ -105,7 +105,7 @@ impl Value {
     }
 }
 
-/// The value in one line.
+/// Formats the value as inline TOML on one line.
 impl Display for Value {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
@@ -131,7 +131,7 @@ impl Display for Value {
     }
 }
 
-/// Regular expressions are easier to read without escapes.
+/// Writes a TOML string. Text with backslashes becomes a literal string if possible, which keeps regular expressions readable.
 fn write_text(f: &mut Formatter<'_>, text: &str) -> fmt::Result {
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\') {
         return write!(f, "\"{text}\"");
@@ -259,7 +259,7 @@ impl Keys {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Section {
     pub(crate) header: &'static str,
-    /// Lines above the header.
+    /// The comments to write above the table header.
     pub(crate) comments: Vec<String>,
     pub(crate) keys: Keys,
 }
@@ -304,14 +304,14 @@ fn has_several_tables(values: &[Value]) -> bool {
     values.len() > 1 && values.iter().any(|value| matches!(value, Value::Table(_)))
 }
 
-/// A comment in lines of bounded length.
+/// A TOML comment, wrapped at `MAX_WIDTH`.
 pub(crate) struct Comment<'a>(pub(crate) &'a str);
 
 impl Display for Comment<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str("#")?;
         let mut width = 1;
-        // This also removes line breaks, which would end the comment.
+        // Splitting into words also removes line breaks, which would end the comment.
         for word in
             self.0.split(|it: char| it.is_whitespace() || it.is_control()).filter(|word| !word.is_empty())
         {

@@ -1,7 +1,16 @@
-//! Converts the configurations of other programs to `lvsd.toml`.
+//! Converts the configurations of keepalived, ldirectord, Heartbeat, Pacemaker, mon and ipvsadm to `lvsd.toml`.
 //!
-//! Each file becomes a tree of directives, which remember whether they were read. The reader of its format adds what lvsd supports to a
-//! draft, which becomes the file. Whatever it has not read becomes a note with the place and an alternative.
+//! `convert` runs on the calling thread and returns `Converted`: the new file, and a `Note` for each setting that was changed or left out.
+//!
+//! 1. `source` reads and decodes each file, and the reader of its `Format` parses the text into a tree of `Directive`s.
+//! 2. The reader adds services and addresses to a `Draft`, which merges the files of several directors. Each directive records which of its
+//!    words the reader has consumed.
+//! 3. `unread` turns everything that was not consumed into notes, with the location and an alternative, so nothing is dropped silently.
+//! 4. `draft::render` writes the TOML and parses it with the `config` crate. Each error becomes a note about the source location from which
+//!    the offending table came.
+//!
+//! `cib.xml` has no directives: the `xml` module reads it and reports its losses. Host names, interfaces and programs are looked up through
+//! `machine`, so the result can depend on the machine that runs the import.
 
 mod cib;
 mod directive;
@@ -51,26 +60,26 @@ pub enum Format {
     Ipvsadm,
 }
 
-/// What the files do not contain.
+/// Information from the command line that the imported files do not contain.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The names of the directors and the addresses of their links.
     pub nodes: Vec<(String, Vec<IpAddr>)>,
-    /// The same for witnesses.
+    /// The names of the witnesses and the addresses of their links.
     pub witnesses: Vec<(String, Vec<IpAddr>)>,
     pub ping_hosts: Vec<IpAddr>,
     /// Addresses of host names that this machine cannot resolve.
     pub hosts: HashMap<String, IpAddr>,
-    /// Whether only these host names are known.
+    /// Whether to resolve names only through `hosts`, without asking the resolver or inspecting local interfaces.
     pub offline: bool,
 }
 
-/// A configuration for lvsd.
+/// The result of an import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Converted {
     /// The content of `lvsd.toml`.
     pub text: String,
-    /// What is not in it, in the order of the files.
+    /// Notes on settings that were changed or left out, sorted by file and line.
     pub notes: Vec<Note>,
 }
 
@@ -103,7 +112,7 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
         Format::Cib => cib::read(sources, &machine, &mut draft)?,
         Format::Mon => mon::read(sources, &machine, &mut draft)?,
     }
-    // The readers count each file by itself, since the files of several directors mostly have the same services.
+    // Check the size of the merged table. The readers count each file separately, since directors mostly have the same services.
     size::check(draft.services.iter().map(|service| (&service.at, service.realservers.len())))?;
     let first = sources.first().map_or_else(|| Source::new("", "").at(0), |source| source.at(0));
     if draft.unknown > MAX_UNKNOWN {

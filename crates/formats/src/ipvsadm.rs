@@ -1,7 +1,11 @@
-//! The language of ipvsadm 1.31: its command line, its listings, its save format.
+//! The language of ipvsadm 1.31: its command line, its listings and its save format.
 //!
-//! Names of hosts and ports come through [`Names`], the kernel's answers come as arguments. Where ipvsadm
-//! would lose data or hide a failure, this differs; `docs/ipvsadm.md` has the list.
+//! `parse` turns a command line into a `Command`, and `restore` parses the input of `-R`. Both use the option table in `options` and the
+//! validation in `builder`. `UsageError` has ipvsadm's error messages and exit statuses. `TableText`, `ConnectionText` and `SaveText`
+//! format the output of `-L`, `-L -c` and `-S`; `order` reproduces ipvsadm's sort order.
+//!
+//! This module does not talk to the kernel: the caller executes commands and passes in the listings. Host and port names are resolved
+//! through [`Names`]. Behaviour differs from ipvsadm where ipvsadm would lose data or hide a failure; `docs/ipvsadm.md` has the list.
 
 mod address;
 mod builder;

@@ -39,7 +39,7 @@ pub fn print(config: &Config) -> String {
     text
 }
 
-// The patterns name all fields, so that the compiler reports a new one.
+// The keys of `[cluster]`. The destructuring patterns in this module name all fields, so that a new field causes a compile error.
 
 fn cluster(cluster: &Cluster) -> Keys {
     let Cluster {
@@ -102,7 +102,7 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         on_acquire,
         on_release,
     } = vip;
-    // Without `to`, a rule has an address of each family.
+    // `to` takes a single address. A rule with an address of each family comes from omitting `to`, so omit it here too.
     let snat = snat.iter().map(|Snat { traffic, to }| {
         self::traffic(traffic).with_some("to", to.first().filter(|_| to.len() == 1).map(ToString::to_string))
     });
@@ -218,7 +218,7 @@ fn address(ids: &[ServiceId], config: &Config) -> Keys {
 
 fn realserver(realserver: &Realserver, is_in_table: bool) -> Keys {
     let Realserver { name, endpoint, destination, monitors: own, priority: _ } = realserver;
-    // The default name can have colons, which `name` cannot. It has the port if the table has one.
+    // A default name can contain colons, which `name` does not accept. To reproduce such a name, write `port` only if the name includes it.
     let (written, address) = (Name::new(name.as_str()), endpoint.address().to_string());
     let has_port = if written.is_some() { endpoint.port() != 0 } else { name.as_str() != address };
     let mut keys = Keys::default()
@@ -301,7 +301,7 @@ fn alert(alert: &Alert) -> Keys {
         .with("always_up", *always_up)
 }
 
-/// The defaults of these keys depend on the services and on the kernel.
+/// The keys of `[host]`. Unset keys are omitted, because their defaults depend on the services and on the kernel.
 fn host(
     Host {
         ip_forward,

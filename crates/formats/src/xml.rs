@@ -1,4 +1,11 @@
-//! Reads and writes documents as the `cib.xml` of Heartbeat 2 or Pacemaker.
+//! Reads and writes the cluster document (`Cib`) as the `cib.xml` of Heartbeat 2 or Pacemaker.
+//!
+//! `write` renders a template in the chosen `Dialect`. Preferences and moves become `rsc_location` constraints. Settings that only lvsd
+//! knows get the prefix `lvsd_`, so that they can be read back.
+//!
+//! There are two ways to read a file. `read`, for `lvsd cib`, is strict and refuses what would change the file's meaning. `salvage`, for
+//! `lvsd import cib`, keeps what lvsd supports and records each omission as a `Loss`. Both use `parse` to find unsupported elements, and
+//! `settings` to track which attributes and `nvpair`s have been consumed.
 
 mod parse;
 mod read;
@@ -21,7 +28,7 @@ pub(crate) const MOVE: &str = "cli-prefer-";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {
-    /// CRM 1.0
+    /// The CRM 1.0 format of Heartbeat 2.
     #[default]
     Heartbeat,
     /// The schema `pacemaker-1.0`
@@ -29,8 +36,8 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// How often the stickiness of a group counts: Heartbeat adds that of all members for each member, Pacemaker that of
-    /// each member once.
+    /// The factor between the configured and the effective stickiness of a group. Pacemaker counts each member once; Heartbeat adds the
+    /// stickiness of all members for each member.
     fn stickiness_factor(self, members: usize) -> i32 {
         let members = i32::try_from(members.max(1)).unwrap_or(i32::MAX);
         match self {
@@ -40,7 +47,7 @@ impl Dialect {
     }
 }
 
-/// Writes a document. The `<status>` is empty: `lvsd status` shows it.
+/// Writes the cluster document as XML. `<status>` stays empty; `lvsd status` shows the state of the cluster.
 #[must_use]
 pub fn write(cib: &Cib, dialect: Dialect) -> String {
     // Writing to a string does not fail.
@@ -65,7 +72,7 @@ impl Export<'_> {
         if self.pacemaker() { pacemaker } else { heartbeat }
     }
 
-    /// Settings that Heartbeat does not know begin with `lvsd_`. Heartbeat ignores them.
+    /// The cluster properties. Settings that only lvsd knows begin with `lvsd_`, and Heartbeat ignores them.
     fn properties(&self) -> Pairs {
         vec![
             ("no-quorum-policy", self.cib.declaration.policy.name().to_owned()),
@@ -74,7 +81,7 @@ impl Export<'_> {
         ]
     }
 
-    /// A witness is in standby for Heartbeat, which would place resources there otherwise.
+    /// The attributes of a node. A witness is exported as standby, or Heartbeat would place resources there.
     fn node(&self, name: &str, role: Role) -> Pairs {
         let standby = self.cib.standby.contains(name);
         match role {
@@ -118,7 +125,7 @@ impl Export<'_> {
         }
     }
 
-    /// Preferences and moves are locations, too.
+    /// All `rsc_location` constraints, including the constraints that represent `prefer` and operators' moves.
     fn locations(&self) -> Vec<RscLocation<'_>> {
         let at = |node: &str, score| (LocationScore::Score(score), Rule::All(vec![at_node(node)]));
         let mut locations = Vec::new();

@@ -21,11 +21,11 @@ const SERVER_HELP: &str = "write smtp = \"smtps://USER:PASSWORD@mail.example.com
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Mail {
     pub to: Vec<Mailbox>,
-    /// With `None`, lvsd chooses one that the server is likely to accept.
+    /// The sender address. With `None`, lvsd chooses an address that the mail server is likely to accept.
     pub from: Option<Mailbox>,
-    /// As in [`AsyncSmtpTransport::from_url`].
+    /// The URL of the SMTP server, in the syntax of [`AsyncSmtpTransport::from_url`].
     pub server: Secret<Url>,
-    /// From `password_file`, for the user in `server`.
+    /// The content of `password_file`: the password of the user in the `server` URL.
     pub password: Option<Secret>,
 }
 
@@ -58,7 +58,7 @@ fn mailbox(help: &'static str) -> impl Fn(&DeValue<'_>) -> Result<Mailbox, Fault
 
 fn server(text: &str) -> Result<Url, Fault> {
     let url = Url::parse(text).ok().filter(|_| AsyncSmtpTransport::<Tokio1Executor>::from_url(text).is_ok());
-    // The errors of the libraries do not name the remedy.
+    // The errors of the URL parsers are replaced, because they do not say how to correct the URL.
     url.ok_or_else(|| Fault::new("this is not the URL of a mail server", SERVER_HELP))
 }
 
@@ -77,7 +77,7 @@ fn check_login(section: &Section<'_>, mail: &Mail) -> Result<(), Reported> {
     if url.password().is_some() && mail.server.file().is_none() {
         section.problems.note_secret(section.key_or_table_span("smtp"));
     }
-    // With `opportunistic`, anybody on the way can remove the offer of STARTTLS.
+    // `tls=opportunistic` does not count as TLS: an on-path attacker can strip the STARTTLS offer.
     let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
     let has_tls = url.scheme() == "smtps" || starttls.as_deref() == Some("required");
     if (url.password().is_some() || mail.password.is_some()) && !has_tls && is_remote(url) {

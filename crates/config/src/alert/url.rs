@@ -1,4 +1,4 @@
-//! Where the URL of a server leads.
+//! Tells local from remote server URLs, for the warnings about credentials sent without TLS.
 
 use std::net::IpAddr;
 

@@ -16,7 +16,7 @@ const KEY_HELP: &str =
     "write the integration key of PagerDuty as routing_key = \"KEY\" or routing_key = { file = \"PATH\" }";
 const HEADERS_HELP: &str = "write headers = { Authorization = \"Bearer TOKEN\" }";
 
-/// Where and how JSON is posted.
+/// The URL, payload format and extra HTTP headers of a webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Webhook {
     pub url: Secret<Url>,
@@ -24,11 +24,11 @@ pub struct Webhook {
     pub headers: Vec<(String, Secret)>,
 }
 
-/// The kind of receiver.
+/// The JSON payload format that the receiver of a webhook expects.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum WebhookFormat {
     Lvsd,
-    /// Also for Mattermost.
+    /// Slack's format, which Mattermost also accepts.
     Slack,
     Teams,
     PagerDuty {
@@ -51,7 +51,7 @@ impl WebhookFormat {
 }
 
 impl Webhook {
-    /// A path alone counts only for the receivers that are known to have a token there.
+    /// Whether requests to the webhook carry credentials. The URL's path counts only for receivers known to keep a token there.
     fn has_credentials(&self) -> bool {
         has_login(self.url.expose())
             || self.url.expose().query().is_some()
@@ -60,7 +60,7 @@ impl Webhook {
             || passwords::in_table(&self.headers).next().is_some()
     }
 
-    /// The first key that has a secret in the configuration file itself. Whoever knows a URL can usually post to it.
+    /// The first key whose secret is written inline in `lvsd.toml`. A webhook URL usually is a secret: whoever knows it can post.
     fn key_with_secret(&self) -> Option<&'static str> {
         let is_public = matches!(self.format, WebhookFormat::PagerDuty { .. } | WebhookFormat::Alertmanager)
             && !has_login(self.url.expose())

@@ -12,8 +12,8 @@ use crate::report::Reported;
 use crate::section::Section;
 use crate::value::{self, Fault};
 
-/// The regular expressions of the file. Many monitors have the same one, and compiling it takes longer than reading the
-/// rest of a monitor.
+/// The compiled regular expressions of the file. Many monitors share an expression, and compiling takes longer than reading the rest of a
+/// monitor.
 #[derive(Default)]
 pub(super) struct RegexCache(RefCell<FxHashMap<String, Arc<Regex>>>);
 
@@ -50,7 +50,7 @@ fn regex(value: &DeValue<'_>, regexes: &RegexCache) -> Result<Expected, Fault> {
         Err(regex::Error::Syntax(report)) => {
             let (drawing, cause) = report.trim_end().rsplit_once("\nerror: ").unwrap_or(("", &report));
             let what = format!("this is not a regular expression: {}", cause.replace(char::is_control, " "));
-            // regex draws a caret below the expression. Show it if the expression fits and needs no escapes.
+            // The `regex` error marks the mistake with a caret. Show that drawing only if the expression is short, printable ASCII.
             let is_printable = text.len() <= 80 && text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
             match drawing.split_once('\n') {
                 Some((_, drawing)) if is_printable => {

@@ -20,7 +20,7 @@ const VERSIONS: [(&str, HttpVersion); 2] = [("1.0", HttpVersion::Http10), ("1.1"
 
 const STATUS_HELP: &str = "write status = 200, status = \"200-399\", or status = [200, \"300-399\"]";
 
-/// As many as browsers follow (Fetch standard, section 4.4).
+/// The upper limit of `redirects`: as many redirects as browsers follow (Fetch standard, section 4.4).
 const MAX_REDIRECTS: u32 = 20;
 
 const DEFAULT_MAX_BODY: usize = 64 * 1024;
@@ -34,7 +34,7 @@ const OWN_HEADERS: [(&str, &str); 4] = [
     ("transfer-encoding", "take it out: the request has no body"),
 ];
 
-/// Reads all keys but those of TLS.
+/// Reads the keys of an HTTP monitor, except for the TLS keys.
 pub(super) fn http(
     section: &Section<'_>,
     directory: Directory<'_>,
@@ -60,7 +60,7 @@ pub(super) fn http(
         return Err(section.problems.add(at.span, what, "take it out, and write the final `path`"));
     }
     let (method, body) = (method?, body?);
-    // A digest is that of the whole body.
+    // A digest covers the whole body, so `max_body` then defaults to its maximum.
     let default_max_body = match body {
         Some(Expected::Digest(_)) => LARGEST_MAX_BODY as usize,
         _ => DEFAULT_MAX_BODY,

@@ -27,7 +27,7 @@ pub(super) fn payload(section: &Section<'_>, directory: Directory<'_>) -> Result
     Ok(if payload.has_files() { payload } else { Payload::from(&*payload.expose()) })
 }
 
-/// Reads one part, or a list of parts.
+/// Reads `send` or `send_hex`: a string or secret file, or a list of such parts.
 fn parts(
     section: &Section<'_>,
     key: &'static str,

@@ -16,7 +16,7 @@ use crate::secret::secret;
 use crate::section::{At, Section, collect_all, read};
 use crate::value::{self, Fault};
 
-/// The types of records and their numbers.
+/// The DNS record types that a monitor can query, with their type codes.
 ///
 /// Source: IANA, Domain Name System (DNS) Parameters.
 const RECORDS: [(&str, u16); 8] =
@@ -142,7 +142,7 @@ pub(super) fn exec(section: &Section<'_>, directory: Directory<'_>) -> Result<Ex
         let value = secret(directory, ENVIRONMENT_HELP, |text| variable(name, text))(value)?;
         match &command {
             _ if !child::affects_loader(name) => {}
-            // These variables are passed as arguments, which all users can see.
+            // Dynamic loader variables are passed as command-line arguments, which all users can see, so they cannot hold secrets.
             _ if value.file().is_some() => {
                 return Err(Fault::new("this variable cannot be kept secret", ENVIRONMENT_HELP));
             }
@@ -167,7 +167,7 @@ fn hosts(value: &DeValue<'_>) -> Result<Hosts, Fault> {
     match value {
         DeValue::Boolean(true) => Ok(Hosts::Own),
         DeValue::Boolean(false) => Ok(Hosts::None),
-        // The service adds its realservers.
+        // `ServiceContext::monitor` fills in the addresses once the realservers are known.
         DeValue::String(text) if text == "all" => Ok(Hosts::All(BTreeSet::new())),
         _ => Err(Fault::new("this is neither true nor false nor \"all\"", "use one of them")),
     }

@@ -1,4 +1,4 @@
-//! The path of a program: who can change what it leads to, and who can run it.
+//! Permission checks along the path of a program: who can replace the program, and who can execute it.
 
 use std::borrow::Cow;
 use std::ffi::OsString;
@@ -16,15 +16,15 @@ use crate::text::shell_word;
 /// How many directories and symbolic links may lead to a program.
 const MAX_COMPONENTS: usize = 1000;
 
-/// The remedy if a directory is unsuitable: it may be the home of a user, and must stay as it is.
+/// The advice for a directory with unsuitable permissions. The directory may be a user's home, so changing it is not suggested.
 const COPY: &str =
     "copy the program to a directory that only root can change, for example /usr/local/lib/lvsd";
 
-/// All directories and symbolic links that the kernel follows, and the file.
+/// Every directory and symbolic link that the kernel traverses to resolve a path, followed by the file itself.
 #[derive(Debug)]
 pub(super) struct Access(Vec<Component>);
 
-/// An unsuitable part of a path.
+/// A path component with an unsuitable owner or mode, and how to fix the problem.
 #[derive(Debug)]
 pub(super) struct Obstacle<'a> {
     pub(super) at: Cow<'a, str>,
@@ -32,24 +32,24 @@ pub(super) struct Obstacle<'a> {
 }
 
 impl Access {
-    /// Follows a path as the kernel does, as far as it exists.
+    /// Resolves a path as the kernel does, stopping at the first missing component.
     pub(super) fn follow(path: &Path) -> io::Result<Self> {
         components(path).map(Self)
     }
 
-    /// What other users than root and that of this process can change.
+    /// The first path component that someone other than root or the user of this process can change.
     pub(super) fn replaceable(&self) -> Option<Obstacle<'_>> {
         let own = geteuid().as_raw();
         self.0.iter().find_map(|component| Some(component.obstacle(component.remedy(own)?)))
     }
 
-    /// Whether only root and the user of this process can change what is there, or create it.
+    /// Whether only root and the user of this process can change or create the target of the path.
     pub(super) fn is_only_for_root(&self) -> bool {
         let is_open = |last: &Component| last.mode & 0o022 != 0;
         self.replaceable().is_none() && !self.0.last().is_some_and(is_open)
     }
 
-    /// What a user can neither execute nor search.
+    /// The first path component for which `user` lacks execute or search permission.
     pub(super) fn closed_to(&self, user: &User) -> Option<Obstacle<'_>> {
         let closed = self.0.iter().find(|component| component.is_closed_to(user));
         closed.map(|component| component.obstacle("chmod a+x"))
@@ -62,7 +62,7 @@ struct Component {
     path: PathBuf,
     owner: u32,
     group: u32,
-    /// With the type of the file.
+    /// `st_mode`: the file type and the permission bits.
     mode: u32,
 }
 
@@ -76,7 +76,7 @@ fn components(path: &Path) -> io::Result<Vec<Component>> {
             at.pop();
             continue;
         }
-        // This replaces the path if the name is `/`.
+        // Pushing `/` resets the path, as an absolute symbolic link requires.
         at.push(name);
         let metadata = match at.symlink_metadata() {
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => break,
@@ -103,14 +103,14 @@ impl Component {
         Obstacle { at, remedy }
     }
 
-    /// Returns the command that is needed so that only root and this user can change what the path leads to.
+    /// Returns the `chmod` or `chown` command after which only root and `user` can change this component; `None` if already so.
     fn remedy(&self, user: u32) -> Option<&'static str> {
         let is_writable = match self.mode & S_IFMT {
-            // Its permissions have no effect.
+            // The kernel ignores the permissions of a symbolic link.
             S_IFLNK => false,
             // With the sticky bit, only the owner of an entry can replace it.
             S_IFDIR if self.mode & S_ISVTX != 0 => false,
-            // With an access control list, the permissions of the group are the most that it grants to anybody.
+            // This also covers ACLs: the group bits then hold the ACL mask, which limits every named user and group.
             _ => self.mode & 0o022 != 0,
         };
         if [0, user].contains(&self.owner) {
@@ -120,7 +120,7 @@ impl Component {
         }
     }
 
-    /// Whether a user can neither execute nor search it. Access control lists are not considered.
+    /// Whether `user` lacks execute or search permission on this component. ACLs are not considered.
     fn is_closed_to(&self, user: &User) -> bool {
         let execute = if user.uid == self.owner {
             0o100

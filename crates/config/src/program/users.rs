@@ -1,4 +1,5 @@
-//! Finds users and their groups. A directory service such as LDAP can take minutes to answer, so threads ask, and the last answer stays.
+//! Looks up users and their groups. A directory service such as LDAP can take minutes to answer, so each lookup runs on its own `users`
+//! thread, and callers fall back to the previous answer after a timeout.
 
 use std::collections::BTreeMap;
 use std::ffi::CString;
@@ -13,11 +14,11 @@ use nix::unistd::{self, Gid};
 
 use crate::names;
 
-/// How long a lookup may take before its last answer is used.
+/// How long callers wait for a lookup before they use the previous answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// For how long a user is not looked up again. Thousands of monitors of a file can name the same one.
+/// How long a user lookup is cached while a file is loaded. Thousands of monitors can name the same user.
 const FRESH: Duration = Duration::from_secs(1);
-/// For how long programs start with the same groups. Each lookup can cost a process and a request to a directory service.
+/// How long a user's groups are cached for starting programs. Each lookup can cost a process and a request to a directory service.
 const GROUPS_FRESH: Duration = Duration::from_secs(10);
 
 static LOOKUPS: Mutex<BTreeMap<String, Lookup>> = Mutex::new(BTreeMap::new());
@@ -26,10 +27,10 @@ static ANSWERED: Condvar = Condvar::new();
 type Answer = nix::Result<Option<User>>;
 
 struct Lookup {
-    /// When it began, and after its end when it ended.
+    /// When the lookup started or, once it is finished, when it ended.
     at: Instant,
     is_running: bool,
-    /// That of an earlier lookup, as long as this one runs.
+    /// The latest answer. While the lookup runs, this is the previous answer, or a provisional answer with only local groups.
     answer: Option<Answer>,
 }
 
@@ -59,7 +60,7 @@ fn answer(name: &str, fresh: Duration, timeout: Duration) -> Answer {
     all.get(name).and_then(|it| it.answer.clone()).unwrap_or(Err(Errno::ETIMEDOUT))
 }
 
-/// Whether [`find`] has returned an earlier or incomplete answer.
+/// Whether the lookup of a user is overdue, so that [`find`] has returned a stale or incomplete answer.
 pub(super) fn is_unanswered(name: &str) -> bool {
     lookups().get(name).is_some_and(|it| it.is_running && it.at.elapsed() >= TIMEOUT)
 }
@@ -85,7 +86,8 @@ fn look_up(name: &str) {
                 .map(|it| group(it, takes_group_names()))
                 .collect(),
         };
-        // The first service that knows a user ends the search, but the list of its groups needs all services.
+        // Publish a provisional answer from `/etc/group` first. NSS stops at the first source that knows a user, but asks all sources for
+        // the groups, which can hang.
         let local = user(local_groups(&file, name));
         if let Some(lookup) = lookups().get_mut(name).filter(|it| !matches!(it.answer, Some(Ok(Some(_))))) {
             lookup.answer = Some(Ok(Some(local.clone())));
@@ -96,7 +98,7 @@ fn look_up(name: &str) {
         user.map(|user| (user.uid.as_raw(), user.gid.as_raw())).or_else(|| names::user(name)).map(complete)
     });
     if let Some(lookup) = lookups().get_mut(name) {
-        // An error of a service does not replace what it has said before.
+        // A failed lookup keeps the previous answer.
         let answer = lookup.answer.take().filter(|_| answer.is_err()).unwrap_or(answer);
         *lookup = Lookup { at: Instant::now(), is_running: false, answer: Some(answer) };
     }

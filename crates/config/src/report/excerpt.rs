@@ -6,7 +6,7 @@ use unicode_width::UnicodeWidthChar;
 
 /// The widest excerpt, in columns.
 const WIDTH: usize = 100;
-/// In a longer line, the columns before and after the first caret.
+/// How many columns of an overlong line are shown before and after the first caret.
 const BEFORE: usize = 40;
 const AFTER: usize = WIDTH - BEFORE;
 

@@ -1,4 +1,4 @@
-//! The memory of regular expressions. `\w{1,32}` has 8 bytes, and takes more than a megabyte when it is compiled.
+//! Limits the memory of compiled regular expressions. `\w{1,32}` is 8 bytes long, but compiles to more than a megabyte.
 
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Class, Hir, HirKind};
@@ -8,11 +8,11 @@ use toml::de::DeValue;
 use crate::report::Reported;
 use crate::section::Section;
 
-/// For all different expressions of a file.
+/// The memory limit for all distinct regular expressions of a file together.
 const MAX_BYTES: usize = 512 << 20;
-/// The crate `regex` refuses a larger expression: it builds two automata of at most 10 MiB.
+/// The most memory that one expression can take: the crate `regex` builds two automata, and limits each to 10 MiB.
 const MAX_SINGLE_BYTES: usize = 20 << 20;
-/// What both automata take for a byte of text or a range of a class, approximately.
+/// The approximate memory that both automata need for each literal byte or range of a character class.
 const RANGE_BYTES: usize = 64;
 
 /// Estimates the memory of all values of `matches` without compiling them.
@@ -45,7 +45,7 @@ fn bytes(expression: &str) -> usize {
     parsed.map_or(0, |hir| ranges(&hir).saturating_mul(RANGE_BYTES).min(MAX_SINGLE_BYTES))
 }
 
-/// The parser limits the depth of the recursion.
+/// Counts the literal bytes and class ranges of an expression, with repetitions unrolled. The parser's nesting limit bounds the recursion.
 fn ranges(hir: &Hir) -> usize {
     let inner = hir.kind().subs().iter().map(ranges).fold(0, usize::saturating_add);
     match hir.kind() {

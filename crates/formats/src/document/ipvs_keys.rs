@@ -52,7 +52,7 @@ pub(crate) fn forwarding(keys: &mut Keys, forward: Forward) {
     keys.set("tunnel", Value::Table(tunnel));
 }
 
-/// Sets the keys of `[host]`. A timeout of 0 stays as the kernel has it.
+/// Sets the IPVS timeouts of `[host]`. A timeout of 0 is omitted, which leaves the kernel's value unchanged.
 pub(crate) fn timeouts(keys: &mut Keys, Timeouts { tcp, tcp_fin, udp }: Timeouts) {
     for (key, seconds) in [("tcp_timeout", tcp), ("tcp_fin_timeout", tcp_fin), ("udp_timeout", udp)] {
         keys.set_if_some(key, (seconds != 0).then(|| format!("{seconds}s")));

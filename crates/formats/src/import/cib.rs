@@ -1,4 +1,4 @@
-//! `cib.xml` of Heartbeat 2 and Pacemaker.
+//! Imports the `cib.xml` of Heartbeat 2 and Pacemaker.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -140,9 +140,9 @@ impl File<'_> {
     }
 }
 
-/// Gives VIPs that must be together the sums of their scores, as Pacemaker does. So they are together even without the constraints.
+/// Gives colocated VIPs the sums of their scores, as Pacemaker does, so that they stay together even without the constraints.
 fn colocate(groups: &mut [Group], cib: &Cib) {
-    // For each VIP, the name that stands for all those with it.
+    // Maps each VIP to the representative of its colocation set.
     let mut sets: HashMap<&str, &str> =
         cib.declaration.vips.iter().map(|vip| (&*vip.name, &*vip.name)).collect();
     for constraint in cib.constraints.values() {
@@ -160,7 +160,7 @@ fn colocate(groups: &mut [Group], cib: &Cib) {
     }
     for members in members.into_values().filter(|members| members.len() > 1) {
         let scores: Vec<_> = members.iter().flat_map(|(group, _)| group.prefer.clone()).collect();
-        // A VIP that can be nowhere does not stop the one that it follows.
+        // Keep the original scores if the sums would ban every node: a VIP that can run nowhere must not stop the VIP it follows.
         let is_banned = |node: &String| {
             scores.iter().any(|(other, score)| other == node && *score == Score::NEG_INFINITY)
         };
@@ -178,7 +178,7 @@ fn colocate(groups: &mut [Group], cib: &Cib) {
     }
 }
 
-/// The table of a constraint in one line.
+/// Describes the TOML table of a constraint in one line, for a note.
 fn table(id: &str, constraint: &Constraint) -> String {
     let document =
         Cib { constraints: [(id.to_owned(), constraint.clone())].into(), ..Cib::default() }.to_string();

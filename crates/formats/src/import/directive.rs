@@ -1,4 +1,5 @@
-//! The lines and blocks of a file. They remember how much of them was read, so that nothing is lost without a note.
+//! The syntax tree of an imported file. Each directive records how much of it a reader has consumed, so that nothing is lost without a
+//! note.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeSet;
@@ -9,7 +10,7 @@ use super::source::{Error, Location};
 /// How deeply blocks can be nested. Real files have five levels.
 const MAX_DEPTH: usize = 64;
 
-/// Parts of the names of directives whose values messages do not show.
+/// If a directive's name contains one of these strings, messages hide the directive's value.
 const SECRETS: [&str; 2] = ["pass", "secret"];
 
 /// A line with its words, and the block that follows it. The first word is its name.
@@ -18,24 +19,24 @@ pub(super) struct Directive {
     pub(super) at: Location,
     pub(super) block: Block,
     words: Vec<String>,
-    /// What the file has between the words.
+    /// The separator between words in the source file, for quoting the line in messages.
     separator: &'static str,
-    /// How many words were read.
+    /// How many leading words a reader has consumed.
     read: Cell<usize>,
-    /// Whether it was read as the last one of its name.
+    /// Whether the directive was read as the last of its name, and so overrides earlier occurrences.
     is_final: Cell<bool>,
-    /// A line can apply to many realservers, which all cause the same ones.
+    /// The reader's remarks. A set, because a line that applies to many realservers gets the same remark for each.
     remarks: RefCell<BTreeSet<Remark>>,
 }
 
-/// What a reader says about a directive.
+/// A reader's verdict on a directive that is not converted exactly.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Remark {
-    /// It is converted, but not exactly.
+    /// The directive is converted, but lvsd behaves differently.
     Changed(String),
-    /// It is not converted, and neither is its block.
+    /// Neither the directive nor its block is converted.
     LeftOut(String),
-    /// lvsd needs neither it nor its block to do the same.
+    /// lvsd behaves equivalently without the directive and its block.
     Needless(&'static str),
 }
 
@@ -56,18 +57,18 @@ impl Directive {
         self.peek(0)
     }
 
-    /// A word, which does not count as read. Missing words are empty.
+    /// Returns a word without marking it as read. A missing word is empty.
     pub(super) fn peek(&self, index: usize) -> &str {
         self.words.get(index).map_or("", String::as_str)
     }
 
-    /// Reads a word, and those before it. Missing words are empty.
+    /// Returns a word, and marks all words up to `index` as read. A missing word is empty.
     pub(super) fn word(&self, index: usize) -> &str {
         self.read.set(self.read.get().max(index + 1));
         self.peek(index)
     }
 
-    /// Reads all words, and returns them from this one on.
+    /// Marks all words as read, and returns the words from `index` onwards.
     pub(super) fn words_from(&self, index: usize) -> &[String] {
         self.read.set(self.words.len().max(1));
         self.words.get(index..).unwrap_or_default()
@@ -90,7 +91,7 @@ impl Directive {
         self.parse("a valid number", |text| text.parse().ok())
     }
 
-    /// Notes how its conversion differs.
+    /// Records how the converted setting differs from the directive.
     pub(super) fn note(&self, advice: impl Into<String>) {
         self.remark(Remark::Changed(advice.into()));
     }
@@ -112,7 +113,7 @@ impl Directive {
         self.remarks.borrow()
     }
 
-    /// The words that were not read. `None` if not even its name was.
+    /// The words that were not read; `None` if not even the directive's name was read.
     pub(super) fn unread(&self) -> Option<&[String]> {
         (self.read.get() > 0).then(|| self.words.get(self.read.get()..).unwrap_or_default())
     }
@@ -121,7 +122,7 @@ impl Directive {
         self.words == other.words && self.block.directives.is_empty()
     }
 
-    /// The line for messages.
+    /// The directive as quoted in messages, without its value if that may be a secret.
     pub(super) fn text(&self) -> String {
         let name = self.name().to_lowercase();
         let is_secret = SECRETS.iter().any(|part| name.contains(part));
@@ -133,7 +134,7 @@ impl Directive {
 #[derive(Debug, Default)]
 pub(super) struct Block {
     directives: Vec<Directive>,
-    /// Their indexes, sorted by name. A block can have thousands of realservers, each of which looks for its defaults there.
+    /// Indexes into `directives`, sorted by name for binary search. Thousands of realservers can look up their defaults in one block.
     by_name: Vec<usize>,
 }
 
@@ -147,7 +148,7 @@ impl FromIterator<Directive> for Block {
 }
 
 impl Block {
-    /// All directives, which do not count as read.
+    /// Iterates over all directives without marking them as read.
     pub(super) fn iter(&self) -> std::slice::Iter<'_, Directive> {
         self.directives.iter()
     }
@@ -162,17 +163,17 @@ impl Block {
         rest.get(..rest.partition_point(|index| name_at(index) == name)).unwrap_or_default()
     }
 
-    /// The last directive with this name, which does not count as read.
+    /// Returns the last directive called `name` without marking it as read.
     pub(super) fn peek(&self, name: &str) -> Option<&Directive> {
         self.directives.get(*self.indexes(name).last()?)
     }
 
-    /// Reads the names of all directives with this one.
+    /// Iterates over all directives called `name`, and marks their names as read.
     pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &Directive> + use<'_> {
         self.indexes(name).iter().filter_map(|index| self.directives.get(*index)).inspect(|it| _ = it.word(0))
     }
 
-    /// Reads the name of the last directive with one of these names.
+    /// Returns the last directive with any of `names`, and marks its name as read.
     pub(super) fn find_any(&self, names: &[&str]) -> Option<&Directive> {
         let index = names.iter().filter_map(|name| self.indexes(name).last()).max()?;
         let directive = self.directives.get(*index)?;
@@ -181,7 +182,7 @@ impl Block {
         Some(directive)
     }
 
-    /// The later directive that was read in place of this one.
+    /// The later directive of the same name that overrides `directive`, if a reader used it.
     pub(super) fn replacement(&self, directive: &Directive) -> Option<&Directive> {
         self.peek(directive.name()).filter(|last| last.is_final.get())
     }
@@ -199,7 +200,7 @@ impl Block {
         self.find(name)?.number()
     }
 
-    /// Reads a switch. Its name alone turns it on.
+    /// Reads a boolean directive. The name without a value means true.
     pub(super) fn flag(&self, name: &str) -> Option<bool> {
         self.find(name)?.parse("yes or no", |text| match text.to_lowercase().as_str() {
             "" | "on" | "yes" | "y" | "true" | "1" => Some(true),
@@ -209,7 +210,7 @@ impl Block {
     }
 }
 
-/// Most names differ in their lengths, which are compared faster.
+/// The sort key of a directive name. The length comes first: most names differ in length, which is faster to compare.
 fn order(name: &str) -> (usize, &str) {
     (name.len(), name)
 }
@@ -218,7 +219,7 @@ fn order(name: &str) -> (usize, &str) {
 #[derive(Default)]
 pub(super) struct Builder {
     top: Vec<Directive>,
-    /// The directives whose blocks are open, from the outside to the inside, with what these have so far.
+    /// The stack of open blocks, outermost first: each opening directive with its children so far.
     open: Vec<(Directive, Vec<Directive>)>,
 }
 
@@ -231,7 +232,7 @@ impl Builder {
         self.current().push(directive);
     }
 
-    /// Takes the last directive back, unless it has a block.
+    /// Removes and returns the last directive, unless it has a block.
     pub(super) fn pop(&mut self) -> Option<Directive> {
         self.current().pop_if(|last| last.block.directives.is_empty())
     }
@@ -253,14 +254,14 @@ impl Builder {
         self.open.last().map(|(directive, _)| directive)
     }
 
-    /// Ends a block. Returns whether one was open.
+    /// Closes the innermost block. Returns `false` if no block was open.
     pub(super) fn close(&mut self) -> bool {
         let Some((directive, block)) = self.open.pop() else { return false };
         self.push(Directive { block: block.into_iter().collect(), ..directive });
         true
     }
 
-    /// Ends all blocks but the outer ones, and begins that of a directive.
+    /// Closes blocks until only `depth` remain open, then opens the block of `directive`.
     pub(super) fn open_at(&mut self, depth: usize, directive: Directive) {
         self.close_to(depth);
         self.open.push((directive, Vec::new()));

@@ -1,4 +1,10 @@
-//! An imported configuration in the terms of lvsd.
+//! The intermediate form of an import: a configuration in lvsd's terms, independent of the source format.
+//!
+//! Readers add `Service`s and `Group`s (addresses that fail over together) to a `Draft`. Each keeps its source location for notes. All
+//! directors share one `lvsd.toml`, so `merge` forms the union of their files and notes every difference.
+//!
+//! `render` then writes the TOML. On the way, `group` splits each group into one VIP per interface, `vip_services` combines services that
+//! are equal on all addresses of a VIP, `pools` finds shared lists of realservers, and `names` makes names valid and unique.
 
 mod group;
 mod merge;
@@ -18,14 +24,14 @@ use crate::document::Keys;
 pub(super) use group::{Address, Group, STICKINESS};
 pub(super) use service::{Alert, Realserver, Service};
 
-/// What the readers of all formats produce.
+/// The configuration that the readers of all formats build up, with the notes collected so far.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
-    /// Lines at the beginning of the file.
+    /// Comments for the top of the generated file.
     pub(super) comments: BTreeSet<&'static str>,
-    /// The names of the directives without which lvsd does the same, by the reason.
+    /// The names of the directives that lvsd does not need, grouped by reason.
     pub(super) needless: BTreeMap<&'static str, BTreeSet<String>>,
-    /// The nodes of the cluster; fewer than two mean that there is none.
+    /// The nodes of the cluster. With fewer than two nodes, no `[cluster]` is written.
     pub(super) nodes: Vec<Node>,
     pub(super) ping_hosts: Vec<IpAddr>,
     /// The keys of `[cluster]` besides `nodes`, `ping` and `monitor`.
@@ -33,20 +39,20 @@ pub(super) struct Draft {
     pub(super) cluster_monitors: Vec<Monitor>,
     pub(super) groups: Vec<Group>,
     pub(super) services: Vec<Service>,
-    /// Those for all services, and for events.
+    /// The global alerts, which cover all services and other events.
     pub(super) alerts: Vec<Alert>,
     pub(super) downtime: Keys,
     pub(super) host: Keys,
     pub(super) notes: Vec<Note>,
-    /// The number of directives that no vocabulary has.
+    /// The number of unknown directives seen so far.
     pub(super) unknown: usize,
-    /// Whether this is all that a director has, so that the next file is that of another one.
+    /// Whether a director's complete configuration has been read, so that the next file belongs to another director.
     pub(super) has_read_director: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node {
-    /// In lower case.
+    /// The node's host name in lower case.
     pub(super) name: String,
     pub(super) links: Vec<IpAddr>,
     pub(super) is_witness: bool,
@@ -57,7 +63,7 @@ impl Draft {
         self.notes.push(Note::new(at, setting, advice));
     }
 
-    /// Adds a comment about a directive without which lvsd does the same.
+    /// Lists a directive that lvsd does not need in a comment of the generated file.
     pub(super) fn excuse(&mut self, name: &str, reason: &'static str) {
         self.needless.entry(reason).or_default().insert(name.to_owned());
     }
@@ -93,7 +99,7 @@ impl Draft {
         merge::merge_lists(&mut self.groups, groups, origin, self.has_read_director, &mut self.notes);
     }
 
-    /// Checks what is common to all formats. `first` is the first file.
+    /// Runs the final checks common to all formats. General notes are attached to `first`, the first imported file.
     pub(super) fn finish(&mut self, first: &Location) {
         if self.nodes.len() == 2 && self.ping_hosts.is_empty() {
             let advice = "if one of them fails, the other one has no majority and releases its VIPs: add --witness \

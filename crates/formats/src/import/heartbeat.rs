@@ -1,4 +1,4 @@
-//! `ha.cf`, `haresources` and `authkeys` of Heartbeat.
+//! Imports `ha.cf`, `haresources` and `authkeys` of Heartbeat.
 
 mod haresources;
 
@@ -11,7 +11,7 @@ use super::machine::Machine;
 use super::source::{Error, Source};
 use super::unread::Vocabulary;
 
-/// The port of Heartbeat, and of lvsd.
+/// The default UDP port for heartbeats, in both Heartbeat and lvsd.
 const DEFAULT_PORT: u16 = 694;
 
 const VOCABULARY: Vocabulary = Vocabulary {
@@ -107,7 +107,7 @@ impl FileKind {
     }
 }
 
-/// Heartbeat separates words by blanks or commas, and ignores their case.
+/// Parses `ha.cf`. Heartbeat separates words by blanks or commas, and ignores their case.
 fn parse(source: &Source) -> Block {
     let directive = |(at, line): (_, &str)| {
         let content = line.split('#').next().unwrap_or_default().to_lowercase();
@@ -124,7 +124,7 @@ fn nodes(file: &Block, machine: &Machine, draft: &mut Draft) -> Result<(), Error
             if draft.has_node(name) {
                 continue;
             }
-            // Debian maps the host's own name to a loopback address.
+            // Ignore loopback addresses, to which Debian maps the host's own name.
             let Some(address) = machine.address(name).filter(|address| !address.is_loopback()) else {
                 let peers: Vec<&str> = peers().map(|line| line.peek(2)).collect();
                 let peers = if peers.is_empty() {
@@ -173,7 +173,7 @@ fn ping_hosts(file: &Block, machine: &Machine, draft: &mut Draft) {
     }
 }
 
-/// Whether VIPs stay where they are when their preferred node returns.
+/// Whether failback is off, so that VIPs stay where they are when their preferred node returns.
 fn stays(file: &Block) -> bool {
     let is_legacy =
         file.peek("auto_failback").is_some_and(|line| line.peek(1) == "legacy" && !line.word(1).is_empty());

@@ -1,4 +1,11 @@
-//! Rules of ipvsadm: the output of `ipvsadm -Sn`, or a shell script.
+//! Imports ipvsadm rules: the output of `ipvsadm -Sn`, or a shell script.
+//!
+//! The script is never executed. `script` parses a subset of the shell grammar into directives. `shell` interprets them as if the script
+//! had been called with `start`, following variables, functions and `case`. `table` applies each ipvsadm command to a model of the IPVS
+//! table, whose final content is imported.
+//!
+//! Conditions, loops and command substitutions are not evaluated. Where they could matter, a note advises running the script and importing
+//! the output of `ipvsadm -Sn`.
 
 mod script;
 mod shell;
@@ -9,7 +16,7 @@ use super::machine::Machine;
 use super::source::{Error, Source};
 use super::unread::Vocabulary;
 
-/// The advice for what only a shell can do.
+/// The advice for script constructs that the importer cannot evaluate.
 pub(super) const RUN_IT: &str = "run the script, and import the output of `ipvsadm -Sn`";
 
 pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
@@ -21,7 +28,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     Ok(())
 }
 
-/// Whether a file adds a service.
+/// Whether a file looks like ipvsadm rules, that is, contains a command that adds a service.
 pub(super) fn is_rules(source: &Source) -> bool {
     let adds = |line: &str| {
         let mut words = line.split_whitespace();
@@ -32,7 +39,7 @@ pub(super) fn is_rules(source: &Source) -> bool {
     source.text.lines().map(str::trim_start).any(adds)
 }
 
-/// The services after all commands, if a script is called with `start`.
+/// Returns the services that exist after all commands of the file, assuming that a script is called with `start`.
 pub(super) fn services(source: &Source, machine: &Machine, draft: &mut Draft) -> Result<Vec<Service>, Error> {
     if source.text.trim_start().starts_with("IP Virtual Server version") {
         return Err(Error::new(

@@ -1,4 +1,12 @@
-//! `keepalived.conf`.
+//! Imports `keepalived.conf`.
+//!
+//! `preprocess` expands includes, `@` conditions, definitions and sequences, and `syntax` parses the result into the directive tree of a
+//! `Director`. Several files are matched to the directors in order. A single file with `@` conditions is read once per director.
+//!
+//! - `virtual_server` converts services and realservers, and `checker` their health checks.
+//! - `vrrp` converts VRRP instances and sync groups to VIPs, with priorities as `prefer` scores.
+//! - `scripts` and `routes` convert notify scripts, routes and rules to VIP hooks, and tracked scripts to monitors of the cluster.
+//! - `vocabulary` has the advice for all directives that are not converted.
 
 mod checker;
 mod group;
@@ -20,18 +28,18 @@ use super::source::{Error, Location, Source};
 use crate::document::{Keys, Value, ipvs_keys};
 use preprocess::preprocess;
 
-/// A configuration, and the directors that have it.
+/// A parsed keepalived configuration, and the directors that use it.
 struct Director {
     file: Location,
-    /// How messages call it.
+    /// How notes refer to this configuration: by file name or node name.
     origin: String,
-    /// The names of their nodes, if they are known.
+    /// The node names of the directors that use this configuration; empty if unknown.
     nodes: Vec<String>,
     tree: Block,
 }
 
 impl Director {
-    /// Reads a directive in `global_defs`, or outside of all blocks, where some files have it.
+    /// Reads a directive from `global_defs`, or from the top level, where some files put global settings.
     fn global(&self, name: &str) -> Option<&Directive> {
         let blocks = self.tree.all("global_defs").map(|globals| &globals.block);
         blocks.filter_map(|block| block.find(name)).last().or_else(|| self.tree.find(name))
@@ -62,7 +70,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     Ok(())
 }
 
-/// Returns the settings that it has added, for a comparison of directors.
+/// Adds the global mail settings and IPVS timeouts to the draft, and returns them for comparison between directors.
 fn globals(director: &Director, draft: &mut Draft) -> Keys {
     let mut added = Keys::default();
     if let Some(list) = director.global("notification_email") {
@@ -99,7 +107,7 @@ fn globals(director: &Director, draft: &mut Draft) -> Keys {
     added
 }
 
-/// Reads the configuration of each director. One file can be for all of them, with conditions for each.
+/// Parses the configuration of each director. A single file can serve all directors, with `@` conditions for the differences.
 fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<Vec<Director>, Error> {
     let names = draft.directors();
     let mut directors = Vec::new();
@@ -156,7 +164,7 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
     Ok(directors)
 }
 
-/// By default, conditions have the first part of the host name.
+/// keepalived's default `--config-id`, which `@` conditions match: the first label of the host name.
 fn config_id(host: &str) -> &str {
     host.split('.').next().unwrap_or_default()
 }

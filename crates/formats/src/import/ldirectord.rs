@@ -1,4 +1,10 @@
-//! `ldirectord.cf`. The source of its rules is `read_config` of ldirectord 4.12.
+//! Imports `ldirectord.cf`, following `read_config` of ldirectord 4.12.
+//!
+//! `syntax` parses the file into global directives and `virtual` blocks. A `Reader` converts one block to a service, with the global
+//! directives as defaults. `real` parses the realserver lines, `check` converts `checktype` and its settings to monitors, and `vocabulary`
+//! has the advice for the directives that are not converted.
+//!
+//! The Heartbeat and CIB importers also use this module, for an `ldirectord.cf` among their files.
 
 mod check;
 mod real;
@@ -40,7 +46,7 @@ pub(super) fn read<'a>(
         size::check(
             lines.filter_map(|line| Some((&line.at, Real::parse(line).ok()?.addresses(machine).ok()?.len()))),
         )?;
-        // If some services have their own mail, each one gets an alert.
+        // If any service has its own mail settings, alerts are created per service instead of globally.
         let has_own_mail =
             blocks.iter().any(|block| MAIL.iter().any(|name| block.block.peek(name).is_some()));
         let mut services = Vec::new();
@@ -77,7 +83,7 @@ impl<'a> Reader<'a> {
         self.server.block.find(name)
     }
 
-    /// Reads a setting whose default is the global one.
+    /// Reads a setting of the virtual service, falling back to the global setting.
     fn setting<T>(&self, name: &str, read: impl Fn(&'a Directive) -> Option<T>) -> Option<T> {
         [self.own(name), self.globals.find(name)]
             .map(|directive| read(directive?))
@@ -93,7 +99,7 @@ impl<'a> Reader<'a> {
     fn alert(&self) -> Option<Alert> {
         let list = self.setting("emailalert", |it| Some((it, text(it))))?;
         let settings = MailSettings {
-            // It can begin with a name in quotes.
+            // The sender can have the form `"Name" <address>`, whose quotes must stay.
             from: self
                 .globals
                 .find("emailalertfrom")
@@ -148,7 +154,7 @@ impl<'a> Reader<'a> {
         Ok(ServiceId::Address { protocol, endpoint })
     }
 
-    /// A missing one is 0.
+    /// Parses a port number or name. A missing port is 0.
     fn port(&self, text: Option<&str>) -> Result<u16, String> {
         let Some(text) = text else { return Ok(0) };
         let port = Protocol::ALL.into_iter().find_map(|protocol| self.machine.port(text, protocol));

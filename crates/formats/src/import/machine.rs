@@ -17,7 +17,7 @@ const GUESSED_INTERFACE: &str = "eth0";
 
 /// Looks up names, ports, interfaces and programs on this machine.
 pub(super) struct Machine {
-    /// Known addresses. The resolver is asked only once for each name, since an answer can take seconds.
+    /// The cache of host addresses. The resolver is asked only once for each name, since an answer can take seconds.
     addresses: RefCell<HashMap<String, Option<IpAddr>>>,
     offline: bool,
     pub(super) programs: Programs,
@@ -43,7 +43,7 @@ impl Machine {
         })
     }
 
-    /// As [`address`](Self::address), with advice if there is none.
+    /// Like [`address`](Self::address), but returns advice for the user if the host cannot be resolved.
     pub(super) fn resolve(&self, host: &str) -> Result<IpAddr, String> {
         self.address(host).ok_or_else(|| {
             if is_host_name(host) {
@@ -54,8 +54,8 @@ impl Machine {
         })
     }
 
-    /// Adds the prefix length and the interface that an address lacks. Heartbeat and Pacemaker take them from the routes, too. Also returns
-    /// advice if they are a guess.
+    /// Completes the prefix length and interface of an address from the local networks, as Heartbeat and Pacemaker do from the routes. Also
+    /// returns advice if the values had to be guessed.
     pub(super) fn locate(
         &self,
         address: IpAddr,
@@ -84,7 +84,7 @@ impl Machine {
     }
 }
 
-/// Whether a text can be the name of a host. Resolvers also accept numbers such as `192.0.2.020`, which are not.
+/// Whether a text can be a host name. Excludes numeric forms such as `192.0.2.020`, although resolvers accept them.
 pub(super) fn is_host_name(text: &str) -> bool {
     text.contains(|it: char| it.is_ascii_alphabetic())
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))

@@ -8,16 +8,16 @@ use lettre::message::Mailbox;
 use super::directive::Directive;
 use crate::document::{Keys, Value};
 
-/// How another program sends mail.
+/// The mail settings of an imported configuration.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MailSettings<'a> {
     pub(super) from: Option<(&'a Directive, &'a str)>,
-    /// Host and port. The port can be empty.
+    /// The host and port of the SMTP server. The port can be empty.
     pub(super) server: Option<(&'a str, &'a str)>,
     pub(super) every: Option<Duration>,
 }
 
-/// The keys of an alert for the addresses in some lists, which are separated by commas or blanks.
+/// The keys of a mail alert. Recipients in `lists` are separated by commas or blanks. `None` if no recipient is valid.
 pub(super) fn alert<'a>(
     lists: impl IntoIterator<Item = (&'a Directive, &'a str)>,
     MailSettings { from, server, every }: MailSettings<'_>,
@@ -39,7 +39,7 @@ pub(super) fn alert<'a>(
     (!recipients.is_empty()).then_some(keys)
 }
 
-/// A user without a domain is one of this machine.
+/// Validates a mail address. A user name without a domain gets `@localhost`.
 fn mailbox((directive, text): (&Directive, &str)) -> Option<String> {
     let address = if text.contains('@') { config::text::readable(text) } else { format!("{text}@localhost") };
     if address.parse::<Mailbox>().is_err() {

@@ -1,4 +1,10 @@
-//! `mon.cf`, with the rules of ipvsadm if there are some. The source of its rules is `read_cf` of mon 1.3.
+//! Imports `mon.cf`, following `read_cf` of mon 1.3, optionally together with ipvsadm rules.
+//!
+//! `syntax` parses the file. Each `service` of a `watch` becomes a check-only service whose realservers are the hosts of the hostgroup.
+//! `monitors` replaces mon's standard monitor programs with built-in checks where possible, and `alerts` converts the `period` blocks.
+//!
+//! `mon.cf` does not describe the IPVS table. If ipvsadm rules are imported too, `rules` moves the monitors of hosts that are realservers
+//! to their virtual services. `vocabulary` has the advice for the directives that are not converted.
 
 mod alerts;
 mod monitors;
@@ -84,7 +90,7 @@ impl File<'_> {
         let mut services = Vec::new();
         for watch in self.top.all("watch") {
             let name = watch.word(1);
-            // A name without a hostgroup is a host.
+            // If no hostgroup has the name of the `watch`, the name is a single host.
             let members = groups.get(name).map_or_else(|| vec![(watch, name)], |group| members(group));
             services.extend(
                 watch.block.all("service").filter_map(|service| self.service(name, service, &members)),
@@ -124,7 +130,7 @@ impl File<'_> {
             service.realservers = members.iter().filter_map(host).collect();
             service.pool = Some(group.to_owned());
         } else {
-            // mon passes any words to the program, such as paths.
+            // Members of a hostgroup need not be hosts: mon passes any words, such as paths, to the monitor program.
             service.realservers.extend(realserver(Ipv4Addr::LOCALHOST.into(), None, Some(&members)));
         }
         if service.realservers.is_empty() {

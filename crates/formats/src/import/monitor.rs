@@ -12,7 +12,7 @@ use crate::document::{Keys, Value};
 /// The keys of a monitor in `lvsd.toml`.
 pub(super) type Monitor = Keys;
 
-/// What `lvsd.toml` accepts.
+/// The ranges that `lvsd.toml` accepts for a monitor's timeout, intervals, and `rise` and `fall`.
 pub(super) const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(60);
 pub(super) const INTERVALS: RangeInclusive<Duration> =
     Duration::from_millis(10)..=Duration::from_secs(24 * 3600);
@@ -22,7 +22,7 @@ pub(super) fn monitor(kind: &str) -> Monitor {
     Keys::default().with("type", kind)
 }
 
-/// A monitor with TLS. None of the other programs verifies certificates.
+/// A TLS monitor with `verify = false`, because none of the source programs verifies certificates.
 pub(super) fn unverified(kind: &str) -> Monitor {
     monitor(kind).with("verify", false)
 }
@@ -32,7 +32,7 @@ pub(super) fn greeting(kind: &str, expression: &str) -> Monitor {
     if kind == "tls" { unverified(kind) } else { monitor(kind) }.with("matches", expression)
 }
 
-/// The simplest monitor of a port, or of its host if that has no port for TCP.
+/// A TCP connect monitor, or a ping monitor if there is no TCP port to check.
 pub(super) fn simple(has_tcp_port: bool) -> Monitor {
     monitor(if has_tcp_port { "tcp" } else { "ping" })
 }
@@ -49,20 +49,20 @@ pub(super) fn request(is_encrypted: bool, path: &str) -> Monitor {
     monitor.with_some("path", (!path.is_empty()).then(|| format!("/{path}")))
 }
 
-/// Expects a regular expression of Perl, which this directive has.
+/// Makes a monitor expect the Perl regular expression `pattern`. If the pattern cannot be converted, `directive` gets a note.
 pub(super) fn expecting(monitor: Monitor, directive: &Directive, pattern: &str, flags: &str) -> Monitor {
     if pattern.is_empty() {
         return monitor;
     }
     match pattern::convert(pattern, flags) {
-        // The other programs search the whole body.
+        // The source programs search the whole body, so raise `max_body` to its maximum.
         Ok((key, value)) if is_kind(&monitor, &["http", "https"]) => {
             monitor.with(key, value).with("max_body", "1MiB")
         }
         Ok((key, value)) => monitor.with(key, value),
         Err(cause) => {
             directive.note(format!("lvsd cannot use this expression ({cause}), so any text passes: add `matches` with another one"));
-            // A monitor that sends must expect something.
+            // A monitor that sends a payload must expect a response, so use a pattern that matches anything.
             if is_kind(&monitor, &["tcp", "udp"]) { monitor.with("matches", "^") } else { monitor }
         }
     }
@@ -72,7 +72,7 @@ fn is_kind(monitor: &Monitor, kinds: &[&str]) -> bool {
     matches!(monitor.get("type"), Some(Value::Text(kind)) if kinds.contains(&kind.as_str()))
 }
 
-/// Makes a monitor check this port of a realserver that has the port `own`. Both are 0 if they are unknown.
+/// Makes a monitor check `port` on a realserver whose own port is `own`. An unknown port is 0.
 pub(super) fn at_port(monitor: Monitor, directive: &Directive, port: u16, own: u16) -> Monitor {
     if is_kind(&monitor, &["ping", "exec"]) {
         monitor
@@ -84,7 +84,7 @@ pub(super) fn at_port(monitor: Monitor, directive: &Directive, port: u16, own: u
     }
 }
 
-/// How often and how long the other program checks. The defaults of lvsd differ from all of them.
+/// The check timing of the source program. It is always written out, because lvsd's defaults differ from every source program's.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     pub(super) interval: Duration,
@@ -96,12 +96,12 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Each result decides.
+    /// Timing with `rise` and `fall` of 1, so that a single result changes a realserver's state.
     pub(super) fn new(interval: Duration, timeout: Duration) -> Self {
         Self { interval, retry_interval: interval, timeout, fall: 1, rise: 1 }
     }
 
-    /// A simple monitor in place of a program. The other settings of the program would not suit it.
+    /// A TCP or ping monitor that replaces a check program. Only the interval is kept; the program's other settings would not suit.
     pub(super) fn substitute(self, has_tcp_port: bool) -> Monitor {
         simple(has_tcp_port).with("interval", self.interval)
     }
@@ -130,7 +130,7 @@ pub(super) fn limited<T: Ord + Copy + Into<Value>>(
     accepted
 }
 
-/// Rounds a time to milliseconds, which `lvsd.toml` has.
+/// Converts seconds to a duration rounded to milliseconds, the resolution of `lvsd.toml`.
 pub(super) fn from_seconds(seconds: f64) -> Option<Duration> {
     let time = Duration::try_from_secs_f64(seconds + 0.0005).ok().filter(|_| seconds >= 0.0)?;
     Some(Duration::from_millis(u64::try_from(time.as_millis()).ok()?))

@@ -5,7 +5,7 @@ use regex_syntax::ParserBuilder;
 
 const CLASSES: [&str; 3] = [r"\w", r"\d", r"\s"];
 
-/// The key and the value with which a monitor finds the same answers. `flags` are those of `(?FLAGS)`.
+/// Converts a Perl pattern to an equivalent `contains` or `matches` key and value. `flags` are inline flags, as in `(?FLAGS)`.
 pub(super) fn convert(pattern: &str, flags: &str) -> Result<(&'static str, String), String> {
     let is_special = |character: char| r"\.+*?()|[]{}^$".contains(character) || text::is_raw(character);
     if !pattern.contains(is_special) && !flags.contains(['i', 'x']) {
@@ -21,14 +21,14 @@ pub(super) fn convert(pattern: &str, flags: &str) -> Result<(&'static str, Strin
     let means_bytes = [".", "[^", r"\S", r"\W", r"\D", r"\x"].iter().any(|part| expression.contains(part));
     let flags = format!("{flags}{}", if means_bytes { "-u" } else { "" });
     let expression = if flags.is_empty() { expression } else { format!("(?{flags}){expression}") };
-    // Compiling it for each realserver would take much longer.
+    // Only parse the expression: compiling it for each realserver would take much longer.
     match ParserBuilder::new().utf8(false).build().parse(&expression) {
         Ok(_) => Ok(("matches", expression)),
         Err(error) => Err(error.to_string().rsplit("error: ").next().unwrap_or_default().trim().to_owned()),
     }
 }
 
-/// Rewrites what has another meaning in the crate `regex`. Source: perlre(1).
+/// Rewrites the Perl syntax that has a different meaning in the crate `regex`. Source: perlre(1).
 fn translate(mut pattern: &[u8], is_multiline: bool) -> String {
     let mut result = String::new();
     let (mut in_class, mut is_quoted) = (false, false);
@@ -52,14 +52,14 @@ fn translate(mut pattern: &[u8], is_multiline: bool) -> String {
                 (String::from_utf8_lossy(pattern.get(..length).unwrap_or_default()).into_owned(), length)
             }
             [b'[' | b'&' | b'~', ..] if in_class => (literal(byte), 1),
-            // A class cannot be the end of a range.
+            // A `-` next to `\w`, `\d` or `\s` is literal, because a class cannot be the endpoint of a range.
             [b'-', ..]
                 if in_class
                     && CLASSES.iter().any(|it| result.ends_with(it) || rest.starts_with(it.as_bytes())) =>
             {
                 (literal(byte), 1)
             }
-            // A bracket at the beginning of a class does not end it.
+            // A `]` at the start of a character class is literal.
             [b'[', ..] => {
                 in_class = true;
                 match rest {
@@ -85,7 +85,7 @@ fn literal(byte: u8) -> String {
     if byte.is_ascii() { regex::escape(&char::from(byte).to_string()) } else { format!(r"\x{byte:02X}") }
 }
 
-/// Whether the text after a brace is like `2,3}`. Other braces are text, as in JSON.
+/// Whether the text after `{` is a repetition count such as `2,3}`. Other braces are literal, for example in patterns for JSON.
 fn is_repetition(rest: &[u8]) -> bool {
     let mut after_numbers = rest.iter().skip_while(|byte| byte.is_ascii_digit() || **byte == b',');
     rest.first().is_some_and(u8::is_ascii_digit) && after_numbers.next() == Some(&b'}')

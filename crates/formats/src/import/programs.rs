@@ -1,4 +1,4 @@
-//! Programs that imported files name. `lvsd check` refuses those that this machine cannot run, so they become notes.
+//! Programs named in imported files. A program that this machine cannot run becomes a note, because `lvsd check` would refuse it.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -19,7 +19,7 @@ const SEARCH_PATH: [&str; 6] =
 /// Programs whose first argument is a script.
 const INTERPRETERS: [&str; 7] = ["sh", "bash", "dash", "perl", "python", "python3", "ruby"];
 
-/// The longest time that lvsd gives a program of a VIP. The other programs have no limit.
+/// The longest timeout that lvsd allows for `on_acquire` and `on_release`. The source programs have no limit.
 const HOOK_TIMEOUT: &str = "30s";
 
 /// How much of a script is searched for ipvsadm, in bytes.
@@ -29,12 +29,12 @@ const MAX_SCRIPT: u64 = 1024 * 1024;
 #[derive(Clone, Debug)]
 pub(super) struct Command<'a> {
     pub(super) words: Vec<String>,
-    /// `None` is the default user of lvsd.
+    /// The user that runs the program; `None` means lvsd's default user.
     pub(super) user: Option<&'a str>,
 }
 
 impl<'a> Command<'a> {
-    /// Adds the directory to a program that has none.
+    /// Creates a command, resolving a bare program name through `SEARCH_PATH`.
     pub(super) fn new(mut words: Vec<String>, user: Option<&'a str>) -> Self {
         if let Some(program) = words.first_mut().filter(|program| !program.contains('/')) {
             let mut paths = SEARCH_PATH.iter().map(|directory| format!("{directory}/{program}"));
@@ -67,7 +67,7 @@ impl<'a> Command<'a> {
         monitor("exec").with("command", Value::texts(&self.words)).with_some("user", self.user)
     }
 
-    /// Whether it, or a script among its words, mentions ipvsadm.
+    /// Whether the command line, or a script that it names, mentions ipvsadm.
     fn calls_ipvsadm(&self) -> bool {
         let script = |path: &str| {
             let mut bytes = Vec::new();
@@ -78,13 +78,13 @@ impl<'a> Command<'a> {
         let calls = |text: &str| {
             text.lines().any(|line| line.contains("ipvsadm") && !line.trim_start().starts_with('#'))
         };
-        // mon's program for LVS may be missing here.
+        // Recognise mon's `lvs.alert` by name, because the file may be missing on this machine.
         self.program().ends_with("/lvs.alert")
             || self.words.iter().any(|word| calls(word) || script(word).is_some_and(|text| calls(&text)))
     }
 }
 
-/// Why programs cannot be run. Thousands of realservers can have the same one.
+/// Caches whether and why each program cannot be run. Thousands of realservers can use the same program.
 #[derive(Default)]
 pub(super) struct Programs(RefCell<HashMap<PathAndUser, Option<String>>>);
 
@@ -106,7 +106,7 @@ impl Programs {
         self.0.borrow_mut().entry(key).or_insert_with(check).clone()
     }
 
-    /// The monitor `wanted`, which runs a command; or the substitute, with a note.
+    /// Returns the `exec` monitor `wanted` if this machine can run `command`. Otherwise adds a note and returns `substitute`.
     pub(super) fn monitor(
         &self,
         directive: &Directive,
@@ -115,7 +115,7 @@ impl Programs {
         substitute: Monitor,
     ) -> Monitor {
         let Some(obstacle) = self.obstacle(command) else { return wanted };
-        // The arguments can differ for each realserver. One example is enough.
+        // Add only one note per directive and cause, although the program's arguments can differ for each realserver.
         if directive
             .remarks()
             .iter()
@@ -128,7 +128,7 @@ impl Programs {
         substitute
     }
 
-    /// Whether lvsd can run a command after a change, and should do so. If not, notes what to add `later`.
+    /// Whether a hook or alert command can be run and does not call ipvsadm. If not, a note tells the user what to add `later`.
     pub(super) fn accepts(
         &self,
         directive: &Directive,

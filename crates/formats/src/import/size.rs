@@ -1,10 +1,10 @@
-//! Refuses tables that lvsd would refuse. Ranges and groups multiply what a short file describes, so readers count before they expand.
+//! Refuses IPVS tables that are too large for lvsd. Ranges and groups multiply entries, so readers count before they expand.
 
 use config::MAX_ENTRIES;
 
 use super::source::{Error, Location};
 
-/// Adds up the entries that places describe, and stops at the place that exceeds the limit.
+/// Sums the IPVS entries of each source location, and fails at the location where the total exceeds the limit.
 pub(super) fn check<'a>(parts: impl IntoIterator<Item = (&'a Location, usize)>) -> Result<(), Error> {
     let mut total: usize = 0;
     for (at, entries) in parts {

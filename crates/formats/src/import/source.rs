@@ -1,4 +1,4 @@
-//! The files that are imported, and places in them.
+//! Imported files, locations in them, and the errors and notes that refer to these locations.
 
 use std::fmt;
 use std::fs::File;
@@ -55,12 +55,12 @@ impl Source {
         Path::new(&*self.name)
     }
 
-    /// The place of a line. The first one is 1; 0 is the whole file.
+    /// The location of a line. Lines count from 1; 0 stands for the whole file.
     pub(super) fn at(&self, line: usize) -> Location {
         Location { file: self.name.clone(), line }
     }
 
-    /// The lines with their places.
+    /// The lines of the file with their locations.
     pub(super) fn lines(&self) -> impl Iterator<Item = (Location, &str)> {
         (1..).zip(self.text.lines()).map(|(line, text)| (self.at(line), text))
     }
@@ -88,7 +88,7 @@ pub struct Error {
     pub(super) at: Location,
     pub(super) what: String,
     pub(super) help: &'static str,
-    /// What was left out.
+    /// Notes on the settings that were left out before the import failed.
     pub(super) notes: Vec<Note>,
 }
 
@@ -97,7 +97,7 @@ impl Error {
         Self { at: at.clone(), what: what.into(), help, notes: Vec::new() }
     }
 
-    /// What was left out, which may be the cause.
+    /// Notes on the settings that were left out, which may explain why the import failed.
     #[must_use]
     pub fn notes(&self) -> &[Note] {
         &self.notes
@@ -110,9 +110,9 @@ impl fmt::Display for Error {
     }
 }
 
-/// Replaces control characters. Those of a file must not reach a terminal.
+/// Truncates text from an imported file and replaces its control characters, which must not reach a terminal.
 fn printable(text: &str) -> String {
-    /// In characters. A file of another format can be one line of megabytes.
+    /// The length limit in characters. A file of the wrong format can be a single line of several megabytes.
     const MAX_LENGTH: usize = 2000;
     let (shown, rest) = text.split_at(text.char_indices().nth(MAX_LENGTH).map_or(text.len(), |(end, _)| end));
     text::readable(shown).replace(char::is_control, " ") + if rest.is_empty() { "" } else { "..." }

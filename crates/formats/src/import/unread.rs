@@ -8,26 +8,26 @@ use super::directive::{Block, Directive, Remark};
 use super::draft::Draft;
 use super::source::Note;
 
-/// Files with more unknown directives are of another format, and nobody would read their notes.
+/// The limit on unknown directives. A file above the limit has the wrong format, and nobody would read its notes.
 pub(super) const MAX_UNKNOWN: usize = 100_000;
 
-/// What can be said about the directives of a program. It only selects the words: a directive that it lacks is reported, too.
+/// Advice on the directives of a source program. The vocabulary only selects the wording: unlisted directives are reported too.
 ///
-/// Its lists are separated by commas. An entry is the name of a directive, or a whole line, which takes precedence.
+/// Each list is comma-separated. An entry is the name of a directive, or a whole line, which takes precedence.
 pub(super) struct Vocabulary {
-    /// Those that the reader converts where they have an effect.
+    /// Directives that the reader converts. If such a directive stays unread, it is reported as having no effect at its position.
     pub(super) converted: &'static str,
-    /// Those that lvsd does not have, with the effect and an alternative.
+    /// Directives without an equivalent in lvsd, with the consequence and an alternative.
     pub(super) unsupported: &'static [(&'static str, &'static str)],
-    /// Those without which lvsd does the same, with the reason.
+    /// Directives that lvsd does not need in order to behave equivalently, with the reason.
     pub(super) needless: &'static [(&'static str, &'static str)],
 }
 
 impl Vocabulary {
-    /// For a format without fixed names.
+    /// The empty vocabulary, for formats without fixed directive names.
     pub(super) const NONE: Self = Self { converted: "", unsupported: &[], needless: &[] };
 
-    /// Adds a note for each loss. Needless directives become comments.
+    /// Adds a note for each directive that was changed or left out. Needless directives become comments in the generated file.
     pub(super) fn report(&self, block: &Block, draft: &mut Draft) {
         let misplaced = Remark::LeftOut("it has no effect at this place".to_owned());
         let lists = std::iter::once((self.converted, misplaced))
@@ -47,7 +47,7 @@ struct Reporter<'a> {
 }
 
 impl Reporter<'_> {
-    /// More unknown names get no suggestion, since the search takes long.
+    /// After this many notes, unknown directives get no spelling suggestion, because the search is slow.
     const MAX_SUGGESTIONS: usize = 100;
 
     fn block(&mut self, block: &Block) {

@@ -15,7 +15,7 @@ pub(super) enum Syntax {
     Escapes,
     /// `quotewords` of Perl, which mon uses.
     Perl,
-    /// POSIX, section 2.2.
+    /// Quoting as in the POSIX Shell Command Language, section 2.2.
     Shell,
 }
 
@@ -34,18 +34,18 @@ impl Syntax {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Bare,
-    /// Within these quotes.
+    /// The character is inside quotes of the given kind.
     Quoted(char),
-    /// After a backslash, which is not a sign of its own.
+    /// The character is escaped by a backslash. The backslash itself yields no `Sign`.
     Escaped,
-    /// A quotation mark that begins or ends a text.
+    /// An opening or closing quotation mark.
     Mark,
 }
 
-/// A character of a line.
+/// A character of a line, with its quoting state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sign {
-    /// In bytes.
+    /// The byte offset in the line.
     pub(super) offset: usize,
     pub(super) character: char,
     pub(super) role: Role,
@@ -74,7 +74,7 @@ pub(super) fn signs(line: &str, syntax: Syntax) -> impl Iterator<Item = Sign> {
     })
 }
 
-/// Whether each quotation mark has its partner.
+/// Whether every quote in the line is closed.
 pub(super) fn is_balanced(line: &str, syntax: Syntax) -> bool {
     signs(line, syntax).filter(|sign| sign.role == Role::Mark).count() % 2 == 0
 }
@@ -82,7 +82,7 @@ pub(super) fn is_balanced(line: &str, syntax: Syntax) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Word {
     pub(super) text: String,
-    /// Whether it has quotes or escapes, and so is no part of the grammar.
+    /// Whether the word contains quotes or escapes, and so cannot be a syntax token such as `{`.
     pub(super) is_quoted: bool,
 }
 
@@ -107,19 +107,19 @@ pub(super) fn words(line: &str, syntax: Syntax) -> Vec<Word> {
         }
     }
     words.extend(current);
-    // Several escapes can be one character.
+    // Decode again, because several byte escapes can form one UTF-8 character.
     for word in words.iter_mut().filter(|word| word.is_quoted && !word.text.is_ascii()) {
         word.text = text::from_bytes(&text::to_bytes(&word.text)).into_owned();
     }
     words
 }
 
-/// The texts of [`words`].
+/// Like [`words`], but returns only the text of each word.
 pub(super) fn split(line: &str, syntax: Syntax) -> Vec<String> {
     words(line, syntax).into_iter().map(|word| word.text).collect()
 }
 
-/// The bytes of an escape of C, which has `first` after the backslash.
+/// Decodes a C escape sequence. `first` is the character after the backslash.
 fn unescape(first: char, rest: &mut Peekable<impl Iterator<Item = Sign>>) -> Vec<u8> {
     const CONTROLS: [(char, u8); 8] =
         [('a', 7), ('b', 8), ('t', 9), ('n', 10), ('v', 11), ('f', 12), ('r', 13), ('E', 27)];
@@ -138,7 +138,7 @@ fn unescape(first: char, rest: &mut Peekable<impl Iterator<Item = Sign>>) -> Vec
     byte.map_or_else(|| text::to_bytes(first.encode_utf8(&mut [0; 4])), |byte| vec![byte])
 }
 
-/// Removes a comment, which begins with one of the `marks` outside quotes. In a shell, only a word can begin one.
+/// Removes a comment, which begins with one of the `marks` outside quotes. In shell syntax, the mark must start a word.
 pub(super) fn without_comment<'a>(line: &'a str, marks: &[char], syntax: Syntax) -> &'a str {
     if !line.contains(marks) {
         return line;
@@ -160,7 +160,7 @@ pub(super) fn is_identifier(name: &str) -> bool {
     !name.is_empty() && name.chars().all(is_name_character)
 }
 
-/// Groups each line that ends with a backslash with the next one. The parts have no backslash at their end.
+/// Groups backslash-continued lines into logical lines, and strips the trailing backslashes.
 pub(super) fn continued<'a>(
     lines: impl Iterator<Item = (Location, &'a str)>,
 ) -> Vec<(Location, Vec<&'a str>)> {

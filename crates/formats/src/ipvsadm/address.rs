@@ -8,7 +8,7 @@ use ipvs::{Endpoint, Protocol};
 
 use super::names::Names;
 
-/// Bytes of `host:port` in a listing; ipvsadm cuts longer ones.
+/// The length in bytes at which ipvsadm truncates `host:port` in a listing.
 const MAX_LISTED: usize = 59;
 
 /// Reads `host[:port]`.
@@ -46,7 +46,7 @@ pub(super) fn parse_host_port(
     Some((address, port))
 }
 
-/// Reads an IPv4 address or the name of a host that has one.
+/// Parses an IPv4 address, or resolves a host name to an IPv4 address.
 pub(super) fn parse_ipv4(text: &str, names: &dyn Names) -> Option<Ipv4Addr> {
     inet_aton(text).or_else(|| names.address(text))
 }
@@ -78,7 +78,7 @@ pub(super) fn truncate(text: &mut String, bytes: usize) {
     text.truncate(end.unwrap_or(0));
 }
 
-/// Unlike Rust, C writes `::1.2.3.4` for IPv4-compatible IPv6 addresses.
+/// Formats an address like C's `inet_ntop`, which unlike Rust writes `::1.2.3.4` for IPv4-compatible IPv6 addresses.
 fn inet_ntop(address: IpAddr) -> String {
     match address {
         IpAddr::V6(v6) if matches!(v6.segments(), [0, 0, 0, 0, 0, 0, high, _] if high != 0) => {
@@ -89,7 +89,7 @@ fn inet_ntop(address: IpAddr) -> String {
     }
 }
 
-/// Reads a decimal number like C's `strtol`: after blanks and a sign, with nothing behind it.
+/// Parses a decimal number like C's `strtol`, allowing leading blanks and a sign, but no trailing text.
 pub(super) fn parse_number<T: FromStr + PartialOrd>(text: &str, range: RangeInclusive<T>) -> Option<T> {
     let text = skip_blanks(text);
     let digits = text.strip_prefix('+').unwrap_or(text);

@@ -20,7 +20,7 @@ use super::errors::UsageError;
 use super::names::Names;
 use super::options::{CommandKind, GivenOption, GivenOptions, Method, OptionKind, TunnelType};
 
-/// Without a value, `-p` means this and not the 300 of ipvsadm's manual.
+/// The persistence timeout in seconds for `-p` without a value. ipvsadm uses 360, although its manual says 300.
 const DEFAULT_PERSISTENCE: &str = "360";
 const DEFAULT_SCHEDULER: &str = "wlc";
 const DEFAULT_INTERFACE: &str = "eth0";
@@ -136,7 +136,7 @@ impl<'a> CommandBuilder<'a> {
             O::SyncMaxLength => {
                 self.sync_max_length = Some(number(argument, 1..=MAX_DATAGRAM, "sync-maxlen")?);
             }
-            // `build` asks whether these were given. Sorting is the default.
+            // These options have no value to store: `build` looks them up in `given`. `--sort` is the default anyway.
             O::Command(_)
             | O::Numeric
             | O::Connections
@@ -163,7 +163,7 @@ impl<'a> CommandBuilder<'a> {
     }
 
     fn parse_server(&self, argument: &str, names: &dyn Names) -> Result<(IpAddr, u16), UsageError> {
-        // With a firewall mark, ipvsadm looks for names of TCP ports.
+        // For a firewall-mark service, ipvsadm resolves port names as TCP.
         let (protocol, default_port) = match self.service {
             Some(ServiceName::Address { protocol, port, .. }) => (Some(protocol), port),
             Some(ServiceName::Mark { .. }) => (Some(Protocol::Tcp), 0),

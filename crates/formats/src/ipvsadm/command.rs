@@ -1,14 +1,14 @@
-//! What a command line asks for.
+//! The parsed form of an ipvsadm command line.
 
 use ipvs::{Op, Role, ServiceId, SyncDaemon, Timeouts};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// `-h`
+    /// `-h`: print the help text.
     Help,
-    /// `-v`
+    /// `-v`: print the version.
     Version,
-    /// `-A`, `-E`, `-D`, `-a`, `-e` and `-d`.
+    /// `-A`, `-E`, `-D`, `-a`, `-e` and `-d`: add, edit or delete a service or realserver.
     Change(Op),
     /// `-C`: delete all services.
     Clear,
@@ -29,9 +29,9 @@ pub struct List {
     pub subject: Subject,
     pub columns: Columns,
     pub numeric: bool,
-    /// Does not shorten large numbers.
+    /// `--exact`: print large numbers in full, without K, M, G or T.
     pub exact: bool,
-    /// In the order of ipvsadm, not of the kernel.
+    /// Whether to sort as ipvsadm does, instead of keeping the kernel's order (`--nosort`).
     pub sorted: bool,
 }
 
@@ -54,12 +54,12 @@ pub enum Subject {
 pub enum Columns {
     /// Forwarding method, weight and connections.
     Plain,
-    /// Totals.
+    /// `--stats`: the connection, packet and byte counters.
     Stats,
-    /// Rates per second.
+    /// `--rate`: connections, packets and bytes per second.
     Rate,
     Thresholds,
     PersistentConn,
-    /// As `Plain`, and the tunnel type.
+    /// `--tun-info`: the columns of `Plain`, plus the tunnel type.
     TunnelInfo,
 }

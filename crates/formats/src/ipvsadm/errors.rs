@@ -26,14 +26,14 @@ pub enum UsageError {
     Needed {
         option: &'static str,
         name: &'static str,
-        /// `command` or `tunnel type`.
+        /// What `name` refers to: `command` or `tunnel type`.
         what: &'static str,
     },
     #[error("Illegal '{option}' option with the '{name}' {what}")]
     Illegal {
         option: &'static str,
         name: &'static str,
-        /// `command` or `tunnel type`.
+        /// What `name` refers to: `command` or `tunnel type`.
         what: &'static str,
     },
     #[error("The option '{option}' conflicts with the '{other}' option in the '{name}' {what}")]
@@ -41,7 +41,7 @@ pub enum UsageError {
         option: &'static str,
         other: &'static str,
         name: &'static str,
-        /// `command` or `tunnel type`.
+        /// What `name` refers to: `command` or `tunnel type`.
         what: &'static str,
     },
     #[error("options conflicts in the list command")]
@@ -73,7 +73,7 @@ pub enum UsageError {
     ZeroPort,
     #[error("One-Packet Scheduling is only for UDP virtual services")]
     OnePacket,
-    /// ipvsadm accepts this, but the kernel would not use the engine.
+    /// ipvsadm accepts `--pe` without `-p`, but the kernel would not use the persistence engine.
     #[error("a persistence engine is only for persistent virtual services: --pe needs -p")]
     EngineWithoutPersistence,
     #[error("illegal {0} specified")]
@@ -86,7 +86,7 @@ pub enum UsageError {
     MixedFamilies,
     #[error("invalid {family} mcast-group `{group}'")]
     Group {
-        /// `IPv4` or `IPv6`.
+        /// The address family of the multicast group: `IPv4` or `IPv6`.
         family: &'static str,
         group: String,
     },
@@ -117,7 +117,7 @@ impl UsageError {
     }
 }
 
-/// The message of ipvsadm for a refusal by the kernel. `op` is the refused operation, if it was one.
+/// ipvsadm's message for an error from the kernel. `op` is the table change that failed, if the request was a change.
 #[must_use]
 pub fn refusal_message(refusal: &Refusal, op: Option<&Op>) -> String {
     let words = match refusal {

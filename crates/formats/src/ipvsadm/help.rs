@@ -1,6 +1,6 @@
 //! The texts of `-v` and `-h`.
 
-/// The same text as ipvsadm's, because scripts read it.
+/// The output of `-v`, identical to ipvsadm's because scripts parse it.
 pub const VERSION: &str = "ipvsadm v1.31 2019/12/24 (compiled with popt and IPVS v1.2.1)\n";
 
 /// The help text. `program` is the name that the user called.

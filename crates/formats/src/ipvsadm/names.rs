@@ -9,17 +9,17 @@ use ipvs::Protocol;
 
 /// Looks up names of hosts and ports.
 pub trait Names {
-    /// The IPv4 address of a host; ipvsadm never looks for another.
+    /// Resolves a host name to an IPv4 address; ipvsadm never resolves names to IPv6.
     fn address(&self, host: &str) -> Option<Ipv4Addr>;
-    /// The port of a service.
+    /// Looks up the port number for a services(5) name.
     fn port(&self, service: &str, protocol: Protocol) -> Option<u16>;
-    /// The name of a host.
+    /// Looks up the host name of an address.
     fn host(&self, address: IpAddr) -> Option<String>;
-    /// The name of a service.
+    /// Looks up the services(5) name of a port.
     fn service(&self, port: u16, protocol: Protocol) -> Option<String>;
 }
 
-/// Knows no names: every address and port stays a number.
+/// A resolver without any names, as for `-n`: addresses and ports stay numeric.
 #[derive(Clone, Copy, Debug)]
 pub struct Numeric;
 
@@ -41,7 +41,7 @@ impl Names for Numeric {
     }
 }
 
-/// Looks up the name of every host only once.
+/// Resolves names through the system's resolver and `/etc/services`, and caches reverse lookups.
 #[derive(Default)]
 pub struct SystemNames {
     hosts: RefCell<HashMap<IpAddr, Option<String>>>,

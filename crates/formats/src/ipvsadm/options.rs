@@ -161,7 +161,7 @@ static OPTIONS: [OptionSpec; 58] = {
         service("udp-service", Some('u'), O::Service(Protocol::Udp)),
         service("sctp-service", None, O::Service(Protocol::Sctp)),
         service("fwmark-service", Some('f'), O::FirewallMark),
-        // All commands accept this option and `--sort`; see `GivenOptions::add`.
+        // All commands accept `--ipv6` and `--sort`; see `GivenOptions::add`.
         flag("ipv6", Some('6'), O::Ipv6, &[]),
         value("scheduler", Some('s'), O::Scheduler, SERVICE),
         OptionSpec { argument: Argument::Optional, ..value("persistent", Some('p'), O::Persistent, SERVICE) },
@@ -185,7 +185,7 @@ static OPTIONS: [OptionSpec; 58] = {
         flag("persistent-conn", None, O::PersistentConnections, LIST),
         flag("nosort", None, O::NoSort, LIST),
         flag("sort", None, O::Sort, &[]),
-        // It has no effect with `-L` and `--stop-daemon`.
+        // `--syncid` is accepted, but has no effect, with `-L` and `--stop-daemon`.
         value("syncid", None, O::SyncId, &[C::List, C::StartDaemon, C::StopDaemon]),
         flag("exact", Some('X'), O::Exact, LIST),
         flag("ops", Some('o'), O::OnePacket, SERVICE),
@@ -233,7 +233,7 @@ impl TunnelType {
 enum Rule {
     Required,
     Allowed,
-    /// Allowed, but only one of these options at a time.
+    /// The option is allowed, but conflicts with every other `Exclusive` option.
     Exclusive,
     Illegal,
 }
@@ -244,7 +244,7 @@ pub(super) struct GivenOptions(Vec<&'static OptionSpec>);
 
 impl GivenOptions {
     pub(super) fn add(&mut self, option: &'static OptionSpec) -> Result<(), UsageError> {
-        // All commands accept these options, even repeatedly.
+        // All commands accept `--ipv6` and `--sort`, even repeatedly.
         if matches!(option.kind, OptionKind::Ipv6 | OptionKind::Sort) {
             return Ok(());
         }
@@ -299,7 +299,7 @@ impl GivenOptions {
         })
     }
 
-    /// Reports the first mistake in the order of the table.
+    /// Reports the first missing, illegal or conflicting option, in the order of `OPTIONS`.
     fn check(
         &self,
         what: &'static str,
@@ -329,7 +329,7 @@ impl GivenOptions {
 pub(super) struct GivenOption<'a> {
     pub(super) spec: &'static OptionSpec,
     pub(super) argument: Option<&'a str>,
-    /// The last word that belongs to it.
+    /// The last command-line word that belongs to the option, for error messages.
     pub(super) word: &'a str,
 }
 

@@ -77,7 +77,7 @@ fn words(address: IpAddr) -> [u32; 4] {
     }
 }
 
-/// A top-down merge sort. The left half is the smaller one, and its items come first if they are equal.
+/// A stable top-down merge sort like glibc's. With an odd length, the left half is the shorter half.
 fn sorted<'a, T>(items: &[&'a T], difference: &impl Fn(&T, &T) -> i32) -> Vec<&'a T> {
     if items.len() < 2 {
         return items.to_vec();

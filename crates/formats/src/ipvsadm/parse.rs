@@ -35,9 +35,9 @@ fn sync_role(command: CommandKind, argument: Option<&str>) -> Result<Role, Usage
         (CommandKind::StartDaemon | CommandKind::StopDaemon, Some("backup")) => Ok(Role::Backup),
         (CommandKind::StartDaemon | CommandKind::StopDaemon, Some("master")) => Ok(Role::Master),
         (CommandKind::StartDaemon, _) => Err(UsageError::Role("start-daemon parameter")),
-        // ipvsadm prints the wrong name.
+        // ipvsadm says `start_daemon` in this error even for `--stop-daemon`.
         (CommandKind::StopDaemon, _) => Err(UsageError::Role("start_daemon")),
-        // The other commands have no role.
+        // Commands that do not concern the sync daemon ignore the role.
         _ => Ok(Role::Master),
     }
 }
@@ -46,7 +46,7 @@ fn sync_role(command: CommandKind, argument: Option<&str>) -> Result<Role, Usage
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {number}: {error}")]
 pub struct BadLine {
-    /// Starts at 1.
+    /// The line number, counted from 1.
     pub number: usize,
     #[source]
     pub error: UsageError,
@@ -81,7 +81,7 @@ struct OptionReader<'a> {
     words: std::slice::Iter<'a, &'a str>,
     /// The last word that was read.
     word: &'a str,
-    /// The rest of a word like `-Ln`.
+    /// The unread letters of bundled short options such as `-Ln`.
     letters: &'a str,
     /// The words that are neither options nor their arguments.
     operands: Vec<&'a str>,
@@ -115,7 +115,7 @@ impl<'a> OptionReader<'a> {
         Some(self.word)
     }
 
-    /// The next option, and the argument in the same word.
+    /// Returns the next option, and its argument if attached, as in `-w5` or `--weight=5`.
     fn next_spec(&mut self) -> Result<Option<(&'static OptionSpec, Option<&'a str>)>, UsageError> {
         while self.letters.is_empty() {
             let Some(word) = self.next_word() else {

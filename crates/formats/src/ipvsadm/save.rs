@@ -1,7 +1,7 @@
 //! The output of `-S`, which `-R` reads.
 //!
-//! Unlike that of ipvsadm, it has everything that `-R` can restore, and nothing that `-R` refuses. It has thresholds,
-//! does not cut names, and has no names of IPv6 hosts, which `-R` cannot resolve.
+//! Unlike ipvsadm's output, this output has everything that `-R` can restore, and nothing that `-R` refuses. It includes thresholds, does
+//! not truncate names, and keeps IPv6 addresses numeric, because `-R` cannot resolve names to IPv6.
 
 use std::fmt::{self, Display, Formatter};
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,10 +16,10 @@ use super::names::{Names, Numeric};
 use super::order;
 use super::table::{netmask, protocol};
 
-/// The commands that create a table.
+/// The ipvsadm commands that recreate an IPVS table.
 #[derive(Clone, Copy)]
 pub struct SaveText<'a> {
-    /// In the kernel's order.
+    /// The services to save, in the order in which the kernel lists them.
     pub services: &'a [ServiceListing],
     pub names: &'a dyn Names,
 }
@@ -54,7 +54,7 @@ fn needs_persistence(observed: &ServiceListing) -> bool {
 }
 
 impl SaveText<'_> {
-    /// Describes what no command can create.
+    /// Describes the services and destinations that the output omits because no ipvsadm command can create them.
     pub fn left_out(&self) -> impl Iterator<Item = String> + '_ {
         let (services, rest): (Vec<_>, Vec<_>) =
             self.services.iter().partition(|observed| needs_persistence(observed));
@@ -98,7 +98,7 @@ impl SaveText<'_> {
     }
 }
 
-/// Knows names of ports, but not of hosts.
+/// A resolver that looks up port names but leaves addresses numeric.
 struct NumericHosts<'a>(&'a dyn Names);
 
 impl Names for NumericHosts<'_> {
@@ -135,7 +135,7 @@ impl Display for Scheduling<'_> {
                 write!(f, " --pe {engine}")?;
             }
         }
-        // It has no effect on TCP and SCTP, and `-R` refuses it.
+        // One-packet scheduling has no effect on TCP and SCTP services, and `-R` would refuse `-o` for them.
         if service.one_packet && matches!(protocol(*id), None | Some(Protocol::Udp)) {
             f.write_str(" -o")?;
         }

@@ -20,9 +20,9 @@ const DESTINATION_COLUMNS: usize = 28;
 /// A listing of services in the format of ipvsadm.
 #[derive(Clone, Copy)]
 pub struct TableText<'a> {
-    /// In the kernel's order.
+    /// The services to print, in the order in which the kernel lists them.
     pub services: &'a [ServiceListing],
-    /// For the first line, which a listing of a single service does not have.
+    /// The IPVS version and connection table size for the first line; `None` when listing a single service.
     pub info: Option<Info>,
     pub list: List,
     pub names: &'a dyn Names,
@@ -107,7 +107,7 @@ impl TableText<'_> {
             Columns::Stats => self.numbers(f, totals(statistics))?,
             Columns::Rate => {
                 let [connections, packets_in, packets_out, bytes @ ..] = rates(statistics);
-                // ipvsadm does not shorten these three.
+                // ipvsadm does not abbreviate the connection and packet rates of a destination.
                 write!(f, " {connections:>8} {packets_in:>8} {packets_out:>8}")?;
                 self.numbers(f, bytes)?;
             }
@@ -189,7 +189,7 @@ fn fitted(mut name: String, endpoint: Endpoint, columns: usize) -> String {
     name
 }
 
-/// The protocol for names of ports. Services with a firewall mark have none.
+/// The protocol with which port names are looked up; `None` for a firewall-mark service.
 pub(super) fn protocol(id: ServiceId) -> Option<Protocol> {
     match id {
         ServiceId::Address { protocol, .. } => Some(protocol),

@@ -1,4 +1,4 @@
-//! Monitors with all their keys.
+//! Writes monitors as TOML, with all defaults filled in.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use failover::cib::MAX_FILE_BYTES;
 use roxmltree::Document;
 
-/// The longest tag in bytes. The parser compares each attribute of a tag with all others.
+/// The size limit of a tag in bytes. The XML parser compares all attributes of a tag pairwise, which takes quadratic time.
 const MAX_TAG: usize = 4096;
 
 /// Why a file was refused.
@@ -38,7 +38,7 @@ fn line(text: &str, start: usize) -> usize {
     text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1
 }
 
-/// Finds an opening tag without attributes directly in an element of the same name. No element of a CIB contains itself.
+/// Detects a closing tag that lacks its slash: a bare opening tag directly inside an element of the same name, which no CIB has.
 fn missing_slash(text: &str) -> Option<Error> {
     let mut open = Vec::new();
     let mut line = 1;
@@ -61,10 +61,10 @@ fn missing_slash(text: &str) -> Option<Error> {
 
 pub(super) type Element<'a> = roxmltree::Node<'a, 'a>;
 
-/// What lvsd does not support.
+/// An element or setting that lvsd does not support.
 #[derive(Debug)]
 pub(super) struct Fault {
-    /// The place in bytes.
+    /// The byte offset in the XML file.
     pub(super) offset: usize,
     pub(super) what: String,
 }
@@ -113,7 +113,7 @@ pub(super) fn children(element: Element<'_>) -> Option<&'static [&'static str]> 
     CHILDREN.iter().find(|(name, _)| element.has_tag_name(*name)).map(|(_, children)| *children)
 }
 
-/// Elements that do not affect where addresses are, and what lvsd has in their place.
+/// Elements that do not affect VIP placement, each with advice on lvsd's alternative.
 pub(super) const IGNORED: &[(&str, &str)] = &[
     ("op_defaults", "lvsd has no operations"),
     (

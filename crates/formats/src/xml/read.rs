@@ -25,29 +25,29 @@ const RECORDS: [&str; 6] = [
     "cluster_name",
 ];
 
-/// Reads a file, and refuses what would change its meaning. Only its configuration is imported, not its status.
+/// Reads a `cib.xml` strictly, refusing unsupported parts whose omission would change its meaning. `<status>` is ignored.
 pub fn read(bytes: &[u8]) -> Result<Imported, Error> {
     let imported = Reader::read(bytes, false)?.imported;
-    // The limits of a document in TOML apply, too.
+    // Round-trip through TOML, so that the limits of the cluster document also apply to XML input.
     Cib::read(imported.cib.to_string().as_bytes()).map_err(|error| Error(format!("as TOML: {error}")))?;
     Ok(imported)
 }
 
-/// What lvsd can use of a file.
+/// The parts of a `cib.xml` that lvsd can use, and a list of the parts left out.
 pub(crate) struct Salvaged {
     pub(crate) cib: Cib,
     /// The addresses of each VIP, as the file has them.
     pub(crate) addresses: BTreeMap<String, Vec<Address>>,
-    /// The places in bytes of VIPs, nodes and constraints, by their ids.
+    /// The byte offsets of VIPs, nodes and constraints in the XML file, by id.
     pub(crate) places: BTreeMap<String, usize>,
-    /// Whether a VIP can be on a node for which it has no score.
+    /// Pacemaker's `symmetric-cluster`: whether a VIP may run on a node for which it has no score.
     pub(crate) is_symmetric: bool,
     pub(crate) losses: Vec<Loss>,
 }
 
-/// Something that is left out.
+/// An element or setting that the import leaves out, with advice for the user.
 pub(crate) struct Loss {
-    /// The place in bytes.
+    /// The byte offset in the XML file.
     pub(crate) offset: usize,
     pub(crate) setting: String,
     pub(crate) advice: String,
@@ -72,27 +72,27 @@ fn score(text: &str) -> Option<Score> {
     }
 }
 
-/// The words that Heartbeat takes for true. All others are false.
+/// Parses a boolean as Heartbeat does: any unrecognised word is false.
 fn is_true(text: &str) -> bool {
     ["true", "on", "yes", "y", "1"].iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
-/// Parses a setting that has no other value in lvsd.
+/// Returns a parser that accepts only `value`, for settings of which lvsd supports a single value.
 fn only<'a>(value: &'static str) -> impl Fn(&'a str) -> Option<()> {
     move |text| text.eq_ignore_ascii_case(value).then_some(())
 }
 
 #[derive(Default)]
 struct Reader {
-    /// Whether a fault is a loss instead of an error.
+    /// Whether unsupported input is recorded as a `Loss` instead of failing the read.
     is_lenient: bool,
     dialect: Dialect,
     imported: Imported,
     defaults: Meta,
     is_asymmetric: bool,
-    /// The VIP that each resource belongs to; none for those that lvsd ignores.
+    /// Maps each resource id to its VIP, or to `None` if lvsd ignores the resource.
     vips: BTreeMap<String, Option<String>>,
-    /// The places of constraints with unknown parts.
+    /// The byte offsets of the constraints that are skipped because they contain unsupported elements.
     broken: HashSet<usize>,
     addresses: BTreeMap<String, Vec<Address>>,
     places: BTreeMap<String, usize>,
@@ -112,7 +112,7 @@ impl Reader {
         result.map(|()| reader).map_err(|fault| fault.into_error(document.input_text()))
     }
 
-    /// Handles unknown elements.
+    /// Finds unsupported elements. Elements in `IGNORED` get a note; the rest are errors or, in lenient mode, losses.
     fn check(&mut self, root: Element<'_>) -> Result<(), Fault> {
         let mut found = Vec::new();
         unknown(root, &mut found);
@@ -121,7 +121,7 @@ impl Reader {
                 Some(_) if !element.children().any(|child| child.is_element()) => {}
                 Some((name, advice)) => self.ignore(element, format!("<{name}> is ignored: {advice}")),
                 None => {
-                    // A constraint would mean something else without this part.
+                    // Drop the whole enclosing constraint, whose meaning would change without the unsupported element.
                     let constraint = element
                         .ancestors()
                         .skip(1)
@@ -147,7 +147,7 @@ impl Reader {
         self.imported.notes.push(note);
     }
 
-    /// Turns a fault in an element into a loss, if that is allowed.
+    /// In lenient mode, records a fault in `element` as a loss and returns `Ok(None)`. In strict mode, passes the fault on.
     fn tolerate<T>(
         &mut self,
         element: Element<'_>,
@@ -165,7 +165,7 @@ impl Reader {
         Ok(None)
     }
 
-    /// Takes a setting without which the rest of its element is still of use.
+    /// Consumes an optional setting. In lenient mode, an unsupported value drops only the setting, not the whole element.
     fn take<'a, T>(
         &mut self,
         settings: &mut Settings<'a>,
@@ -175,7 +175,7 @@ impl Reader {
         self.tolerate(settings.element, settings.take(name, parse))
     }
 
-    /// Records the settings that were not taken.
+    /// Records the settings that no reader has consumed as losses, unless they have no effect.
     fn finish(&mut self, settings: Settings<'_>) {
         for (name, value, place) in settings.rest() {
             let advice = match name.as_str() {
@@ -251,7 +251,7 @@ impl Reader {
         declared.multiplier = multiplier.unwrap_or(declared.multiplier);
         self.defaults.stickiness =
             self.take(&mut settings, "default_resource_stickiness", score)?.or(self.defaults.stickiness);
-        // Only preferences can express it, and `lvsd cib` does not change these.
+        // Strict mode refuses an asymmetric cluster: only `prefer` can express one, and `lvsd cib` does not change `prefer`.
         let is_lenient = self.is_lenient;
         let is_symmetric =
             settings.take("symmetric_cluster", |text| Some(is_true(text)).filter(|it| *it || is_lenient))?;
@@ -266,7 +266,7 @@ impl Reader {
         let name = settings.require("uname", name)?;
         settings.take("type", |kind| ["normal", "member"].contains(&kind).then_some(()))?;
         let witness = settings.take("lvsd_role", only("witness"))?.is_some();
-        // Heartbeat places nothing on a witness because it is in standby.
+        // An exported witness is always in standby to keep resources off it, so its real state is in `lvsd_standby`.
         let [standby, own] = ["standby", "lvsd_standby"].map(|name| settings.take(name, Some));
         if (if witness { own } else { standby })?.is_some_and(is_true) {
             self.imported.cib.standby.insert(name.clone());

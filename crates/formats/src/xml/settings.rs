@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use super::parse::{Element, Fault, children, fault, tag};
 
-/// Those that have no effect.
+/// Attributes that only label an element, and so are never reported as unsupported.
 const LABELS: [&str; 2] = ["id", "description"];
 
-/// The settings that were not taken yet. Heartbeat joins the words of names by `_`, Pacemaker by `-`.
+/// The unconsumed settings of an element. Names are normalised to Heartbeat's `_`, where Pacemaker writes `-`.
 pub(super) struct Settings<'a> {
     pub(super) element: Element<'a>,
-    /// Each with the element that has it.
+    /// The value of each setting, with the XML element that defines the setting.
     values: BTreeMap<String, (&'a str, Element<'a>)>,
 }
 
@@ -19,7 +19,7 @@ impl<'a> Settings<'a> {
     pub(super) fn of(element: Element<'a>) -> Self {
         let sets =
             element.children().filter(|child| tag(*child) != "primitive" && children(*child).is_some());
-        // A set with a rule applies only at times. Of the others, that with the highest score counts first.
+        // Skip attribute sets with a rule, which apply only conditionally. Among the remaining sets, the highest score takes precedence.
         let mut sets: Vec<_> =
             sets.filter(|set| !set.children().any(|child| child.has_tag_name("rule"))).collect();
         sets.sort_by_key(|set| {
@@ -32,7 +32,7 @@ impl<'a> Settings<'a> {
             element.attributes().map(|attribute| (attribute.name(), (attribute.value(), element)));
         let mut values = BTreeMap::new();
         for (name, value) in attributes.chain(pairs) {
-            // The first of several counts, as in Heartbeat.
+            // If a setting is defined more than once, the first definition wins, as in Heartbeat.
             values.entry(name.replace('-', "_")).or_insert(value);
         }
         Self { element, values }
@@ -47,7 +47,7 @@ impl<'a> Settings<'a> {
         parse(value).map(Some).ok_or_else(|| fault(place, format!("{name}={value:?} is not supported")))
     }
 
-    /// Takes a setting only if its value is supported.
+    /// Consumes a setting only if its value is supported.
     pub(super) fn take_if<T>(&mut self, name: &str, parse: impl Fn(&'a str) -> Option<T>) -> Option<T> {
         let value = parse(self.values.get(name)?.0)?;
         self.values.remove(name);
@@ -67,13 +67,13 @@ impl<'a> Settings<'a> {
         self.values.contains_key(name)
     }
 
-    /// The settings that were not taken: name, value and place.
+    /// The unconsumed settings: name, value and defining element.
     pub(super) fn rest(self) -> impl Iterator<Item = (String, &'a str, Element<'a>)> {
         let values = self.values.into_iter().filter(|(name, _)| !LABELS.contains(&name.as_str()));
         values.map(|(name, (value, place))| (name, value, place))
     }
 
-    /// Refuses the settings that were not taken.
+    /// Fails if any setting has not been consumed.
     pub(super) fn finish(self) -> Result<(), Fault> {
         let element = self.element;
         match self.rest().next() {

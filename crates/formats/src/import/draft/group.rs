@@ -12,7 +12,7 @@ use super::names::Names;
 use crate::document::Keys;
 use crate::import::source::{Location, Note};
 
-/// Larger than any difference between two priorities, so that a VIP stays where it is.
+/// A stickiness above any difference between two priorities, so that a VIP never fails back.
 pub(in crate::import) const STICKINESS: u32 = 1000;
 
 #[derive(Clone, Debug)]
@@ -22,11 +22,11 @@ pub(in crate::import) struct Group {
     pub(in crate::import) addresses: Vec<Address>,
     /// The scores of directors.
     pub(in crate::import) prefer: Vec<(String, Score)>,
-    /// The other keys for its placement.
+    /// The placement keys other than `prefer`, such as `stickiness`.
     pub(in crate::import) keys: Keys,
     /// `on_acquire` and `on_release`.
     pub(in crate::import) hooks: Keys,
-    /// Whether it belongs together with another group that has the same scores.
+    /// Whether the group is colocated with another group, which has the same scores.
     pub(in crate::import) is_colocated: bool,
 }
 
@@ -60,7 +60,7 @@ impl Group {
         }
     }
 
-    /// `directors` is `None` without a cluster.
+    /// Splits the group into one VIP per interface. `directors` is `None` without a cluster.
     pub(super) fn into_vips(
         mut self,
         directors: Option<&[String]>,
@@ -123,7 +123,7 @@ impl Group {
         vips
     }
 
-    /// lvsd spreads VIPs over directors with equal scores. So those that `stay_together` get different ones.
+    /// Returns the placement keys. lvsd spreads VIPs over directors with equal scores, so ties are broken for VIPs that `stay_together`.
     fn placement(&self, directors: &[String], stay_together: bool) -> Keys {
         let score = |name: &String| {
             self.prefer.iter().find(|(node, _)| node == name).map_or(0, |(_, score)| score.get())
@@ -151,14 +151,14 @@ impl Group {
                 scores.into_iter().map(|(name, score)| (name, Score::new(score))).collect::<Keys>(),
             );
         }
-        // These scores must not move a VIP that stayed until now.
+        // Add stickiness, or the artificial tie-breaking scores would cause a failback that the source did not have.
         keys.set_if_some("stickiness", (stay_together && is_equal).then_some(STICKINESS));
         keys.extend(&self.keys);
         keys
     }
 }
 
-/// Gives each new group the name of the known ones with which it shares addresses. What moves together in one file becomes one group.
+/// Names each new group after a known group with which it shares addresses. Addresses that move together in any file form one group.
 pub(super) fn match_names(known: &mut Vec<Group>, new: Vec<Group>, notes: &mut Vec<Note>) -> Vec<Group> {
     let addresses =
         known.iter().flat_map(|group| group.addresses.iter().map(|it| (it.key(), group.name.clone())));
@@ -219,7 +219,7 @@ impl Part for Group {
     }
 
     fn absorb(&mut self, mut other: Self, origin: &str, notes: &mut Vec<Note>) {
-        // The preferred director decides whether it takes the addresses back.
+        // The settings of the director with the highest score win, because that director decides whether to preempt.
         let best = |group: &Self| group.prefer.iter().map(|(_, score)| score.get()).max();
         match best(&other).cmp(&best(self)) {
             Ordering::Less => {}

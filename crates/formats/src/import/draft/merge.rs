@@ -1,4 +1,4 @@
-//! Merges the files of several directors. lvsd has one file for all of them, so it gets what any of them has.
+//! Merges the files of several directors. All directors share one `lvsd.toml`, so the result is the union of their files.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
@@ -6,22 +6,22 @@ use std::hash::Hash;
 use crate::document::{Keys, Value};
 use crate::import::source::{Location, Note};
 
-/// Something that several files can describe.
+/// A service, realserver, group or address that can appear in the files of several directors.
 pub(super) trait Part: Sized {
     type Key: Hash + Eq;
 
     fn key(&self) -> Self::Key;
     fn at(&self) -> &Location;
-    /// How messages call it.
+    /// How notes refer to the part.
     fn title(&self) -> String;
-    /// What is compared.
+    /// The settings that are compared between directors.
     fn settings(&self) -> Keys;
 
-    /// Adds what only the same part of another file has.
+    /// Merges in what another file's version of this part has in addition.
     fn absorb(&mut self, _other: Self, _origin: &str, _notes: &mut Vec<Note>) {}
 }
 
-/// Keeps the first of the parts of one file that have the same key.
+/// Removes the duplicates within one file, with a note for each. The first part with a given key is kept.
 pub(super) fn distinct<T: Part>(mut parts: Vec<T>, notes: &mut Vec<Note>) -> Vec<T> {
     let mut keys = HashSet::new();
     parts.retain(|part| {
@@ -34,7 +34,7 @@ pub(super) fn distinct<T: Part>(mut parts: Vec<T>, notes: &mut Vec<Note>) -> Vec
     parts
 }
 
-/// As [`merge`]. But files that have nothing in common can be parts of one configuration, which need no notes.
+/// Like [`merge`], but appends without notes if the files have nothing in common and may be fragments of one director's configuration.
 pub(super) fn merge_lists<T: Part>(
     known: &mut Vec<T>,
     new: Vec<T>,
@@ -50,7 +50,7 @@ pub(super) fn merge_lists<T: Part>(
     }
 }
 
-/// Adds the parts of `origin`, and notes each difference. Of different values, the first one stays.
+/// Merges the parts from `origin` into `known`, and notes each difference. In a conflict, the earlier value wins by default.
 pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, notes: &mut Vec<Note>) {
     let mut unmatched: HashMap<T::Key, usize> =
         known.iter().enumerate().map(|(index, it)| (it.key(), index)).collect();

@@ -7,7 +7,7 @@ use ipvs::{Family, ServiceId};
 
 use super::Service;
 
-/// Names of services that are often balanced. Those of `/etc/services` would depend on this machine.
+/// Names of commonly balanced ports. Using `/etc/services` would make the generated names depend on this machine.
 const PORT_NAMES: [(u16, &str); 17] = [
     (0, "all-ports"),
     (21, "ftp"),
@@ -31,7 +31,7 @@ const PORT_NAMES: [(u16, &str); 17] = [
 /// The letters from U+00C0 to U+00FF without their accents.
 const UNACCENTED: &[u8; 64] = b"AAAAAAACEEEEIIIIDNOOOOO-OUUUUY-saaaaaaaceeeeiiiidnooooo-ouuuuy-y";
 
-/// How often each name was wanted.
+/// The names handed out so far, each with a counter for numbering duplicates.
 #[derive(Default)]
 pub(super) struct Names(HashMap<String, usize>);
 
@@ -45,7 +45,7 @@ impl Names {
             None if character.is_ascii_alphanumeric() || "._".contains(character) => character,
             None => '-',
         };
-        // A number at the end must fit as well.
+        // Leave room for a numeric suffix.
         let base: String = text::readable(wanted).chars().map(plain).take(Name::MAX_LENGTH - 8).collect();
         // A command would take a name that begins with a dash for an option.
         let base = Some(base.trim_matches('-')).filter(|base| !base.is_empty()).unwrap_or("unnamed");
@@ -60,7 +60,7 @@ impl Names {
     }
 }
 
-/// The name of each service. Those without one that have the same port are named after their addresses.
+/// Returns the name of each service. Unnamed services are named after their port, plus their address if the port is ambiguous.
 pub(super) fn of_services(services: &[Service]) -> Vec<String> {
     let mut names = Names::default();
     let given: Vec<_> =
@@ -83,7 +83,7 @@ pub(super) fn of_services(services: &[Service]) -> Vec<String> {
 }
 
 impl Service {
-    /// The protocol and the port in names: `tcp-8080`, or `http` for well-known ports.
+    /// A service name derived from the protocol and port: `tcp-8080`, or `http` for a well-known port.
     pub(in crate::import) fn derived_name(&self) -> String {
         match self.id {
             None => "checks".to_owned(),

@@ -7,7 +7,7 @@ use super::{Realserver, Service};
 /// Services with the same realservers.
 pub(super) struct Pool<'a> {
     pub(super) first: &'a Service,
-    /// The port of the first service, if the realservers of each service have the port of that one.
+    /// The port to omit from the pool's realservers: the first service's port, if every realserver uses the port of its own service.
     pub(super) implied_port: Option<u16>,
 }
 
@@ -27,7 +27,7 @@ fn pool<'a>(members: &[&'a Service]) -> Option<Pool<'a>> {
     let has_own_port =
         |service: &&Service| service.realservers.iter().all(|it| it.endpoint.port() == service.port());
     let implies_port = members.iter().all(has_own_port);
-    // Each service then has the monitors, and the pool has none.
+    // If all realservers of a service have equal monitors, the monitors go into the service and need not match across the pool.
     let is_uniform = |service: &&Service| {
         service.realservers.windows(2).all(|pair| matches!(pair, [a, b] if a.monitors == b.monitors))
     };

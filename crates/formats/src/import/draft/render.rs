@@ -13,7 +13,7 @@ use super::{Draft, pools, vip_services};
 use crate::document::{Comment, Keys, Section, Value};
 use crate::import::source::{Location, Note};
 
-/// Where the result will be. Relative paths in it begin there.
+/// The assumed location of the generated file, against which relative paths are validated.
 const PATH: &str = "/etc/lvsd/lvsd.toml";
 
 impl Draft {
@@ -47,7 +47,7 @@ impl Draft {
                 "lvsd refuses it, since the limit is 16 MiB: move realservers into a [[pool]] or a `file`";
             self.note(first, "the result", advice);
         }
-        // The settings can contradict each other in a way that only the other program accepts.
+        // Validate the generated file: the source program may accept combinations of settings that lvsd refuses.
         let report = Config::parse(Path::new(PATH), file.as_bytes()).err();
         for (line, problem) in report.iter().flat_map(config::Report::by_line) {
             let origin = origins
@@ -60,7 +60,7 @@ impl Draft {
         (file, self.notes)
     }
 
-    /// The tables, each with the place that it comes from.
+    /// Returns the TOML tables, each with the source location that it was converted from.
     fn sections(&mut self, first: &Location) -> Vec<(Location, Section)> {
         self.nodes.sort_by_key(|node| node.is_witness);
         let directors = self.is_cluster().then(|| self.directors());
@@ -136,7 +136,7 @@ impl Draft {
         self.is_cluster().then_some(section)
     }
 
-    /// Equal alerts become one. `names` are those of the services.
+    /// Returns the `[[alert]]` tables, merging equal alerts. `names` has the name of each service.
     fn alert_sections(&self, names: &[String]) -> Vec<(Location, Section)> {
         let general = self.alerts.iter().map(|alert| (alert, None));
         let own = self

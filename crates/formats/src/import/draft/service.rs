@@ -14,20 +14,20 @@ use crate::import::source::{Location, Note};
 #[derive(Clone, Debug)]
 pub(in crate::import) struct Service {
     pub(in crate::import) at: Location,
-    /// The name in the source; otherwise it is derived from the port.
+    /// The service's name in the source. With `None`, a name is derived from the port.
     pub(in crate::import) name: Option<String>,
     pub(in crate::import) comments: Vec<String>,
-    /// `None` if realservers are only checked.
+    /// The IPVS service; `None` if the realservers are only health-checked.
     pub(in crate::import) id: Option<ServiceId>,
     pub(in crate::import) settings: ipvs::Service,
     pub(in crate::import) realservers: Vec<Realserver>,
-    /// Services with the same pool share their realservers, if these are equal.
+    /// The name of a candidate pool. Services with this name share a `[[pool]]` if their realservers are equal.
     pub(in crate::import) pool: Option<String>,
     pub(in crate::import) fallback: Option<(Endpoint, Forward)>,
     /// Whether failed realservers get the weight 0.
     pub(in crate::import) quiesces: bool,
     pub(in crate::import) alerts: Vec<Alert>,
-    /// The names by which other services can depend on it.
+    /// The names by which the `depends` of other services can refer to this service.
     pub(in crate::import) provides: Vec<String>,
     pub(in crate::import) depends: Vec<String>,
 }
@@ -38,7 +38,7 @@ pub(in crate::import) struct Realserver {
     pub(in crate::import) name: Option<String>,
     pub(in crate::import) endpoint: Endpoint,
     pub(in crate::import) destination: Destination,
-    /// All must pass. There can be none.
+    /// The realserver's monitors, all of which must pass. May be empty.
     pub(in crate::import) monitors: Vec<Monitor>,
 }
 
@@ -63,7 +63,7 @@ impl Service {
         }
     }
 
-    /// Where the packets for a realserver or fallback go, which the file has with this port or 0. Only NAT translates ports.
+    /// The effective endpoint of a realserver or fallback. `port` is the port in the source, or 0; only NAT translates ports.
     pub(in crate::import) fn endpoint(
         &self,
         address: IpAddr,
@@ -86,7 +86,7 @@ impl Service {
         self.own_endpoint().map(|(_, endpoint)| endpoint.address())
     }
 
-    /// 0 if it has none.
+    /// The service's port; 0 for a wildcard, firewall-mark or check-only service.
     pub(in crate::import) fn port(&self) -> u16 {
         self.own_endpoint().map_or(0, |(_, endpoint)| endpoint.port())
     }
@@ -95,7 +95,7 @@ impl Service {
         self.own_endpoint().is_some_and(|(own, _)| own == protocol)
     }
 
-    /// Takes out what `lvsd.toml` cannot have. Returns `None` if nothing is left.
+    /// Removes settings that `lvsd.toml` does not allow, with notes. Returns `None` if the service has no realserver.
     pub(super) fn checked(mut self, notes: &mut Vec<Note>) -> Option<Self> {
         self.realservers = merge::distinct(self.realservers, notes);
         let is_realserver =
@@ -116,7 +116,7 @@ impl Service {
         Some(self)
     }
 
-    /// A fallback at a virtual address is the director itself.
+    /// Rewrites a fallback at a virtual address to the loopback address, because such a fallback is the director itself.
     pub(super) fn serve_fallback_here(&mut self, vips: &HashSet<IpAddr>) {
         let own = self.address();
         let is_here = |address| vips.contains(&address) || Some(address) == own;
@@ -188,7 +188,7 @@ impl Part for Realserver {
 }
 
 impl Realserver {
-    /// Whether they differ at most in their places.
+    /// Whether two realservers are equal apart from their source locations.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         (&self.name, self.endpoint, self.destination, &self.monitors)
             == (&other.name, other.endpoint, other.destination, &other.monitors)

@@ -7,7 +7,7 @@ use ipvs::{Endpoint, ServiceId};
 use super::Service;
 use super::group::Vip;
 
-/// Returns the names of the VIPs whose addresses have the same service, and removes all of these services but the first.
+/// Collapses services that are equal on all addresses of a VIP into one service. Returns the VIP's name for each such service.
 pub(super) fn merge(services: &mut Vec<Service>, vips: &[Vip]) -> HashMap<ServiceId, String> {
     let by_id: HashMap<_, _> = services.iter().filter_map(|service| Some((service.id?, service))).collect();
     let by_first: HashMap<_, _> =
@@ -18,7 +18,7 @@ pub(super) fn merge(services: &mut Vec<Service>, vips: &[Vip]) -> HashMap<Servic
         let Some(own @ ServiceId::Address { protocol, endpoint }) = service.id else { continue };
         let Some(vip) = by_first.get(&endpoint.address()) else { continue };
         let ids = vip.addresses.iter().skip(1).map(|address| {
-            // With both families, each address would use only some of the realservers.
+            // Do not merge across IPv4 and IPv6: each address would use only the realservers of its own family.
             let endpoint = Endpoint::new(address.addr(), endpoint.port())
                 .ok()
                 .filter(|it| it.family() == endpoint.family())?;

@@ -16,19 +16,19 @@ use crate::import::unread::Vocabulary;
 use crate::import::words::continued;
 use crate::xml::prefix_length;
 
-/// The beginnings of the names of resources that only one node may use at a time.
+/// Name prefixes of storage resource agents, whose resources only one node may use at a time.
 const STORAGE: [&str; 6] = ["drbd", "Filesystem", "LVM", "Raid1", "ServeRAID", "ICP"];
 
-/// The score for the node at the beginning of a line.
+/// The `prefer` score of the preferred node, which begins a line of `haresources`.
 const PREFERENCE: i32 = 200;
 
-/// Where Heartbeat looks for a resource before it looks for a service of the system.
+/// The directory in which Heartbeat looks for a resource agent before it tries the system's services.
 const AGENTS: &str = "/etc/ha.d/resource.d";
 
-/// What the other files tell.
+/// What the import of `haresources` needs to know about the other imported files.
 #[derive(Clone, Copy)]
 pub(super) struct Setup {
-    /// Whether VIPs stay where they are.
+    /// Whether `ha.cf` turns failback off.
     pub(super) stays: bool,
     pub(super) has_ha_cf: bool,
     pub(super) has_ldirectord: bool,
@@ -58,7 +58,7 @@ pub(super) fn read(source: &Source, setup: Setup, machine: &Machine, draft: &mut
                 )
             });
         }
-        // An address is the argument of IPaddr, so colons do not split it.
+        // A bare address is short for `IPaddr::ADDRESS`. The `::` of an IPv6 address must not be taken for a separator.
         let split = |word: &str| {
             let is_address = word.split('/').next().is_some_and(|it| it.parse::<IpAddr>().is_ok());
             if is_address {

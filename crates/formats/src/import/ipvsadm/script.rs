@@ -6,20 +6,19 @@ use crate::import::directive::{Block, Builder, Directive};
 use crate::import::source::{Error, Location, Source};
 use crate::import::words::{self, Role, Sign, Syntax, is_identifier, is_name_character};
 
-/// The most bytes of a command after its variables are replaced, since each assignment can double a value.
+/// The size limit in bytes of a command after variable expansion. Without a limit, each assignment could double a value.
 const MAX_EXPANDED: usize = 64 * 1024;
 
-/// The words that begin a loop or a condition without a command of its own. `&&` and `||` stand before a command that depends on
-/// another one.
+/// The words that begin a compound command with no test command. The parser puts `&&` or `||` before a conditionally executed command.
 const COMPOUNDS: [&str; 4] = ["{", "for", "&&", "||"];
 
 pub(super) enum Kind<'a> {
     Command,
-    /// With its name.
+    /// A function definition, with the function's name.
     Function(&'a str),
-    /// With the word that is compared. Its block has the branches.
+    /// A `case` statement, with the word that is matched. The directive's block contains the branches.
     Case(&'a str),
-    /// A condition, a loop, or a branch of `case`; with the command that decides, if it has one.
+    /// A conditional, a loop or a branch of `case`, with its test command, if any.
     Compound(Option<&'a str>),
 }
 
@@ -52,7 +51,7 @@ pub(super) fn patterns(branch: &Directive) -> impl Iterator<Item = &str> {
 pub(super) fn parse(source: &Source) -> Result<Block, Error> {
     let mut parser = Parser::default();
     let lines = source.lines().map(|(at, line)| (at, words::without_comment(line, &['#'], Syntax::Shell)));
-    // The word that ends a here-document, and whether that has rules.
+    // The delimiter of the open here-document, and whether the document contains ipvsadm rules.
     let mut document: Option<(String, bool)> = None;
     for (at, parts) in words::continued(lines) {
         let line = parts.concat();
@@ -89,7 +88,7 @@ fn only_restores(line: &str) -> bool {
     }
 }
 
-/// Whether a command looks like one of ipvsadm that changes the table. The program can be a variable.
+/// Whether a command looks like an ipvsadm call that changes the IPVS table. The program name can be a variable.
 pub(super) fn changes_table(command: &str) -> bool {
     const CHANGES: [&str; 10] = ["-A", "-E", "-D", "-C", "-a", "-e", "-d", "--add", "--edit", "--delete"];
     let mut words = command.split_whitespace().skip_while(|word| *word == "sudo");
@@ -97,7 +96,7 @@ pub(super) fn changes_table(command: &str) -> bool {
         && words.any(|word| CHANGES.iter().any(|option| word.starts_with(option)))
 }
 
-/// The word after `<<`.
+/// Returns the delimiter after `<<` if the line starts a here-document.
 fn here_document(line: &str) -> Option<&str> {
     let arrow =
         words::signs(line, Syntax::Shell).find(|sign| sign.role == Role::Bare && sign.character == '<')?;
@@ -110,14 +109,14 @@ fn here_document(line: &str) -> Option<&str> {
 #[derive(Default)]
 struct Parser {
     tree: Builder,
-    /// The operator before the next command, if that depends on the previous one.
+    /// The `&&` or `||` that makes the next command conditional.
     condition: Option<&'static str>,
     /// Whether the brace of a function is still to come.
     expects_brace: bool,
 }
 
 impl Parser {
-    /// Reads the beginning of a line, and returns the rest.
+    /// Parses the first command or keyword of a line, and returns the rest of the line.
     fn next<'a>(&mut self, at: &Location, line: &'a str) -> Result<&'a str, Error> {
         let directive = |text: &str| Directive::new(at.clone(), vec![text.trim().to_owned()], "");
         let parent = self.tree.parent().map(Kind::of);
@@ -145,7 +144,7 @@ impl Parser {
                     self.tree.close();
                 }
                 self.tree.close();
-                // The output of the whole block can go to a file.
+                // Keep what follows the closing keyword: it can redirect the output of the whole block to a file.
                 if !arguments.is_empty() {
                     self.tree.push(directive(arguments));
                 }
@@ -174,7 +173,7 @@ impl Parser {
                 }
             }
         }
-        // A change is expected to succeed.
+        // Assume that ipvsadm changes succeed, so a command after `ipvsadm ... &&` always runs.
         let succeeds = operator == "&&" && changes_table(command);
         self.condition = ["&&", "||"].into_iter().find(|it| *it == operator && !succeeds);
         if operator == ";;" && in_branch {
@@ -247,7 +246,7 @@ pub(super) fn assignment(command: &str) -> Option<(&str, &str)> {
     (is_identifier(name) && is_whole).then_some((name, value))
 }
 
-/// Replaces `$NAME` and `${NAME}`, and splits the result into words. Fails where only a shell knows the result.
+/// Expands `$NAME` and `${NAME}`, and splits the result into words. Fails on unknown variables and command substitutions.
 pub(super) fn expand(text: &str, variables: &HashMap<String, String>) -> Result<Vec<String>, String> {
     if !words::is_balanced(text, Syntax::Shell) {
         return Err("a quotation continues in the next line".to_owned());

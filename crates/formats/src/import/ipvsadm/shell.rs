@@ -1,4 +1,4 @@
-//! Follows a script as a shell would, as far as that needs no other program.
+//! Interprets a shell script as far as possible without running any program.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -15,16 +15,16 @@ use crate::ipvsadm::{self, Command};
 const HARMLESS: &str =
     "echo printf logger set sleep touch rm modprobe grep which lsmod true : [ [[ test exit return";
 
-/// The most commands that are run, and the most calls within each other. Functions can call each other without end.
+/// The limits on interpreted commands and on call depth. Functions could otherwise call each other endlessly.
 const MAX_STEPS: usize = 1_000_000;
 const MAX_CALLS: usize = 32;
-/// The steps that any script may take, and the further steps for each of its commands. A short script cannot take long.
+/// A script's step budget is a base amount plus an amount per command, so that a short script cannot take long.
 const BASE_STEPS: usize = 100_000;
 const STEPS_PER_COMMAND: usize = 100;
 
 const NOT_RUN: &str = "This does not run when the script starts the services";
 
-/// Returns the table after the script was called with `start`. Its timeouts become keys of `host`.
+/// Returns the IPVS table that the script builds when called with `start`. Timeouts from `ipvsadm --set` are added to `host`.
 pub(super) fn start(script: &Block, machine: &Machine, host: &mut Keys) -> Table {
     let mut shell = Shell {
         machine,
@@ -58,17 +58,17 @@ struct Shell<'a> {
     table: Table,
     variables: HashMap<String, String>,
     functions: HashMap<&'a str, &'a Directive>,
-    /// The programs and functions in conditions and loops.
+    /// The programs and functions called from conditions, loops and substitutions, which are not interpreted.
     skipped: HashSet<&'a str>,
     calls: Vec<Call<'a>>,
     steps: usize,
     max_steps: usize,
 }
 
-/// A function that runs.
+/// The stack frame of a running shell function.
 struct Call<'a> {
     name: &'a str,
-    /// The values that its local variables have outside of it.
+    /// The values that the function's local variables and arguments shadow, to be restored on return.
     outer: Vec<(String, Option<String>)>,
 }
 
@@ -152,7 +152,7 @@ impl<'a> Shell<'a> {
                     continue;
                 }
             };
-            // After an error, or before the first change, an end is a guard. Otherwise it selects some of the changes.
+            // An error exit, or an exit before the first rule, is a harmless guard. A later successful exit decides which rules apply.
             let selects =
                 !self.table.is_empty() && ["exit", "exit 0", "return", "return 0"].contains(&command);
             is_harmless &= self::is_harmless(command) && !selects && !self.hides_change(command);
@@ -166,7 +166,7 @@ impl<'a> Shell<'a> {
         }
     }
 
-    /// Whether a command substitutes the output of a function, or of a change of the table.
+    /// Whether a command substitution in `command` calls a shell function or changes the IPVS table.
     fn hides_change(&mut self, command: &'a str) -> bool {
         let inner = command.split("$(").skip(1).chain(command.split('`').skip(1).step_by(2));
         let program = |inner: &'a str| inner.trim_start().split([' ', ')']).next().unwrap_or_default();
@@ -184,7 +184,7 @@ impl<'a> Shell<'a> {
             if let Some(call) = self.calls.last_mut().filter(|_| text.starts_with("local ")) {
                 call.outer.push((name.to_owned(), old));
             }
-            // An unknown value is noted where it is used.
+            // If the value cannot be expanded, the variable stays unset and is reported where it is used.
             self.variables.extend(new.map(|words| (name.to_owned(), words.join(" "))));
             if !hides_change {
                 return Ok(ControlFlow::Continue(()));

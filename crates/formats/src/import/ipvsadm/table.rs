@@ -1,4 +1,4 @@
-//! The IPVS table that a script builds. Commands can change what earlier ones have added.
+//! The IPVS table that a script builds. Later commands can edit or delete earlier entries.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,7 @@ use ipvs::{Endpoint, Op, ServiceId};
 use crate::import::draft::{Realserver, Service};
 use crate::import::source::Location;
 
-/// With its position among all changes, which gives the order of the file.
+/// An entry with the sequence number of the command that added it, for restoring the order of the file.
 type Numbered<T> = (usize, T);
 
 type Realservers = HashMap<Endpoint, Numbered<Realserver>>;
@@ -23,7 +23,7 @@ impl Table {
         self.services.is_empty()
     }
 
-    /// Fails where the kernel would.
+    /// Applies an ipvsadm operation. Like the kernel, refuses to add an existing entry or to edit a missing entry.
     pub(super) fn change(&mut self, at: &Location, op: Op) -> Result<(), &'static str> {
         const NO_SERVICE: &str = "there is no such service before this line";
         const NO_REALSERVER: &str = "there is no such realserver before this line";

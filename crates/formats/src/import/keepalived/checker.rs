@@ -16,7 +16,7 @@ use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, at_port
 const DELAY_LOOP: Duration = Duration::from_secs(60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Each checker with its defaults of `retry` and, in seconds, `delay_before_retry`. `None` is the interval.
+/// Each checker with its default `retry` and `delay_before_retry` (in seconds). A delay of `None` means the check interval.
 const CHECKERS: [(&str, u32, Option<u64>); 8] = [
     ("TCP_CHECK", 1, Some(1)),
     ("PING_CHECK", 1, Some(1)),
@@ -84,7 +84,7 @@ impl<'a> Checkers<'a> {
         monitors
     }
 
-    /// Reads a setting of a checker. Those of the realserver and of the virtual server are defaults.
+    /// Reads a setting of a checker, falling back to the `real_server` and then to the `virtual_server`.
     fn setting<T>(
         &self,
         checker: &'a Directive,
@@ -98,7 +98,7 @@ impl<'a> Checkers<'a> {
             .next()
     }
 
-    /// The timeout depends on the checker, and is not set yet.
+    /// Reads the intervals and the retry count of a checker. The caller sets the timeout, which depends on the type of checker.
     fn pace(&self, checker: &'a Directive, retry: u32, delay: Option<Duration>) -> Pace {
         let interval = self.setting(checker, "delay_loop", |it| time(it, &INTERVALS)).unwrap_or(DELAY_LOOP);
         let fall = |it: &Directive| Some(limited(it, it.number::<u32>()?.saturating_add(1), &COUNTS));
@@ -112,7 +112,7 @@ impl<'a> Checkers<'a> {
         Pace { retry_interval: delay.unwrap_or(interval), fall, ..Pace::new(interval, CONNECT_TIMEOUT) }
     }
 
-    /// Adds the address, port, origin and times of a check, which the first of `scopes` has that sets them.
+    /// Adds the target, source and timing to a monitor. Each setting comes from the first of `scopes` that has the setting.
     fn connect(&self, monitor: Monitor, scopes: &[&'a Directive], pace: Pace) -> Monitor {
         let find = |name| scopes.iter().find_map(|scope| scope.block.find(name));
         let address = |name| {
@@ -168,7 +168,7 @@ fn udp(checker: &Directive) -> Monitor {
         .with_some("matches", digits("require_reply").map(|digits| reply_pattern(&digits)))
 }
 
-/// A regular expression for hexadecimal digits. A byte with the placeholder `x` can have any value.
+/// Converts the hexadecimal digits of `require_reply` to a regular expression. A byte with the placeholder `x` matches any value.
 fn reply_pattern(digits: &str) -> String {
     let digits: Vec<char> = digits.chars().collect();
     let byte = |pair: &[char]| match pair {

@@ -12,20 +12,20 @@ use crate::import::words::{self, Syntax, is_identifier, is_name_character};
 /// How deeply files can include each other, and definitions can contain each other.
 const MAX_DEPTH: usize = 20;
 
-/// The maximum number of lines, including those before each replacement.
+/// The maximum number of lines processed, counting each intermediate step of an expansion.
 const MAX_LINES: usize = 1_000_000;
-/// The same for bytes. Included files count each time that they are read.
+/// The maximum number of bytes processed, counting each intermediate step of an expansion and each inclusion of a file.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 
 /// The directives that include files. They differ only in which errors they report.
 const INCLUDES: [&str; 6] = ["include", "includea", "includeb", "includem", "includer", "includew"];
 
-/// The lines that keepalived reads.
+/// The lines of `keepalived.conf` after preprocessing.
 pub(super) struct Preprocessed {
     pub(super) lines: Vec<(Location, String)>,
-    /// Whether they can be others for another identifier.
+    /// Whether the lines can differ for another `--config-id`.
     pub(super) depends_on_id: bool,
-    /// The identifiers in conditions, in lower case, with their first places.
+    /// The identifiers in `@` conditions, in lower case, each with the location of its first use.
     pub(super) conditions: HashMap<String, Location>,
 }
 
@@ -48,16 +48,16 @@ pub(super) fn preprocess(source: &Source, id: &str, notes: &mut Vec<Note>) -> Re
 
 struct Preprocessor<'a> {
     id: &'a str,
-    /// The lines of each definition.
+    /// The lines of each `$NAME=VALUE` definition, by name.
     definitions: HashMap<String, Vec<String>>,
     result: Preprocessed,
-    /// That of the current file.
+    /// The directory of the current file, where relative includes start.
     directory: PathBuf,
-    /// How many files are open.
+    /// The current nesting depth of included files.
     includes: usize,
-    /// See [`MAX_LINES`].
+    /// The lines processed so far, limited by [`MAX_LINES`].
     count: usize,
-    /// See [`MAX_BYTES`].
+    /// The bytes processed so far, limited by [`MAX_BYTES`].
     bytes: usize,
     notes: &'a mut Vec<Note>,
 }
@@ -116,7 +116,7 @@ impl Preprocessor<'_> {
         Ok(())
     }
 
-    /// Adds a line after all replacements.
+    /// Expands a line recursively, and appends the resulting lines to the output.
     fn line(&mut self, at: &Location, line: &str, depth: usize) -> Result<(), Error> {
         self.count_bytes(at, line.len())?;
         let line = line.trim();
@@ -166,7 +166,7 @@ impl Preprocessor<'_> {
             let before = line.get(..start)?;
             let after = line.get(start + 1..)?;
             let (name, rest) = if let Some(braced) = after.strip_prefix('{') {
-                // No name has a dollar sign, so the searches of a line do not overlap.
+                // Stop at the next `$`, which no name contains, so that scanning a line stays linear.
                 let (name, rest) = braced.split_at(braced.find(['}', '$'])?);
                 (name, rest.strip_prefix('}')?)
             } else {
@@ -232,7 +232,7 @@ fn definition(line: &str) -> Option<(&str, &str)> {
     is_identifier(name).then(|| (name, value.trim()))
 }
 
-/// Reads `NAME, [START,] [STEP,] END`. Returns all numbers.
+/// Parses the arguments of `~SEQ`, `NAME, [START,] [STEP,] END`, into the name and the sequence of numbers.
 fn numbers(arguments: &str) -> Option<(&str, Box<dyn Iterator<Item = i64>>)> {
     let mut words = arguments.split(',').map(str::trim);
     let name = words.next()?;
@@ -257,7 +257,7 @@ fn numbers(arguments: &str) -> Option<(&str, Box<dyn Iterator<Item = i64>>)> {
 
 type Assignments<'a> = Vec<(&'a str, String)>;
 
-/// Reads `NAME, VALUE, ...` or `{NAME, NAME}, {VALUE, VALUE}, ...`.
+/// Parses the arguments of `~LST`: `NAME, VALUE, ...` or `{NAME, NAME}, {VALUE, VALUE}, ...`.
 fn list(arguments: &str) -> Option<impl Iterator<Item = Assignments<'_>>> {
     let groups: Vec<Vec<&str>> = if arguments.trim_start().starts_with('{') {
         let groups = arguments.split('{').skip(1);
@@ -283,7 +283,7 @@ fn matching_files(directory: &Path, pattern: &str) -> Vec<PathBuf> {
     };
     let directory = PathBuf::from(Pattern::escape(&directory.to_string_lossy()));
     let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::new() };
-    // glob(3) has no pattern for all subdirectories.
+    // `**` is recursive in the `glob` crate but not in glob(3), so reduce it to `*`.
     let search = |pattern: &String| {
         glob_with(&directory.join(pattern.replace("**", "*")).to_string_lossy(), options).ok()
     };

@@ -5,7 +5,7 @@ use crate::import::directive::Directive;
 use crate::import::machine::Machine;
 use crate::import::programs::Command;
 
-/// Adds the programs to the `hooks` of a VIP, which has these instances.
+/// Adds ip(8) commands for the routes and rules of the VRRP `instances` to the `hooks` of their VIP.
 pub(super) fn add_hooks(instances: &[&Directive], hooks: &mut Keys, machine: &Machine) {
     let (mut acquire, mut release) = (Vec::new(), Vec::new());
     let blocks: Vec<&Directive> = instances
@@ -29,7 +29,7 @@ pub(super) fn add_hooks(instances: &[&Directive], hooks: &mut Keys, machine: &Ma
         }
     }
     let Some(first) = blocks.first().filter(|_| !acquire.is_empty()) else { return };
-    // A missing route is no failure.
+    // End with `true`, so that `on_release` does not fail if a route is already gone.
     let release = format!("{}; true", release.join("; "));
     for (key, script) in [("on_acquire", acquire.join(" && ")), ("on_release", release)] {
         if hooks.has(key) {
@@ -43,7 +43,7 @@ pub(super) fn add_hooks(instances: &[&Directive], hooks: &mut Keys, machine: &Ma
     }
 }
 
-/// The arguments for ip(8), unless it lacks a setting of keepalived or a shell would interpret them.
+/// Converts a route or rule to arguments for ip(8). `None` if the line has keepalived-only options or shell metacharacters.
 fn arguments(line: &Directive) -> Option<String> {
     let words = line.words_from(0).iter().map(String::as_str).filter(|word| *word != "no_track");
     let is_known = |word: &str| {

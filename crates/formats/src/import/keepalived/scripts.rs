@@ -1,4 +1,4 @@
-//! `vrrp_script`, and the scripts that run after changes.
+//! Converts `vrrp_script` to monitors of the cluster, and the notify scripts of VRRP transitions to VIP hooks.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, limited
 use crate::import::programs::Command;
 use crate::import::words::{Role, Syntax, signs, split};
 
-/// The keys for programs, the directives that they come from, and the state that `notify` passes on.
+/// Each VIP hook with the keepalived directives that map to it, and the VRRP state that `notify` receives as an argument.
 const HOOKS: [(&str, &[&str], &str); 2] = [
     ("on_acquire", &["notify_master", "notify"], "MASTER"),
     ("on_release", &["notify_backup", "notify", "notify_stop"], "BACKUP"),
 ];
 
-/// The user that runs scripts if it exists and the file names no other.
+/// keepalived's default user for scripts, used if the account exists and the file names no user.
 const SCRIPT_USER: &str = "keepalived_script";
 
-/// keepalived splits the first argument a second time. Version 1 gave it to a shell.
+/// Parses the command line in a directive's first argument. keepalived 2 splits it into words; version 1 passed it to a shell.
 pub(super) fn command<'a>(directive: &Directive, user: Option<&'a str>) -> Command<'a> {
     let text = directive.word(1);
     if !signs(text, Syntax::Shell).any(|sign| sign.role == Role::Bare && "|&;<>$`".contains(sign.character)) {
@@ -33,7 +33,7 @@ pub(super) fn command<'a>(directive: &Directive, user: Option<&'a str>) -> Comma
     Command::new([shell, "-c", text].map(str::to_owned).into(), user)
 }
 
-/// The user that a directive names in this word, or else the file. A group after it is noted.
+/// The user named by word `index` of a directive, or else by `script_user`. A group after the user stays unread and gets a note.
 pub(super) fn user<'a>(
     directive: Option<&'a Directive>,
     index: usize,
@@ -129,7 +129,7 @@ fn monitor(script: &Directive, director: &Director, machine: &Machine) -> Option
     let timeout = timeout.unwrap_or_else(|| limited(script, interval, &TIMEOUTS));
     let monitor = Pace { fall: count("fall"), rise: count("rise"), ..Pace::new(interval, timeout) }
         .apply(command.monitor());
-    // Other scripts only use files in keepalived's directory.
+    // Detect scripts that test for keepalived itself. Compare only base names, since other scripts merely live in keepalived's directory.
     let mut names = command
         .words
         .iter()

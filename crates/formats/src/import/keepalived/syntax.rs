@@ -10,7 +10,7 @@ use crate::import::monitor::{from_seconds, limited};
 use crate::import::source::{Error, Location};
 use crate::import::words::{self, Syntax, Word};
 
-/// The beginnings of the directives whose lines have single quotes and escapes.
+/// Name prefixes of the directives in which keepalived interprets single quotes and backslash escapes.
 const WITH_ESCAPES: [&str; 5] = ["misc_path", "notify", "quorum_", "regex", "script"];
 
 /// Reads a time in seconds, which can have a fraction.
@@ -18,7 +18,7 @@ pub(super) fn seconds(directive: &Directive) -> Option<Duration> {
     directive.parse("a number of seconds", |text| from_seconds(text.parse().ok()?))
 }
 
-/// Reads a time of a check. 0 stands for the default.
+/// Reads an interval or timeout of a check, clamped to `range`. Returns `None` for 0, which selects the default.
 pub(super) fn time(directive: &Directive, range: &RangeInclusive<Duration>) -> Option<Duration> {
     Some(limited(directive, seconds(directive).filter(|time| !time.is_zero())?, range))
 }

@@ -67,7 +67,7 @@ fn check_size(
     }))
 }
 
-/// Without VRRP, keepalived adds the address of a service by a script.
+/// Notes `quorum_up` and `quorum_down` scripts that manage the service's address, as setups without VRRP do.
 fn note_address_scripts(server: &Directive) {
     let scripts = ["quorum_up", "quorum_down"].into_iter().filter_map(|name| server.block.peek(name));
     for script in scripts.filter(|script| ["ip a", "ifconfig"].iter().any(|it| script.peek(1).contains(it))) {
@@ -75,7 +75,7 @@ fn note_address_scripts(server: &Directive) {
     }
 }
 
-/// Without a valid setting, keepalived creates a service for UDP.
+/// Reads `protocol`. Without a valid value, keepalived creates a UDP service.
 fn protocol(server: &Directive) -> Protocol {
     let named = |name: &str| Protocol::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
     server.block.find("protocol").and_then(|it| it.parse("TCP, UDP or SCTP", named)).unwrap_or(Protocol::Udp)
@@ -102,7 +102,7 @@ impl Reader<'_> {
         Ok(ServiceId::Address { protocol: self.protocol, endpoint })
     }
 
-    /// Without a setting, marked packets have the family of the realservers.
+    /// Parses a firewall-mark service. Unless the file sets an address family, the family of the realservers applies.
     fn mark(&self, mark: &str, family: &str) -> Result<ServiceId, String> {
         let named = |name: &str| {
             [("inet", Family::V4), ("inet6", Family::V6)].into_iter().find(|it| it.0 == name).map(|it| it.1)
@@ -115,7 +115,7 @@ impl Reader<'_> {
         Ok(ServiceId::Mark { mark, family: family.unwrap_or(Family::V4) })
     }
 
-    /// A missing one is 0.
+    /// Parses a port number or name. A missing port is 0.
     fn port(&self, text: &str) -> Result<u16, String> {
         let port = if text.is_empty() { Some(0) } else { self.machine.port(text, self.protocol) };
         port.ok_or_else(|| format!("{text:?} is not a port"))
@@ -173,7 +173,7 @@ impl Reader<'_> {
         Ok(service)
     }
 
-    /// Reads `ADDRESS [PORT]` after the name.
+    /// Reads the `ADDRESS [PORT]` of a `real_server` or `sorry_server`.
     fn endpoint(&self, service: &Service, line: &Directive, forward: Forward) -> Result<Endpoint, String> {
         service.endpoint(address(line.word(1), self.machine)?, self.port(line.word(2))?, forward)
     }
@@ -237,7 +237,7 @@ impl Reader<'_> {
             server: self.server,
             realserver: line,
             endpoint,
-            // keepalived checks it, even if packets keep the port of the service.
+            // keepalived checks the port in the `real_server` line, even if forwarded packets keep the service's port.
             port: self.port(line.word(2))?,
             is_tcp: service.is(Protocol::Tcp),
         };

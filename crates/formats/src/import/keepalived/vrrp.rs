@@ -1,4 +1,4 @@
-//! `vrrp_instance` and `vrrp_sync_group`.
+//! Converts `vrrp_instance` and `vrrp_sync_group` to groups of addresses that fail over together.
 
 use std::collections::HashMap;
 
@@ -14,11 +14,11 @@ use crate::import::machine::Machine;
 use crate::import::monitor::Monitor;
 use crate::import::source::Error;
 
-/// The priority if the file has none.
+/// The VRRP priority of an instance without `priority`.
 const DEFAULT_PRIORITY: u8 = 100;
 
-/// Adds a group of addresses for each `vrrp_sync_group`, and for each instance that is in none. Also adds the monitors
-/// of the director, and returns them.
+/// Adds a group of addresses for each `vrrp_sync_group` and each ungrouped instance. Also adds the tracked scripts as monitors of the
+/// cluster, and returns these monitors.
 pub(super) fn read(director: &Director, machine: &Machine, draft: &mut Draft) -> Result<Vec<Monitor>, Error> {
     let instances: Vec<&Directive> = director.tree.all("vrrp_instance").collect();
     let Some(first) = instances.first() else {
@@ -33,7 +33,7 @@ pub(super) fn read(director: &Director, machine: &Machine, draft: &mut Draft) ->
         ));
     }
     let mut single: HashMap<&str, &Directive> = instances.iter().rev().map(|it| (it.word(1), *it)).collect();
-    // The group, if there is one, and its instances.
+    // Each set fails over as a unit: a sync group followed by its instances, or a single instance.
     let mut sets: Vec<Vec<&Directive>> = director
         .tree
         .all("vrrp_sync_group")
@@ -67,7 +67,7 @@ pub(super) fn read(director: &Director, machine: &Machine, draft: &mut Draft) ->
     Ok(monitors)
 }
 
-/// A director that is no node would have the addresses as well.
+/// Notes signs of a VRRP peer that is not among the nodes. Such a director could hold the VIP at the same time.
 fn note_missing_directors(instance: &Directive, draft: &Draft) {
     const ADVICE: &str = "add --node NAME=ADDRESS for each director, or two of them may have the same VIP";
     let peers = instance
@@ -87,7 +87,7 @@ fn note_missing_directors(instance: &Directive, draft: &Draft) {
     }
 }
 
-/// Takes the instances of a group out of `single`. Old files have their names without a block `group`.
+/// Removes the instances of a sync group from `single`, and returns them. Old files list the instances without a `group` block.
 fn members<'a>(group: &'a Directive, single: &mut HashMap<&str, &'a Directive>) -> Vec<&'a Directive> {
     let list = group.block.find("group");
     let mut members = Vec::new();
@@ -136,7 +136,7 @@ fn group(blocks: &[&Directive], director: &Director, machine: &Machine, is_clust
     Some(group)
 }
 
-/// The first of the values of several instances. Notes the others.
+/// Returns the first instance's value of a setting, and notes each instance of the sync group whose value differs.
 fn common<'a, T: PartialEq>(
     mut values: impl Iterator<Item = (&'a Directive, T)>,
 ) -> Option<(&'a Directive, T)> {
@@ -179,7 +179,7 @@ fn addresses(instance: &Directive, director: &Director, machine: &Machine) -> Ve
         .collect()
 }
 
-/// Reads `ADDRESS[/PREFIX] [dev INTERFACE] ...`. Without a prefix length, keepalived adds the address alone.
+/// Reads `ADDRESS[/PREFIX] [dev INTERFACE] ...`. Without a prefix length, keepalived uses /32 or /128.
 fn address(line: &Directive, default: Option<&str>, machine: &Machine) -> Result<Address, String> {
     let address = syntax::address(line.word(0), machine)?;
     let net = match line.word(0).split_once('/') {

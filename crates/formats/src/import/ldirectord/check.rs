@@ -1,4 +1,4 @@
-//! `checktype`, and the times of checks.
+//! Converts ldirectord's `checktype`, intervals and timeouts to monitors.
 
 mod negotiate;
 
@@ -23,7 +23,7 @@ const NEGOTIATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 const TYPES: [&str; 7] = ["negotiate", "connect", "ping", "external", "external-perl", "on", "off"];
 
-/// The check of a port if the file has none.
+/// The `service` that ldirectord assumes for each well-known port.
 const PORT_SERVICES: [(u16, &str); 19] = [
     (21, "ftp"),
     (25, "smtp"),
@@ -49,24 +49,24 @@ const PORT_SERVICES: [(u16, &str); 19] = [
 /// A realserver that is checked.
 pub(super) struct Target<'a> {
     pub(super) service: &'a Service,
-    /// Its `real`.
+    /// The realserver's `real` line.
     pub(super) line: &'a Directive,
     pub(super) endpoint: Endpoint,
-    /// The port in its line, or 0.
+    /// The port in the `real` line, or 0.
     pub(super) port: u16,
-    /// The request and the answer in its line.
+    /// The request and the expected response in the `real` line, if any.
     pub(super) own: Option<(&'a str, &'a str)>,
 }
 
 impl Target<'_> {
-    /// What ldirectord checks with `connect`.
+    /// The equivalent of `checktype=connect`: a TCP connect check, or a ping for UDP services.
     fn connect(&self) -> Monitor {
         simple(!self.service.is(Protocol::Udp))
     }
 }
 
 impl<'a> Reader<'a> {
-    /// `None` if ldirectord does not check the realserver.
+    /// Returns the monitor of a realserver; `None` if ldirectord does not check the realserver.
     pub(super) fn monitor(&self, target: &Target<'a>) -> Option<Monitor> {
         let checked = self.checked_service(target.service);
         let kind = self.check_type(checked);
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
             "negotiate" => self.negotiate(checked, target),
             "connect" if !target.service.is(Protocol::Udp) => target.connect(),
             "connect" | "ping" => {
-                // A check fails after so many requests.
+                // An ldirectord ping check fails only after `checkcount` attempts, so multiply `fall` by that count.
                 let count = self.setting("checkcount", |it| Some((it, number::<u32>(it)?)));
                 pace.fall = count
                     .map_or(pace.fall, |(it, count)| limited(it, pace.fall.saturating_mul(count), &COUNTS));
@@ -89,14 +89,14 @@ impl<'a> Reader<'a> {
         if monitor.has("address") {
             return Some(pace.apply(monitor));
         }
-        // ldirectord checks the port of the line, even if packets keep that of the service.
+        // ldirectord checks the port in the `real` line, even if forwarded packets keep the service's port.
         let usual = PORT_SERVICES.iter().find(|(_, name)| *name == checked).map(|(port, _)| *port);
         let written = Some(target.port).filter(|port| *port != 0);
         let port = self.own("checkport").and_then(number).or(written).or(usual);
         Some(pace.apply(at_port(monitor, target.line, port.unwrap_or(0), target.endpoint.port())))
     }
 
-    /// A number stands for so many connections between two negotiations with the `checked` service.
+    /// Reads `checktype`. A number N means N connect checks between two negotiate checks of the `checked` protocol.
     fn check_type(&self, checked: &str) -> &'static str {
         let known = |it: &'a Directive| {
             if word(it).parse::<u32>().is_ok() {
@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
         self.own("checktype").and_then(known).unwrap_or("negotiate")
     }
 
-    /// The value of `service`.
+    /// The protocol that negotiate checks speak: the value of `service`, or the default for the port.
     fn checked_service(&self, service: &Service) -> &'static str {
         let mut known = PORT_SERVICES.iter().map(|(_, name)| *name).chain(["simpletcp", "none"]);
         let named = self
@@ -126,7 +126,7 @@ impl<'a> Reader<'a> {
         let time = |directive: &Directive, range| {
             Some(limited(directive, Duration::from_secs(number(directive)?), range))
         };
-        // Each of the two timeouts is the default of the other one.
+        // `checktimeout` and `negotiatetimeout` default to each other.
         let (names, default) = match kind {
             "negotiate" => (["negotiatetimeout", "checktimeout"], NEGOTIATE_TIMEOUT),
             _ => (["checktimeout", "negotiatetimeout"], CHECK_TIMEOUT),

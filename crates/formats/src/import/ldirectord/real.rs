@@ -1,4 +1,4 @@
-//! The value of `real`.
+//! Parses the `real` lines of `ldirectord.cf`, which define realservers.
 
 use std::net::IpAddr;
 
@@ -15,7 +15,7 @@ pub(super) struct Real<'a> {
     pub(super) last: Option<&'a str>,
     pub(super) port: Option<&'a str>,
     pub(super) destination: Destination,
-    /// Its own request and answer.
+    /// The realserver's own request and expected response, which override `request` and `receive`.
     pub(super) check: Option<(&'a str, &'a str)>,
 }
 
@@ -33,7 +33,7 @@ impl<'a> Real<'a> {
         let (hosts, port) = split_port(words.next().unwrap_or_default());
         let forward = method(words.next().ok_or("the method is missing: gate, masq or ipip")?)?;
         let (mut weight, mut lower, mut upper) = (Weight::ONE, 0, 0);
-        // ldirectord skips it on its way to the weight.
+        // ldirectord ignores a `-w` before the weight.
         for word in words.filter(|word| *word != "-w") {
             let number = |text: &str| text.parse::<u32>().map_err(|_| format!("{word:?} is not a number"));
             match word.split_once(':') {

@@ -11,7 +11,7 @@ pub(in crate::import) fn is_ldirectord(source: &Source) -> bool {
     source.file_name().contains("ldirectord") || source.text.lines().any(is_virtual)
 }
 
-/// Each directive has a name and a value. The indented lines after `virtual` are its block.
+/// Parses `ldirectord.cf` into `name=value` directives. The indented lines after `virtual` form its block.
 pub(super) fn parse(source: &Source) -> Block {
     let mut tree = Builder::default();
     for (at, line) in source.lines() {
@@ -33,7 +33,7 @@ pub(super) fn parse(source: &Source) -> Block {
     tree.finish()
 }
 
-/// The value, or what it has between its first and its last quotation mark.
+/// The value of a directive. For a quoted value, the text between the first and the last quotation mark.
 pub(super) fn text(directive: &Directive) -> &str {
     let value = directive.word(1);
     value.strip_prefix('"').and_then(|rest| rest.rsplit_once('"')).map_or(value, |(text, _)| text)

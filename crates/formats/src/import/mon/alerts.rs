@@ -22,16 +22,16 @@ const COMPARISONS: [(&str, Option<&str>); 5] = [
     ("ignore_summary", Some("nothing")),
 ];
 
-/// lvsd repeats no alert more often.
+/// The shortest `every` that lvsd accepts.
 const MIN_EVERY: Duration = Duration::from_secs(1);
 
 impl File<'_> {
-    /// Each program with its arguments has an alert in each period.
+    /// Returns one alert for each distinct command line in each `period` of a service.
     pub(super) fn alerts(&self, service: &Directive) -> Vec<Alert> {
         let (interval, failure_interval) = intervals(service);
         let mut alerts = Vec::new();
         for period in service.block.all("period") {
-            // A label distinguishes equal periods.
+            // Strip the optional `LABEL:` prefix, which only distinguishes equal periods in mon.
             let times = period.word(1);
             let times = times
                 .split_once(':')
@@ -72,7 +72,7 @@ impl File<'_> {
     }
 }
 
-/// The lines that have the same command, and their occasions.
+/// Groups the `alert`, `upalert` and `startupalert` lines of a period by command, each group with its values for `on`.
 fn programs(period: &Block) -> Vec<(Vec<&Directive>, Vec<&'static str>)> {
     let mut programs: Vec<(Vec<&Directive>, Vec<&str>)> = Vec::new();
     for (line, occasion) in
@@ -92,7 +92,7 @@ fn programs(period: &Block) -> Vec<(Vec<&Directive>, Vec<&'static str>)> {
     programs
 }
 
-/// The keys that limit how often an alert is sent. Without `alertevery`, mon sends one after each run, which has this `interval`.
+/// The keys that limit how often an alert is sent. Without `alertevery`, mon alerts after each failed check, so `every` is `interval`.
 fn limits(period: &Block, interval: Duration) -> Keys {
     let every = period.find("alertevery").and_then(|directive| {
         let (every, word) =

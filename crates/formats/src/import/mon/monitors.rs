@@ -1,4 +1,4 @@
-//! `monitor` of a service.
+//! Converts the `monitor` line of a mon service to a built-in or `exec` monitor.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::import::monitor::{
 use crate::import::programs::Command;
 use crate::import::words::{Syntax, split};
 
-/// Where Debian's package has the programs.
+/// The default `mondir`: where Debian's mon package keeps monitor programs.
 const DIRECTORIES: &str = "mon.d:mon-local.d";
 
-/// For a service without `interval`, whose monitor mon never runs.
+/// The check interval for a service without `interval`, whose monitor mon never runs.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The intervals of a service while it works, and while it fails.
@@ -33,14 +33,14 @@ pub(super) fn intervals(service: &Directive) -> (Duration, Option<Duration>) {
     (interval.unwrap_or(DEFAULT_INTERVAL), failure)
 }
 
-/// The variables for the programs of a service. They can stand within its periods.
+/// The environment variables for the programs of a mon service, including variables set inside its periods.
 pub(super) fn variables(service: &Directive) -> impl Iterator<Item = &Directive> {
     let periods = service.block.all("period").flat_map(|period| period.block.iter());
     service.block.iter().chain(periods).filter(|line| is_variable(line.name()))
 }
 
 impl File<'_> {
-    /// The monitor for a host with this name, or for a group of other `words` than hosts.
+    /// The monitor for `host` or, if the members of the hostgroup are not hosts, for all these `words` together.
     pub(super) fn monitor(
         &self,
         service: &Directive,
@@ -49,7 +49,7 @@ impl File<'_> {
     ) -> Option<Monitor> {
         let line = service.block.find("monitor")?;
         let (interval, down_interval) = intervals(service);
-        // mon waits for ever.
+        // mon has no timeout for monitors, so use the longest timeout that lvsd accepts.
         let pace = Pace::new(interval, *TIMEOUTS.end());
         let own = line.word(1).strip_suffix(";;");
         let (mut arguments, takes_group) =
@@ -65,7 +65,7 @@ impl File<'_> {
         );
         let command = Command::new(arguments, None);
         let environment: Keys = variables(service).map(|it| (it.name(), it.word(1))).collect();
-        // With -a, it fails only if all hosts do.
+        // `fping.monitor -a` fails only if all hosts fail, so it needs all hosts in one call.
         let needs_all = command.words.first().is_some_and(|it| it.ends_with("/fping.monitor"))
             && command.words.contains(&"-a".to_owned());
         let hosts = if is_plain { needs_all.then(|| Value::from("all")) } else { Some(false.into()) };
@@ -78,7 +78,7 @@ impl File<'_> {
     }
 }
 
-/// The monitor of lvsd that does the same as one of mon 1.3, without a process.
+/// The built-in equivalent of a standard monitor program of mon 1.3; `None` if the program or an option has no equivalent.
 fn built_in(
     line: &Directive,
     program: &str,
@@ -90,7 +90,7 @@ fn built_in(
     let mut number =
         |name, default: u32| options.remove(&name).map_or(Some(default), |text: &str| text.parse().ok());
     let program = program.rsplit('/').next()?.strip_suffix(".monitor")?;
-    // The defaults of the port, and of the timeout in seconds.
+    // The default port and timeout (in seconds) of each of mon's monitor programs.
     let (port, seconds) = match program {
         "fping" => {
             let (milliseconds, retries) = (number('t', 2000)?, number('r', 3)?);

@@ -1,4 +1,4 @@
-//! Gives the services of ipvsadm's rules the monitors of mon.
+//! Attaches mon's monitors to the virtual services imported from ipvsadm rules.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use crate::import::draft::{Realserver, Service};
 use crate::import::monitor::Monitor;
 use crate::import::source::Note;
 
-/// Moves the monitors of hosts that are realservers to their virtual services. The others stay in `watched`.
+/// Moves the monitors of hosts that are realservers to their virtual services. All other hosts stay in `watched`.
 pub(super) fn attach(watched: &mut [Service], services: &mut [Service], notes: &mut Vec<Note>) {
     let mut by_address: HashMap<IpAddr, Vec<(usize, &Service, &Realserver)>> = HashMap::new();
     for (index, watch) in watched.iter().enumerate() {
@@ -28,7 +28,7 @@ pub(super) fn attach(watched: &mut [Service], services: &mut [Service], notes: &
                 host.monitors.iter().any(has_port)
                     || watch.provides.iter().any(|name| name.ends_with(&suffix))
             };
-            // Otherwise, monitors of the whole host decide, but not those of other ports.
+            // If no monitor matches the realserver's port, use host-wide monitors such as ping, but never monitors of other ports.
             let has_fitting = all.iter().any(|it| fits(&it));
             let is_general = |host: &Realserver| host.monitors.iter().all(|monitor| !monitor.has("port"));
             for (index, watch, host) in

@@ -1,4 +1,4 @@
-//! The lines of `mon.cf`. Those of a group have words; all others have a name and a value.
+//! Parses `mon.cf`. Lines of a `hostgroup`, `alias` or `view` are lists of words; all other lines have a name and a value.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use crate::import::monitor::from_seconds;
 use crate::import::source::Source;
 use crate::import::words::{continued, is_identifier};
 
-/// The directives with a block, and how deep they are.
+/// The directives that open a block, each with its nesting depth.
 const BLOCKS: [(&str, usize); 6] =
     [("hostgroup", 0), ("alias", 0), ("view", 0), ("watch", 0), ("service", 1), ("period", 2)];
 
 pub(super) fn parse(source: &Source) -> Block {
     let mut tree = Builder::default();
-    // Whether the lines are those of a group, which ends with an empty line.
+    // Whether the parser is inside a `hostgroup`, `alias` or `view`, which ends at an empty line.
     let mut in_list = false;
     for (at, parts) in continued(source.lines().filter(|(_, line)| !line.trim_start().starts_with('#'))) {
         let line: String = parts.into_iter().map(str::trim_start).collect();

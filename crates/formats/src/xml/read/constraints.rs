@@ -1,4 +1,4 @@
-//! `rsc_location`, `rsc_colocation` and `rsc_order`.
+//! Reads the constraints `rsc_location`, `rsc_colocation` and `rsc_order`.
 
 use failover::Score;
 use failover::cib::{Colocation, Constraint, Expression, Location, LocationScore, Operation, Order, Rule};
@@ -9,7 +9,7 @@ use crate::xml::settings::Settings;
 use crate::xml::{MOVE, PREFER, at_node, neutral};
 
 impl Reader {
-    /// The VIP that a constraint names, or none if the constraint is ignored with a resource.
+    /// The VIP that a constraint refers to; `None` if the resource is ignored, and the constraint with it.
     fn vip(&mut self, settings: &mut Settings<'_>, attribute: &str) -> Result<Option<String>, Fault> {
         let id = settings.require(attribute, name)?;
         let vip = self.vips.get(&id).cloned().unwrap_or_else(|| Some(id.clone()));
@@ -92,7 +92,7 @@ impl Reader {
             _ => ["to", "from"],
         };
         let (first, then) = (self.vip(&mut settings, first)?, self.vip(&mut settings, then)?);
-        // Other values make the order optional, which lvsd does not have.
+        // lvsd supports only mandatory, symmetrical ordering of starts.
         settings.take("score", only("INFINITY"))?;
         settings.take("kind", only("Mandatory"))?;
         settings.take("symmetrical", only("true"))?;

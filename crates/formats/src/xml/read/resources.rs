@@ -1,4 +1,4 @@
-//! Primitives and groups with addresses.
+//! Converts primitives and groups of IP address resources to VIPs.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,16 +14,16 @@ use crate::xml::settings::Settings;
 
 const ADDRESS_AGENTS: &[&str] = &["IPaddr", "IPaddr2", "IPv6addr"];
 
-/// What the agent of a primitive gets. It finds the rest by the routes.
+/// The parameters of an IP address resource. The resource agent derives a missing prefix length or interface from the routing table.
 pub(crate) struct Address {
-    /// The place in bytes.
+    /// The byte offset in the XML file.
     pub(crate) offset: usize,
     pub(crate) ip: IpAddr,
     pub(crate) prefix: Option<u8>,
     pub(crate) interface: Option<String>,
 }
 
-/// The meta attributes that lvsd has.
+/// The resource meta attributes that have an equivalent in lvsd.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Meta {
     pub(super) stickiness: Option<Score>,
@@ -44,10 +44,10 @@ impl Reader {
         self.take(settings, "is_managed", only("true"))?;
         let stickiness = self.take(settings, "resource_stickiness", score)?.or(defaults.stickiness);
         if !self.is_lenient {
-            // `lvsd cib` takes the others from lvsd.toml.
+            // `lvsd cib` takes `migration_threshold` and `failure_timeout` from `lvsd.toml`.
             return Ok(Meta { stickiness, ..defaults });
         }
-        // Other values have no equivalent, and stay for `finish`.
+        // Values outside lvsd's ranges stay unconsumed, so that `finish` reports them.
         let threshold = settings.take_if("migration_threshold", |text| {
             text.parse().ok().filter(|count| (1..=1000).contains(count))
         });
@@ -71,7 +71,7 @@ impl Reader {
         for (&part, id) in parts.iter().zip(&ids).filter(|(part, _)| part.has_tag_name("primitive")) {
             members += 1;
             let kind = part.attribute("type").unwrap_or_default();
-            // A clone is active on several nodes.
+            // Only address agents in a primitive or group become VIPs. A clone cannot, because it is active on several nodes.
             if !["primitive", "group"].contains(&tag(resource)) || !ADDRESS_AGENTS.contains(&kind) {
                 let advice = if kind == "ldirectord" {
                     "import its ldirectord.cf together with this file"
@@ -117,7 +117,7 @@ impl Reader {
             addresses: addresses.iter().map(|address| net(address).to_string()).collect(),
             prefer: BTreeMap::new(),
             stickiness: settings.take("lvsd_stickiness", score)?.unwrap_or(sum),
-            // These are the defaults of lvsd.toml.
+            // 3 failures and 600 s are the defaults of `lvsd.toml`.
             migration_threshold: meta.migration_threshold.unwrap_or(3),
             failure_timeout: meta.failure_timeout.unwrap_or(Duration::from_secs(600)),
             preempt_delay: Duration::ZERO,

@@ -1,4 +1,4 @@
-//! The tables of services and pools.
+//! Writes the `[[service]]` and `[[pool]]` tables of a draft.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -44,7 +44,7 @@ pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool:
     keys.set_if_some("on_failure", service.quiesces.then_some("quiesce"));
     if let Some((endpoint, forward)) = service.fallback {
         let mut own = Keys::default();
-        // The default for a loopback address is delivery to this machine.
+        // A loopback fallback needs no `forward`, because it defaults to local delivery.
         if forward != common.forward && !endpoint.address().is_loopback() {
             forwarding(&mut own, forward);
         }
@@ -58,7 +58,7 @@ pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool:
     section
 }
 
-/// The settings that most realservers of a service share. The others have their own.
+/// The settings that most realservers share, which are written in the service. The remaining realservers override them.
 struct Common<'a> {
     forward: Forward,
     monitors: &'a [Monitor],
@@ -74,7 +74,7 @@ impl<'a> Common<'a> {
     }
 }
 
-/// The first one of several equally frequent values.
+/// Returns the most frequent value; in a tie, the value that occurs first.
 fn most_frequent<T: Hash + Eq>(values: impl Iterator<Item = T>) -> Option<T> {
     let mut counts = HashMap::new();
     for (index, value) in values.enumerate() {
@@ -95,7 +95,7 @@ fn realservers(service: &Service, implied_port: Option<u16>, common: &Common<'_>
         keys.set_unless_default("upper_threshold", thresholds.upper(), &Thresholds::NONE.upper());
         keys.set_unless_default("lower_threshold", thresholds.lower(), &Thresholds::NONE.lower());
         keys.set_if_some("monitor", (own != common.monitors).then(|| monitors(own)));
-        // One host can be there with several ports.
+        // A host can appear with several ports, but realserver names must be unique, so only the first entry gets the name.
         let name = name.as_deref().filter(|name| Name::new(name).is_some_and(|name| names.insert(name)));
         server(name, *endpoint, implied_port, &keys)
     };

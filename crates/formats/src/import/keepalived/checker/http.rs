@@ -1,4 +1,4 @@
-//! `HTTP_GET` and `SSL_GET`.
+//! Converts keepalived's `HTTP_GET` and `SSL_GET` checkers to monitors.
 
 use std::net::IpAddr;
 
@@ -19,7 +19,7 @@ pub(super) fn monitors(checker: &Directive, host: Option<&str>) -> Vec<Monitor> 
     let mut monitors = Vec::new();
     for url in checker.block.all("url") {
         let written = url.block.value("path").unwrap_or_default();
-        // A server takes the host of a whole URL instead of that of the header (RFC 9112, section 3.2.2).
+        // If the path is an absolute URL, servers use its host instead of the `Host` header (RFC 9112, section 3.2.2).
         let whole = ["http://", "https://"].iter().find_map(|scheme| written.strip_prefix(scheme));
         let (authority, path) = whole.map(|rest| rest.split_once('/').unwrap_or((rest, ""))).unzip();
         let own = url.block.value("virtualhost");
@@ -36,7 +36,7 @@ pub(super) fn monitors(checker: &Directive, host: Option<&str>) -> Vec<Monitor> 
             .block
             .find("digest")
             .and_then(|it| it.parse("an MD5 digest", |text| Some(text).filter(is_digest)));
-        // A monitor has only one of them.
+        // A monitor can check either a digest or a pattern, so a `url` with both becomes two monitors.
         let mut bodies: Vec<_> =
             digest.map(|digest| plain.clone().with("digest", digest)).into_iter().collect();
         bodies.extend(regex(url, &plain));
@@ -80,7 +80,7 @@ fn regex(url: &Directive, plain: &Monitor) -> Option<Monitor> {
     Some(expecting(plain.clone(), regex, pattern, &flags))
 }
 
-/// All lines count. The default is 200 to 299.
+/// The accepted HTTP statuses, combined from all `status_code` lines. The default is 200 to 299.
 fn statuses(url: &Directive) -> Value {
     let status = |text: &str| text.parse::<u16>().ok().filter(|status| (100..=599).contains(status));
     let range = |word: &String| match word.split_once('-') {

@@ -56,7 +56,7 @@ impl<'a> Reader<'a> {
         monitor
     }
 
-    /// `request` without its first slash, and `receive`. Missing ones are empty.
+    /// Returns `request` without its leading slash, and `receive`. A missing setting is empty.
     fn exchange(&self, target: &Target<'a>) -> (&'a str, Setting<'a>) {
         let [request, receive] =
             ["request", "receive"].map(|name| self.own(name).map_or((self.server, ""), |it| (it, text(it))));
@@ -82,7 +82,7 @@ impl<'a> Reader<'a> {
         });
         let mut monitor = request(scheme == "https", path);
         if let Some((name, port)) = authority {
-            // The URL takes the place of the realserver, which stays in the header.
+            // With a full URL, the check connects to the URL's host, while the `Host` header still defaults to the realserver.
             let port = port.unwrap_or(if scheme == "https" { "443" } else { "80" });
             match address(name, self.machine).and_then(|address| Ok((address, self.port(Some(port))?))) {
                 Ok((address, port)) => {
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
         monitor.with("method", "HEAD")
     }
 
-    /// ldirectord searches `receive` in the addresses and the names of pointers, so a short name can be only their domain.
+    /// Converts a DNS check. ldirectord searches for `receive` within addresses and PTR names, so a short name may be just a domain suffix.
     fn dns(&self, target: &Target<'a>) -> Monitor {
         let (name, (line, receive)) = self.exchange(target);
         if name.is_empty() {
@@ -133,7 +133,7 @@ impl<'a> Reader<'a> {
             .with_some("expect", is_exact.then_some(expected))
     }
 
-    /// Without `receive`, ldirectord accepts a login that fails.
+    /// Converts an FTP check. Without `receive`, ldirectord accepts a failed login, so only the greeting is checked.
     fn ftp(&self, target: &Target<'a>) -> Monitor {
         let (file, (line, receive)) = self.exchange(target);
         if receive.is_empty() {
@@ -145,7 +145,7 @@ impl<'a> Reader<'a> {
             .with_payload(&to_bytes(&format!("USER {user}\r\nPASS {password}\r\nQUIT\r\n")))
     }
 
-    /// ldirectord uses the protocol of the service, and searches each line.
+    /// Converts a `simpletcp` check. ldirectord uses the service's transport protocol, and matches each line of the response separately.
     fn simple(&self, target: &Target<'a>) -> Monitor {
         let (request, (line, receive)) = self.exchange(target);
         let kind = if target.service.is(Protocol::Udp) { "udp" } else { "tcp" };
