@@ -36,7 +36,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::cib::Xml;
 use crate::config::MAX_BYTES;
-use crate::director::{MoveTarget, Preview, Refusal, Request};
+use crate::director::{MoveTarget, Preview, Request, RequestError};
 use tls::Certificate;
 
 use openapi::ApiRouter;
@@ -294,7 +294,7 @@ impl ApiRouter<Control> {
         self,
         path: &'static str,
         summary: &'static str,
-        request: fn(Q, oneshot::Sender<Result<String, Refusal>>) -> Request,
+        request: fn(Q, oneshot::Sender<Result<String, RequestError>>) -> Request,
     ) -> Self {
         let handler = async move |State(control): State<Control>, Query(query): Query<Q>| {
             let result = control.request(|reply| request(query, reply)).await;
@@ -330,7 +330,7 @@ struct Control {
 impl Control {
     async fn request<T>(
         &self,
-        request: impl FnOnce(oneshot::Sender<Result<T, Refusal>>) -> Request,
+        request: impl FnOnce(oneshot::Sender<Result<T, RequestError>>) -> Request,
     ) -> Result<T, Failure> {
         let (reply, result) = oneshot::channel();
         // The director drops the sender when it ends.

@@ -14,9 +14,9 @@ mod leases;
 mod links;
 mod os;
 pub mod peers;
-mod plan;
 mod proposer;
 mod report;
+mod settings;
 mod storage;
 pub mod sync;
 mod takeover;
@@ -36,11 +36,11 @@ use crate::support::watchdog::Liveness;
 
 pub use leases::not_enforced_text;
 pub use os::now;
-pub use plan::{Names, Plan, PlanError};
 #[cfg(test)]
 pub(crate) use proposer::tests::proposer;
 pub use proposer::{EditError, Proposer};
 pub use report::{Announced, ClusterEvent, Command, Report};
+pub use settings::{ClusterSettings, Names, SettingsError};
 pub use storage::stored_cib;
 pub(crate) use takeover::stale::release_removed_vips;
 pub use takeover::stale::{StaleVips, release_expired_vips};
@@ -83,7 +83,7 @@ impl Handle {
     /// Prepares the thread. Removes the addresses of VIPs from this machine, except where a lease of the last run is valid, and except
     /// those that it takes over from another program.
     pub fn prepare(
-        plan: Plan,
+        plan: ClusterSettings,
         names: Names,
         directory: &Path,
         rules: Rules,
@@ -127,7 +127,7 @@ impl Handle {
     }
 
     /// Applies a new configuration.
-    pub fn configure(&mut self, names: Names, plan: Plan) {
+    pub fn configure(&mut self, names: Names, plan: ClusterSettings) {
         self.names = names;
         self.sync_settings.clone_from(&plan.sync);
         self.resume_sync();

@@ -16,12 +16,12 @@ use tokio::task::JoinSet;
 use crate::api::tls::Certificate;
 use crate::api::{self, Access, Socket, StatusApi};
 use crate::cluster::cib::Xml;
-use crate::cluster::{self, Names, Plan, sync};
+use crate::cluster::{self, ClusterSettings, Names, sync};
 use crate::config::{Config, Role, StatusPage};
 use crate::director::{self, Director, DirectorParts, Request};
 use crate::kernel::nat::RulesThread;
 use crate::kernel::nat::nft::Nft;
-use crate::kernel::{self, Linux, Unused};
+use crate::kernel::{self, Linux, NullKernel};
 use crate::realservers::checks::Checks;
 use crate::realservers::discovery;
 use crate::reconcile::state::{self, Found, Store};
@@ -56,14 +56,14 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
     let config = discover(config, &store, &node);
-    let plan = Plan::new(&config, &node)?;
-    let warnings = plan.as_ref().map(Plan::warnings).unwrap_or_default();
+    let plan = ClusterSettings::new(&config, &node)?;
+    let warnings = plan.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
     let node = plan.as_ref().map_or(node, |plan| plan.node().to_owned());
-    let (kernel, nat) = open_kernel(plan.as_ref().is_some_and(Plan::is_witness), &store)?;
+    let (kernel, nat) = open_kernel(plan.as_ref().is_some_and(ClusterSettings::is_witness), &store)?;
     cluster::release_removed_vips(&store, plan.as_ref())?;
     let liveness = Liveness::start().context("start the thread that detects hung components")?;
     let events = Events::default();
-    let prepare = |mut plan: Plan| {
+    let prepare = |mut plan: ClusterSettings| {
         plan.adopt = *adopt;
         let rules = nat.rules.clone();
         cluster::Handle::prepare(
@@ -234,7 +234,7 @@ fn open_kernel(is_witness: bool, store: &Store) -> anyhow::Result<(kernel::Handl
         )?;
         (kernel::Handle::new(kernel), RulesThread::start(Nft::default()))
     } else {
-        (kernel::Handle::new(Unused), RulesThread::start(Unused))
+        (kernel::Handle::new(NullKernel), RulesThread::start(NullKernel))
     };
     Ok((kernel, nat.context("start the thread for NAT rules")?))
 }

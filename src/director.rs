@@ -51,7 +51,7 @@ pub use cluster::cib::CibSession;
 pub use cluster::handover_timeout;
 pub use overrides::OverrideCommand;
 pub use plan::{Current, Preview, ReloadPlan, plan};
-pub use request::{MoveTarget, Refusal, Request};
+pub use request::{MoveTarget, Request, RequestError};
 
 use cluster::{ClusterMember, NextEvent};
 use discovery::{LookupWarnings, RejectedLookups};
@@ -132,7 +132,7 @@ pub struct Director {
 
 impl Director {
     /// Puts `config` into force. If that fails, the kernel is left as it was.
-    pub async fn start(config: Config, parts: DirectorParts) -> Result<Self, Refusal> {
+    pub async fn start(config: Config, parts: DirectorParts) -> Result<Self, RequestError> {
         let mut director = Self::new(parts)?;
         let is_witness = director.cluster.as_ref().is_some_and(|member| member.handle.witness);
         let config = if is_witness { config.for_witness() } else { config };
@@ -155,7 +155,7 @@ impl Director {
         Ok(director)
     }
 
-    fn new(parts: DirectorParts) -> Result<Self, Refusal> {
+    fn new(parts: DirectorParts) -> Result<Self, RequestError> {
         let DirectorParts { store, kernel, events, checks, nat, cluster, liveness, node, adopt } = parts;
         let store = Arc::new(store);
         let calls = cluster.as_ref().map(|handle| handle.sync.calls.clone()).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Finds what keeps clients from being served, beyond the results of checks.
 //!
-//! The status has the `findings` that need no packets. An [`Examination`] also sends packets. [`managers`] looks at other programs.
+//! The status has the `findings` that need no packets. An [`DoctorRun`] also sends packets. [`managers`] looks at other programs.
 
 #[cfg(feature = "cli")]
 pub(crate) mod drill;
@@ -21,7 +21,7 @@ use crate::config::{Config, Name, VirtualService};
 use crate::kernel::{Host, KernelState};
 use crate::realservers::health::PathMonitors;
 use crate::reconcile::path_checks::Hops;
-use crate::reconcile::paths::Obstacle;
+use crate::reconcile::paths::RoutingProblem;
 use crate::status::findings::{self, Code, host, services};
 use crate::status::{Diagnosis, Finding, Problem, Status};
 
@@ -49,17 +49,17 @@ pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
 }
 
 /// A director at one moment. Its kernel has what the checks through VIPs need, for the services in [`Config::examined`].
-pub struct Examination {
+pub struct DoctorRun {
     pub config: Config,
     pub status: Arc<Status>,
     pub kernel: Arc<KernelState>,
     pub host: Host,
-    pub obstacles: Vec<Obstacle>,
+    pub routing_problems: Vec<RoutingProblem>,
     pub hops: Hops,
     pub monitors: PathMonitors,
 }
 
-impl Examination {
+impl DoctorRun {
     /// Blocks for some seconds. `None` if this process cannot open more files.
     #[must_use]
     pub fn run(self) -> Option<Diagnosis> {
@@ -69,7 +69,7 @@ impl Examination {
         self.examine_addresses(&mut diagnosis);
         let findings = &mut diagnosis.findings;
         findings.extend(self.local_clients());
-        findings.extend(self.obstacles());
+        findings.extend(self.routing_problems());
         findings.extend(self.asymmetric_routes());
         findings.extend(host::findings(&self.config, &self.host));
         findings.extend(self.services().filter_map(|service| services::scheduler(&self.config, service)));

@@ -16,12 +16,12 @@ mod lost_routes;
 pub mod nat;
 pub mod neighbour;
 pub(crate) mod netlink;
+mod null;
 pub mod rtnetlink;
 mod state;
 pub mod sysctl;
 #[cfg(test)]
 pub(crate) mod tests;
-mod unused;
 mod wakeups;
 mod watched_file;
 
@@ -44,14 +44,14 @@ pub use expiry::connections;
 pub use host::Host;
 pub use injector::Injector;
 pub use linux::{ADVERTISED_LIFETIME, Linux, OpenError};
-pub use neighbour::conflicts::{question, who_has};
+pub use neighbour::conflicts::{probe_frame, who_has};
+pub use null::NullKernel;
 pub use rtnetlink::{Link, Route};
 pub use state::{
     ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, ParseAddressError, Routes, advertised,
     is_path_check, mac_text, missing_interface,
 };
 pub use sysctl::Sysctl;
-pub use unused::Unused;
 pub use wakeups::Wakeups;
 
 /// How often the thread looks for changes that others made, at most.

@@ -5,12 +5,12 @@
 
 mod apply;
 mod assignment;
-mod combined;
 mod conflicts;
 mod describe;
 pub mod desired;
 mod events;
 mod expiry;
+mod local_node;
 pub mod path_checks;
 pub mod paths;
 mod plan;
@@ -41,16 +41,16 @@ use crate::support::events::{Cause, Events, Kind};
 use crate::support::watchdog::Liveness;
 use state::{Found, State, Store, StoreError};
 
-use combined::Combined;
 use desired::{Desired, desired, sysctls};
 use expiry::Expiry;
+use local_node::LocalNode;
 use path_checks::Hops;
-use paths::{Obstacle, Paths};
+use paths::{Paths, RoutingProblem};
 
 pub use apply::ApplyError;
 pub use conflicts::Conflicts;
 pub use describe::summary;
-pub use plan::{Plan, conflicts, services_with_outgoing};
+pub use plan::{Plan, conflicts, services_with_retiring};
 pub use release::ReleaseError;
 
 /// How often the connections of draining realservers are counted.
@@ -111,8 +111,8 @@ impl Observed {
         };
         let mut paths = Paths::look_up(config, |to| kernel.lock().routes(to))?;
         let mut kernel = observe(&paths)?;
-        paths.combined = Combined::default().next(config, &kernel);
-        if paths.combined.has_ipv4() {
+        paths.local_node = LocalNode::default().next(config, &kernel);
+        if paths.local_node.has_ipv4() {
             kernel = observe(&paths)?;
         }
         Ok(Self { paths, kernel })
@@ -183,7 +183,7 @@ impl Reconciler {
     /// The addresses at which this director is a realserver by direct routing.
     #[must_use]
     pub fn own_servers(&self) -> &BTreeSet<IpAddr> {
-        &self.paths.combined.servers
+        &self.paths.local_node.servers
     }
 
     /// Notes the addresses at which other directors are realservers. They stay so when their daemons end.
@@ -193,8 +193,8 @@ impl Reconciler {
 
     /// What keeps clients from getting answers.
     #[must_use]
-    pub fn obstacles(&self) -> &[Obstacle] {
-        &self.paths.obstacles
+    pub fn routing_problems(&self) -> &[RoutingProblem] {
+        &self.paths.routing_problems
     }
 
     /// The monitors that take the way of the clients, as the addresses and routes of this machine allow it.
@@ -302,14 +302,14 @@ impl Reconciler {
     pub fn serves(&self, service: &VirtualService) -> bool {
         let is_served = |id: &ServiceId| {
             self.desired.serves(*id)
-                || plan::outgoing_of(&self.desired, &self.state, &self.observed, *id).next().is_some()
+                || plan::retiring_of(&self.desired, &self.state, &self.observed, *id).next().is_some()
         };
         self.error.is_none() && service.ids.iter().all(is_served)
     }
 
     /// The realservers that left the configuration and still serve, since others do not yet.
-    pub fn outgoing(&self) -> impl Iterator<Item = (ServiceId, Endpoint)> {
-        plan::outgoing(&self.desired, &self.state, &self.observed)
+    pub fn retiring(&self) -> impl Iterator<Item = (ServiceId, Endpoint)> {
+        plan::retiring(&self.desired, &self.state, &self.observed)
     }
 
     /// The realservers that left the configuration and drain, and the rest of their time.
@@ -358,7 +358,7 @@ impl Reconciler {
         }
         let paths = Paths::look_up(config, |to| self.kernel.lock().routes(to))?;
         self.has_moved |= paths.hops != self.paths.hops;
-        self.paths = Paths { combined: self.paths.combined.next(config, &observed), ..paths };
+        self.paths = Paths { local_node: self.paths.local_node.next(config, &observed), ..paths };
         let routes = std::mem::take(&mut self.desired.routes);
         self.desired = desired(config, &self.paths, &self.state.path_slots, decisions, routes);
         self.kernel.lock().observe(&self.sysctls(&self.desired))
@@ -493,7 +493,7 @@ impl Reconciler {
         self.report_conflicts(&observed, cause);
         self.expiry.update(&self.desired, &observed);
         if let Some(rules) = &mut self.rules
-            && rules.set_own_server(plan::own_server(&self.desired, &self.state, &observed).as_ref())
+            && rules.set_local_node(plan::local_node(&self.desired, &self.state, &observed).as_ref())
         {
             self.request_rules();
         }

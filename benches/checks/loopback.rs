@@ -7,8 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use healthcheck::{
-    Check, CheckerHandle, Counters, Health, Http, HttpVersion, Monitor, Origin, Pace, Prober, Statuses,
-    Target,
+    Check, CheckTiming, CheckerHandle, Counters, Health, Http, HttpVersion, Monitor, Origin, Prober,
+    Statuses, Target,
 };
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::Builder;
@@ -97,7 +97,7 @@ fn megabytes(bytes: u64) -> f64 {
 }
 
 fn targets(port: u16) -> Vec<(Key, Target)> {
-    let pace = Pace {
+    let pace = CheckTiming {
         interval: INTERVAL,
         fast_interval: INTERVAL,
         down_interval: INTERVAL,
@@ -129,7 +129,7 @@ fn targets(port: u16) -> Vec<(Key, Target)> {
     let target = |number| {
         let address = IpAddr::from(Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 0).to_bits() + number));
         let target = Target {
-            advice: healthcheck::Advice::default(),
+            advice: healthcheck::AgentReport::default(),
             is_local: false,
             address: SocketAddr::new(address, port),
             monitors: vec![Arc::clone(&monitor)],

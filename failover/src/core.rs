@@ -66,7 +66,7 @@ use placements::LatestPlacements;
 use quorum::Quorum;
 use replica::Replica;
 use settings::Env;
-use trust::Trust;
+use trust::FlapDamping;
 
 /// The failover state machine of one node. See the [module](self).
 #[derive(Debug)]
@@ -89,7 +89,7 @@ pub struct Core {
     fail_counts: FailCounts,
     /// The fault of each VIP in its last [`Notice::VipFault`].
     notified_faults: BTreeMap<VipId, VipFault>,
-    trust: Trust,
+    trust: FlapDamping,
     coordinator: Coordinator,
     out: Outbox,
     /// When [`Event::Timeout`] is due.
@@ -136,7 +136,7 @@ impl Core {
             replica,
             fail_counts: FailCounts::default(),
             notified_faults: BTreeMap::new(),
-            trust: Trust::new(nodes),
+            trust: FlapDamping::new(nodes),
             coordinator: Coordinator::default(),
             out: Outbox::new(nodes),
             timeout: Some(now),

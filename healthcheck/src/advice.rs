@@ -84,7 +84,7 @@ fn number(text: &str) -> Option<u32> {
 
 /// The accumulated effect of an agent's replies. Displays as a single reply with the same effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Advice {
+pub struct AgentReport {
     share: Option<Share>,
     state: State,
     is_down: bool,
@@ -92,7 +92,7 @@ pub struct Advice {
     is_silent: bool,
 }
 
-impl Advice {
+impl AgentReport {
     /// The advice of an agent that has stopped replying: the configuration and the other checks alone decide.
     pub const SILENCE: Self = Self { share: None, state: State::Ready, is_down: false, is_silent: true };
 
@@ -146,7 +146,7 @@ impl Advice {
     }
 }
 
-impl fmt::Display for Advice {
+impl fmt::Display for AgentReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let share = self.share.map(|share| match share {
             Share::Percent(percent) => format!("{percent}%"),
@@ -192,9 +192,10 @@ mod tests {
             (&["99999999999999999999%"], "4294967295%", MAX_WEIGHT),
         ];
         for (answers, text, weight) in table {
-            let advice = answers.iter().map(|it| Reply::parse(it)).fold(Advice::SILENCE, Advice::after);
+            let advice =
+                answers.iter().map(|it| Reply::parse(it)).fold(AgentReport::SILENCE, AgentReport::after);
             assert_eq!((advice.to_string().as_str(), advice.weight(10)), (text, weight), "{answers:?}");
-            assert_eq!(Advice::default().after(Reply::parse(text)), advice);
+            assert_eq!(AgentReport::default().after(Reply::parse(text)), advice);
             assert_eq!(advice.weight(0), 0);
         }
     }
@@ -214,11 +215,11 @@ mod tests {
             configured in prop_oneof![0..300_u32, any::<u32>()],
         ) {
             let line = words.join(&separator) + &rest;
-            let of_words = words.iter().map(|word| Reply::parse(word)).fold(Advice::default(), Advice::after);
-            prop_assert_eq!(Advice::default().after(Reply::parse(&line)), of_words);
-            for advice in [of_words, Advice::default().after(Reply::parse_output(&line))] {
+            let of_words = words.iter().map(|word| Reply::parse(word)).fold(AgentReport::default(), AgentReport::after);
+            prop_assert_eq!(AgentReport::default().after(Reply::parse(&line)), of_words);
+            for advice in [of_words, AgentReport::default().after(Reply::parse_output(&line))] {
                 // A restart reads this text.
-                prop_assert_eq!(Advice::default().after(Reply::parse(&advice.to_string())), advice);
+                prop_assert_eq!(AgentReport::default().after(Reply::parse(&advice.to_string())), advice);
                 let wants_none = matches!(advice.share, Some(Share::Percent(0) | Share::Weight(0)));
                 prop_assert_eq!(advice.weight(configured) == 0, configured == 0 || wants_none);
                 prop_assert!(advice.weight(configured) <= configured.max(MAX_WEIGHT));

@@ -8,7 +8,7 @@
 //! - `check_state` accumulates the results of one check: the `rise` and `fall` count, and an agent's advice.
 //! - `cross_checks` probes other realservers after a failure, to tell a dead realserver from an isolated director.
 //!
-//! A target is down as soon as one of its checks has failed `fall` times in a row. It is also dead (`Death`) if another realserver has
+//! A target is down as soon as one of its checks has failed `fall` times in a row. It is also dead (`FailureKind`) if another realserver has
 //! answered a cross-check since. The `expiry` module ends connections only for dead realservers.
 //!
 //! A check through the VIP is advisory unless its monitor asks for `Via::Vip`: it affects the target's `PathHealth`, but not its health.
@@ -28,7 +28,7 @@ use std::time::Instant;
 use self::check_state::{CheckState, last_check, path_health};
 use self::cross_checks::CrossChecks;
 use self::schedule::Schedule;
-use crate::{Advice, Check, Health, Monitor, Outcome, PathHealth, Streak};
+use crate::{AgentReport, Check, Health, Monitor, Outcome, PathHealth, Streak};
 
 /// Identifies a check: a monitor at an address. It is repeated, but never runs twice at the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,9 +51,9 @@ pub struct Target {
     /// The target's health before the daemon restarted or the monitors changed. New checks start from this value.
     pub initial: Health,
     /// The target's advice before the daemon restarted or the monitors changed.
-    pub advice: Advice,
+    pub advice: AgentReport,
     /// The service of a realserver. The targets of a group share [`Counters::durations`](crate::Counters::durations), and confirm each
-    /// other's [`Death`].
+    /// other's [`FailureKind`].
     pub group: Option<Arc<str>>,
     /// Whether the target is this machine, which answers even without a network and so is of no use for cross-checks.
     pub is_local: bool,
@@ -67,7 +67,7 @@ impl Target {
             address,
             monitors,
             initial: Health::Unknown,
-            advice: Advice::default(),
+            advice: AgentReport::default(),
             group: None,
             is_local: false,
         }
@@ -76,9 +76,9 @@ impl Target {
 
 /// The kind of a confirmed failure: a realserver is down while other realservers answer, so the director's network is not the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Death {
+pub enum FailureKind {
     /// The realserver accepts connections but fails its check, or a monitor program or agent reports the failure.
-    Faulty,
+    BadResponse,
     /// The realserver refuses connections, or does not answer at all.
     Unreachable,
 }
@@ -87,9 +87,9 @@ pub enum Death {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     /// How the target has failed, while it is down and a cross-check has confirmed the failure.
-    pub death: Option<Death>,
+    pub death: Option<FailureKind>,
     /// The weight and state that the target reports through an agent or monitor program.
-    pub advice: Advice,
+    pub advice: AgentReport,
     /// The health of the path through the VIP. `None` if no check takes that path, or if the results are inconclusive.
     pub path: Option<PathHealth>,
 }

@@ -13,7 +13,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout_at};
 
 use crate::random::random;
-use crate::{NAT_SOURCES, Origin, Slot};
+use crate::{NAT_SOURCES, Origin, ProbeMark};
 
 /// How long a server may take to close a connection after the conversation.
 const MAX_CLOSE: Duration = Duration::from_secs(1);
@@ -204,9 +204,9 @@ fn bind(socket: &Socket, origin: &Origin) -> io::Result<()> {
 }
 
 /// Gives a socket the firewall mark and a source port of a slot, so that IPVS forwards its packets to the slot's realserver.
-fn bind_to_slot(socket: &Socket, kind: Type, source: SocketAddr, slot: Slot) -> io::Result<()> {
+fn bind_to_slot(socket: &Socket, kind: Type, source: SocketAddr, slot: ProbeMark) -> io::Result<()> {
     local("set a firewall mark", socket.set_mark(slot.mark().get()))?;
-    let hops = Slot::HOP_LIMIT.into();
+    let hops = ProbeMark::HOP_LIMIT.into();
     if source.is_ipv4() { socket.set_ttl_v4(hops) } else { socket.set_unicast_hops_v6(hops) }?;
     if kind == Type::STREAM {
         // Connections to other VIPs and ports share the source port. Close with a reset, or `TIME_WAIT` would block the port for a minute.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::{Death, TableEntry};
+use crate::{FailureKind, TableEntry};
 
 /// How long a dead realserver keeps its IPVS connections. With `None`, the connections are left to end by themselves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,13 +21,13 @@ impl Expiry {
         self,
         entry: TableEntry,
         down: Instant,
-        (death, dead): (Death, Instant),
+        (death, dead): (FailureKind, Instant),
     ) -> Option<Instant> {
         match (entry, death) {
-            (TableEntry::Absent, Death::Unreachable) => self.removed.map(|_| down),
-            (TableEntry::Absent, Death::Faulty) => down.checked_add(self.removed?),
-            (TableEntry::Quiesced, Death::Unreachable) => dead.checked_add(self.quiesced?),
-            (TableEntry::Quiesced, Death::Faulty) | (TableEntry::Serving { .. }, _) => None,
+            (TableEntry::Absent, FailureKind::Unreachable) => self.removed.map(|_| down),
+            (TableEntry::Absent, FailureKind::BadResponse) => down.checked_add(self.removed?),
+            (TableEntry::Quiesced, FailureKind::Unreachable) => dead.checked_add(self.quiesced?),
+            (TableEntry::Quiesced, FailureKind::BadResponse) | (TableEntry::Serving { .. }, _) => None,
         }
     }
 }

@@ -46,14 +46,14 @@ mod slow_start;
 #[cfg(feature = "io")]
 pub mod tls;
 
-pub use advice::{Advice, Reply, Share, State};
+pub use advice::{AgentReport, Reply, Share, State};
 pub use checker::{
-    CheckId, Checker, Death, DueCheck, Findings, HealthChange, LastCheck, Target, TargetHealth,
+    CheckId, Checker, DueCheck, FailureKind, Findings, HealthChange, LastCheck, Target, TargetHealth,
 };
 pub use expiry::Expiry;
 pub use monitor::*;
 pub use outcome::{Code, Outcome};
-pub use path::{NAT_SOURCES, Path, PathHealth, Slot, Via};
+pub use path::{NAT_SOURCES, Path, PathHealth, ProbeMark, Via};
 pub use payload::Payload;
 #[cfg(feature = "io")]
 pub use probe::Prober;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use md5::{Digest as _, Md5};
 
-use crate::{Path, Payload, Secret, Slot, Via};
+use crate::{Path, Payload, ProbeMark, Secret, Via};
 
 /// How a realserver is monitored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -30,7 +30,7 @@ pub struct Monitor {
     /// How long a whole check may take, from its start to the last byte of the response.
     pub timeout: Duration,
     /// How often to check, and how many equal results change the health.
-    pub pace: Pace,
+    pub pace: CheckTiming,
 }
 
 impl Monitor {
@@ -60,7 +60,7 @@ pub struct Origin {
 impl Origin {
     /// The VIP and the slot (firewall mark and source ports), if the check goes through the VIP.
     #[must_use]
-    pub fn through(&self) -> Option<(SocketAddr, Slot)> {
+    pub fn through(&self) -> Option<(SocketAddr, ProbeMark)> {
         let path = self.path.as_ref()?;
         Some((path.vip, path.slot?))
     }
@@ -68,7 +68,7 @@ impl Origin {
 
 /// How often to check, and how many equal results change the health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Pace {
+pub struct CheckTiming {
     /// The time from the start of a check to the start of the next one while the realserver is up.
     pub interval: Duration,
     /// The check interval while the health is unknown, or the latest result contradicts it.
@@ -105,7 +105,7 @@ pub enum Check {
     Exec(Exec),
     /// Holds a TCP connection and notices at once when it is lost.
     Idle,
-    /// Asks an agent on the realserver for [`Advice`](crate::Advice). The realserver fails only if the agent reports it down.
+    /// Asks an agent on the realserver for [`AgentReport`](crate::Advice). The realserver fails only if the agent reports it down.
     Agent(Agent),
 }
 

@@ -1,6 +1,6 @@
 //! Checks on the path of the clients: through a VIP and this machine's IPVS to one realserver.
 //!
-//! The daemon gives each `Path` a `Slot`, which is a firewall mark with its own source ports, and creates an IPVS service for the mark with
+//! The daemon gives each `Path` a `ProbeMark`, which is a firewall mark with its own source ports, and creates an IPVS service for the mark with
 //! only that realserver. `dialer` connects to the VIP from a socket with this mark, and the checker reports a `PathHealth`.
 //!
 //! The daemon keeps a realserver that fails only through the VIP in service unless another realserver has passed since, because the fault
@@ -34,7 +34,7 @@ pub struct Path {
     pub realserver: SocketAddr,
     /// The firewall mark and source ports for the path. `None` if this machine cannot test the path: the check then goes to the
     /// realserver's own address.
-    pub slot: Option<Slot>,
+    pub slot: Option<ProbeMark>,
 }
 
 /// What the checks on the path of the clients have found.
@@ -55,9 +55,9 @@ pub enum PathHealth {
 ///
 /// IPVS finds a connection by addresses and ports before it looks at the mark. So two marks never share a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Slot(u16);
+pub struct ProbeMark(u16);
 
-impl Slot {
+impl ProbeMark {
     /// The number of source ports per slot, which limits its concurrent connections to one address and port of a VIP.
     const PORTS: u16 = 8;
     /// The number of slots. Together they use all ports from 1024 up.
@@ -104,8 +104,8 @@ mod tests {
 
     #[test]
     fn slots_share_neither_marks_nor_ports() {
-        let slots = || (0..=u16::MAX).filter_map(Slot::new);
-        assert!(slots().map(|slot| slot.mark().get()).eq(Slot::MARKS));
+        let slots = || (0..=u16::MAX).filter_map(ProbeMark::new);
+        assert!(slots().map(|slot| slot.mark().get()).eq(ProbeMark::MARKS));
         let ports: Vec<u16> = slots().zip(60_000..=u16::MAX).flat_map(|(slot, it)| slot.ports(it)).collect();
         assert_eq!(ports.iter().collect::<BTreeSet<_>>().len(), ports.len());
         assert_eq!(slots().flat_map(|slot| slot.ports(0)).min(), Some(1024));

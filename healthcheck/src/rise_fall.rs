@@ -4,7 +4,7 @@ use std::fmt;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use crate::Pace;
+use crate::CheckTiming;
 
 /// Whether a target can serve, according to its checks. Ordered from worst to best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,7 +59,7 @@ impl RiseFall {
     }
 
     /// Records the next result.
-    pub fn record(&mut self, pace: &Pace, passed: bool) {
+    pub fn record(&mut self, pace: &CheckTiming, passed: bool) {
         let of = match (self.health, passed) {
             (Health::Unknown, true) => NonZeroU32::MIN,
             (_, true) => pace.rise,
@@ -89,7 +89,7 @@ impl RiseFall {
 
     /// The time from the start of the latest check to the start of the next one.
     #[must_use]
-    pub fn interval(&self, pace: &Pace) -> Duration {
+    pub fn interval(&self, pace: &CheckTiming) -> Duration {
         let passed = self.streak.map(|streak| streak.passed);
         match (self.health, passed) {
             (Health::Unknown, _) | (Health::Up, Some(false)) | (Health::Down, Some(true)) => {
@@ -107,8 +107,8 @@ mod tests {
 
     use super::*;
 
-    fn pace(rise: u32, fall: u32) -> Pace {
-        Pace {
+    fn pace(rise: u32, fall: u32) -> CheckTiming {
+        CheckTiming {
             interval: Duration::from_secs(10),
             fast_interval: Duration::from_secs(1),
             down_interval: Duration::from_secs(5),

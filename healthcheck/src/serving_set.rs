@@ -17,7 +17,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use crate::slow_start::SlowStart;
-use crate::{Death, Expiry, Health};
+use crate::{Expiry, FailureKind, Health};
 
 /// How a service treats its realservers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct Policy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Substitute {
     /// Realservers that left the service. They serve until enough members do.
-    Outgoing,
+    Retiring,
     /// No realserver serves, so the fallback server does, if the service has one.
     Fallback,
 }
@@ -113,7 +113,7 @@ pub struct Member {
     /// When `health` last changed. `None` if the realserver has no checks, so that its health cannot change.
     pub since: Option<Instant>,
     /// How the realserver has failed and when that was confirmed, if it is dead.
-    pub death: Option<(Death, Instant)>,
+    pub death: Option<(FailureKind, Instant)>,
 }
 
 impl Member {
@@ -345,8 +345,8 @@ impl<K: Ord + Clone> ServingSet<K> {
             );
         }
         let min_serving = selection.min_serving;
-        let substitute = if selection.has_outgoing {
-            Some(Substitute::Outgoing)
+        let substitute = if selection.has_retiring {
+            Some(Substitute::Retiring)
         } else {
             serving.is_empty().then_some(Substitute::Fallback)
         };
@@ -383,7 +383,7 @@ impl<K: Ord + Clone> ServingSet<K> {
 struct Selection<'a, K> {
     min_serving: usize,
     /// Whether realservers that left the service still serve.
-    has_outgoing: bool,
+    has_retiring: bool,
     /// The members that serve because they are up, or not known to be down.
     regular: Vec<(&'a K, &'a Member)>,
     /// The members that serve although their checks fail, to satisfy `min_serving`.
@@ -416,7 +416,7 @@ impl<'a, K: Ord> Selection<'a, K> {
         let [last_ipv4, last_ipv6] = last;
         eligible.retain(|(_, member)| member.priority <= if member.is_ipv6 { last_ipv6 } else { last_ipv4 });
         let is_substituted = match substitute {
-            Some(Substitute::Outgoing) => true,
+            Some(Substitute::Retiring) => true,
             Some(Substitute::Fallback) => policy.has_fallback,
             None => false,
         };
@@ -426,7 +426,7 @@ impl<'a, K: Ord> Selection<'a, K> {
             Health::Down => false,
         };
         let anybody_serves = is_substituted || eligible.iter().any(serves);
-        let has_substitutes = substitute == Some(Substitute::Outgoing);
+        let has_substitutes = substitute == Some(Substitute::Retiring);
         let (mut regular, mut waiting, mut failing) = (Vec::new(), Vec::new(), Vec::new());
         for (key, member) in eligible {
             let serves_unchecked = !anybody_serves
@@ -443,11 +443,11 @@ impl<'a, K: Ord> Selection<'a, K> {
 
         // Realservers that left worked until then, so they are better than failing members. But they are not checked any more: without
         // `min_serving`, a fallback replaces them.
-        let has_outgoing = has_substitutes
+        let has_retiring = has_substitutes
             && regular.len() < min_serving.max(1)
             && (!waiting.is_empty() || !failing.is_empty() && (min_serving > 0 || !policy.has_fallback));
-        if has_outgoing {
-            return Self { min_serving, has_outgoing, regular, held: Vec::new(), waiting };
+        if has_retiring {
+            return Self { min_serving, has_retiring, regular, held: Vec::new(), waiting };
         }
 
         // An unchecked member is more likely to work than a failing one, but does not replace one that is held already.
@@ -463,7 +463,7 @@ impl<'a, K: Ord> Selection<'a, K> {
         let (fewest, most) = (min_serving.saturating_sub(regular.len()), min_serving.saturating_sub(proven));
         failing.sort_by_key(|(key, member)| Reverse((was_held(key), member.since)));
         failing.truncate(held_before.min(most).max(fewest));
-        Self { min_serving, has_outgoing, regular, held: failing, waiting }
+        Self { min_serving, has_retiring, regular, held: failing, waiting }
     }
 
     /// The members that serve, and whether they are held.
@@ -474,7 +474,7 @@ impl<'a, K: Ord> Selection<'a, K> {
 
     /// When time alone may change the selection.
     fn timeout(&self, now: Instant, policy: &Policy) -> Option<Instant> {
-        let waiting = self.waiting.iter().filter(|_| !self.has_outgoing);
+        let waiting = self.waiting.iter().filter(|_| !self.has_retiring);
         let grace_ends = waiting.map(|(_, member)| member.since?.checked_add(policy.first_check_grace));
         let unproven = self.regular.iter().filter(|(_, member)| {
             !self.held.is_empty() && member.health == Health::Up && !member.is_proven(policy, now)

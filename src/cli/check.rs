@@ -84,8 +84,8 @@ pub(super) fn host_warnings(config: &Config) -> Vec<String> {
         return Vec::new();
     }
     let missing = config.vips.iter().filter_map(|vip| missing_interface(vip, &kernel.links));
-    let obstacles = paths.obstacles.iter().map(|it| format!("service {}: {it}", it.service));
-    missing.chain(obstacles).collect()
+    let routing_problems = paths.routing_problems.iter().map(|it| format!("service {}: {it}", it.service));
+    missing.chain(routing_problems).collect()
 }
 
 /// The role of this machine. It may not belong to the cluster.

@@ -49,7 +49,7 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
         Found::Nothing => State::default(),
         Found::Damaged(_) => bail!("the state file is damaged; `lvsd run` renames it and starts without it"),
     };
-    let cluster = cluster::Plan::new(&config, &daemon::node_name(node)?)?;
+    let cluster = cluster::ClusterSettings::new(&config, &daemon::node_name(node)?)?;
     let is_witness = cluster.is_some_and(|cluster| cluster.is_witness());
     if is_witness && !state.has_objects() {
         return Ok(Preview { changes: Vec::new(), summary: reconcile::summary(&[]) });

@@ -20,8 +20,8 @@ use super::handovers::Handovers;
 use super::leases::{HeldLeases, not_enforced_text};
 use super::links::Links;
 use super::os::{self, Timer, Waker, now};
-use super::plan::Plan;
 use super::report::{Announced, ClusterEvent, Command, Report};
+use super::settings::ClusterSettings;
 use super::storage::{Identity, Recovered, Storage, Written};
 use super::sync::Vips;
 use super::takeover::addresses::Outcome;
@@ -64,7 +64,7 @@ pub(super) struct Driver {
     /// The unusable stored documents that were not reported to the director yet.
     rejected_files: Vec<String>,
 
-    plan: Plan,
+    plan: ClusterSettings,
     /// The nodes on which another program may still manage the VIPs: those that were never heard since this one was replaced here.
     foreign: BTreeSet<NodeId>,
     liveness: Liveness,
@@ -96,7 +96,7 @@ impl Driver {
     /// Resumes the VIPs whose leases are still valid, and removes the addresses of all others from this machine. Opens files
     /// and sockets.
     pub(super) fn prepare(
-        plan: Plan,
+        plan: ClusterSettings,
         directory: &Path,
         commands: Receiver<Command>,
         events: mpsc::Sender<ClusterEvent>,
@@ -531,7 +531,7 @@ impl Driver {
 /// Starts the thread that adds and removes addresses. Also returns the leases of the last run that are still valid, and why the kernel
 /// cannot enforce any.
 fn start_takeover(
-    plan: &Plan,
+    plan: &ClusterSettings,
     foreign: &BTreeSet<NodeId>,
     rules: Rules,
     waker: Waker,

@@ -7,7 +7,7 @@ use failover::core::{LeaseState, LocalStatus, Notice, ProposalError, View};
 use failover::{BootTime, VipId};
 use tokio::sync::oneshot;
 
-use super::plan::Plan;
+use super::settings::ClusterSettings;
 use crate::kernel::InterfaceAddress;
 
 /// A command to the cluster thread.
@@ -27,7 +27,7 @@ pub enum Command {
     /// Hands all VIPs over to other nodes, since the daemon shuts down. [`Report::left`] says when that is done.
     Leave,
     /// Applies a reloaded configuration.
-    Reconfigure(Box<Plan>),
+    Reconfigure(Box<ClusterSettings>),
 }
 
 /// An event for the director's log. Each is sent once.

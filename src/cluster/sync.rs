@@ -42,7 +42,7 @@ use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
 use crate::support::events::Events;
 
 pub use daemons::remove;
-pub use report::{Direction, Moved, PeerReport, Report, State};
+pub use report::{Direction, Moved, PeerProgress, Report, State};
 
 use connections::{Listings, OwnConnections};
 use daemons::{BackupSocket, Daemons, MasterSocket};

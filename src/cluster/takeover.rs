@@ -18,8 +18,8 @@ use std::time::Duration;
 use failover::{BootTime, VipFault, VipId};
 use ipnet::IpNet;
 
-use super::plan::{TakeoverConfig, v4};
 use super::report::{Announced, ClusterEvent};
+use super::settings::{TakeoverConfig, v4};
 use crate::config::Interface;
 use crate::kernel::InterfaceAddress;
 use crate::kernel::lease_filter::Lease;

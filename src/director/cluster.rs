@@ -15,10 +15,10 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::routes::ClusterRoutes;
-use super::{Cause, MoveTarget, Refusal};
+use super::{Cause, MoveTarget, RequestError};
 use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::history::History;
-use crate::cluster::{ClusterEvent, Command, Handle, Names, Plan};
+use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names};
 use crate::config::{Config, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
@@ -145,7 +145,7 @@ impl ClusterMember {
     }
 
     /// Applies a new configuration.
-    pub(super) fn configure(&mut self, config: &Config, plan: Plan) {
+    pub(super) fn configure(&mut self, config: &Config, plan: ClusterSettings) {
         self.read_config(config);
         self.handle.configure(Names::of(config), plan);
     }

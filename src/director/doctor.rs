@@ -7,13 +7,13 @@ use std::thread;
 
 use tokio::sync::oneshot;
 
-use super::{Director, Refusal};
+use super::{Director, RequestError};
 use crate::config::Name;
-use crate::doctor::Examination;
+use crate::doctor::DoctorRun;
 use crate::status::Diagnosis;
 use crate::support::events::Cause;
 
-type Reply = oneshot::Sender<Result<Diagnosis, Refusal>>;
+type Reply = oneshot::Sender<Result<Diagnosis, RequestError>>;
 
 /// An examination that runs in a thread of its own.
 pub(super) struct Running {
@@ -39,8 +39,8 @@ impl Director {
         let is_wanted = |name: &&Name| service.as_ref().is_none_or(|wanted| wanted == name.as_str());
         let services: BTreeSet<Name> = all.clone().filter(is_wanted).cloned().collect();
         let prepared = match service {
-            _ if self.examination.is_some() => Err(Refusal::Examination("another one is running")),
-            Some(name) if services.is_empty() => Err(Refusal::Unknown {
+            _ if self.examination.is_some() => Err(RequestError::Examination("another one is running")),
+            Some(name) if services.is_empty() => Err(RequestError::Unknown {
                 what: "service",
                 name,
                 present: all.map(ToString::to_string).collect(),
@@ -51,10 +51,10 @@ impl Director {
             return drop(reply.send(Err(refusal)));
         }
         self.publish_status().await;
-        let examination = Examination {
+        let examination = DoctorRun {
             monitors: self.reconciler.path_monitors(&self.config),
             hops: self.reconciler.hops().clone(),
-            obstacles: self.reconciler.obstacles().to_vec(),
+            routing_problems: self.reconciler.routing_problems().to_vec(),
             host: self.reconciler.host(&self.config),
             kernel: Arc::clone(self.reconciler.observed()),
             status: Arc::clone(&self.status.borrow()),
@@ -70,9 +70,9 @@ impl Director {
     pub(super) async fn finish_examination(&mut self, diagnosis: Option<Diagnosis>) {
         let Some(Running { reply, services, vips, .. }) = self.examination.take() else { return };
         let result = if self.config.examined == services && self.local_vips() == vips {
-            diagnosis.ok_or(Refusal::Examination("its thread has failed"))
+            diagnosis.ok_or(RequestError::Examination("its thread has failed"))
         } else {
-            Err(Refusal::Examination("the services have changed meanwhile, or a vip has moved"))
+            Err(RequestError::Examination("the services have changed meanwhile, or a vip has moved"))
         };
         self.clean_up_examination().await;
         drop(reply.send(result));
@@ -97,10 +97,10 @@ impl Director {
     }
 
     /// Changes only the kernel. The regular checks stay as they are.
-    async fn set_examined(&mut self, services: BTreeSet<Name>) -> Result<(), Refusal> {
+    async fn set_examined(&mut self, services: BTreeSet<Name>) -> Result<(), RequestError> {
         let former = std::mem::replace(&mut self.config.examined, services);
         let result = match self.plan(&self.config, false, Cause::Start) {
-            Ok(plan) => self.reconciler.apply(plan.kernel, Cause::Operator).await.map_err(Refusal::from),
+            Ok(plan) => self.reconciler.apply(plan.kernel, Cause::Operator).await.map_err(RequestError::from),
             Err(refusal) => Err(refusal),
         };
         if result.is_err() {

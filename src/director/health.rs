@@ -28,8 +28,8 @@ impl Director {
                 state = self.health.realserver(service, realserver).copied();
             }
             before.insert(&change.key, (state, self.health.get(&change.key).map(|record| record.since)));
-            let wish = self.health.get(&change.key).and_then(|record| record.advice.as_override());
-            wishes.extend((wish != change.findings.advice.as_override()).then_some(change));
+            let requested_state = self.health.get(&change.key).and_then(|record| record.advice.as_override());
+            wishes.extend((requested_state != change.findings.advice.as_override()).then_some(change));
             self.health.record(change, now);
         }
         let service_changes = self.update_services(now, &services, Cause::Check);

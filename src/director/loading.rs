@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::request::Reply;
-use super::{Director, Preview, Refusal};
+use super::{Director, Preview, RequestError};
 use crate::cluster;
 use crate::config::{Config, Discovered, Purpose, Server, Source};
 use crate::realservers::discovery::look_up_all;
@@ -35,7 +35,7 @@ pub(super) enum Job {
     Preview {
         path: PathBuf,
         text: Vec<u8>,
-        reply: oneshot::Sender<Result<Preview, Refusal>>,
+        reply: oneshot::Sender<Result<Preview, RequestError>>,
     },
     Discovery {
         source: Source,
@@ -47,12 +47,12 @@ pub(super) enum Job {
 pub(super) struct Loaded {
     pub(super) config: Config,
     pub(super) warnings: Vec<String>,
-    pub(super) cluster: Option<cluster::Plan>,
+    pub(super) cluster: Option<cluster::ClusterSettings>,
 }
 
 /// How far a job has got.
 pub(super) enum Step {
-    Read(Result<Box<Loaded>, Refusal>),
+    Read(Result<Box<Loaded>, RequestError>),
     Saved(Box<Loaded>, Result<(), StoreError>),
 }
 
@@ -99,7 +99,7 @@ impl Director {
             }
             _ => self.accepted_lookups(),
         };
-        let unanswered = Refusal::Unread { path: path.clone(), limit: READ_TIMEOUT };
+        let unanswered = RequestError::Unread { path: path.clone(), limit: READ_TIMEOUT };
         let read = move || {
             let purpose = Purpose::Node(node.clone());
             let config = match text {
@@ -107,7 +107,7 @@ impl Director {
                 Some(text) => Config::parse_for(&purpose, &path, &text),
                 None => Config::load_for(&purpose, &path),
             };
-            complete(config.map_err(Refusal::File)?, known, &active, &node).map(Box::new)
+            complete(config.map_err(RequestError::File)?, known, &active, &node).map(Box::new)
         };
         self.jobs.running.spawn(async move {
             let loaded = background::run("config", READ_TIMEOUT, read).await;
@@ -127,7 +127,7 @@ impl Director {
             Step::Read(Err(refusal)) => self.finish_job(job, Err(refusal)).await,
             Step::Saved(loaded, saved) => {
                 let saved = if matches!(job, Job::Discovery { .. }) { Ok(()) } else { saved };
-                self.finish_job(job, saved.map(|()| *loaded).map_err(Refusal::Store)).await;
+                self.finish_job(job, saved.map(|()| *loaded).map_err(RequestError::Store)).await;
             }
         }
         if self.jobs.is_idle() {
@@ -137,7 +137,7 @@ impl Director {
     }
 
     /// Saves what a configuration will own. If that is new, returns how long the disk may take.
-    fn save_plan(&mut self, job: &Job, loaded: &Loaded) -> Result<Option<Duration>, Refusal> {
+    fn save_plan(&mut self, job: &Job, loaded: &Loaded) -> Result<Option<Duration>, RequestError> {
         let (cut, limit) = match job {
             Job::Reload { cut, .. } => (*cut, RELOAD_TIMEOUT),
             Job::Discovery { .. } => (false, DISCOVERY_TIMEOUT),
@@ -148,7 +148,7 @@ impl Director {
         Ok(self.reconciler.save_plan(&plan?.kernel).then_some(limit))
     }
 
-    async fn finish_job(&mut self, job: Job, loaded: Result<Loaded, Refusal>) {
+    async fn finish_job(&mut self, job: Job, loaded: Result<Loaded, RequestError>) {
         match job {
             Job::Reload { cut, reply } => {
                 let result = self.reload(loaded, cut, Cause::Reload).await;
@@ -172,19 +172,19 @@ fn complete(
     mut known: Discovered,
     active: &Config,
     node: &str,
-) -> Result<Loaded, Refusal> {
+) -> Result<Loaded, RequestError> {
     if !config.discovered.is_empty() && !active.is_witness {
         let new = config.discovered.keys().filter(|source| !known.contains_key(source));
         for (source, result) in look_up_all(new, LOOKUP_TIMEOUT) {
             match result {
                 Ok(found) => drop(known.insert(source, found.servers)),
-                Err(why) => return Err(Refusal::Undiscovered { from: source, why: why.to_string() }),
+                Err(why) => return Err(RequestError::Undiscovered { from: source, why: why.to_string() }),
             }
         }
-        config = config.with_discovered(&known).map_err(Refusal::File)?;
+        config = config.with_discovered(&known).map_err(RequestError::File)?;
     }
-    cluster::Plan::refuse_change(active, &config)?;
-    let cluster = cluster::Plan::new(&config, node)?;
+    cluster::ClusterSettings::refuse_change(active, &config)?;
+    let cluster = cluster::ClusterSettings::new(&config, node)?;
     let config = if active.is_witness { config.for_witness() } else { config };
     Ok(Loaded { warnings: config.warnings(), cluster, config })
 }

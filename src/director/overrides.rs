@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::cluster::overrides::{SharedCommand, Unshared};
 use super::request::Reply;
-use super::{Director, Refusal};
+use super::{Director, RequestError};
 use crate::config::{Realserver, VirtualService};
 use crate::realservers::overrides::{Action, InForce, Override, Overrides};
 use crate::support::events::{Cause, Kind};
@@ -54,7 +54,7 @@ impl Director {
         self.finish_override(SharedCommand { accepted, result: Err(outcome) });
     }
 
-    fn check_override(&self, command: OverrideCommand) -> Result<(Override, String), Refusal> {
+    fn check_override(&self, command: OverrideCommand) -> Result<(Override, String), RequestError> {
         let OverrideCommand { service, mut realserver, action, duration, user, is_local } = command;
         if let (None, Ok(address)) = (&service, realserver.parse::<IpAddr>()) {
             realserver = address.to_string();
@@ -95,10 +95,10 @@ impl Director {
         Ok((new, effect + &until))
     }
 
-    fn unknown_realserver(&self, Override { service, realserver, .. }: Override) -> Refusal {
+    fn unknown_realserver(&self, Override { service, realserver, .. }: Override) -> RequestError {
         let names = || self.config.services.iter().map(|known| known.name.to_string());
         if let Some(name) = service.clone().filter(|name| names().all(|known| known != *name)) {
-            return Refusal::Unknown { what: "service", name, present: names().collect() };
+            return RequestError::Unknown { what: "service", name, present: names().collect() };
         }
         let members = self
             .config
@@ -107,7 +107,7 @@ impl Director {
         let mut seen = BTreeSet::new();
         let present =
             members.filter(|(_, it)| seen.insert(&it.name)).map(|(_, it)| it.name.to_string()).collect();
-        Refusal::Unknown { what: "realserver", name: realserver, present }
+        RequestError::Unknown { what: "realserver", name: realserver, present }
     }
 
     /// Answers a command. What the cluster has not stored applies to this director.
@@ -116,7 +116,7 @@ impl Director {
         let scope = match &result {
             Ok(late) if late.is_empty() => "on all directors".to_owned(),
             Ok(late) => format!("on all directors; not yet confirmed by {}", late.join(", ")),
-            Err(Unshared::Full) => return drop(reply.send(Err(Refusal::TooManyOverrides))),
+            Err(Unshared::Full) => return drop(reply.send(Err(RequestError::TooManyOverrides))),
             Err(why) => {
                 self.set_locally(&new);
                 why.to_string()

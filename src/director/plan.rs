@@ -8,7 +8,7 @@ use failover::BootTime;
 use healthcheck::Reason;
 use jiff::Timestamp;
 
-use super::Refusal;
+use super::RequestError;
 use crate::config::{Config, Realserver, Vip};
 use crate::kernel::nat::{self, RuleSet, nft};
 use crate::kernel::{InterfaceAddress, KernelState, missing_interface};
@@ -75,17 +75,17 @@ pub fn plan(
     current: Current<'_>,
     observed: Observed,
     cut: bool,
-) -> Result<ReloadPlan, Refusal> {
+) -> Result<ReloadPlan, RequestError> {
     let (mut health, mut state) = (current.health.clone(), current.state.clone());
     state.overrides.tidy(current.overrides, config, Timestamp::now());
     let overrides = state.overrides.with(current.overrides, Timestamp::now());
     let now = Instant::now();
-    let outgoing = if cut {
+    let retiring = if cut {
         BTreeSet::new()
     } else {
-        reconcile::services_with_outgoing(config, &state, &observed.kernel)
+        reconcile::services_with_retiring(config, &state, &observed.kernel)
     };
-    health.observe(config, &observed.kernel.table, &outgoing);
+    health.observe(config, &observed.kernel.table, &retiring);
     health.own_addresses = observed.kernel.own_addresses();
     let service_changes = health.update(now, config, &overrides, None);
     let mut routed_vips = current.routed_vips.clone();
@@ -101,7 +101,7 @@ pub fn plan(
     }
     let rules = RuleSet::new(config);
     if !rules.is_empty() && !nft::is_installed() {
-        return Err(Refusal::NoNft);
+        return Err(RequestError::NoNft);
     }
     let waiting = waiting_realservers(config, &health, &state);
     let mut kernel = reconcile::Plan::new(desired, observed, state, rules, cut);
@@ -128,11 +128,11 @@ pub(super) fn check_interfaces(
     config: &Config,
     active: &Config,
     observed: &KernelState,
-) -> Result<(), Refusal> {
+) -> Result<(), RequestError> {
     let is_new = |vip: &&Vip| active.vips.iter().all(|known| known.interface != vip.interface);
     let mut new = config.vips.iter().filter(|_| config.cluster.is_none()).filter(is_new);
     let missing = new.find_map(|vip| missing_interface(vip, &observed.links));
-    missing.map_or(Ok(()), |why| Err(Refusal::NoInterface(why)))
+    missing.map_or(Ok(()), |why| Err(RequestError::NoInterface(why)))
 }
 
 /// The addresses of VIPs that another program has probably added: this machine has others on the same interface.
@@ -150,12 +150,12 @@ fn foreign_addresses<'a>(
     })
 }
 
-fn check_conflicts(desired: &Desired, state: &State, observed: &KernelState) -> Result<(), Refusal> {
+fn check_conflicts(desired: &Desired, state: &State, observed: &KernelState) -> Result<(), RequestError> {
     let conflicts = reconcile::conflicts(desired, state, observed);
     let text = |(id, name)| format!("{id} (service {name})");
     if conflicts.is_empty() {
         Ok(())
     } else {
-        Err(Refusal::Foreign(conflicts.into_iter().map(text).collect()))
+        Err(RequestError::Foreign(conflicts.into_iter().map(text).collect()))
     }
 }

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::loading::Loaded;
 use super::plan::{Current, Preview, ReloadPlan, check_interfaces, plan};
-use super::{Director, Refusal};
+use super::{Director, RequestError};
 use crate::config::Config;
 use crate::reconcile::ATTEMPTS;
 use crate::status::ActiveConfig;
@@ -12,7 +12,7 @@ use crate::support::events::{Cause, Kind};
 
 impl Director {
     /// Records why the file was refused, or that it is not any more.
-    pub(super) fn report_reload(&mut self, result: &Result<String, Refusal>) {
+    pub(super) fn report_reload(&mut self, result: &Result<String, RequestError>) {
         self.rejected = result.as_ref().err().map(|refusal| (Timestamp::now(), refusal.headline()));
         if let Err(refusal) = result {
             let (object, what) = (self.config.path.display().to_string(), refusal.to_string());
@@ -23,10 +23,10 @@ impl Director {
     /// `cut` ends connections instead of draining them.
     pub(super) async fn reload(
         &mut self,
-        loaded: Result<Loaded, Refusal>,
+        loaded: Result<Loaded, RequestError>,
         cut: bool,
         cause: Cause,
-    ) -> Result<String, Refusal> {
+    ) -> Result<String, RequestError> {
         let Loaded { config, warnings, cluster } = loaded?;
         if let Some(member) = &mut self.cluster
             && self.config.syncs_connections()
@@ -47,7 +47,7 @@ impl Director {
     }
 
     /// What a reload with this configuration would change now.
-    pub(super) fn preview(&mut self, config: &Config) -> Result<Preview, Refusal> {
+    pub(super) fn preview(&mut self, config: &Config) -> Result<Preview, RequestError> {
         let plan = self.plan(config, false, Cause::Reload);
         self.watch_current_sysctls();
         plan.map(|plan| plan.preview(&self.nat.rules.changes(&plan.kernel.rules)))
@@ -65,7 +65,7 @@ impl Director {
         warnings: Vec<String>,
         cut: bool,
         cause: Cause,
-    ) -> Result<String, Refusal> {
+    ) -> Result<String, RequestError> {
         let mut attempt = 1;
         let (summary, mut message, overrides, health, service_changes, routed_vips) = loop {
             let ReloadPlan { overrides, health, service_changes, routed_vips, kernel } =
@@ -111,7 +111,7 @@ impl Director {
     }
 
     /// Compares a configuration with the current state.
-    pub(super) fn plan(&self, config: &Config, cut: bool, cause: Cause) -> Result<ReloadPlan, Refusal> {
+    pub(super) fn plan(&self, config: &Config, cut: bool, cause: Cause) -> Result<ReloadPlan, RequestError> {
         let observed = self.reconciler.observe(config)?;
         if cause != Cause::Start {
             check_interfaces(config, &self.config, &observed.kernel)?;
@@ -127,7 +127,7 @@ impl Director {
     }
 
     /// Removes everything that lvsd owns from the kernel, addresses first.
-    pub(super) async fn release(&mut self) -> Result<String, Refusal> {
+    pub(super) async fn release(&mut self) -> Result<String, RequestError> {
         self.leave(true).await;
         let summary = self.reconciler.release().await?;
         self.config = Config::default();

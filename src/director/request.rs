@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::cluster::ClusterMember;
 use super::loading::Job;
 use super::{CibSession, Director, OverrideCommand, Preview};
-use crate::cluster::{EditError, PlanError};
+use crate::cluster::{EditError, SettingsError};
 use crate::config::{Report, Source};
 use crate::kernel::KernelError;
 use crate::reconcile::state::StoreError;
@@ -18,7 +18,7 @@ use crate::reconcile::{ApplyError, ReleaseError};
 use crate::status::Diagnosis;
 
 /// Receives a sentence about the result.
-pub(super) type Reply = oneshot::Sender<Result<String, Refusal>>;
+pub(super) type Reply = oneshot::Sender<Result<String, RequestError>>;
 
 pub enum Request {
     /// Reads the configuration file again. `cut` ends connections instead of draining them.
@@ -30,12 +30,12 @@ pub enum Request {
     Plan {
         path: PathBuf,
         text: Vec<u8>,
-        reply: oneshot::Sender<Result<Preview, Refusal>>,
+        reply: oneshot::Sender<Result<Preview, RequestError>>,
     },
     /// Examines this director with one service, or with all.
     Examine {
         service: Option<String>,
-        reply: oneshot::Sender<Result<Diagnosis, Refusal>>,
+        reply: oneshot::Sender<Result<Diagnosis, RequestError>>,
     },
     SetOverride {
         command: OverrideCommand,
@@ -75,7 +75,7 @@ pub enum Request {
     },
     /// Returns access to the cluster's document.
     OpenCib {
-        reply: oneshot::Sender<Result<CibSession, Refusal>>,
+        reply: oneshot::Sender<Result<CibSession, RequestError>>,
     },
     /// Publishes the status unless it was published just before.
     PublishStatus {
@@ -106,14 +106,14 @@ pub enum MoveTarget {
 
 /// Why a request failed. It has changed nothing, except for [`Pending`](Self::Pending) and failed releases.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
+pub enum RequestError {
     #[error("{0}")]
     File(Report),
     #[error("{}, or a file that it names, was not read within {limit:?}: its disk may hang", path.display())]
     Unread { path: PathBuf, limit: Duration },
     /// The change of the cluster's configuration needs a restart.
     #[error(transparent)]
-    Cluster(#[from] PlanError),
+    Cluster(#[from] SettingsError),
     /// The cluster's document was not changed.
     #[error(transparent)]
     Unchanged(#[from] EditError),
@@ -172,7 +172,7 @@ pub enum Refusal {
     AlertTest(String),
 }
 
-impl Refusal {
+impl RequestError {
     /// The refusal for the operator who has asked. Unlike the other forms, it has excerpts of the file.
     #[must_use]
     pub fn for_caller(&self) -> String {
@@ -227,7 +227,7 @@ impl Director {
             }
             Request::TestAlerts { reply } => {
                 let test = self.alerts.test();
-                tokio::spawn(async move { drop(reply.send(test.await.map_err(Refusal::AlertTest))) });
+                tokio::spawn(async move { drop(reply.send(test.await.map_err(RequestError::AlertTest))) });
             }
             Request::OpenCib { reply } => {
                 drop(reply.send(self.member().map(|member| member.cib_session(&self.config))));
@@ -265,14 +265,17 @@ impl Director {
         self.cluster.is_none() && node.is_none_or(|node| node.eq_ignore_ascii_case(&self.node))
     }
 
-    fn member(&self) -> Result<&ClusterMember, Refusal> {
-        self.cluster.as_ref().ok_or(Refusal::Alone)
+    fn member(&self) -> Result<&ClusterMember, RequestError> {
+        self.cluster.as_ref().ok_or(RequestError::Alone)
     }
 
     /// Runs a command of the cluster in a task of its own, so that the director does not wait for its effect.
-    fn run_in_background<F>(&self, reply: Reply, prepare: impl FnOnce(&ClusterMember) -> Result<F, Refusal>)
-    where
-        F: Future<Output = Result<String, Refusal>> + Send + 'static,
+    fn run_in_background<F>(
+        &self,
+        reply: Reply,
+        prepare: impl FnOnce(&ClusterMember) -> Result<F, RequestError>,
+    ) where
+        F: Future<Output = Result<String, RequestError>> + Send + 'static,
     {
         match self.member().and_then(prepare) {
             Ok(command) => drop(tokio::spawn(async move { drop(reply.send(command.await)) })),

@@ -8,11 +8,11 @@ use failover::{NodeId, NodeState, NotReady, VipId};
 use healthcheck::Health;
 
 use super::cluster::ClusterMember;
-use super::{Director, Refusal};
+use super::{Director, RequestError};
 use crate::cluster::Report;
 use crate::config::{Name, RoutedVip, VirtualService};
 use crate::realservers::health::Key;
-use crate::reconcile::routed_vips::{Change, RouteState, Situation};
+use crate::reconcile::routed_vips::{Change, RouteInputs, RouteState};
 use crate::support::events::{Cause, Kind};
 use crate::support::watchdog::{Component, REPORT_INTERVAL};
 
@@ -125,17 +125,17 @@ impl Director {
         self.reconciler.set_routes(self.routed_vips.routes(), Cause::Check);
     }
 
-    fn situations(&self) -> BTreeMap<Name, Situation> {
+    fn situations(&self) -> BTreeMap<Name, RouteInputs> {
         self.config.routed_vips.iter().map(|vip| (vip.name.clone(), self.situation(vip))).collect()
     }
 
     /// What the decision about a VIP depends on.
-    pub(super) fn situation(&self, vip: &RoutedVip) -> Situation {
+    pub(super) fn situation(&self, vip: &RoutedVip) -> RouteInputs {
         let services = || self.services_of(vip);
         let is_known = services().all(|service| self.health.is_known(&service.name))
             && !self.cluster.as_ref().is_some_and(ClusterMember::awaits_document);
         let routes = self.cluster.as_ref().map(|member| &member.routes);
-        Situation {
+        RouteInputs {
             serving: is_known.then(|| self.serving(vip)),
             services: number(services().count()),
             elsewhere: routes.and_then(|routes| routes.elsewhere.get(&VipId::of(vip.name.as_str())).copied()),
@@ -194,9 +194,9 @@ impl Director {
     }
 
     /// Puts a standalone director into standby, or ends that.
-    pub(super) fn set_standby(&mut self, standby: bool) -> Result<String, Refusal> {
+    pub(super) fn set_standby(&mut self, standby: bool) -> Result<String, RequestError> {
         if self.config.routed_vips.is_empty() {
-            return Err(Refusal::Alone);
+            return Err(RequestError::Alone);
         }
         self.reconciler.set_standby(standby);
         let (kind, what) = if standby {
@@ -210,7 +210,7 @@ impl Director {
     }
 }
 
-fn situation(situations: &BTreeMap<Name, Situation>, vip: &Name) -> Situation {
+fn situation(situations: &BTreeMap<Name, RouteInputs>, vip: &Name) -> RouteInputs {
     situations.get(vip).copied().unwrap_or_default()
 }
 

@@ -48,7 +48,7 @@ impl Director {
         let Self { config, reconciler, nat, .. } = self;
         let checked = self.checks.checker.overview().await;
         let (targets, checks) = checked.map(|it| (it.targets, it.counters)).unwrap_or_default();
-        let outgoing = reconciler.outgoing().map(|(id, endpoint)| (id, endpoint, None));
+        let retiring = reconciler.retiring().map(|(id, endpoint)| (id, endpoint, None));
         let draining = reconciler.draining().map(|(id, endpoint, left)| (id, endpoint, Some(left)));
         Snapshot {
             number: self.status.borrow().snapshot + 1,
@@ -71,9 +71,9 @@ impl Director {
             storage_error: self.store.failures().next().map(|(_, since, error)| (since, error.to_string())),
             counters,
             owned: reconciler.state(),
-            leaving: outgoing.chain(draining).collect(),
+            leaving: retiring.chain(draining).collect(),
             conflicts: reconciler.conflicts(),
-            obstacles: reconciler.obstacles(),
+            routing_problems: reconciler.routing_problems(),
             nat_rules: config
                 .vips
                 .iter()

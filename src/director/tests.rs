@@ -83,11 +83,11 @@ impl Machine {
         }
     }
 
-    async fn start(&self, services: Services<'_>) -> Result<Director, Refusal> {
+    async fn start(&self, services: Services<'_>) -> Result<Director, RequestError> {
         self.start_with(&file(services)).await
     }
 
-    async fn start_with(&self, file: &str) -> Result<Director, Refusal> {
+    async fn start_with(&self, file: &str) -> Result<Director, RequestError> {
         std::fs::write(self.path(), file).unwrap();
         let config = Config::load(&self.path()).unwrap();
         Director::start(config, self.parts()).await
@@ -127,11 +127,16 @@ impl Machine {
         director: &mut Director,
         services: Services<'_>,
         cut: bool,
-    ) -> Result<String, Refusal> {
+    ) -> Result<String, RequestError> {
         self.reload_with(director, &file(services), cut).await
     }
 
-    async fn reload_with(&self, director: &mut Director, file: &str, cut: bool) -> Result<String, Refusal> {
+    async fn reload_with(
+        &self,
+        director: &mut Director,
+        file: &str,
+        cut: bool,
+    ) -> Result<String, RequestError> {
         std::fs::write(self.path(), file).unwrap();
         director.reload_file(cut).await
     }
@@ -146,7 +151,7 @@ impl Machine {
 }
 
 impl Director {
-    pub(in crate::director) async fn reload_file(&mut self, cut: bool) -> Result<String, Refusal> {
+    pub(in crate::director) async fn reload_file(&mut self, cut: bool) -> Result<String, RequestError> {
         let (reply, result) = oneshot::channel();
         self.load(Job::Reload { cut, reply });
         self.finish_jobs().await;
@@ -273,7 +278,7 @@ async fn a_foreign_service_is_refused_unless_it_matches_the_file() {
         let machine = Machine::new();
         machine.kernel.world().actual.table = desired_table(&[(1, &present)]);
         let outcome = machine.start(&[(1, &[1])]).await;
-        assert_eq!(matches!(outcome, Err(Refusal::Foreign(_))), refused, "{name}");
+        assert_eq!(matches!(outcome, Err(RequestError::Foreign(_))), refused, "{name}");
         assert_eq!(machine.kernel.world().actual.table, desired_table(&[(1, &present)]), "{name}");
     }
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use healthcheck::measure::answers_ping;
 
-use super::Examination;
+use super::DoctorRun;
 use crate::config::text::shell_word;
 use crate::kernel::host::next_hop;
 
@@ -34,7 +34,7 @@ impl BlackHole {
     }
 }
 
-impl Examination {
+impl DoctorRun {
     /// The command that limits the packets to this host alone. A smaller MTU of the interface would drop those of clients.
     pub(super) fn limit_packets(&self, BlackHole { address, mtu }: BlackHole) -> String {
         let route = mtu.zip(next_hop(address, None)).and_then(|(mtu, hop)| {

@@ -7,14 +7,14 @@ use failover::packet::PacketError;
 use healthcheck::NAT_SOURCES;
 use ipvs::{Endpoint, Forward};
 
-use super::Examination;
+use super::DoctorRun;
 use crate::config::text::shell_word;
 use crate::config::{Interface, VirtualService};
 use crate::kernel::{ADVERTISED_INTERFACE, connections, error_text, mac_text, who_has};
 use crate::status::findings::{Code, edit};
 use crate::status::{Diagnosis, Finding};
 
-impl Examination {
+impl DoctorRun {
     /// Asks who else has the addresses that this director serves.
     pub(super) fn examine_addresses(&self, diagnosis: &mut Diagnosis) {
         let endpoints = self.services().flat_map(VirtualService::endpoints);

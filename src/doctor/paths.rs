@@ -10,12 +10,12 @@ use healthcheck::{Monitor, Via};
 use ipvs::{Encapsulation, Forward, GreChecksum, GueChecksum, Protocol, ServiceId};
 use tokio::task::JoinSet;
 
-use super::Examination;
+use super::DoctorRun;
 use crate::config::text::shell_word;
 use crate::config::{Interface, Realserver, VirtualService};
 use crate::kernel::host::next_hop;
 use crate::realservers::health::{Key, monitors};
-use crate::reconcile::paths::Why;
+use crate::reconcile::paths::RoutingProblemKind;
 use crate::status::findings::host::rp_filter;
 use crate::status::findings::{Code, edit, file};
 use crate::status::{Diagnosis, Finding, RealserverState};
@@ -72,7 +72,7 @@ impl Path<'_> {
     }
 }
 
-impl Examination {
+impl DoctorRun {
     pub(super) async fn examine_paths(&self, diagnosis: &mut Diagnosis) {
         let (shared, mut probes, mut paths) = (Arc::new(Shared::new()), JoinSet::new(), Vec::new());
         let states = self.status.services.iter().flat_map(|service| {
@@ -202,8 +202,10 @@ impl Examination {
 
     fn finding(&self, path: &Path<'_>, verdict: Verdict) -> Option<Finding> {
         let (Path { service, realserver, vip, .. }, address) = (path, path.address());
-        let is_behind_router =
-            self.obstacles.iter().any(|it| it.address == address && matches!(it.why, Why::Router(_)));
+        let is_behind_router = self
+            .routing_problems
+            .iter()
+            .any(|it| it.address == address && matches!(it.why, RoutingProblemKind::Router(_)));
         let (code, what, command) = match (verdict, realserver.destination.forward) {
             (Verdict::Works { segment }, _) => return path.segment_finding(segment?),
             (Verdict::Dropped | Verdict::Unknown, _) => return None,

@@ -2,7 +2,7 @@
 
 use tokio::task::JoinSet;
 
-use super::Examination;
+use super::DoctorRun;
 use super::mtu::BlackHole;
 use crate::config::text::shell_word;
 use crate::status::Finding;
@@ -13,7 +13,7 @@ use crate::status::findings::{Code, file};
 /// The longest datagram of the cluster, with the headers of IPv6 and UDP.
 const LARGEST_HEARTBEAT: u32 = 1448;
 
-impl Examination {
+impl DoctorRun {
     pub(super) fn other_files(&self) -> impl Iterator<Item = Finding> {
         heard(&self.status).filter(|node| node.config_match == Some(false)).map(|node| {
             let file = file(&self.config);

@@ -5,10 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 
-use super::Examination;
+use super::DoctorRun;
 use crate::config::text::shell_word;
 use crate::kernel::host::{next_hop, reverse_path_drops};
-use crate::reconcile::paths::{Obstacle, Why};
+use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::Finding;
 use crate::status::findings::host::rp_filter;
 use crate::status::findings::{Code, edit};
@@ -16,7 +16,7 @@ use crate::status::findings::{Code, edit};
 /// Stands for all clients: only the default route leads to it (RFC 5737).
 const REMOTE_CLIENT: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 
-impl Examination {
+impl DoctorRun {
     /// Interfaces with VIPs of services that drop the packets of remote clients. As long as nothing was dropped, there may be none.
     pub(super) fn asymmetric_routes(&self) -> Vec<Finding> {
         let Some(drops @ 1..) = reverse_path_drops() else { return Vec::new() };
@@ -41,22 +41,26 @@ impl Examination {
         findings.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
-    pub(super) fn obstacles(&self) -> impl Iterator<Item = Finding> {
-        let examined = self.obstacles.iter().filter(|it| self.config.examined.contains(&it.service));
-        examined.filter_map(|obstacle @ Obstacle { service, address, why }| {
+    pub(super) fn routing_problems(&self) -> impl Iterator<Item = Finding> {
+        let examined = self.routing_problems.iter().filter(|it| self.config.examined.contains(&it.service));
+        examined.filter_map(|problem @ RoutingProblem { service, address, why }| {
             let (code, command) = match why {
                 // Each director would add it.
-                Why::NotLocal if self.config.cluster.is_some() => (Code::AddressMissing, edit(&self.config)),
-                Why::NotLocal => {
+                RoutingProblemKind::NotLocal if self.config.cluster.is_some() => {
+                    (Code::AddressMissing, edit(&self.config))
+                }
+                RoutingProblemKind::NotLocal => {
                     let near = self.kernel.addresses.iter().find(|own| own.net.contains(address));
                     let interface = near.map_or("lo", |own| own.interface.as_str());
                     (Code::AddressMissing, format!("ip address add {address} dev {}", shell_word(interface)))
                 }
-                Why::SourceIsVip(_) => (Code::ChecksFromVip, format!("ip route get {address}")),
+                RoutingProblemKind::SourceIsVip(_) => {
+                    (Code::ChecksFromVip, format!("ip route get {address}"))
+                }
                 // The router may be the realserver itself. Only its path tells.
-                Why::Router(_) => return None,
+                RoutingProblemKind::Router(_) => return None,
             };
-            Some(code.finding(format!("service {service}"), obstacle.to_string(), command))
+            Some(code.finding(format!("service {service}"), problem.to_string(), command))
         })
     }
 }

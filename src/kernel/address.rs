@@ -15,7 +15,7 @@ use nix::libc;
 use rustc_hash::FxHashMap;
 
 use super::lost_routes::LostRoutes;
-use super::netlink::{Requests, is};
+use super::netlink::{NetlinkClient, is};
 use super::rtnetlink::{self, AddressEntry, Error, Link, Operation, Route};
 use super::state::{InterfaceAddress, KernelState};
 use super::sysctl::{Sysctl, Sysctls, Value};
@@ -45,13 +45,14 @@ type Links = BTreeMap<Interface, Link>;
 /// The addresses of the network namespace in which this was opened.
 #[derive(Debug)]
 pub struct Addresses {
-    requests: Requests,
+    requests: NetlinkClient,
     lost_routes: LostRoutes,
 }
 
 impl Addresses {
     pub fn open() -> Result<Self, Error> {
-        let requests = Requests::open(NETLINK_ROUTE).map_err(|cause| Error::new(Operation::Open, cause))?;
+        let requests =
+            NetlinkClient::open(NETLINK_ROUTE).map_err(|cause| Error::new(Operation::Open, cause))?;
         Ok(Self { requests, lost_routes: LostRoutes::default() })
     }
 

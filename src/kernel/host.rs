@@ -8,7 +8,7 @@ use netlink_packet_core::{NLM_F_DUMP, parse_u32};
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
-use super::netlink::Requests;
+use super::netlink::NetlinkClient;
 use super::rtnetlink::{self, Route, attribute};
 use crate::config::Interface;
 
@@ -51,7 +51,7 @@ impl Host {
             let value = fs::read_to_string(format!("/proc/sys/net/{name}")).ok()?.trim().parse().ok()?;
             Some((name, value))
         });
-        let tables = Requests::open(NETLINK_ROUTE)
+        let tables = NetlinkClient::open(NETLINK_ROUTE)
             .and_then(|mut requests| requests.request(libc::RTM_GETNEIGHTBL, NLM_F_DUMP, &[0; 4]));
         let neighbours = tables.iter().flatten().filter_map(|body| neighbour_table(body));
         let interfaces = interfaces.iter().copied().cloned().collect();
@@ -111,7 +111,8 @@ pub struct NextHop {
 #[must_use]
 pub fn next_hop(to: IpAddr, from: Option<IpAddr>) -> Option<NextHop> {
     let body = from.map_or_else(|| rtnetlink::route_body(to), |from| rtnetlink::route_from_body(to, from));
-    let answer = Requests::open(NETLINK_ROUTE).ok()?.request(libc::RTM_GETROUTE, 0, &body).ok()?.pop()?;
+    let answer =
+        NetlinkClient::open(NETLINK_ROUTE).ok()?.request(libc::RTM_GETROUTE, 0, &body).ok()?.pop()?;
     let Route::Egress { interface, gateway, .. } = rtnetlink::parse_route(&answer).ok()? else { return None };
     Some(NextHop { interface, gateway, mtu: rtnetlink::parse_mtu(&answer) })
 }

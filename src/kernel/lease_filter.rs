@@ -4,7 +4,7 @@
 //! The end of a [`Lease`] is an absolute boot time in memory that this process shares with the kernel. So renewing it needs no
 //! system call, and a process that was delayed cannot renew an expired lease by mistake.
 
-mod combined;
+mod local_node;
 mod program;
 mod tc;
 
@@ -24,11 +24,11 @@ use super::bpf::{Map, MapKind, Program};
 use super::error_text;
 use super::rtnetlink::Link;
 
-use combined::{NO_LEASE, NOBODY};
+use local_node::{NO_LEASE, NOBODY};
 use program::{Maps, RESETS};
 use tc::{Hook, Tc};
 
-pub use combined::{FOR_OWN_SERVER, Served};
+pub use local_node::{FOR_OWN_SERVER, Served};
 
 /// The number of slots. Each lease has two: one for its end, and one [`RESETS`] after it.
 const SLOTS: u32 = 1024;

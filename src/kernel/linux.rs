@@ -16,7 +16,7 @@ use super::ipvs_changes::{ChangeDetector, Version};
 use super::local_routes::LocalRoutes;
 use super::neighbour::announcement_schedule;
 use super::neighbour::conflicts::ConflictDetector;
-use super::rtnetlink::{self, Notices, Route};
+use super::rtnetlink::{self, NetlinkMonitor, Route};
 use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
 use super::wakeups::Wakeups;
@@ -50,7 +50,7 @@ pub struct Linux {
     ipvs_changes: Option<ChangeDetector>,
     addresses: Addresses,
     local_routes: LocalRoutes,
-    notices: Notices,
+    notices: NetlinkMonitor,
     sysctls: Sysctls,
     packets: PacketSocket,
     conflicts: ConflictDetector,
@@ -90,7 +90,7 @@ pub enum OpenError {
 impl Linux {
     pub fn open() -> Result<Self, OpenError> {
         let now = Instant::now();
-        let (ipvs, notices, wakeups) = (Connection::open()?, Notices::open()?, Wakeups::new()?);
+        let (ipvs, notices, wakeups) = (Connection::open()?, NetlinkMonitor::open()?, Wakeups::new()?);
         wakeups.add(&notices);
         Ok(Self {
             ipvs,

@@ -7,7 +7,7 @@ use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
-use super::netlink::{Requests, is};
+use super::netlink::{NetlinkClient, is};
 use super::rtnetlink::{self, Error, Operation};
 
 /// The errors that mean that the kernel has no routes of an address family.
@@ -16,13 +16,13 @@ const NO_FAMILY: [i32; 4] = [libc::ENOENT, libc::EAFNOSUPPORT, libc::EOPNOTSUPP,
 /// The local routes of lvsd in the network namespace in which this was opened. They have a protocol number of their own.
 #[derive(Debug)]
 pub(super) struct LocalRoutes {
-    requests: Requests,
+    requests: NetlinkClient,
 }
 
 impl LocalRoutes {
     pub(super) fn open() -> Result<Self, Error> {
         // The kernel then lists only the requested routes. A director can have a million others.
-        let requests = Requests::open_strict(NETLINK_ROUTE);
+        let requests = NetlinkClient::open_strict(NETLINK_ROUTE);
         Ok(Self { requests: requests.map_err(|cause| Error::new(Operation::Open, cause))? })
     }
 

@@ -9,7 +9,7 @@ use netlink_packet_core::{NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL};
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
-use super::netlink::{Requests, is};
+use super::netlink::{NetlinkClient, is};
 use super::rtnetlink;
 use crate::config::Interface;
 
@@ -27,7 +27,7 @@ impl LostRoutes {
 
     fn try_save(&mut self, interface: u32) -> io::Result<()> {
         // The kernel then lists only the requested routes. A director can have a million others.
-        let mut requests = Requests::open_strict(NETLINK_ROUTE)?;
+        let mut requests = NetlinkClient::open_strict(NETLINK_ROUTE)?;
         let routes =
             requests.request(libc::RTM_GETROUTE, NLM_F_DUMP, &rtnetlink::routes_through_body(interface))?;
         let routes = routes.into_iter().filter(|body| rtnetlink::is_configured_route(body, interface));
@@ -36,7 +36,7 @@ impl LostRoutes {
     }
 
     /// Adds the routes that are possible now that the interface has an address. The others wait for the next one.
-    pub(super) fn restore(&mut self, interface: u32, requests: &mut Requests) {
+    pub(super) fn restore(&mut self, interface: u32, requests: &mut NetlinkClient) {
         let Some(mut routes) = self.0.remove(&interface) else { return };
         // The kernel lists the default route first, but accepts a router only if there is a route to it.
         loop {

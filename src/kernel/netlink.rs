@@ -29,7 +29,7 @@ pub(crate) const DATAGRAM: usize = 64 * 1024;
 
 /// A socket for requests.
 #[derive(Debug)]
-pub(crate) struct Requests {
+pub(crate) struct NetlinkClient {
     /// `NETLINK_*`.
     protocol: isize,
     /// See [`open_strict`](Self::open_strict).
@@ -40,7 +40,7 @@ pub(crate) struct Requests {
     buffer: Vec<u8>,
 }
 
-impl Requests {
+impl NetlinkClient {
     pub(crate) fn open(protocol: isize) -> io::Result<Self> {
         Self::open_with(protocol, false)
     }

@@ -30,7 +30,7 @@ use nix::libc;
 use super::netlink::{DATAGRAM, datagram, malformed, messages};
 use crate::config::Interface;
 
-/// The number of datagrams that [`Notices::drain`] reads at once, so that a flood of changes cannot keep the caller busy.
+/// The number of datagrams that [`NetlinkMonitor::drain`] reads at once, so that a flood of changes cannot keep the caller busy.
 const BATCH: usize = 1000;
 
 /// The protocol number of lvsd's routes, which is not in `/etc/iproute2/rt_protos`.
@@ -489,12 +489,12 @@ impl Changes {
 
 /// Receives notices of changes. Readable when there are any.
 #[derive(Debug)]
-pub struct Notices {
+pub struct NetlinkMonitor {
     socket: Socket,
     buffer: Vec<u8>,
 }
 
-impl Notices {
+impl NetlinkMonitor {
     /// Listens in the network namespace of the calling thread.
     pub fn open() -> Result<Self, Error> {
         let socket = listen().map_err(|cause| Error::new(Operation::Listen, cause))?;
@@ -522,7 +522,7 @@ impl Notices {
     }
 }
 
-impl AsFd for Notices {
+impl AsFd for NetlinkMonitor {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }

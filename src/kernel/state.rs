@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use healthcheck::Slot;
+use healthcheck::ProbeMark;
 use ipnet::IpNet;
 use ipvs::{
     Destination, Endpoint, Forward, Listing, Op, Scheduler, Service, ServiceEntry, ServiceId, ServiceListing,
@@ -22,7 +22,7 @@ pub const ADVERTISED_INTERFACE: &str = "lvsd-vips";
 /// Whether a service has a firewall mark that is reserved for checks through VIPs.
 #[must_use]
 pub fn is_path_check(id: ServiceId) -> bool {
-    matches!(id, ServiceId::Mark { mark, .. } if Slot::MARKS.contains(&mark.get()))
+    matches!(id, ServiceId::Mark { mark, .. } if ProbeMark::MARKS.contains(&mark.get()))
 }
 
 /// An address on an interface.

@@ -11,8 +11,8 @@ use std::time::Instant;
 
 use failover::{Connectivity, NotReady};
 use healthcheck::{
-    Advice, Death, Decision, Health, HealthChange, LastCheck, Member, MemberState, Override, PathHealth,
-    Reason, Reply, ServingSet, Status, Substitute, TableEntry,
+    AgentReport, Decision, FailureKind, Health, HealthChange, LastCheck, Member, MemberState, Override,
+    PathHealth, Reason, Reply, ServingSet, Status, Substitute, TableEntry,
 };
 use ipvs::{Endpoint, Flags, Forward, Protocol, ServiceId, Table};
 
@@ -47,13 +47,13 @@ pub struct HealthRecord {
     /// The check that changed it.
     pub cause: Option<LastCheck>,
     /// What a realserver says about itself.
-    pub advice: Advice,
+    pub advice: AgentReport,
     /// Whether clients reach it.
     pub path: Option<PathHealth>,
-    /// Whether it counts as up although it is down, see [`HealthTracker::spare`].
-    is_spared: bool,
+    /// Whether it counts as up although it is down, see [`HealthTracker::fail_open`].
+    fails_open: bool,
     /// Whether it is dead, and since when this is known.
-    death: Option<(Death, Instant)>,
+    death: Option<(FailureKind, Instant)>,
     /// The address of a realserver. `None` if it was not needed yet.
     endpoint: Option<Endpoint>,
 }
@@ -64,9 +64,9 @@ impl HealthRecord {
             health,
             since,
             cause: None,
-            advice: Advice::default(),
+            advice: AgentReport::default(),
             path: None,
-            is_spared: false,
+            fails_open: false,
             death: None,
             endpoint,
         }
@@ -75,7 +75,7 @@ impl HealthRecord {
     /// The health by which it is treated.
     #[must_use]
     pub fn effective(&self) -> Health {
-        if self.is_spared { Health::Up } else { self.health }
+        if self.fails_open { Health::Up } else { self.health }
     }
 }
 
@@ -93,7 +93,7 @@ pub struct HealthTracker {
 }
 
 /// The state and the weight that operators, the realserver itself or the file ask for.
-fn wish(
+fn requested_state(
     service: &VirtualService,
     realserver: &Realserver,
     record: Option<&HealthRecord>,
@@ -142,13 +142,13 @@ impl ServiceHealth {
         };
         let serving = count(&|member| matches!(member.entry, TableEntry::Serving { .. }));
         let held = count(&|member| member.status == Status::Held);
-        let spared = count(&|member| member.reason == Reason::NoPathWorks);
+        let failing_open = count(&|member| member.reason == Reason::NoPathWorks);
         let failing = count(&|member| matches!(member.status, Status::Down | Status::Held));
         let waiting = count(&|member| member.status == Status::Probing && member.entry == TableEntry::Absent);
         let all = decision.members.len();
-        let has_outgoing = decision.substitute == Some(Substitute::Outgoing);
+        let has_retiring = decision.substitute == Some(Substitute::Retiring);
         let (state, reason) = match (&service.fallback, serving) {
-            (_, 0) if has_outgoing => (
+            (_, 0) if has_retiring => (
                 ServiceState::Degraded,
                 format!(
                     "none of the {all} realservers of the file serves, {failing} fail; deleted realservers still serve"
@@ -159,10 +159,10 @@ impl ServiceHealth {
                 format!("no realserver serves; the fallback {} does", fallback.endpoint),
             ),
             (None, 0) => (ServiceState::Down, "no realserver serves".to_owned()),
-            _ if spared > 0 => (
+            _ if failing_open > 0 => (
                 ServiceState::Panic,
                 format!(
-                    "{spared} of {serving} serving realservers fail, but are kept because none passes through the vip"
+                    "{failing_open} of {serving} serving realservers fail, but are kept because none passes through the vip"
                 ),
             ),
             _ if held > 0 => (
@@ -209,16 +209,16 @@ impl HealthTracker {
                 let health = if up { Health::Up } else { Health::Down };
                 let reply =
                     advice.and_then(|advice| advice.get(name.as_str())).map(|text| Reply::parse(text));
-                let advice = Advice::default().after(reply.unwrap_or_default());
+                let advice = AgentReport::default().after(reply.unwrap_or_default());
                 let record = HealthRecord { advice, ..HealthRecord::new(health, now, Some(*endpoint)) };
                 self.records.insert(Key::Realserver(service.name.clone(), name.clone()), record);
             }
         }
     }
 
-    /// Learns from the kernel's table which realservers serve. `outgoing` are the services in which others do that left the
+    /// Learns from the kernel's table which realservers serve. `retiring` are the services in which others do that left the
     /// configuration.
-    pub fn observe(&mut self, config: &Config, table: &Table, outgoing: &BTreeSet<ServiceId>) {
+    pub fn observe(&mut self, config: &Config, table: &Table, retiring: &BTreeSet<ServiceId>) {
         for service in config.services.iter().filter(|service| is_checked(service)) {
             let entries = || service.ids.iter().filter_map(|id| table.get(id));
             if entries().next().is_none() {
@@ -234,8 +234,8 @@ impl HealthTracker {
             };
             let members = service.realservers.iter();
             let members = members.filter_map(|it| Some((it.name.clone(), weight(it.endpoint)?))).collect();
-            let substitute = if service.ids.iter().any(|id| outgoing.contains(id)) {
-                Some(Substitute::Outgoing)
+            let substitute = if service.ids.iter().any(|id| retiring.contains(id)) {
+                Some(Substitute::Retiring)
             } else {
                 let weight = service.fallback.and_then(|fallback| weight(fallback.endpoint));
                 weight.is_some_and(|weight| weight > 0).then_some(Substitute::Fallback)
@@ -254,7 +254,7 @@ impl HealthTracker {
             if record.health != Health::Unknown {
                 realservers.insert(realserver.to_string(), record.effective() == Health::Up);
             }
-            if record.advice != Advice::default() {
+            if record.advice != AgentReport::default() {
                 let advice = saved.advice.entry(service.to_string()).or_default();
                 advice.insert(realserver.to_string(), record.advice.to_string());
             }
@@ -270,7 +270,7 @@ impl HealthTracker {
             (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
         }
         (record.advice, record.path) = (change.findings.advice, change.findings.path);
-        record.is_spared &= record.health == Health::Down && record.path.is_some();
+        record.fails_open &= record.health == Health::Down && record.path.is_some();
         let death = change.findings.death.filter(|_| record.health == Health::Down);
         if death != record.death.map(|(known, _)| known) {
             record.death = death.map(|death| (death, now));
@@ -309,18 +309,18 @@ impl HealthTracker {
                 continue;
             }
             if service.checks_via_vip() {
-                self.spare(service, overrides);
+                self.fail_open(service, overrides);
             }
-            let mut spared = Vec::new();
+            let mut failing_open = Vec::new();
             let members = service.realservers.iter().map(|realserver| {
                 let record = self.record_of(service, realserver, now);
-                spared.extend(record.filter(|record| record.is_spared).map(|_| &realserver.name));
-                let (overridden, weight) = wish(service, realserver, record, overrides);
+                failing_open.extend(record.filter(|record| record.fails_open).map(|_| &realserver.name));
+                let (overridden, weight) = requested_state(service, realserver, record, overrides);
                 let (health, since) =
                     record.map_or((Health::Up, None), |it| (it.effective(), Some(it.since)));
                 let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));
                 let is_ipv6 = realserver.endpoint.address().is_ipv6() && !is_tunnel;
-                let death = record.filter(|record| !record.is_spared).and_then(|record| record.death);
+                let death = record.filter(|record| !record.fails_open).and_then(|record| record.death);
                 (
                     realserver.name.clone(),
                     Member {
@@ -337,7 +337,7 @@ impl HealthTracker {
             let members: Vec<_> = members.collect();
             let serving_set = self.serving_sets.entry(name.clone()).or_default();
             let mut decision = serving_set.decide(now, &service.policy, members);
-            for realserver in spared {
+            for realserver in failing_open {
                 if let Some(member @ MemberState { entry: TableEntry::Serving { .. }, .. }) =
                     decision.members.get_mut(realserver)
                 {

@@ -141,7 +141,7 @@ impl Reconciler {
         if is_needed {
             return self.nat.installed(revision).await;
         }
-        if rules.has_own_server() {
+        if rules.has_local_node() {
             // The file does not ask for these, so their failure is only a problem of the status.
             drop(self.nat.installed(revision).await);
         }

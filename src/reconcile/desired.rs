@@ -120,8 +120,8 @@ pub fn desired(
         addresses
             .extend(vip.addresses.iter().map(|&net| InterfaceAddress { interface: interface.clone(), net }));
     }
-    desired.addresses.extend(paths.combined.addresses.iter().cloned());
-    desired.own_services.clone_from(&paths.combined.services);
+    desired.addresses.extend(paths.local_node.addresses.iter().cloned());
+    desired.own_services.clone_from(&paths.local_node.services);
     desired.sysctls = sysctls(config, paths);
     desired
 }
@@ -146,7 +146,7 @@ impl Desired {
     }
 
     /// Whether this is an address of the cluster's VIPs that this director has as a realserver.
-    pub(super) fn is_for_own_server(&self, address: &InterfaceAddress) -> bool {
+    pub(super) fn is_for_local_node(&self, address: &InterfaceAddress) -> bool {
         let mut vips = self.cluster_addresses.iter();
         vips.any(|vip| vip.net.addr() == address.net.addr() && vip.interface != address.interface)
     }
@@ -237,7 +237,7 @@ fn is_understaffed(
         let member = decision.members.get(&realserver.name);
         member.is_some_and(|it| it.full_weight > 0 && matches!(it.status, Status::Probing | Status::Down))
     };
-    decision.substitute == Some(Substitute::Outgoing)
+    decision.substitute == Some(Substitute::Retiring)
         || !has_server(entry) && service.realservers_of(id).any(will_serve)
 }
 
@@ -317,11 +317,11 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
         sysctls.insert(Sysctl::SendRedirectsAll, false.into());
     }
     sysctls.extend(paths.accept_local.iter().map(|it| (Sysctl::AcceptLocal(it.clone()), true.into())));
-    if paths.combined.has_ipv4() {
+    if paths.local_node.has_ipv4() {
         sysctls.insert(Sysctl::ArpIgnoreAll, true.into());
         sysctls.insert(Sysctl::ArpAnnounceAll, ANNOUNCE_BEST_ADDRESS.into());
         // The route to the VIP leads to `lo`, so a strict filter would drop the answers to checks through it.
-        let loose = paths.accept_local.union(&paths.combined.other_interfaces);
+        let loose = paths.accept_local.union(&paths.local_node.other_interfaces);
         sysctls.extend(loose.map(|it| (Sysctl::RpFilter(it.clone()), LOOSE_FILTER.into())));
     }
     let forwarding = || config.services.iter().filter(|service| !service.ids.is_empty());

@@ -29,7 +29,7 @@ impl Reconciler {
             }
             // The others are restored when the last drain ends.
             KernelChange::Sysctl(sysctl, _) if !self.desired.sysctls.contains_key(sysctl) => None,
-            KernelChange::RemoveAddress(address) if self.desired.is_for_own_server(address) => None,
+            KernelChange::RemoveAddress(address) if self.desired.is_for_local_node(address) => None,
             change => Some(change.clone()),
         };
         let differences = differences(&changes.iter().filter_map(drift).collect::<Vec<_>>(), observed);

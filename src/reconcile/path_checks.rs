@@ -1,4 +1,4 @@
-//! The checks that take the way of the clients, and what they need in the kernel: an IPVS service for each [`Slot`].
+//! The checks that take the way of the clients, and what they need in the kernel: an IPVS service for each [`ProbeMark`].
 
 #[cfg(test)]
 mod tests;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::BootTime;
-use healthcheck::{Check, Monitor, NAT_SOURCES, Origin, Pace, Path, Slot, Via};
+use healthcheck::{Check, CheckTiming, Monitor, NAT_SOURCES, Origin, Path, ProbeMark, Via};
 use ipvs::{
     Destination, Endpoint, Family, Forward, Protocol, Scheduler, Service, ServiceEntry, ServiceId, Table,
 };
@@ -24,7 +24,7 @@ use crate::realservers::health::{Key, PathMonitors, monitors};
 const QUARANTINE: Duration = Duration::from_secs(15 * 60);
 
 /// The pace of checks that nobody has asked for. They are never more frequent than the first monitor.
-const ADVISORY_PACE: Pace = Pace {
+const ADVISORY_PACE: CheckTiming = CheckTiming {
     interval: Duration::from_secs(10),
     fast_interval: Duration::from_secs(1),
     down_interval: Duration::from_secs(5),
@@ -136,8 +136,8 @@ impl PathCheck<'_> {
         }
     }
 
-    fn slot(&self, slots: &PathSlots) -> Option<Slot> {
-        Slot::new(slots.get(&self.key()).filter(|slot| slot.free_at.is_none())?.number)
+    fn slot(&self, slots: &PathSlots) -> Option<ProbeMark> {
+        ProbeMark::new(slots.get(&self.key()).filter(|slot| slot.free_at.is_none())?.number)
     }
 
     /// Whether only the owner of the VIP can test the path. It is the gateway for NAT. If it is also the realserver, it schedules the
@@ -181,13 +181,14 @@ pub fn assign_slots(config: &Config, former: &PathSlots, now: BootTime) -> PathS
     let mut slots: PathSlots = released.collect();
     let taken: BTreeSet<u16> = slots.values().map(|slot| slot.number).collect();
     let ids: BTreeSet<_> = config.services.iter().flat_map(|service| &service.ids).collect();
-    let is_configured = |slot: Slot| {
+    let is_configured = |slot: ProbeMark| {
         [Family::V4, Family::V6]
             .iter()
             .any(|&family| ids.contains(&ServiceId::Mark { mark: slot.mark(), family }))
     };
-    let is_free = |number: &u16| !taken.contains(number) && !Slot::new(*number).is_some_and(is_configured);
-    let mut free: BTreeSet<u16> = (0..Slot::COUNT).filter(is_free).collect();
+    let is_free =
+        |number: &u16| !taken.contains(number) && !ProbeMark::new(*number).is_some_and(is_configured);
+    let mut free: BTreeSet<u16> = (0..ProbeMark::COUNT).filter(is_free).collect();
     for check in wanted(config) {
         let (key, is_asked) = (check.key(), check.monitor.origin.via.is_some());
         let is_examined = !is_asked && config.examined.contains(&check.service.name);
@@ -198,7 +199,9 @@ pub fn assign_slots(config: &Config, former: &PathSlots, now: BootTime) -> PathS
         let number = number.or_else(|| match (is_asked, is_examined) {
             (true, _) => free.pop_first(),
             // It leaves half of them to other checks.
-            (_, true) => free.last().is_some_and(|last| *last >= Slot::COUNT / 2).then(|| free.pop_last())?,
+            (_, true) => {
+                free.last().is_some_and(|last| *last >= ProbeMark::COUNT / 2).then(|| free.pop_last())?
+            }
             _ => free.first().is_some_and(|first| *first < ADVISORY_SLOTS).then(|| free.pop_first())?,
         });
         if let Some(number) = number {
@@ -224,7 +227,7 @@ pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<String> {
             format!(
                 "checks with via = \"vip\" have reached the limit of {} marks: lvsd uses the realserver's own address for {which}; \
                  take `via` out of some monitors",
-                Slot::COUNT
+                ProbeMark::COUNT
             )
         } else {
             format!(

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use ipvs::{Endpoint, Forward};
 
-use super::combined::Combined;
+use super::local_node::LocalNode;
 use super::path_checks::{self, Hops};
 use crate::config::{Config, Interface, Name, Realserver, VirtualService};
 use crate::kernel::Route;
@@ -19,25 +19,25 @@ use crate::realservers::health::monitors;
 pub struct Paths {
     /// The interfaces that lead to IPv4 realservers.
     pub egress: BTreeSet<Interface>,
-    pub obstacles: Vec<Obstacle>,
+    pub routing_problems: Vec<RoutingProblem>,
     /// Of the realservers that are checked through a VIP.
     pub(super) hops: Hops,
     /// The interfaces on which their answers arrive from an address of this machine.
     pub(super) accept_local: BTreeSet<Interface>,
     /// [`look_up`](Self::look_up) leaves it empty, since an address of IPv6 gets its route late.
-    pub(super) combined: Combined,
+    pub(super) local_node: LocalNode,
 }
 
 /// Why clients get no answer from a service, although its configuration is valid and its checks may pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
+pub struct RoutingProblem {
     pub service: Name,
     pub address: IpAddr,
-    pub why: Why,
+    pub why: RoutingProblemKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum RoutingProblemKind {
     /// The service has an address that is neither a VIP nor this machine's.
     NotLocal,
     /// A realserver for direct routing is behind this router, or is the router.
@@ -46,20 +46,20 @@ pub enum Why {
     SourceIsVip(IpAddr),
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for RoutingProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let address = self.address;
         match self.why {
-            Why::NotLocal => write!(
+            RoutingProblemKind::NotLocal => write!(
                 f,
                 "no interface of this machine has {address}, so no client reaches it; name a vip instead of the address, or add the address"
             ),
-            Why::Router(router) => write!(
+            RoutingProblemKind::Router(router) => write!(
                 f,
                 "{address} is behind {router}; unless that is the realserver itself, use forward = \"tun\" or \"nat\": direct routing \
                  reaches only hosts in a network of this machine"
             ),
-            Why::SourceIsVip(vip) => write!(
+            RoutingProblemKind::SourceIsVip(vip) => write!(
                 f,
                 "this machine sends the checks of {address} from the vip {vip}, which that realserver has, too, so it answers to itself; \
                  give the interface an address of its own, with the prefix length of the vip"
@@ -106,25 +106,25 @@ impl Paths {
             let forward = realserver.destination.forward;
             let has_vip = matches!(forward, Forward::Route | Forward::Tunnel(_));
             let why = match (gateway, source) {
-                (Some(gateway), _) if forward == Forward::Route => Why::Router(*gateway),
+                (Some(gateway), _) if forward == Forward::Route => RoutingProblemKind::Router(*gateway),
                 (_, Some(source)) if has_vip && vips.contains(source) && service.has_address(*source) => {
-                    Why::SourceIsVip(*source)
+                    RoutingProblemKind::SourceIsVip(*source)
                 }
                 _ => continue,
             };
-            if matches!(why, Why::SourceIsVip(_)) && !uses_own_address(service, realserver) {
+            if matches!(why, RoutingProblemKind::SourceIsVip(_)) && !uses_own_address(service, realserver) {
                 continue;
             }
             // One realserver of a service is enough as an example.
-            if paths.obstacles.last().is_none_or(|last| last.service != service.name) {
-                paths.obstacles.push(Obstacle { service: service.name.clone(), address, why });
+            if paths.routing_problems.last().is_none_or(|last| last.service != service.name) {
+                paths.routing_problems.push(RoutingProblem { service: service.name.clone(), address, why });
             }
         }
         let not_local = own.into_iter().zip(to_services).filter(|(_, route)| **route != Route::Local);
-        paths.obstacles.extend(not_local.map(|((service, address), _)| Obstacle {
+        paths.routing_problems.extend(not_local.map(|((service, address), _)| RoutingProblem {
             service: service.name.clone(),
             address,
-            why: Why::NotLocal,
+            why: RoutingProblemKind::NotLocal,
         }));
         Ok(paths)
     }

@@ -61,9 +61,9 @@ impl Plan {
         let now = BootTime::now();
         retarget(&mut state, &desired, &before, now, cut);
         claim(&mut state, &desired, &before);
-        rules.set_own_server(own_server(&desired, &state, &before).as_ref());
+        rules.set_local_node(local_node(&desired, &state, &before).as_ref());
         let changes = changes(&desired, &state, &before, now);
-        let later = outgoing(&desired, &state, &before);
+        let later = retiring(&desired, &state, &before);
         let later =
             later.map(|(id, endpoint)| format!("drain destination {endpoint} of {id} when others serve"));
         Self { paths, later: later.collect(), desired, state, before, changes, rules, cut }
@@ -82,19 +82,19 @@ impl Plan {
 }
 
 /// The services of this director's own server, also those in which it drains. `None` unless it is a realserver.
-pub(super) fn own_server(
+pub(super) fn local_node(
     desired: &Desired,
     state: &State,
     observed: &KernelState,
 ) -> Option<BTreeSet<ServiceId>> {
-    if desired.own_services.is_empty() && !state.addresses.iter().any(|it| desired.is_for_own_server(it)) {
+    if desired.own_services.is_empty() && !state.addresses.iter().any(|it| desired.is_for_local_node(it)) {
         return None;
     }
     let leaves = |(id, owned): &(&ServiceId, &OwnedService)| {
         let members = desired.services.get(id).map(|info| &info.members);
         let mut left =
             owned.realservers.iter().filter(|it| members.is_none_or(|members| !members.contains(it)));
-        members != Some(&owned.realservers) && left.any(|it| is_own_server(desired, observed, **id, *it))
+        members != Some(&owned.realservers) && left.any(|it| is_local_node(desired, observed, **id, *it))
     };
     Some(
         state
@@ -108,7 +108,7 @@ pub(super) fn own_server(
 }
 
 /// Whether other directors may forward packets to this machine for a destination of its table.
-fn is_own_server(desired: &Desired, observed: &KernelState, id: ServiceId, realserver: Endpoint) -> bool {
+fn is_local_node(desired: &Desired, observed: &KernelState, id: ServiceId, realserver: Endpoint) -> bool {
     let destination = observed.table.get(&id).and_then(|service| service.destinations.get(&realserver));
     let has_vip = |vip: &InterfaceAddress| id.endpoint().is_none_or(|it| it.address() == vip.net.addr());
     destination.is_some_and(|destination| destination.forward == Forward::Route)
@@ -119,34 +119,34 @@ fn is_own_server(desired: &Desired, observed: &KernelState, id: ServiceId, reals
 
 /// The services of `config` in which realservers serve that are not in it.
 #[must_use]
-pub fn services_with_outgoing(config: &Config, state: &State, observed: &KernelState) -> BTreeSet<ServiceId> {
-    let has_outgoing = |service: &VirtualService, id: ServiceId| {
+pub fn services_with_retiring(config: &Config, state: &State, observed: &KernelState) -> BTreeSet<ServiceId> {
+    let has_retiring = |service: &VirtualService, id: ServiceId| {
         let (owned, present) = (state.services.get(&id)?, observed.table.get(&id)?);
         let members = members(service, id);
-        let is_outgoing = |(endpoint, destination): (&Endpoint, &Destination)| {
+        let is_retiring = |(endpoint, destination): (&Endpoint, &Destination)| {
             destination.weight != Weight::QUIESCED && owned.has(*endpoint) && !members.contains(endpoint)
         };
-        present.destinations.iter().any(is_outgoing).then_some(id)
+        present.destinations.iter().any(is_retiring).then_some(id)
     };
     let ids = config.services.iter().flat_map(|service| service.ids.iter().map(move |&id| (service, id)));
-    ids.filter_map(|(service, id)| has_outgoing(service, id)).collect()
+    ids.filter_map(|(service, id)| has_retiring(service, id)).collect()
 }
 
 /// The realservers that left the configuration and still serve, since others do not yet.
-pub(super) fn outgoing<'a>(
+pub(super) fn retiring<'a>(
     desired: &'a Desired,
     state: &'a State,
     observed: &'a KernelState,
 ) -> impl Iterator<Item = (ServiceId, Endpoint)> + use<'a> {
     let of_service = move |id: &ServiceId| {
         let id = *id;
-        outgoing_of(desired, state, observed, id).map(move |endpoint| (id, endpoint))
+        retiring_of(desired, state, observed, id).map(move |endpoint| (id, endpoint))
     };
     desired.understaffed.iter().flat_map(of_service)
 }
 
 /// The same for one service.
-pub(super) fn outgoing_of<'a>(
+pub(super) fn retiring_of<'a>(
     desired: &'a Desired,
     state: &'a State,
     observed: &'a KernelState,
@@ -154,11 +154,11 @@ pub(super) fn outgoing_of<'a>(
 ) -> impl Iterator<Item = Endpoint> + use<'a> {
     let present = observed.table.get(&id).filter(|_| desired.understaffed.contains(&id));
     let present = present.into_iter().flat_map(|service| service.destinations.keys().copied());
-    present.filter(move |endpoint| is_outgoing(desired, state, id, *endpoint))
+    present.filter(move |endpoint| is_retiring(desired, state, id, *endpoint))
 }
 
 /// Whether a realserver left the configuration, and does not drain yet.
-fn is_outgoing(desired: &Desired, state: &State, id: ServiceId, realserver: Endpoint) -> bool {
+fn is_retiring(desired: &Desired, state: &State, id: ServiceId, realserver: Endpoint) -> bool {
     let is_member = || desired.services.get(&id).is_some_and(|info| info.members.contains(&realserver));
     state.services.get(&id).is_some_and(|owned| owned.has(realserver)) && !is_member()
 }
@@ -244,7 +244,7 @@ pub(super) fn changes(
     // Without the first address of a network, the kernel gives the next one its place. So that comes last.
     let is_first = |address: &InterfaceAddress| !observed.secondary.contains(address);
     let mut removed: Vec<_> = removed_addresses(desired, state, observed).into_iter().collect();
-    removed.retain(|address| !(is_draining && desired.is_for_own_server(address)));
+    removed.retain(|address| !(is_draining && desired.is_for_local_node(address)));
     removed.sort_by_key(is_first);
     let mut moved: Vec<_> = misplaced_addresses(desired, state, observed).into_iter().collect();
     moved.sort_by_key(is_first);
@@ -368,7 +368,7 @@ fn target_table<'a>(
         let is_left = !owned.draining.is_empty() || desired.understaffed.contains(id);
         let Some(present) = observed.table.get(id).filter(|_| is_left) else { continue };
         for (realserver, destination) in &present.destinations {
-            let weight = if is_outgoing(desired, state, *id, *realserver) {
+            let weight = if is_retiring(desired, state, *id, *realserver) {
                 destination.weight
             } else if is_draining(desired, owned, *realserver, observed, *id, now) {
                 Weight::QUIESCED
@@ -397,7 +397,7 @@ fn is_draining(
     let is_quiesced = present.is_some_and(|destination| destination.weight == Weight::QUIESCED);
     let has_connections = observed.connections.contains_key(&(id, realserver));
     // Only the owner of the VIP knows all connections, and it may not have the new file yet.
-    let is_used = has_connections || is_own_server(desired, observed, id, realserver);
+    let is_used = has_connections || is_local_node(desired, observed, id, realserver);
     end.since(now) > Duration::ZERO && (is_used || !is_quiesced)
 }
 

@@ -49,7 +49,7 @@ pub enum RouteState {
 
 /// What the decision about a VIP depends on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Situation {
+pub struct RouteInputs {
     /// The number of services of the VIP that have a server here. `None` before the first checks.
     pub serving: Option<u8>,
     /// The number of all its services.
@@ -67,7 +67,7 @@ pub struct Situation {
 pub struct Change {
     pub vip: Name,
     pub advertised: bool,
-    pub situation: Situation,
+    pub situation: RouteInputs,
 }
 
 /// What should happen to the route.
@@ -82,7 +82,7 @@ enum Decision {
     Withdraw,
 }
 
-impl Situation {
+impl RouteInputs {
     fn decision(self) -> Decision {
         match self.serving {
             _ if self.standby => Decision::Withdraw,
@@ -97,7 +97,7 @@ impl Situation {
 }
 
 /// The reason for the decision.
-impl fmt::Display for Situation {
+impl fmt::Display for RouteInputs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.serving, self.elsewhere) {
             _ if self.standby => f.write_str("this director is in standby"),
@@ -138,7 +138,7 @@ impl RoutedVips {
     }
 
     /// Decides again. Returns what was advertised or withdrawn.
-    pub fn update(&mut self, now: Instant, situation: impl Fn(&Name) -> Situation) -> Vec<Change> {
+    pub fn update(&mut self, now: Instant, situation: impl Fn(&Name) -> RouteInputs) -> Vec<Change> {
         let mut changes = Vec::new();
         for (name, vip) in &mut self.0 {
             let situation = situation(name);
@@ -151,11 +151,16 @@ impl RoutedVips {
 
     /// Withdraws the VIPs that another director can serve, or `all`, since this one stops. The others stay advertised until the kernel
     /// removes them, so that a restart does not interrupt them.
-    pub fn leave(&mut self, now: Instant, all: bool, situation: impl Fn(&Name) -> Situation) -> Vec<Change> {
+    pub fn leave(
+        &mut self,
+        now: Instant,
+        all: bool,
+        situation: impl Fn(&Name) -> RouteInputs,
+    ) -> Vec<Change> {
         self.update(now, |name| {
             let situation = situation(name);
             let can_leave = all || situation.elsewhere.is_some_and(|serving| serving > 0);
-            Situation { serving: None, standby: can_leave || situation.standby, ..situation }
+            RouteInputs { serving: None, standby: can_leave || situation.standby, ..situation }
         })
     }
 

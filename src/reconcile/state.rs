@@ -32,7 +32,7 @@ pub type PathSlots = BTreeMap<String, PathSlot>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathSlot {
-    /// See [`healthcheck::Slot`].
+    /// See [`healthcheck::ProbeMark`].
     pub number: u16,
     /// When the kernel has forgotten its last connection. `None` while it is in use.
     pub free_at: Option<BootTime>,

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use healthcheck::{Advice, CheckId, HeldConnection, Override, Prober};
+use healthcheck::{AgentReport, CheckId, HeldConnection, Override, Prober};
 use lvsd::config::Config;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UnixStream};
@@ -86,7 +86,7 @@ async fn effect_in_haproxy(directory: &Path, agent: &TcpListener, line: &str) ->
     (state, fields[2].parse().unwrap())
 }
 
-async fn effect_in_lvsd(advice: &mut Advice, line: &str) -> Effect {
+async fn effect_in_lvsd(advice: &mut AgentReport, line: &str) -> Effect {
     let agent = listen().await;
     let address = agent.local_addr().unwrap();
     let file = format!(
@@ -110,7 +110,7 @@ async fn effect_in_lvsd(advice: &mut Advice, line: &str) -> Effect {
 }
 
 async fn compare(directory: &Path, agent: TcpListener, server: TcpListener) {
-    let mut advice = Advice::default();
+    let mut advice = AgentReport::default();
     let mut effects = async |line: &str| {
         [effect_in_haproxy(directory, &agent, line).await, effect_in_lvsd(&mut advice, line).await]
     };

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
 use lvsd::cli::XML;
 use lvsd::config::Config;
-use lvsd::director::{Refusal, Request};
+use lvsd::director::{Request, RequestError};
 use lvsd::status::{RouteState, RoutedVip, RoutedVipDirector, Status};
 use lvsd::support::events::Events;
 use lvsd::support::watchdog::Liveness;
@@ -19,7 +19,7 @@ async fn answer(mut inbox: mpsc::Receiver<Request>) {
     while let Some(request) = inbox.recv().await {
         let (printed, reply) = match request {
             Request::SetStandby { node: Some(node), reply, .. } if node == "alone" => {
-                drop(reply.send(Err(Refusal::Alone)));
+                drop(reply.send(Err(RequestError::Alone)));
                 continue;
             }
             Request::SetStandby { node, standby, reply } => (format!("{node:?} {standby}"), reply),

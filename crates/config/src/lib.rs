@@ -85,7 +85,7 @@ pub use files::{read_keys, read_limited};
 pub use healthcheck::Secret;
 pub use host::Host;
 pub use name::{Interface, Name};
-pub use nat::{Carried, Snat, Traffic, port_text};
+pub use nat::{IpProtocol, Snat, Traffic, port_text};
 pub use node::Node;
 pub use period::{Period, PeriodError};
 pub use policy::Dependency;

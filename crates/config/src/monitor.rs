@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use Kind::{Agent, Dns, Exec, Http, Https, Idle, Ping, Smtp, Tcp, Tls, Udp};
-use healthcheck::{Check, Monitor, Origin, Pace, Via, passwords};
+use healthcheck::{Check, CheckTiming, Monitor, Origin, Via, passwords};
 use rustc_hash::FxHashSet;
 use toml::de::{DeTable, DeValue};
 
@@ -329,7 +329,7 @@ fn check_via_vip(section: &Section<'_>, monitor: &Monitor) -> Result<(), Reporte
     Err(section.problems.add(section.key_or_table_span(key), what, help))
 }
 
-fn pace(section: &Section<'_>, kind: Kind) -> Result<Pace, Reported> {
+fn pace(section: &Section<'_>, kind: Kind) -> Result<CheckTiming, Reported> {
     let interval = |key| section.optional_at(key, value::duration_between("10ms", "1d"));
     let (interval, fast, down) = (interval("interval"), interval("fast_interval"), interval("down_interval"));
     let count = |key, default| {
@@ -347,7 +347,7 @@ fn pace(section: &Section<'_>, kind: Kind) -> Result<Pace, Reported> {
         Some(fast) => fast.value,
         None => interval.min(MAX_DEFAULT_FAST_INTERVAL),
     };
-    Ok(Pace {
+    Ok(CheckTiming {
         interval,
         fast_interval,
         down_interval: down?.map_or(interval, |at| at.value),

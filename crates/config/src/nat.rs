@@ -37,14 +37,14 @@ pub struct Traffic {
     pub out: Option<Interface>,
     pub source: Option<IpNet>,
     pub destination: Option<IpNet>,
-    pub protocol: Option<Carried>,
+    pub protocol: Option<IpProtocol>,
     /// The destination ports in ascending order, without overlaps; empty for all. Only for TCP, UDP and SCTP.
     pub ports: Vec<RangeInclusive<u16>>,
 }
 
 /// The protocol of an IP packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Carried {
+pub enum IpProtocol {
     Tcp,
     Udp,
     Sctp,
@@ -54,7 +54,7 @@ pub enum Carried {
     Icmpv6,
 }
 
-impl Carried {
+impl IpProtocol {
     pub const ALL: [Self; 5] = [Self::Tcp, Self::Udp, Self::Sctp, Self::Icmp, Self::Icmpv6];
 
     #[must_use]
@@ -109,7 +109,7 @@ pub struct Snat {
 /// Describes the match in words, for example `udp to port 161 of 192.168.4.0/24 by eth0`.
 impl fmt::Display for Traffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.protocol.map_or("all", Carried::name))?;
+        f.write_str(self.protocol.map_or("all", IpProtocol::name))?;
         if let Some(source) = self.source {
             write!(f, " from {source}")?;
         }
@@ -195,7 +195,7 @@ fn traffic(section: &Section<'_>) -> Result<(Traffic, Option<Family>), Reported>
     let out = section.optional("out", outgoing_interface);
     let source = section.optional_at("source", network);
     let destination = section.optional_at("destination", network);
-    let protocols = Carried::ALL.map(|protocol| (protocol.name(), protocol));
+    let protocols = IpProtocol::ALL.map(|protocol| (protocol.name(), protocol));
     let protocol = section.optional_at("protocol", value::word(&protocols));
     let ports = ports(section);
     let (out, source, destination, protocol, ports) = (out?, source?, destination?, protocol?, ports?);

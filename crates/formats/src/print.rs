@@ -140,7 +140,7 @@ fn traffic(Traffic { out, source, destination, protocol, ports }: &Traffic) -> K
         .with_some("out", out.as_ref().map(config::Interface::as_str))
         .with_some("source", source.map(|it| it.to_string()))
         .with_some("destination", destination.map(|it| it.to_string()))
-        .with_some("protocol", protocol.map(config::Carried::name))
+        .with_some("protocol", protocol.map(config::IpProtocol::name))
         .with_some("port", list(ports.iter().map(port)))
 }
 

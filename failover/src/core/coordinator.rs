@@ -6,7 +6,7 @@ use super::event::{Notice, Outbox};
 use super::membership::Report;
 use super::reach::Reach;
 use super::settings::Env;
-use super::trust::Trust;
+use super::trust::FlapDamping;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Document};
 use crate::message::NodeStatus;
@@ -32,7 +32,7 @@ pub(super) struct Coordinator {
 #[derive(Debug)]
 pub(super) struct Nodes<'a> {
     pub(super) reports: &'a [Report<'a>],
-    pub(super) trust: &'a Trust,
+    pub(super) trust: &'a FlapDamping,
     pub(super) majority: usize,
 }
 

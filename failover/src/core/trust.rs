@@ -13,7 +13,7 @@ const LONGEST: Duration = Duration::from_secs(3600);
 
 /// The flap damping state of each node, indexed by node id.
 #[derive(Debug)]
-pub(super) struct Trust(Vec<Record>);
+pub(super) struct FlapDamping(Vec<Record>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
@@ -36,7 +36,7 @@ enum State {
     },
 }
 
-impl Trust {
+impl FlapDamping {
     pub(super) fn new(nodes: usize) -> Self {
         Self(vec![Record::default(); nodes])
     }

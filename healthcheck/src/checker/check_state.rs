@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use super::cross_checks::{Answer, Failures};
 use super::schedule::Slot;
-use super::{Death, Findings, LastCheck, Target};
-use crate::{Advice, Check, Code, Health, Monitor, Outcome, Pace, PathHealth, RiseFall, Via};
+use super::{FailureKind, Findings, LastCheck, Target};
+use crate::{AgentReport, Check, CheckTiming, Code, Health, Monitor, Outcome, PathHealth, RiseFall, Via};
 
 #[derive(Debug)]
 pub(super) struct CheckState<K> {
@@ -23,10 +23,10 @@ pub(super) struct CheckState<K> {
     /// The start times of the current run of failures. `None` unless the latest result is a failure.
     failures: Option<Failures>,
     /// The kind of failure that a cross-check has confirmed: for the latest result, or at any time since the check went down.
-    confirmed: Option<Death>,
+    confirmed: Option<FailureKind>,
     /// Whether no other realserver has answered a cross-check since this check began to fail.
     is_unconfirmed: bool,
-    advice: Advice,
+    advice: AgentReport,
     /// Whether the next reply is merged into `advice`, instead of replacing it.
     is_cumulative: bool,
     /// How many times in a row an agent has not answered.
@@ -47,7 +47,7 @@ impl<K> CheckState<K> {
             failures: None,
             confirmed: None,
             is_unconfirmed: false,
-            advice: Advice::default(),
+            advice: AgentReport::default(),
             is_cumulative: false,
             silences: 0,
         }
@@ -99,11 +99,11 @@ impl<K> CheckState<K> {
     }
 
     /// How the latest check failed, if it did.
-    fn failure(&self) -> Option<Death> {
+    fn failure(&self) -> Option<FailureKind> {
         let (_, outcome) = self.latest.as_ref().filter(|_| self.failures.is_some())?;
         // An unreachable agent may just have exited while its realserver still works.
         let is_unreachable = matches!(outcome.code, Code::L4Connection | Code::L4Timeout) && !self.is_agent();
-        Some(if is_unreachable { Death::Unreachable } else { Death::Faulty })
+        Some(if is_unreachable { FailureKind::Unreachable } else { FailureKind::BadResponse })
     }
 
     /// The health and findings that this check contributes to its targets.
@@ -115,19 +115,19 @@ impl<K> CheckState<K> {
     /// Records a result, and returns whether it counts as a pass.
     pub(super) fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
         if let Some(reply) = outcome.reply {
-            let before = if self.is_cumulative { self.advice } else { Advice::default() };
+            let before = if self.is_cumulative { self.advice } else { AgentReport::default() };
             (self.advice, self.is_cumulative, self.silences) = (before.after(reply), self.is_agent(), 0);
         } else if self.is_agent() {
             self.silences = self.silences.saturating_add(1);
             if !self.may_answer_again() {
-                self.advice = Advice::SILENCE;
+                self.advice = AgentReport::SILENCE;
             }
         }
         let (passed, pace) = if self.is_agent() {
             // An agent's `up` or `down` bypasses `rise` and `fall`, and a silent agent does not fail its realserver.
             (
                 !self.advice.is_down(),
-                Pace { rise: NonZeroU32::MIN, fall: NonZeroU32::MIN, ..self.monitor.pace },
+                CheckTiming { rise: NonZeroU32::MIN, fall: NonZeroU32::MIN, ..self.monitor.pace },
             )
         } else {
             (outcome.code.passed(), self.monitor.pace)

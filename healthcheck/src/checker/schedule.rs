@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::CheckId;
-use crate::Pace;
+use crate::CheckTiming;
 
 /// A check starts up to 1/16 of its interval later than its phase, at random.
 const JITTER: u32 = 16;
@@ -38,7 +38,7 @@ impl Schedule {
     }
 
     /// Adds a new check. It starts at a random time within the shorter of its intervals, rounded up to a tick.
-    pub(super) fn add_first(&mut self, now: Instant, id: CheckId, pace: &Pace) -> Slot {
+    pub(super) fn add_first(&mut self, now: Instant, id: CheckId, pace: &CheckTiming) -> Slot {
         self.origin.get_or_insert(now);
         let interval = pace.fast_interval.min(pace.interval);
         let phase = now + self.random.below(interval);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use proptest::prelude::*;
 
 use super::{CheckId, Checker, DueCheck, Target};
-use crate::{Advice, Agent, Check, Code, Health, Monitor, Origin, Outcome, Pace, Reply};
+use crate::{Agent, AgentReport, Check, CheckTiming, Code, Health, Monitor, Origin, Outcome, Reply};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MILLI: Duration = Duration::from_millis(1);
@@ -24,7 +24,7 @@ fn monitor(check: Check) -> Arc<Monitor> {
         port: None,
         origin: Origin::default(),
         timeout: SECOND,
-        pace: Pace {
+        pace: CheckTiming {
             interval: 2 * SECOND,
             fast_interval: 500 * MILLI,
             down_interval: 5 * SECOND,
@@ -353,8 +353,12 @@ fn a_thousand_checks_never_start_together() {
 fn checks_that_are_due_in_the_same_tick_start_together() {
     // (interval, whether it has enough ticks)
     for (interval, together) in [(320 * MILLI, true), (319 * MILLI, false)] {
-        let pace =
-            Pace { interval, fast_interval: interval, down_interval: interval, ..monitor(Check::Tcp).pace };
+        let pace = CheckTiming {
+            interval,
+            fast_interval: interval,
+            down_interval: interval,
+            ..monitor(Check::Tcp).pace
+        };
         let monitors = [Arc::new(Monitor { pace, ..Monitor::clone(&monitor(Check::Tcp)) })];
         let keys: Vec<&'static str> = (0..64).map(|it| &*format!("{it:02}").leak()).collect();
         let targets: Vec<_> =
@@ -462,8 +466,8 @@ fn the_advice_of_an_agent_applies_at_once_and_ends_with_its_silence() {
 #[test]
 fn advice_from_before_a_restart_stays_only_with_its_agent() {
     let agents = ["a", "b"].map(|it| monitor(Check::Agent(Agent { payload: it.into() })));
-    for (monitors, expected) in [(&agents[..1], None), (&agents[..], Some(Advice::default()))] {
-        let advice = Advice::default().after(Reply::parse("drain"));
+    for (monitors, expected) in [(&agents[..1], None), (&agents[..], Some(AgentReport::default()))] {
+        let advice = AgentReport::default().after(Reply::parse("drain"));
         let mut world = World::new(0, &[("a", Target { advice, ..target_with(1, monitors, Health::Up) })]);
         world.now += SECOND;
         while let Some(check) = world.checker.poll(world.now) {

@@ -128,7 +128,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::{Advice, Check, CheckId, HeldConnection, Monitor, Origin, Outcome, Pace, Prober};
+    use crate::{AgentReport, Check, CheckId, CheckTiming, HeldConnection, Monitor, Origin, Outcome, Prober};
 
     /// Checks 192.0.2.10 with a shell script.
     async fn run_script(script: &str, append_host: bool, slots: usize) -> Outcome {
@@ -159,7 +159,7 @@ mod tests {
             port: None,
             origin: Origin::default(),
             timeout,
-            pace: Pace {
+            pace: CheckTiming {
                 interval: timeout,
                 fast_interval: timeout,
                 down_interval: timeout,
@@ -220,7 +220,7 @@ mod tests {
                 exec.weight = source;
             }
             let outcome = check(&Prober::new(1), &monitor, 10).await;
-            let advice = Advice::default().after(outcome.reply.unwrap_or_default());
+            let advice = AgentReport::default().after(outcome.reply.unwrap_or_default());
             assert_eq!((outcome.code.passed(), advice.weight(10)), (passes, weight), "{script}");
         }
     }

@@ -9,13 +9,13 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::{CheckerHandle, HeldConnection, Histogram};
-use crate::{Check, Code, Health, HealthChange, Monitor, Origin, Outcome, Pace, Target};
+use crate::{Check, CheckTiming, Code, Health, HealthChange, Monitor, Origin, Outcome, Target};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// All intervals 1 s, rise 2, fall 3.
 fn target(number: u8, check: Check) -> (u8, Target) {
-    let pace = Pace {
+    let pace = CheckTiming {
         interval: SECOND,
         fast_interval: SECOND,
         down_interval: SECOND,

@@ -7,7 +7,7 @@ use super::{
     Decision, Member, MinServing, OnFailure, Override, Policy, Reason, ServingSet, Status, Substitute,
     TableEntry,
 };
-use crate::{Death, Expiry, Health};
+use crate::{Expiry, FailureKind, Health};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -70,8 +70,8 @@ impl World {
                     '.' => member.overridden = Some(Override::Drain),
                     'x' => member.overridden = Some(Override::Disable),
                     'e' => member.overridden = None,
-                    'u' => member.death = Some((Death::Unreachable, self.now)),
-                    'f' => member.death = Some((Death::Faulty, self.now)),
+                    'u' => member.death = Some((FailureKind::Unreachable, self.now)),
+                    'f' => member.death = Some((FailureKind::BadResponse, self.now)),
                     'b' => member.priority += 1,
                     '6' => member.is_ipv6 = true,
                     _ => panic!("{change}"),
@@ -216,7 +216,7 @@ fn later_decisions_depend_on_earlier_ones() {
 
 #[test]
 fn new_members_wait_while_the_table_has_servers() {
-    use Substitute::{Fallback, Outgoing};
+    use Substitute::{Fallback, Retiring};
     // (name, policy, the members in the table, who else serves, steps with the substitute after each)
     type Case<'a> = (&'a str, Policy, &'a str, Option<Substitute>, Steps<'a>);
     let at_least = |count| Policy { min_serving: MinServing::Count(count), ..POLICY };
@@ -236,40 +236,40 @@ fn new_members_wait_while_the_table_has_servers() {
             "others serve until the first one passes",
             POLICY,
             "",
-            Some(Outgoing),
+            Some(Retiring),
             &[(0, "a b", "<"), (1, "a-", "<"), (1, "b+", "b"), (1, "b-", "!")],
         ),
         (
             "however long the checks take",
             POLICY,
             "",
-            Some(Outgoing),
+            Some(Retiring),
             &[(0, "a b", "<"), (3, "", "<"), (9, "a-", "<"), (1, "b+", "b")],
         ),
         (
             "others serve if all fail",
             POLICY,
             "",
-            Some(Outgoing),
+            Some(Retiring),
             &[(0, "a", "<"), (1, "a-", "<"), (9, "", "<")],
         ),
-        ("unless there is a fallback", fallback, "", Some(Outgoing), &[(0, "a", "<"), (1, "a-", "!")]),
+        ("unless there is a fallback", fallback, "", Some(Retiring), &[(0, "a", "<"), (1, "a-", "!")]),
         (
             "no failing one is held instead",
             at_least(1),
             "",
-            Some(Outgoing),
+            Some(Retiring),
             &[(0, "a-", "<"), (1, "a+", "a")],
         ),
         (
             "others serve until enough pass",
             at_least(2),
             "",
-            Some(Outgoing),
+            Some(Retiring),
             &[(0, "a b c", "<"), (1, "a+", "a<"), (1, "b+", "ab")],
         ),
-        ("they are not needed beside old members", POLICY, "a", Some(Outgoing), &[(0, "a b", "a")]),
-        ("nor if the operator allows none", POLICY, "", Some(Outgoing), &[(0, "ax b.", "|b!")]),
+        ("they are not needed beside old members", POLICY, "a", Some(Retiring), &[(0, "a b", "a")]),
+        ("nor if the operator allows none", POLICY, "", Some(Retiring), &[(0, "ax b.", "|b!")]),
         ("a fallback serves, too", fallback, "", Some(Fallback), &[(0, "a b", "!"), (1, "a+", "a")]),
     ];
     for (name, policy, entries, others, steps) in cases {
@@ -281,7 +281,7 @@ fn new_members_wait_while_the_table_has_servers() {
         for (number, &(seconds, changes, expected)) in steps.iter().enumerate() {
             let decision = world.step(seconds, changes);
             let substitute = match decision.substitute {
-                Some(Outgoing) => "<",
+                Some(Retiring) => "<",
                 Some(Fallback) => "!",
                 None => "",
             };

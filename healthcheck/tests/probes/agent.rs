@@ -1,6 +1,6 @@
 //! The agent check of HAProxy.
 
-use healthcheck::{Advice, Agent, Check, Code};
+use healthcheck::{Agent, AgentReport, Check, Code};
 
 use crate::server::Step::{Drip, Hang, Read, Write};
 use crate::server::{Script, serve};
@@ -19,7 +19,7 @@ async fn the_first_line_is_the_answer() {
     for (script, payload, code, advice) in cases {
         let outcome =
             crate::check(serve(script).await, Check::Agent(Agent { payload: payload.into() }), code).await;
-        let found = outcome.reply.map(|reply| Advice::default().after(reply).to_string());
+        let found = outcome.reply.map(|reply| AgentReport::default().after(reply).to_string());
         assert_eq!((outcome.code, found.as_deref()), (code, advice), "{outcome:?}");
     }
 }

@@ -20,7 +20,9 @@ use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use healthcheck::{Check, CheckId, Code, Expected, HeldConnection, Monitor, Origin, Outcome, Pace, Prober};
+use healthcheck::{
+    Check, CheckId, CheckTiming, Code, Expected, HeldConnection, Monitor, Origin, Outcome, Prober,
+};
 use tokio::sync::mpsc;
 
 /// The timeout of a check that ends before it.
@@ -37,7 +39,13 @@ fn monitor(check: Check, timeout: Duration) -> Monitor {
         port: None,
         origin: Origin::default(),
         timeout,
-        pace: Pace { interval: LONG, fast_interval: LONG, down_interval: LONG, rise: once, fall: once },
+        pace: CheckTiming {
+            interval: LONG,
+            fast_interval: LONG,
+            down_interval: LONG,
+            rise: once,
+            fall: once,
+        },
     }
 }
 

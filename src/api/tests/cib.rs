@@ -13,7 +13,7 @@ use crate::cluster::cib::explanation::Explanation;
 use crate::cluster::cib::sample::{TEXT, cluster_state};
 use crate::cluster::{Command, Names, proposer};
 use crate::config::Config;
-use crate::director::{CibSession, Refusal};
+use crate::director::{CibSession, RequestError};
 
 /// Returns the cluster's answer to a proposal with this base version.
 type Cluster = fn(Version) -> Result<Version, ProposalError>;
@@ -201,7 +201,7 @@ async fn a_standalone_director_has_no_document() {
     let (requests, mut inbox) = mpsc::channel(1);
     tokio::spawn(async move {
         while let Some(Request::OpenCib { reply }) = inbox.recv().await {
-            assert!(reply.send(Err(Refusal::Alone)).is_ok());
+            assert!(reply.send(Err(RequestError::Alone)).is_ok());
         }
     });
     let ControlSocket { client, _directory } = ControlSocket::serve(requests, &Events::default());

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Instant;
 
 use failover::stream::MAX_BODY;
-use healthcheck::{NAT_SOURCES, Slot};
+use healthcheck::{NAT_SOURCES, ProbeMark};
 use ipvs::sync::{append, message_records, records};
 use ipvs::{Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId, ServiceListing};
 use tokio::sync::{mpsc, watch};
@@ -86,7 +86,7 @@ impl OwnConnections {
         let mut selected = Vec::new();
         let records = messages.iter().filter_map(|message| message_records(message).ok()).flatten();
         // Another director uses the mark and the port of a check for another realserver.
-        for record in records.flatten().filter(|record| !Slot::MARKS.contains(&record.mark())) {
+        for record in records.flatten().filter(|record| !ProbeMark::MARKS.contains(&record.mark())) {
             if self.contains(record.virtual_address(), record.is_mark_template()) {
                 append(&mut selected, record);
             } else if FLUSH_ADDRESSES.contains(&record.virtual_address()) {

@@ -23,13 +23,13 @@ pub struct Report {
     /// Whether the kernel's daemons may run.
     pub has_daemons: bool,
     /// The other directors.
-    pub peers: BTreeMap<NodeId, PeerReport>,
+    pub peers: BTreeMap<NodeId, PeerProgress>,
     /// The last planned move of each VIP.
     pub moved: BTreeMap<VipId, Moved>,
 }
 
 #[derive(Clone, Debug)]
-pub struct PeerReport {
+pub struct PeerProgress {
     name: String,
     /// The connections of this director at the other one.
     pub sending: Direction,
@@ -146,7 +146,7 @@ impl Reporter {
     pub(super) fn reset(&self, peers: Option<&[Peer]>) {
         let report = |peer: &Peer| {
             let (name, sending, receiving) = (peer.name.clone(), Direction::new(), Direction::new());
-            (peer.id, PeerReport { name, sending, receiving })
+            (peer.id, PeerProgress { name, sending, receiving })
         };
         self.modify(|all| {
             (all.error, all.peers) = (None, peers.unwrap_or_default().iter().map(report).collect());

@@ -1,8 +1,8 @@
 //! Keeps the addresses of VIPs on their interfaces while this node owns the VIPs, and at no other time.
 
 mod announcements;
-mod combined;
 mod lease_enforcement;
+mod local_node;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +24,7 @@ use crate::kernel::neighbour::announcement_schedule::AnnouncementSchedule;
 use crate::kernel::rtnetlink::{Error, Link};
 use crate::kernel::{InterfaceAddress, KernelState, error_text};
 
-use combined::Combined;
+use local_node::LocalNode;
 
 /// How soon the removal of an address is retried. It is short because another node may be waiting for it.
 const REMOVE_RETRY: Duration = Duration::from_millis(20);
@@ -73,7 +73,7 @@ pub(in crate::cluster) struct VipAddresses<I> {
     /// they are too short.
     renewal_interval: Option<Duration>,
     next_renewal: BootTime,
-    combined: Combined,
+    local_node: LocalNode,
     outcomes: Vec<Outcome>,
     events: Vec<ClusterEvent>,
 }
@@ -135,7 +135,7 @@ impl<I: Interfaces> VipAddresses<I> {
             unenforced: BTreeMap::new(),
             renewal_interval: has_lifetimes.then_some(deadtime / 10),
             next_renewal: BootTime::default(),
-            combined: Combined::default(),
+            local_node: LocalNode::default(),
             outcomes: Vec::new(),
             events: Vec::new(),
         };
@@ -143,7 +143,7 @@ impl<I: Interfaces> VipAddresses<I> {
         this.configure(vips);
         this.set_realservers(realservers);
         let kernel = this.interfaces.read()?;
-        this.combined.follow(&kernel);
+        this.local_node.follow(&kernel);
         this.resume(&kernel.addresses);
         for address in this.unowned(kernel.addresses) {
             this.interfaces.remove(&address)?;
@@ -174,7 +174,7 @@ impl<I: Interfaces> VipAddresses<I> {
         }
         for (address, id) in resumed {
             self.held.insert(address, id);
-            self.combined.restrict(id);
+            self.local_node.restrict(id);
             self.announce(id);
         }
         self.repair_enforcement();
@@ -208,7 +208,7 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Takes effect with the next [`update`](Self::update) after [`configure`](Self::configure).
     pub(in crate::cluster) fn set_realservers(&mut self, realservers: BTreeSet<IpAddr>) {
-        self.combined.realservers = realservers;
+        self.local_node.realservers = realservers;
     }
 
     pub(in crate::cluster) fn set_lease(&mut self, id: VipId, lease: Lease) {
@@ -235,7 +235,7 @@ impl<I: Interfaces> VipAddresses<I> {
         let was_acquired = std::mem::replace(&mut vip.state, VipState::Acquired) == VipState::Acquired;
         if !was_acquired {
             vip.announcements = 0;
-            self.combined.restrict(id);
+            self.local_node.restrict(id);
         }
         let mut changed = !was_acquired;
         for address in self.missing(id).cloned().collect::<Vec<_>>() {
@@ -364,7 +364,7 @@ impl<I: Interfaces> VipAddresses<I> {
     /// Adds addresses again that another program removed, and removes those that it added.
     fn repair(&mut self, now: BootTime) -> Result<(), Error> {
         let kernel = self.interfaces.read()?;
-        self.combined.follow(&kernel);
+        self.local_node.follow(&kernel);
         self.serve();
         self.repair_order(&kernel, now);
         let present = kernel.addresses;
@@ -504,7 +504,7 @@ impl<I: Interfaces> VipAddresses<I> {
         let renewal = self.renewal_interval.filter(|_| !self.held.is_empty()).map(|_| self.next_renewal);
         let removed = self.removed.values().min().copied();
         let announcement = self.next_announcement().map(boot_time);
-        let timeouts = [self.next_check, renewal, removed, announcement, self.combined.poll_timeout()];
+        let timeouts = [self.next_check, renewal, removed, announcement, self.local_node.poll_timeout()];
         timeouts.into_iter().flatten().min()
     }
 

@@ -12,7 +12,7 @@ use failover::packet::{PacketError, PacketSocket};
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
 use crate::kernel::lease_filter::{self, Lease, LeaseFilter, Served};
-use crate::kernel::rtnetlink::{Changes, Error, Link, Notices};
+use crate::kernel::rtnetlink::{Changes, Error, Link, NetlinkMonitor};
 use crate::kernel::{InterfaceAddress, KernelState};
 
 /// Network interfaces, which tests replace. Readable when an address or a link has changed.
@@ -67,7 +67,7 @@ pub(in crate::cluster) trait Interfaces: AsFd {
 /// The interfaces of the network namespace in which this was created.
 pub(in crate::cluster) struct Linux {
     addresses: Addresses,
-    notices: Notices,
+    notices: NetlinkMonitor,
     packets: PacketSocket,
     /// `None` if the kernel cannot enforce leases.
     lease_filter: Option<LeaseFilter>,
@@ -76,7 +76,7 @@ pub(in crate::cluster) struct Linux {
 impl Linux {
     pub(in crate::cluster) fn open(lease_filter: Option<LeaseFilter>) -> anyhow::Result<Self> {
         Ok(Self {
-            notices: Notices::open()?,
+            notices: NetlinkMonitor::open()?,
             addresses: Addresses::open()?,
             packets: PacketSocket::open()?,
             lease_filter,

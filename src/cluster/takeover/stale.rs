@@ -8,7 +8,7 @@ use anyhow::Context;
 use failover::BootTime;
 
 use crate::cluster::os::now;
-use crate::cluster::plan::Plan;
+use crate::cluster::settings::ClusterSettings;
 use crate::kernel::address::Addresses;
 use crate::kernel::{InterfaceAddress, error_text, lease_filter};
 use crate::reconcile::state::{self, Found, State, Store};
@@ -38,7 +38,7 @@ pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
 }
 
 /// Removes the addresses of VIPs that are not in the configuration any more, and all if this node has become a witness.
-pub(crate) fn release_removed_vips(store: &Store, plan: Option<&Plan>) -> anyhow::Result<()> {
+pub(crate) fn release_removed_vips(store: &Store, plan: Option<&ClusterSettings>) -> anyhow::Result<()> {
     let plan = plan.filter(|plan| !plan.is_witness());
     let configured = plan.iter().flat_map(|plan| &plan.vips).flat_map(|(_, addresses)| addresses);
     let configured: BTreeSet<_> = configured.cloned().collect();

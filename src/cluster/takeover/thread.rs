@@ -10,10 +10,10 @@ use anyhow::{Context, anyhow};
 use failover::{VipFault, VipId};
 
 use super::super::os::{self, Timer, Waker, now};
-use super::super::plan::TakeoverConfig;
 use super::super::report::{Announced, ClusterEvent};
 use super::Takeover;
 use super::addresses::Outcome;
+use crate::cluster::settings::TakeoverConfig;
 use crate::kernel::error_text;
 use crate::kernel::lease_filter::Lease;
 

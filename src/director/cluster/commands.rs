@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::maintenance::Maintenance;
-use super::{Cause, ClusterMember, Kind, MoveTarget, Names, Refusal};
+use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
 use crate::cluster::cib::ClusterState;
 use crate::cluster::{Proposer, Report, sync};
 
@@ -53,7 +53,7 @@ pub(in crate::director) struct PendingCommand {
 
 impl ClusterMember {
     /// Prepares to keep a VIP where it is while the daemon there is stopped, or to end that.
-    pub(in crate::director) fn maintain(&self, vip: &str, text: &str) -> Result<Maintenance, Refusal> {
+    pub(in crate::director) fn maintain(&self, vip: &str, text: &str) -> Result<Maintenance, RequestError> {
         let vip = self.vip_name(vip)?;
         self.events.record(Kind::OperatorCommand, format!("vip {vip}"), text, Cause::Operator);
         Ok(Maintenance {
@@ -70,7 +70,7 @@ impl ClusterMember {
         &self,
         node: Option<&str>,
         standby: bool,
-    ) -> Result<PendingCommand, Refusal> {
+    ) -> Result<PendingCommand, RequestError> {
         let node = self.node_id(node.unwrap_or(&self.node))?;
         let name = self.handle.names.node(node);
         let change = move |cib: &mut Cib| {
@@ -88,10 +88,10 @@ impl ClusterMember {
         &self,
         vip: &str,
         target: &MoveTarget,
-    ) -> Result<PendingCommand, Refusal> {
+    ) -> Result<PendingCommand, RequestError> {
         let vip = self.vip_name(vip)?;
         let (state, names) = (self.cluster_state(), &self.handle.names);
-        let nowhere = |node: String, why| Refusal::Nowhere { vip: vip.clone(), node, why };
+        let nowhere = |node: String, why| RequestError::Nowhere { vip: vip.clone(), node, why };
         let to = match target {
             MoveTarget::Anywhere => None,
             MoveTarget::Node(node) => {
@@ -124,7 +124,7 @@ impl ClusterMember {
         &self,
         vip: &str,
         node: Option<&str>,
-    ) -> Result<PendingCommand, Refusal> {
+    ) -> Result<PendingCommand, RequestError> {
         let vip = self.vip_name(vip)?;
         let node = node.map(|node| self.node_id(node)).transpose()?;
         let node = node.map(|node| self.handle.names.node(node));
@@ -156,20 +156,20 @@ impl ClusterMember {
     }
 
     /// The name of a configured VIP with one owner.
-    fn vip_name(&self, name: &str) -> Result<String, Refusal> {
+    fn vip_name(&self, name: &str) -> Result<String, RequestError> {
         if self.handle.names.routed_vips().any(|known| known == name) {
-            return Err(Refusal::Routed { vip: name.to_owned() });
+            return Err(RequestError::Routed { vip: name.to_owned() });
         }
         let names: Vec<_> = self.handle.names.vips().map(str::to_owned).collect();
         if names.iter().any(|known| known == name) {
             return Ok(name.to_owned());
         }
-        Err(Refusal::Unknown { what: "vip", name: name.to_owned(), present: names })
+        Err(RequestError::Unknown { what: "vip", name: name.to_owned(), present: names })
     }
 
-    fn node_id(&self, name: &str) -> Result<NodeId, Refusal> {
+    fn node_id(&self, name: &str) -> Result<NodeId, RequestError> {
         let names = &self.handle.names;
-        names.node_named(name).ok_or_else(|| Refusal::Unknown {
+        names.node_named(name).ok_or_else(|| RequestError::Unknown {
             what: "node",
             name: name.to_owned(),
             present: names.nodes().to_vec(),
@@ -178,8 +178,8 @@ impl ClusterMember {
 }
 
 impl PendingCommand {
-    /// Returns a sentence about the result, or [`Refusal::Pending`] if the effect is not reached in time.
-    pub(in crate::director) async fn run(mut self) -> Result<String, Refusal> {
+    /// Returns a sentence about the result, or [`RequestError::Pending`] if the effect is not reached in time.
+    pub(in crate::director) async fn run(mut self) -> Result<String, RequestError> {
         let start = Instant::now();
         let moving = self.effect.moving(&self.report.borrow().view);
         if let ExpectedEffect::Move { to: Some(node), .. } = self.effect
@@ -217,7 +217,7 @@ impl PendingCommand {
         }
         let state =
             ClusterState { report: Arc::clone(&report.borrow()), ping_hosts: *ping_hosts, without: None };
-        Err(Refusal::Pending { object: effect.object(names), why: effect.obstacle(names, &state, *me) })
+        Err(RequestError::Pending { object: effect.object(names), why: effect.obstacle(names, &state, *me) })
     }
 }
 

@@ -21,7 +21,7 @@ use failover::{NodeId, VipId};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{Names, Refusal};
+use super::{Names, RequestError};
 use crate::cluster::{Proposer, Report};
 
 /// How long the owner may take to get a document.
@@ -36,7 +36,7 @@ pub(in crate::director) struct Maintenance {
 }
 
 impl Maintenance {
-    pub(in crate::director) async fn unmanage(mut self) -> Result<String, Refusal> {
+    pub(in crate::director) async fn unmanage(mut self) -> Result<String, RequestError> {
         let (owner, before) = (self.owner(), self.reservation());
         let owner = owner.ok_or_else(|| self.refuse("it has no owner"))?;
         if self.is_unenforced() {
@@ -59,7 +59,7 @@ impl Maintenance {
     }
 
     /// With `force`, the operator confirms that the owner's host is down, so this does not wait for it.
-    pub(in crate::director) async fn manage(mut self, force: bool) -> Result<String, Refusal> {
+    pub(in crate::director) async fn manage(mut self, force: bool) -> Result<String, RequestError> {
         let Some(mut before) = self.reservation() else {
             return Ok(format!("vip {}: the cluster places it", self.vip));
         };
@@ -90,7 +90,7 @@ impl Maintenance {
         &mut self,
         before: Option<Reservation>,
         after: Option<Reservation>,
-    ) -> Result<Version, Refusal> {
+    ) -> Result<Version, RequestError> {
         let (vip, new) = (self.vip.clone(), after.clone());
         let change = move |cib: &mut Cib| {
             if cib.reservations.get(&vip) == before.as_ref() {
@@ -112,7 +112,7 @@ impl Maintenance {
     }
 
     /// Waits until a node has committed this version of the document, or a later one.
-    async fn wait_for(&mut self, node: NodeId, version: Version) -> Result<(), Refusal> {
+    async fn wait_for(&mut self, node: NodeId, version: Version) -> Result<(), RequestError> {
         let has_it = |view: &View| {
             let document = view.node(node).and_then(|node| node.document);
             document.is_some_and(|it| it.committed && it.id.version >= version)
@@ -124,9 +124,9 @@ impl Maintenance {
         Err(self.pending(&self.names.node(node)))
     }
 
-    fn pending(&self, node: &str) -> Refusal {
+    fn pending(&self, node: &str) -> RequestError {
         let why = format!("{node} has not received the new document; repeat the command");
-        Refusal::Pending { object: format!("vip {}", self.vip), why }
+        RequestError::Pending { object: format!("vip {}", self.vip), why }
     }
 
     fn owner(&self) -> Option<NodeId> {
@@ -149,7 +149,7 @@ impl Maintenance {
         report.view.node(node).is_some_and(|node| node.state.is_heard())
     }
 
-    fn refuse(&self, why: &str) -> Refusal {
-        Refusal::Unmanageable { vip: self.vip.clone(), why: why.to_owned() }
+    fn refuse(&self, why: &str) -> RequestError {
+        RequestError::Unmanageable { vip: self.vip.clone(), why: why.to_owned() }
     }
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Code, Death, LastCheck, Outcome, Streak};
+use healthcheck::{Code, FailureKind, LastCheck, Outcome, Streak};
 use ipvs::{Endpoint, ServiceId, Table, Weight};
 
 use super::*;
@@ -341,7 +341,7 @@ async fn a_refused_file_changes_neither_weights_nor_health() {
     assert_eq!(machine.table(), [(2, 1), (3, 5)]);
 }
 
-fn set_dead(director: &mut Director, number: u8, death: Death) {
+fn set_dead(director: &mut Director, number: u8, death: FailureKind) {
     let mut change = change(director, number, Health::Down);
     change.findings.death = Some(death);
     director.on_health_changes(&[change]);
@@ -364,9 +364,9 @@ async fn only_the_connections_of_dead_realservers_end() {
     let machine = Machine::new("");
     let mut director = machine.start().await;
     set_health_of_all(&mut director, Health::Up);
-    set_dead(&mut director, 1, Death::Faulty);
+    set_dead(&mut director, 1, FailureKind::BadResponse);
     assert!(expire(&machine, &mut director, 1).await.is_empty());
-    set_dead(&mut director, 2, Death::Unreachable);
+    set_dead(&mut director, 2, FailureKind::Unreachable);
     assert_eq!(expire(&machine, &mut director, 1).await, [["10.0.0.1", "10.0.0.3"]]);
     assert_eq!(machine.table(), [(3, 5)]);
     assert_eq!(expire(&machine, &mut director, 31).await, [["10.0.0.3"]]);
@@ -381,7 +381,7 @@ async fn a_quiesced_realserver_stays_in_the_table_after_its_connections_have_end
         Machine { scheduler: "mh", ..Machine::new("on_failure = 'quiesce'\nexpire_quiesced_after = '1m'") };
     let mut director = machine.start().await;
     set_health_of_all(&mut director, Health::Up);
-    set_dead(&mut director, 1, Death::Unreachable);
+    set_dead(&mut director, 1, FailureKind::Unreachable);
     assert!(expire(&machine, &mut director, 50).await.is_empty());
     assert_eq!(expire(&machine, &mut director, 61).await, [["10.0.0.2", "10.0.0.3"]]);
     assert_eq!(machine.table(), [(1, 0), (2, 1), (3, 5)]);
@@ -397,7 +397,7 @@ async fn the_connections_of_the_fallback_end_when_a_realserver_returns() {
     set_health(&mut director, 1, Health::Up);
     assert_eq!(expire(&machine, &mut director, 1).await, [["10.0.0.1", "10.0.0.2", "10.0.0.3"]]);
     assert_eq!(machine.table(), [(1, 1)]);
-    set_dead(&mut director, 2, Death::Unreachable);
+    set_dead(&mut director, 2, FailureKind::Unreachable);
     assert_eq!(
         expire(&machine, &mut director, 1).await,
         [["10.0.0.1"]],

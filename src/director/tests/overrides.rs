@@ -6,7 +6,7 @@ use super::*;
 
 impl Director {
     /// Runs a command that does not wait for a cluster.
-    async fn run_override(&mut self, command: OverrideCommand) -> Result<String, Refusal> {
+    async fn run_override(&mut self, command: OverrideCommand) -> Result<String, RequestError> {
         let (reply, result) = oneshot::channel();
         self.set_override(command, reply);
         result.await.unwrap()
@@ -17,7 +17,7 @@ impl Director {
         service: &str,
         realserver: &str,
         action: Action,
-    ) -> Result<String, Refusal> {
+    ) -> Result<String, RequestError> {
         let (service, realserver, user) = (Some(service.into()), realserver.into(), Some("alice".into()));
         self.run_override(OverrideCommand {
             service,

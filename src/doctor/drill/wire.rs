@@ -18,7 +18,7 @@ use super::client::{Flag, Segment};
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
 use crate::kernel::sysctl::{Sysctl, Sysctls};
-use crate::kernel::{Injector, InterfaceAddress, question, random};
+use crate::kernel::{Injector, InterfaceAddress, probe_frame, random};
 
 type Mac = [u8; 6];
 
@@ -45,7 +45,7 @@ pub(super) struct Wire {
     /// The owner before, and when it was replaced.
     former: Option<(Mac, Instant)>,
     /// Asks for the owner.
-    question: Vec<u8>,
+    probe_frame: Vec<u8>,
     sender: PacketSocket,
     injector: Injector,
     announcements: PacketListener,
@@ -80,7 +80,7 @@ impl Wire {
                 "{interface} has no address beside the vips from which a client could reach {server}; add one"
             )
         })?;
-        let question = question(server.ip(), interface, link, &kernel);
+        let probe_frame = probe_frame(server.ip(), interface, link, &kernel);
         let first = u16::from_ne_bytes(random()?).into();
         let rights = "start the client of the drill, which needs root and Linux 5.8";
         Ok(Self {
@@ -91,7 +91,8 @@ impl Wire {
             mac,
             owner: is_owner.then_some(mac),
             former: None,
-            question: question.with_context(|| format!("{interface} has no link-local address; add one"))?,
+            probe_frame: probe_frame
+                .with_context(|| format!("{interface} has no link-local address; add one"))?,
             sender: PacketSocket::open().context(rights)?,
             injector: Injector::open(link.index).context(rights)?,
             announcements: PacketListener::resolution(link.index).context(rights)?,
@@ -126,7 +127,7 @@ impl Wire {
                 self.injector.inject(&self.frame(owner, segment)?).context("send a frame to this machine")?
             }
             Some(owner) => drop(self.sender.send(self.index, &self.frame(owner, segment)?)),
-            None => drop(self.sender.send(self.index, &self.question)),
+            None => drop(self.sender.send(self.index, &self.probe_frame)),
         }
         if segment.flag == Flag::Reset {
             self.ports.remove(&segment.port);

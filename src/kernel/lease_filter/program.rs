@@ -15,9 +15,9 @@
 
 use std::os::fd::BorrowedFd;
 
-use healthcheck::Slot;
+use healthcheck::ProbeMark;
 
-use super::combined::{ANYONE, FOR_OWN_SERVER};
+use super::local_node::{ANYONE, FOR_OWN_SERVER};
 use crate::kernel::bpf::assembly::{
     Instruction, Line, add, and, assemble, call, copy, exit, jump, jump_if_different, jump_if_equal,
     jump_if_less, jump_if_same, jump_unless_equal, load_map, load_u8, load_u32, load_u64, set, store_u32,
@@ -223,7 +223,7 @@ fn forwarded() -> Lines {
         &read(1),
         &[
             load_u8(0, 10, BUFFER),
-            set(1, i32::from(Slot::HOP_LIMIT) - 1), // IPVS counts as a hop.
+            set(1, i32::from(ProbeMark::HOP_LIMIT) - 1), // IPVS counts as a hop.
             jump_if_less(0, 1, To::Drop),
             Line::Label(To::Serve),
             set(0, FOR_OWN_SERVER),

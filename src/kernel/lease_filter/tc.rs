@@ -9,7 +9,7 @@ use netlink_packet_route::tc::{
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
-use super::super::netlink::{Requests, malformed};
+use super::super::netlink::{NetlinkClient, malformed};
 use crate::kernel::bpf::{self, Program};
 
 /// The filters of an interface run in the order of their priorities, from 1 on.
@@ -43,12 +43,12 @@ impl Hook {
 }
 
 #[derive(Debug)]
-pub(super) struct Tc(Requests);
+pub(super) struct Tc(NetlinkClient);
 
 impl Tc {
     /// Uses the network namespace of the calling thread.
     pub(super) fn open() -> io::Result<Self> {
-        Requests::open(NETLINK_ROUTE).map(Self)
+        NetlinkClient::open(NETLINK_ROUTE).map(Self)
     }
 
     /// Creates the place for filters on an interface, if there is none yet. It stays when the filters are gone, since other

@@ -18,10 +18,10 @@ use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
 use super::rules::{Action, Match, Rule};
-use crate::config::{Carried, Interface, Traffic};
+use crate::config::{Interface, IpProtocol, Traffic};
 use crate::kernel::address::Addresses;
 use crate::kernel::error_text;
-use crate::kernel::netlink::{Requests, malformed};
+use crate::kernel::netlink::{NetlinkClient, malformed};
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_*`
 const GET: u16 = 1 << 8 | 1;
@@ -91,7 +91,7 @@ impl StaleFlows {
         if has_former_source && !self.rules.iter().any(sets_source) {
             return true;
         }
-        if [Carried::Tcp, Carried::Sctp].iter().any(|protocol| protocol.number() == flow.protocol) {
+        if [IpProtocol::Tcp, IpProtocol::Sctp].iter().any(|protocol| protocol.number() == flow.protocol) {
             return false;
         }
         let Some(rule) = self.rules.iter().find(|rule| rule.matches.flow(flow, egress)) else {
@@ -120,7 +120,8 @@ impl Match {
         let port = flow.original.destination.port();
         match self {
             Self::Heartbeat(address, heartbeat_port) => {
-                (destination, port) == (*address, *heartbeat_port) && flow.protocol == Carried::Udp.number()
+                (destination, port) == (*address, *heartbeat_port)
+                    && flow.protocol == IpProtocol::Udp.number()
             }
             // Flows to services are excluded by `StaleFlows::local`, and flows do not show firewall marks.
             Self::Service(_) | Self::CheckMarks | Self::ForOwnServer(_) | Self::OwnClient(..) => false,
@@ -145,7 +146,7 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, String> {
     let mut stale = stale.clone();
     stale.local.extend(addresses.list().map_err(address_error)?.iter().map(|address| address.net.addr()));
 
-    let mut requests = Requests::open(NETLINK_NETFILTER).map_err(context("open conntrack"))?;
+    let mut requests = NetlinkClient::open(NETLINK_NETFILTER).map_err(context("open conntrack"))?;
     // The routes are read only for flows that are stale by at least one interface.
     let interfaces: Vec<Option<Interface>> = stale.interfaces().into_iter().map(Some).chain([None]).collect();
     let may_be_stale =

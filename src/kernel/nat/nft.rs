@@ -25,7 +25,7 @@ use strum::VariantArray as _;
 use super::chain::Chain;
 use super::conntrack::{self, StaleFlows};
 use super::rules::InstalledRule;
-use crate::kernel::Unused;
+use crate::kernel::NullKernel;
 use crate::kernel::netlink::{DATAGRAM, datagram, messages};
 
 /// No other program uses this table, and lvsd uses no other table.
@@ -132,7 +132,7 @@ impl Table for Nft {
 }
 
 /// The table of a witness, which needs no rules.
-impl Table for Unused {
+impl Table for NullKernel {
     fn read(&mut self) -> Result<Vec<InstalledRule>, Error> {
         Ok(Vec::new())
     }

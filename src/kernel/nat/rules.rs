@@ -2,7 +2,7 @@
 //!
 //! To add a kind of rule, extend [`Match`] or [`Action`], and [`RuleSet::new`].
 
-mod own_server;
+mod local_node;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::num::NonZeroU32;
 
 use failover::VipId;
-use healthcheck::Slot;
+use healthcheck::ProbeMark;
 use ipnet::IpNet;
 use ipvs::{Endpoint, Family, Protocol, ServiceId};
 use sha2::{Digest, Sha256};
@@ -129,7 +129,9 @@ impl Match {
             Self::Heartbeat(to, port) => {
                 format!("{} daddr {to} udp dport {port}", ip_keyword(Family::from(*to)))
             }
-            Self::CheckMarks => format!("meta mark {:#x}-{:#x}", Slot::MARKS.start(), Slot::MARKS.end()),
+            Self::CheckMarks => {
+                format!("meta mark {:#x}-{:#x}", ProbeMark::MARKS.start(), ProbeMark::MARKS.end())
+            }
             // IPVS finds the connection of an ICMP message by its content.
             Self::ForOwnServer(None) => {
                 format!("meta priority {} meta l4proto {{ tcp, udp, sctp }}", priority())
@@ -206,7 +208,7 @@ fn nfproto(family: Family) -> &'static str {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSet {
     checks: Option<Rule>,
-    own_server: Vec<Rule>,
+    local_node: Vec<Rule>,
     /// Exempt heartbeats from the rules of VIPs and of the host.
     heartbeats: Vec<Rule>,
     services: Vec<Rule>,
@@ -226,7 +228,7 @@ impl RuleSet {
                 matches: Match::CheckMarks,
                 action: Action::ClearMark,
             }),
-            own_server: Vec::new(),
+            local_node: Vec::new(),
             heartbeats: heartbeat_rules(config),
             services: service_rules(config),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
@@ -236,14 +238,14 @@ impl RuleSet {
     }
 
     /// Sets the services of this machine's own server; `None` if it is no realserver. Returns whether the rules change.
-    pub fn set_own_server(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
-        let rules = services.map(own_server::rules).unwrap_or_default();
-        std::mem::replace(&mut self.own_server, rules) != self.own_server
+    pub fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
+        let rules = services.map(local_node::rules).unwrap_or_default();
+        std::mem::replace(&mut self.local_node, rules) != self.local_node
     }
 
     #[must_use]
-    pub const fn has_own_server(&self) -> bool {
-        !self.own_server.is_empty()
+    pub const fn has_local_node(&self) -> bool {
+        !self.local_node.is_empty()
     }
 
     /// The rules of a node that has these VIPs, in the order of the table.
@@ -254,7 +256,7 @@ impl RuleSet {
         let heartbeats = self.heartbeats.iter().filter(|_| !broad.is_empty());
         self.checks
             .iter()
-            .chain(&self.own_server)
+            .chain(&self.local_node)
             .chain(heartbeats)
             .chain(&self.services)
             .chain(broad.iter().copied())
@@ -279,7 +281,7 @@ impl RuleSet {
     /// Whether the file asks for rules that this node has even without any VIP of a cluster.
     #[must_use]
     pub fn has_permanent_rules(&self) -> bool {
-        self.rules(&BTreeSet::new()).len() > self.own_server.len()
+        self.rules(&BTreeSet::new()).len() > self.local_node.len()
     }
 
     /// Whether the file asks for no rule on any node.

@@ -67,7 +67,7 @@ impl Listener {
     }
 
     /// The addresses that other hosts claim.
-    fn claims(&self) -> impl Iterator<Item = (IpAddr, Mac)> {
+    fn advertised_addresses(&self) -> impl Iterator<Item = (IpAddr, Mac)> {
         let arp =
             messages(&self.arp, |frame| Arp::parse(frame).map(|arp| (arp.sender.into(), arp.sender_mac)));
         let advertisements = self.advertisements.iter().flat_map(|socket| {
@@ -111,7 +111,9 @@ impl ConflictDetector {
         let heard: Vec<_> = self
             .listeners
             .iter()
-            .flat_map(|(interface, listener)| listener.claims().map(|claim| (interface.clone(), claim)))
+            .flat_map(|(interface, listener)| {
+                listener.advertised_addresses().map(|claim| (interface.clone(), claim))
+            })
             .collect();
         // An address that was added or removed meanwhile may have belonged to another director.
         let is_current = !std::mem::take(&mut self.outdated);
@@ -172,7 +174,7 @@ impl ConflictDetector {
             it.next_question = now + interval;
             it.other = it.other.filter(|(_, heard)| now.duration_since(*heard) < interval * MAX_LOST);
             if let Some(link) = state.links.get(interface)
-                && let Some(frame) = question(*address, interface, link, state)
+                && let Some(frame) = probe_frame(*address, interface, link, state)
                 && let Err(error) = packets.send(link.index, &frame)
             {
                 tracing::debug!(%error, "a conflict is noticed later");
@@ -190,12 +192,13 @@ pub fn who_has(
     let mut claims = BTreeSet::new();
     let Some(link) = state.links.get(interface).filter(|link| link.carrier) else { return Ok(claims) };
     let (listener, packets) = (Listener::open(interface, link.index)?, PacketSocket::open()?);
-    let questions: Vec<_> = addresses.iter().filter_map(|it| question(*it, interface, link, state)).collect();
+    let questions: Vec<_> =
+        addresses.iter().filter_map(|it| probe_frame(*it, interface, link, state)).collect();
     // A second question replaces a lost one, and the last round only waits.
     for burst in questions.chunks(BURST).chain(questions.chunks(BURST)).chain([&[][..]]) {
         burst.iter().try_for_each(|frame| packets.send(link.index, frame))?;
         thread::sleep(SPACING);
-        claims.extend(listener.claims().filter(|(address, _)| addresses.contains(address)));
+        claims.extend(listener.advertised_addresses().filter(|(address, _)| addresses.contains(address)));
     }
     claims.retain(|(_, mac)| state.links.values().all(|link| link.mac != Some(*mac)));
     Ok(claims)
@@ -203,7 +206,12 @@ pub fn who_has(
 
 /// Asks who has an address. `None` for IPv6 on an interface without a link-local address, which the answer needs.
 #[must_use]
-pub fn question(address: IpAddr, interface: &Interface, link: &Link, state: &KernelState) -> Option<Vec<u8>> {
+pub fn probe_frame(
+    address: IpAddr,
+    interface: &Interface,
+    link: &Link,
+    state: &KernelState,
+) -> Option<Vec<u8>> {
     let address = match address {
         IpAddr::V4(address) => return Some(Arp::probe(link.mac?, address).broadcast()),
         IpAddr::V6(address) => address,

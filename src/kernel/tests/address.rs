@@ -8,7 +8,7 @@ use super::{enter_new_network, eventually, interface, ip};
 use crate::config::Interface;
 use crate::kernel::InterfaceAddress;
 use crate::kernel::address::{Addresses, FOREVER};
-use crate::kernel::rtnetlink::{Changes, Error, Notices};
+use crate::kernel::rtnetlink::{Changes, Error, NetlinkMonitor};
 
 /// The addresses of an interface, as `ip` lists them.
 fn listed(interface: &str) -> Vec<String> {
@@ -271,7 +271,7 @@ fn a_thousand_addresses_are_listed_completely() {
 #[ignore = "needs the lab's kernel"]
 fn changes_are_noticed() {
     enter_new_network();
-    let mut notices = Notices::open().unwrap();
+    let mut notices = NetlinkMonitor::open().unwrap();
     assert_eq!(notices.drain().unwrap(), Changes::default());
     let nothing = Changes::default();
     let links = Changes { links: true, ..nothing };
@@ -310,7 +310,7 @@ fn changes_are_noticed() {
 fn lost_notices_are_reported_as_changes_of_everything() {
     enter_new_network();
     ip("link add eth0 type dummy");
-    let mut notices = Notices::open().unwrap();
+    let mut notices = NetlinkMonitor::open().unwrap();
     let mut addresses = Addresses::open().unwrap();
     for last in 1..250 {
         let net = format!("10.0.0.{last}/32").parse().unwrap();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use healthcheck::{Health, PathHealth, Status, Via};
 use ipvs::Family;
 
-use super::{HealthTracker, Key, monitors, wish};
+use super::{HealthTracker, Key, monitors, requested_state};
 use crate::config::{Realserver, VirtualService};
 use crate::realservers::overrides::Overrides;
 
@@ -14,7 +14,7 @@ impl HealthTracker {
     /// sysctl or a firewall of this director would otherwise remove all. One that was removed returns only if no other one is left.
     ///
     /// None is spared while this machine is a realserver that works. Otherwise a pair would never remove its dead machine.
-    pub(super) fn spare(&mut self, service: &VirtualService, overrides: &Overrides) {
+    pub(super) fn fail_open(&mut self, service: &VirtualService, overrides: &Overrides) {
         let key = |it: &Realserver| Key::Realserver(service.name.clone(), it.name.clone());
         let families = |it: &Realserver| -> Vec<Family> {
             service.ids.iter().filter(|id| it.serves(**id)).map(|id| id.family()).collect()
@@ -25,7 +25,7 @@ impl HealthTracker {
         };
         for realserver in &service.realservers {
             let record = self.records.get(&key(realserver));
-            if !matches!(wish(service, realserver, record, overrides), (None, 1..)) {
+            if !matches!(requested_state(service, realserver, record, overrides), (None, 1..)) {
                 continue;
             }
             let (health, path) = record.map_or((Health::Up, None), |record| (record.health, record.path));
@@ -43,7 +43,7 @@ impl HealthTracker {
         for realserver in &service.realservers {
             let was_removed = was_removed(self, realserver);
             let Some(record) = self.records.get_mut(&key(realserver)) else { continue };
-            record.is_spared = match (record.health, record.path) {
+            record.fails_open = match (record.health, record.path) {
                 (Health::Down, Some(PathHealth::Broken { vip, is_confirmed })) => {
                     let family = Family::from(vip);
                     let is_needed = !proven.contains(&family) && (!was_removed || !served.contains(&family));

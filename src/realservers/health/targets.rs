@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Check, Monitor, Origin, Pace, Target, Via};
+use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
 
 use super::HealthTracker;
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
@@ -114,7 +114,7 @@ fn ping() -> Monitor {
         port: None,
         origin: Origin::default(),
         timeout: second,
-        pace: Pace {
+        pace: CheckTiming {
             interval: 2 * second,
             fast_interval: second,
             down_interval: 2 * second,

@@ -102,7 +102,7 @@ fn an_examination_leaves_the_first_slots_to_regular_checks() {
     assert_eq!(assign_slots(&config, &PathSlots::new(), BootTime::now()), PathSlots::new());
     config.examined.insert(config.services[0].name.clone());
     let slots = assign_slots(&config, &PathSlots::new(), BootTime::now());
-    assert!(slots.values().map(|slot| slot.number).eq([Slot::COUNT - 1]));
+    assert!(slots.values().map(|slot| slot.number).eq([ProbeMark::COUNT - 1]));
 }
 
 #[test]
@@ -143,6 +143,6 @@ fn another_realserver_gets_a_slot_only_when_the_kernel_has_forgotten_its_connect
         let config = config(&[("vip = 'web'; port = 80; forward = 'dr'; monitor = 'tcp'", &realservers)]);
         slots = assign_slots(&config, &slots, start + Duration::from_secs(60 * minutes));
         let found: Vec<_> = wanted(&config).map(|check| check.slot(&slots)).collect();
-        assert_eq!(found, expected.map(Slot::new), "after {minutes} minutes");
+        assert_eq!(found, expected.map(ProbeMark::new), "after {minutes} minutes");
     }
 }

@@ -61,8 +61,8 @@ fn obstacles_depend_on_routes_and_forwarding() {
             Ok::<_, Infallible>(to.iter().map(route).collect())
         });
         let Ok(paths) = paths;
-        let text = |it: &Obstacle| format!("{} {} {:?}", it.service, it.address, it.why);
-        assert_eq!(paths.obstacles.iter().map(text).collect::<Vec<_>>(), expected, "{name}");
+        let text = |it: &RoutingProblem| format!("{} {} {:?}", it.service, it.address, it.why);
+        assert_eq!(paths.routing_problems.iter().map(text).collect::<Vec<_>>(), expected, "{name}");
         assert_eq!(paths.egress.len(), usize::from(to_realserver != Route::Unreachable), "{name}");
     }
 }

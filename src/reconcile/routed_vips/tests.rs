@@ -12,8 +12,8 @@ fn config(vips: &[&str]) -> Config {
 }
 
 /// A VIP with two services, alone.
-fn here(serving: u8) -> Situation {
-    Situation { serving: Some(serving), services: 2, ..Situation::default() }
+fn here(serving: u8) -> RouteInputs {
+    RouteInputs { serving: Some(serving), services: 2, ..RouteInputs::default() }
 }
 
 fn advertised(vips: &RoutedVips) -> usize {
@@ -22,9 +22,9 @@ fn advertised(vips: &RoutedVips) -> usize {
 
 #[test]
 fn a_vip_is_withdrawn_only_if_another_director_can_serve_more() {
-    let unknown = Situation { serving: None, ..here(0) };
-    let elsewhere = |serving, elsewhere| Situation { elsewhere: Some(elsewhere), ..here(serving) };
-    let standby = |situation| Situation { standby: true, ..situation };
+    let unknown = RouteInputs { serving: None, ..here(0) };
+    let elsewhere = |serving, elsewhere| RouteInputs { elsewhere: Some(elsewhere), ..here(serving) };
+    let standby = |situation| RouteInputs { standby: true, ..situation };
     // name, situation, whether it is advertised if it was withdrawn before, and if it was advertised
     let table = [
         ("alone", here(2), true, true),
@@ -34,8 +34,8 @@ fn a_vip_is_withdrawn_only_if_another_director_can_serve_more() {
         ("one of two services fails only here", elsewhere(1, 2), false, false),
         ("no director has a realserver", elsewhere(0, 0), true, true),
         ("another director already has a new service", elsewhere(2, 3), true, true),
-        ("cut off", Situation { cut_off: true, ..here(0) }, false, false),
-        ("cut off, but a service has no checks", Situation { cut_off: true, ..here(1) }, false, false),
+        ("cut off", RouteInputs { cut_off: true, ..here(0) }, false, false),
+        ("cut off, but a service has no checks", RouteInputs { cut_off: true, ..here(1) }, false, false),
         ("before the first checks", unknown, false, true),
         ("standby", standby(here(2)), false, false),
         ("standby before the first checks", standby(unknown), false, false),
@@ -57,7 +57,7 @@ fn a_short_difference_between_directors_has_no_effect() {
     let (mut vips, start) = (RoutedVips::default(), Instant::now());
     vips.configure(&config(&["web"]), &BTreeSet::new(), false, start);
     vips.update(start, |_| here(2));
-    let inferior = |_: &Name| Situation { elsewhere: Some(2), ..here(1) };
+    let inferior = |_: &Name| RouteInputs { elsewhere: Some(2), ..here(1) };
     assert_eq!(vips.update(start, inferior), []);
     assert_eq!(vips.next_timeout(), Some(start + DAMPEN));
     assert_eq!(vips.update(start + DAMPEN / 2, |_| here(1)), []);
@@ -84,7 +84,7 @@ fn a_director_accepts_packets_until_routers_know_of_the_withdrawal() {
     assert_eq!(vips.routes().accepted.len(), 1, "accepts packets before it is advertised");
     vips.update(start, |_| here(2));
 
-    let standby = |_: &Name| Situation { standby: true, ..here(2) };
+    let standby = |_: &Name| RouteInputs { standby: true, ..here(2) };
     vips.update(start, standby);
     assert_eq!((vips.routes().accepted.len(), advertised(&vips)), (1, 0));
     assert_eq!(vips.next_timeout(), Some(start + DELAY));
@@ -103,8 +103,8 @@ fn a_stop_withdraws_only_what_others_can_serve() {
     vips.configure(&config(&["alone", "broken", "shared"]), &BTreeSet::new(), false, now);
     vips.update(now, |_| here(2));
     let changes = vips.leave(now, false, |name| match name.as_str() {
-        "shared" => Situation { elsewhere: Some(1), ..here(1) },
-        "broken" => Situation { elsewhere: Some(0), ..here(0) },
+        "shared" => RouteInputs { elsewhere: Some(1), ..here(1) },
+        "broken" => RouteInputs { elsewhere: Some(0), ..here(0) },
         _ => here(1),
     });
     let changes: Vec<_> = changes.iter().map(|change| (change.vip.as_str(), change.advertised)).collect();

@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 
 use super::snapshot::Snapshot;
 use crate::config::text::shell_word;
-use crate::reconcile::paths::Why;
+use crate::reconcile::paths::RoutingProblemKind;
 use crate::status::findings;
 use crate::status::{Health, Problem, Status, Vip};
 
@@ -39,7 +39,7 @@ enum Kind {
     Unmanaged,
     Reserved,
     Interface,
-    Obstacle(IpAddr, Discriminant<Why>),
+    RoutingProblem(IpAddr, Discriminant<RoutingProblemKind>),
     BrokenPath,
     Unserved,
     NotAdvertised,
@@ -62,7 +62,7 @@ pub(super) fn find(
         Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),
         None => list.standalone_vips(&status.vips, snapshot.kernel),
     }
-    list.obstacles(snapshot.obstacles);
+    list.routing_problems(snapshot.routing_problems);
     let context = RoutedVipContext {
         node: snapshot.node,
         standby: snapshot.standby,

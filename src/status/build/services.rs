@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, format_compact};
-use healthcheck::{Advice, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth};
+use healthcheck::{AgentReport, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth};
 use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics};
 use rustc_hash::FxHashMap;
 
@@ -220,7 +220,8 @@ impl Snapshot<'_> {
             let scope = if it.is_local && self.cluster.is_some() { ", only on this director" } else { "" };
             format_compact!("{it}{scope}")
         });
-        let advice = self.health.get(&key).map(|record| record.advice).filter(|it| *it != Advice::default());
+        let advice =
+            self.health.get(&key).map(|record| record.advice).filter(|it| *it != AgentReport::default());
         let advice = advice.map(|advice| format_compact!("it says {advice}"));
         let path = target.and_then(|target| target.path_check.as_ref()).and_then(|last| {
             let works = self.health.get(&key)?.path? == PathHealth::Works;

@@ -13,8 +13,8 @@ use crate::kernel::{self, KernelState};
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::overrides::Overrides;
 use crate::reconcile::Conflicts;
-use crate::reconcile::paths::Obstacle;
-use crate::reconcile::routed_vips::{RoutedVips, Situation};
+use crate::reconcile::paths::RoutingProblem;
+use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
 use crate::status::{ActiveConfig, Problem};
 
@@ -51,7 +51,7 @@ pub(crate) struct Snapshot<'a> {
     /// The realservers that left the configuration, with the rest of their drain, or `None` if they serve.
     pub(crate) leaving: Vec<(ServiceId, Endpoint, Option<Duration>)>,
     pub(crate) conflicts: &'a Conflicts,
-    pub(crate) obstacles: &'a [Obstacle],
+    pub(crate) routing_problems: &'a [RoutingProblem],
 
     /// For each VIP of `config`: its rules, and whether the kernel has them.
     pub(crate) nat_rules: Vec<(Vec<String>, bool)>,
@@ -59,7 +59,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) failed_programs: Vec<Problem>,
     pub(crate) routes: &'a RoutedVips,
     /// For each routed VIP of `config`.
-    pub(crate) situations: Vec<Situation>,
+    pub(crate) situations: Vec<RouteInputs>,
     pub(crate) standby: bool,
     /// Whether this director is a realserver, too.
     pub(crate) is_realserver: bool,

@@ -6,7 +6,7 @@ use super::routed_vip::{ClusterView, Route, routed_vip};
 use super::snapshot::Snapshot;
 use crate::config;
 use crate::kernel::{ADVERTISED_INTERFACE, InterfaceAddress, mac_text};
-use crate::reconcile::routed_vips::{self, Situation};
+use crate::reconcile::routed_vips::{self, RouteInputs};
 use crate::status::cluster::{Conflict, LeaseState};
 use crate::status::{RouteState, RoutedVip, Snat, Vip};
 
@@ -62,7 +62,7 @@ impl Snapshot<'_> {
     }
 
     /// The route of this director to a VIP.
-    fn route(&self, vip: &config::RoutedVip, Situation { serving, standby, .. }: Situation) -> Route {
+    fn route(&self, vip: &config::RoutedVip, RouteInputs { serving, standby, .. }: RouteInputs) -> Route {
         let route = self.routes.get(&vip.name);
         let state = match route.map(|route| route.state) {
             Some(routed_vips::RouteState::Advertised) => RouteState::Advertised,

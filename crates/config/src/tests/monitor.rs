@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use healthcheck::{
-    Check, Dns, Exchange, Exec, Expected, Hosts, Http, HttpVersion, MinServing, Monitor, OnFailure, Origin,
-    Pace, Smtp, Statuses, Tls, Trust, Udp,
+    Check, CheckTiming, Dns, Exchange, Exec, Expected, Hosts, Http, HttpVersion, MinServing, Monitor,
+    OnFailure, Origin, Smtp, Statuses, Tls, Trust, Udp,
 };
 use ipvs::Forward;
 
@@ -89,7 +89,7 @@ fn a_minimal_monitor_has_the_defaults() {
             port: None,
             origin: Origin::default(),
             timeout: Duration::from_secs(3),
-            pace: Pace {
+            pace: CheckTiming {
                 interval: Duration::from_secs(5),
                 fast_interval: Duration::from_secs(1),
                 down_interval: Duration::from_secs(5),
@@ -144,7 +144,7 @@ fn every_key_of_a_monitor_sets_its_field() {
         port: Some(8080),
         origin: Origin::default(),
         timeout: Duration::from_secs(10),
-        pace: Pace {
+        pace: CheckTiming {
             interval: Duration::from_secs(6),
             fast_interval: Duration::from_millis(500),
             down_interval: Duration::from_secs(30),

@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use healthcheck::{
-    Check, Credentials, Dns, Exec, Expected, Hosts, Http, HttpVersion, Monitor, Pace, Payload, Secret, Tls,
-    Trust, Via, WeightSource,
+    Check, CheckTiming, Credentials, Dns, Exec, Expected, Hosts, Http, HttpVersion, Monitor, Payload, Secret,
+    Tls, Trust, Via, WeightSource,
 };
 
 use crate::document::{Keys, Value, hexadecimal};
@@ -19,7 +19,7 @@ pub(super) fn monitors(monitors: &[Arc<Monitor>]) -> Value {
 }
 
 fn monitor(Monitor { check, address, port, origin, timeout, pace }: &Monitor) -> Keys {
-    let Pace { interval, fast_interval, down_interval, rise, fall } = *pace;
+    let CheckTiming { interval, fast_interval, down_interval, rise, fall } = *pace;
     let keys = Keys::default().with("type", check.name());
     let keys = match check {
         Check::Exchange(exchange) => expected(payload(keys, &exchange.payload), Some(&exchange.answer)),

@@ -1,7 +1,7 @@
 //! A realserver is dead only if others answer.
 
 use super::*;
-use crate::Death;
+use crate::FailureKind;
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -23,7 +23,10 @@ fn world(seed: u64, fall: u32, groups: &[&str], change: impl Fn(&mut Target)) ->
 
 fn deaths(world: &mut World) -> BTreeSet<&'static str> {
     let changes = std::iter::from_fn(|| world.checker.poll_change());
-    changes.filter(|change| change.findings.death == Some(Death::Unreachable)).map(|it| it.key).collect()
+    changes
+        .filter(|change| change.findings.death == Some(FailureKind::Unreachable))
+        .map(|it| it.key)
+        .collect()
 }
 
 #[test]
@@ -101,11 +104,11 @@ fn a_faulty_realserver_is_not_unreachable_because_all_are() {
     };
     assert_eq!(
         deaths_while(|address| if address == server(1) { Code::L7Status } else { Code::L4Ok }),
-        [Death::Faulty]
+        [FailureKind::BadResponse]
     );
     assert_eq!(deaths_while(|_| Code::L4Timeout), []);
     assert_eq!(
         deaths_while(|address| if address == server(1) { Code::L4Timeout } else { Code::L4Ok }),
-        [Death::Unreachable]
+        [FailureKind::Unreachable]
     );
 }

@@ -1,14 +1,14 @@
 //! Checks on the way of the clients.
 
 use super::*;
-use crate::{Path, PathHealth, Slot, Via};
+use crate::{Path, PathHealth, ProbeMark, Via};
 
 const VIP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 10)), 80);
 
 /// The realservers a and b, which are up. Each has a check of its own address and one through the VIP.
 fn world(via: Option<Via>) -> World {
     let targets = [("a", 1), ("b", 2)].map(|(name, number)| {
-        let path = Path { vip: VIP, realserver: server(number), slot: Slot::new(number) };
+        let path = Path { vip: VIP, realserver: server(number), slot: ProbeMark::new(number) };
         let origin = Origin { via, path: Some(path.into()), ..Origin::default() };
         let on_path = Arc::new(Monitor { origin, ..Arc::unwrap_or_clone(monitor(Check::Tcp)) });
         (name, Target { group: Some("web".into()), ..target(number, &[monitor(Check::Tcp), on_path]) })

@@ -17,8 +17,8 @@ use super::{
     CTA_PROTO_SRC_PORT, CTA_TUPLE_IP, CTA_TUPLE_ORIG, CTA_TUPLE_PROTO, CTA_TUPLE_REPLY, DELETE, GET, HEADER,
     NESTED, append_attribute, attribute, parse_flow,
 };
-use crate::config::Carried;
-use crate::kernel::netlink::{Requests, malformed};
+use crate::config::IpProtocol;
+use crate::kernel::netlink::{NetlinkClient, malformed};
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_NEW`
 const NEW: u16 = 1 << 8;
@@ -68,7 +68,7 @@ impl ServiceFlow {
     pub fn is_valid(&self, vips: &BTreeSet<IpAddr>) -> bool {
         let Self { protocol, client, service, realserver, source, .. } = self;
         let is_ipv4 = service.is_ipv4();
-        [Carried::Tcp, Carried::Udp].iter().any(|it| it.number() == *protocol)
+        [IpProtocol::Tcp, IpProtocol::Udp].iter().any(|it| it.number() == *protocol)
             && [service, source].iter().all(|address| vips.contains(&address.ip()))
             && [client, realserver, source].iter().all(|address| address.is_ipv4() == is_ipv4)
             && client != source
@@ -104,7 +104,7 @@ impl ServiceFlow {
         append_attribute(&mut attributes, CTA_NAT_SRC | NESTED, &source)?;
         append_attribute(&mut attributes, CTA_TIMEOUT, &self.timeout.to_be_bytes())?;
         append_attribute(&mut attributes, CTA_STATUS, &ESTABLISHED_STATUS.to_be_bytes())?;
-        if self.protocol == Carried::Tcp.number() {
+        if self.protocol == IpProtocol::Tcp.number() {
             let [original, reply] = CTA_PROTOINFO_TCP_FLAGS.map(|kind| (kind, &LIBERAL[..]));
             let state = (CTA_PROTOINFO_TCP_STATE, &[TCP_ESTABLISHED][..]);
             let tcp = nested(CTA_PROTOINFO_TCP, &[state, original, reply])?;
@@ -150,7 +150,7 @@ fn header(address: IpAddr) -> [u8; HEADER] {
 
 /// Lists the flows through services at these addresses whose new source is one of them.
 pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
-    let mut requests = Requests::open(NETLINK_NETFILTER)?;
+    let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
     let mut flows = Vec::new();
     let headers: BTreeSet<[u8; HEADER]> = vips.iter().copied().map(header).collect();
     for header in headers {
@@ -168,7 +168,7 @@ pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
 /// Replaces the flows that the kernel had before the VIP moved away: it would refuse newer sequence numbers of the same connection,
 /// and another connection can have its port now.
 pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
-    let mut requests = Requests::open(NETLINK_NETFILTER)?;
+    let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
     let outcomes = create(&mut requests, flows.iter())?;
     let exists = |outcome: &io::Result<()>| matches!(outcome, Err(error) if error.raw_os_error() == Some(libc::EEXIST));
     let existing =
@@ -193,7 +193,7 @@ pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
 }
 
 fn create<'a>(
-    requests: &mut Requests,
+    requests: &mut NetlinkClient,
     flows: impl Iterator<Item = &'a ServiceFlow>,
 ) -> io::Result<Vec<io::Result<()>>> {
     let body = |flow: &ServiceFlow| Ok([&header(flow.client.ip())[..], &flow.attributes()?].concat());

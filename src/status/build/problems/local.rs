@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use super::{Kind, List, SHOW_LOG};
 use crate::config::text::shell_word;
 use crate::kernel::KernelState;
-use crate::reconcile::paths::{Obstacle, Why};
+use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::snapshot::Snapshot;
 use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Vip};
 
@@ -37,10 +37,12 @@ impl List<'_> {
         }
     }
 
-    pub(super) fn obstacles(&mut self, obstacles: &[Obstacle]) {
+    pub(super) fn routing_problems(&mut self, routing_problems: &[RoutingProblem]) {
         // The router may be the realserver itself.
-        for obstacle in obstacles.iter().filter(|obstacle| !matches!(obstacle.why, Why::Router(_))) {
-            let kind = Kind::Obstacle(obstacle.address, discriminant(&obstacle.why));
+        for obstacle in
+            routing_problems.iter().filter(|obstacle| !matches!(obstacle.why, RoutingProblemKind::Router(_)))
+        {
+            let kind = Kind::RoutingProblem(obstacle.address, discriminant(&obstacle.why));
             let object = format!("service {}", obstacle.service);
             let command = format!("ip route get {}", obstacle.address);
             self.discover(kind, Health::Degraded, object, obstacle.to_string(), command);

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use ipvs::Family;
 
-use crate::config::{Carried, Traffic};
+use crate::config::{IpProtocol, Traffic};
 use crate::kernel::nat::conntrack::StaleFlows;
 use crate::kernel::nat::nft::{Nft, Table, TableChange, installed_rules};
 use crate::kernel::nat::{Action, InstalledRule, Match, Rule, changes};
@@ -22,12 +22,12 @@ fn present(rules: &[Rule]) -> Vec<InstalledRule> {
 
 /// One of each kind.
 fn rules() -> Vec<Rule> {
-    let udp = |ports| Traffic { protocol: Some(Carried::Udp), ports, ..Traffic::default() };
+    let udp = |ports| Traffic { protocol: Some(IpProtocol::Udp), ports, ..Traffic::default() };
     let net = |text: &str| Some(text.parse().unwrap());
-    let six = Traffic { source: net("fd00::/64"), protocol: Some(Carried::Icmpv6), ..Traffic::default() };
+    let six = Traffic { source: net("fd00::/64"), protocol: Some(IpProtocol::Icmpv6), ..Traffic::default() };
     let service = |text: &str| Match::Service(text.parse().unwrap());
     let host = |matches, action| Rule { owner: "host".to_owned(), matches, action };
-    let all = Carried::ALL.into_iter().filter(|it| it.family() != Some(Family::V6));
+    let all = IpProtocol::ALL.into_iter().filter(|it| it.family() != Some(Family::V6));
     let mut rules: Vec<Rule> =
         all.map(|it| rule(Traffic { protocol: Some(it), ..Traffic::default() })).collect();
     rules.extend([
@@ -115,7 +115,7 @@ fn only_stale_flows_are_deleted() {
         send(to);
     }
     let traffic = |family, ports| {
-        Match::Traffic(family, Traffic { protocol: Some(Carried::Udp), ports, ..Traffic::default() })
+        Match::Traffic(family, Traffic { protocol: Some(IpProtocol::Udp), ports, ..Traffic::default() })
     };
     let to = |address: &str, matches| Rule {
         owner: "vip web".to_owned(),

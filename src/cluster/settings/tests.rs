@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use super::{Plan, PlanError};
+use super::{ClusterSettings, SettingsError};
 use crate::config::Config;
 
 const FILE: &str = r#"
@@ -20,14 +20,14 @@ interface = "eth0"
 "#;
 
 /// The plan of node `a`, with further `keys` in `[cluster]`, and this mode of the file `authkeys`.
-fn plan(keys: &str, mode: u32) -> Result<Plan, PlanError> {
+fn plan(keys: &str, mode: u32) -> Result<ClusterSettings, SettingsError> {
     let directory = tempfile::tempdir().unwrap();
     let authkeys = directory.path().join("authkeys");
     fs::write(&authkeys, "auth 1\n1 sha256 a secret of tests\n").unwrap();
     fs::set_permissions(&authkeys, fs::Permissions::from_mode(mode)).unwrap();
     let text = FILE.replacen("name", &format!("{keys}\nname"), 1);
     let config = Config::parse(&directory.path().join("lvsd.toml"), text.as_bytes()).unwrap();
-    Plan::new(&config, "a").map(Option::unwrap)
+    ClusterSettings::new(&config, "a").map(Option::unwrap)
 }
 
 #[test]

@@ -14,9 +14,9 @@ use crate::config::Interface;
 
 /// A [`Kernel`] that is always empty. A witness needs nothing of the real one, and no privileges to read it.
 #[derive(Clone, Copy, Debug)]
-pub struct Unused;
+pub struct NullKernel;
 
-impl Kernel for Unused {
+impl Kernel for NullKernel {
     fn observe(&mut self, _: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError> {
         Ok(Arc::default())
     }

@@ -15,7 +15,7 @@ use crate::kernel::{InterfaceAddress, KernelState};
 
 /// Empty unless this director is a realserver.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Combined {
+pub(super) struct LocalNode {
     /// Its addresses as a realserver.
     pub(super) servers: BTreeSet<IpAddr>,
     pub(super) services: BTreeSet<ServiceId>,
@@ -25,11 +25,11 @@ pub(super) struct Combined {
     pub(super) other_interfaces: BTreeSet<Interface>,
 }
 
-impl Combined {
+impl LocalNode {
     /// A machine stays a realserver while its address is missing, as one of IPv6 is when its interface is down.
     pub(super) fn next(&self, config: &Config, kernel: &KernelState) -> Self {
-        let mut combined = Self::default();
-        let (Some(_), Some(loopback)) = (&config.cluster, loopback(kernel)) else { return combined };
+        let mut local_node = Self::default();
+        let (Some(_), Some(loopback)) = (&config.cluster, loopback(kernel)) else { return local_node };
         // The filter needs Ethernet.
         let vips = config
             .vips
@@ -48,9 +48,9 @@ impl Combined {
                             .map_or_else(|| id.family() == (**vip).into(), |it| it.address() == **vip)
                     };
                     for vip in vips.iter().filter(is_served) {
-                        combined.servers.insert(server.address());
-                        combined.services.insert(*id);
-                        combined
+                        local_node.servers.insert(server.address());
+                        local_node.services.insert(*id);
+                        local_node
                             .addresses
                             .insert(InterfaceAddress { interface: loopback.clone(), net: (*vip).into() });
                     }
@@ -59,17 +59,17 @@ impl Combined {
         }
         if config.host.prepare_realserver == Some(false) {
             // The other directors must still know that their checks through the VIP cannot reach this server.
-            return Self { servers: combined.servers, ..Self::default() };
+            return Self { servers: local_node.servers, ..Self::default() };
         }
         // The packets of clients arrive there, although the route to them leads elsewhere.
         let own = kernel
             .addresses
             .iter()
-            .filter(|own| own.net.addr().is_ipv4() && combined.servers.contains(&own.net.addr()));
+            .filter(|own| own.net.addr().is_ipv4() && local_node.servers.contains(&own.net.addr()));
         let others =
             own.map(|own| &own.interface).filter(|it| config.vips.iter().any(|vip| vip.interface != **it));
-        combined.other_interfaces = others.cloned().collect();
-        combined
+        local_node.other_interfaces = others.cloned().collect();
+        local_node
     }
 
     pub(super) fn has_ipv4(&self) -> bool {

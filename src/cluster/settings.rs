@@ -15,7 +15,7 @@ use crate::kernel::InterfaceAddress;
 
 /// The configuration of the cluster thread.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct ClusterSettings {
     pub(super) cluster: String,
     pub(super) node: String,
     pub(super) settings: Settings,
@@ -38,7 +38,7 @@ pub struct Plan {
 
 /// Why a configuration cannot be used for the cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum PlanError {
+pub enum SettingsError {
     /// The configuration does not list this node.
     #[error(
         "this node is {node:?}, but [cluster] nodes has only {}; use one of these names (--node), or add this node to the file",
@@ -150,19 +150,20 @@ pub(super) struct TakeoverConfig {
     pub(super) deadtime: Duration,
 }
 
-impl Plan {
+impl ClusterSettings {
     /// The plan for `node`, or `None` if no cluster is configured.
-    pub fn new(config: &Config, node: &str) -> Result<Option<Self>, PlanError> {
+    pub fn new(config: &Config, node: &str) -> Result<Option<Self>, SettingsError> {
         let Some(cluster) = &config.cluster else { return Ok(None) };
         let names = Names::of(config);
         let not_a_member =
-            || PlanError::NotAMember { node: node.to_owned(), present: names.nodes().to_vec() };
+            || SettingsError::NotAMember { node: node.to_owned(), present: names.nodes().to_vec() };
         let me = names.node_named(node).ok_or_else(not_a_member)?;
         let numbered = || (0..).map_while(NodeId::new).zip(&cluster.nodes);
         let ids: Vec<NodeId> = numbered().map(|(id, _)| id).collect();
         let path = cluster.keys.display().to_string();
         let role = cluster.node(node).map(|node| node.role).unwrap_or_default();
-        let keys = config.files.keys(&cluster.keys, role).map_err(|cause| PlanError::Keys { path, cause })?;
+        let keys =
+            config.files.keys(&cluster.keys, role).map_err(|cause| SettingsError::Keys { path, cause })?;
 
         let mut vips = Vec::new();
         for vip in &config.vips {
@@ -262,7 +263,7 @@ impl Plan {
     }
 
     /// Rejects a reload that changes a setting which must be the same on all running directors.
-    pub fn refuse_change(before: &Config, after: &Config) -> Result<(), PlanError> {
+    pub fn refuse_change(before: &Config, after: &Config) -> Result<(), SettingsError> {
         let fixed = match (&before.cluster, &after.cluster) {
             (None, None) => None,
             (Some(before), Some(after)) => [
@@ -275,7 +276,7 @@ impl Plan {
             .find_map(|(key, changed)| changed.then_some(key)),
             _ => Some("as a whole"),
         };
-        fixed.map_or(Ok(()), |key| Err(PlanError::Fixed(key)))
+        fixed.map_or(Ok(()), |key| Err(SettingsError::Fixed(key)))
     }
 }
 

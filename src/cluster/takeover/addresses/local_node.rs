@@ -17,7 +17,7 @@ use crate::kernel::{KernelState, error_text};
 const RESTRICTION: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
-pub(super) struct Combined {
+pub(super) struct LocalNode {
     /// The addresses of all realservers.
     pub(super) realservers: BTreeSet<IpAddr>,
     /// The VIPs that are placed on other nodes.
@@ -30,7 +30,7 @@ pub(super) struct Combined {
     error: Option<String>,
 }
 
-impl Combined {
+impl LocalNode {
     pub(super) fn follow(&mut self, kernel: &KernelState) {
         self.on_loopback = kernel.on_loopback().collect();
         let own = kernel.addresses.iter().filter(|own| self.realservers.contains(&own.net.addr()));
@@ -49,17 +49,17 @@ impl Combined {
 
 impl<I: Interfaces> VipAddresses<I> {
     pub(in crate::cluster) fn set_elsewhere(&mut self, vips: BTreeSet<VipId>) {
-        self.combined.elsewhere = vips;
+        self.local_node.elsewhere = vips;
     }
 
     /// Tells the filter what this machine serves.
     pub(super) fn serve(&mut self) {
         let index = |name: &Interface| Some(self.links.get(name).filter(|link| link.mac.is_some())?.index);
         let configured = self.vips.values().flat_map(|vip| &vip.addresses);
-        let served = configured.filter(|it| self.combined.on_loopback.contains(&it.net.addr()));
+        let served = configured.filter(|it| self.local_node.on_loopback.contains(&it.net.addr()));
         let addresses: BTreeMap<_, _> =
             served.filter_map(|it| Some((it.net.addr(), index(&it.interface)?))).collect();
-        let others = self.combined.interfaces.iter().filter(|_| !addresses.is_empty()).filter_map(index);
+        let others = self.local_node.interfaces.iter().filter(|_| !addresses.is_empty()).filter_map(index);
         let interfaces = addresses.values().copied().chain(others).collect();
         let result = self.interfaces.serve(Served { addresses, interfaces });
         self.report_serving(result);
@@ -67,7 +67,7 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Ends the restrictions of VIPs that have been on other nodes for long enough. Nobody forwards packets of a VIP without an owner.
     pub(super) fn lift_restrictions(&mut self, now: BootTime) {
-        let Combined { restricted, elsewhere, .. } = &mut self.combined;
+        let LocalNode { restricted, elsewhere, .. } = &mut self.local_node;
         restricted.retain(|id, _| self.vips.contains_key(id));
         let mut addresses = Vec::new();
         for (id, vip) in &self.vips {
@@ -88,9 +88,9 @@ impl<I: Interfaces> VipAddresses<I> {
     fn report_serving(&mut self, result: Result<(), lease_filter::Error>) {
         let error =
             result.err().map(|it| format!("this director cannot be a realserver: {}", error_text(&it)));
-        if error != self.combined.error {
+        if error != self.local_node.error {
             self.events.extend(error.clone().map(ClusterEvent::InterfaceError));
-            self.combined.error = error;
+            self.local_node.error = error;
         }
     }
 }
