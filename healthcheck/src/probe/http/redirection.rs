@@ -1,11 +1,12 @@
 //! The request that follows a redirection. It goes to the same realserver, so a server cannot direct a check to another machine.
 
 use std::net::SocketAddr;
+use std::slice;
 
 use url::{Host, Position, Url};
 
 use super::request::authority;
-use crate::{Http, Tls, Trust};
+use crate::{Http, Tls, Trust, passwords};
 
 /// Returns the request that follows a redirect and its port, or why the redirect cannot be followed.
 pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Result<(Http, u16), String> {
@@ -33,8 +34,11 @@ pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Resul
     let port =
         if is_same_port { address.port() } else { next.port_or_known_default().ok_or_else(invalid)? };
     let is_downgrade = http.tls.is_some() && tls.is_none();
+    let mut headers = http.headers.clone();
+    headers.retain(|header| !is_downgrade || passwords::in_table(slice::from_ref(header)).next().is_none());
     let http = Http {
         tls,
+        headers,
         host: Some(next[Position::BeforeHost..Position::AfterPort].to_owned()),
         path: next[Position::BeforePath..Position::AfterQuery].to_owned(),
         credentials: http.credentials.clone().filter(|_| !is_downgrade),
@@ -63,6 +67,16 @@ mod tests {
             body: None,
             max_body: 1,
             redirects: 1,
+        }
+    }
+
+    #[test]
+    fn a_redirection_to_http_leaves_out_secret_headers() {
+        let headers = ["Accept", "X-Api-Key"].map(|name| (name.to_owned(), "x".to_owned().into())).to_vec();
+        let https = Http { tls: Some(Tls { server_name: None, trust: Trust::Anybody }), headers, ..http() };
+        for (location, kept) in [("/next", 2), ("http://www.example/", 1)] {
+            let (next, _) = follow(&https, ([192, 0, 2, 1], 443).into(), location.as_bytes()).unwrap();
+            assert_eq!(next.headers, https.headers[..kept]);
         }
     }
 
