@@ -95,7 +95,9 @@ fn parse(text: &str) -> Result<Targets, FilterError> {
             .and_then(|level| level.parse().ok())
             .ok_or_else(|| FilterError::Invalid(part.to_owned()))?;
         Ok(match module {
-            Some(module) => filter.with_target(module, level),
+            Some(module) => filter
+                .with_target(module, level)
+                .with_targets(current_names(module).map(|name| (name, level))),
             None => filter.with_default(level),
         })
     })
@@ -127,4 +129,27 @@ pub(crate) fn is_journal() -> bool {
         return false;
     };
     fstat(io::stderr()).is_ok_and(|file| stream == format!("{}:{}", file.st_dev, file.st_ino))
+}
+
+/// The modules with log messages that earlier releases had in other places. Filters with the former names keep working.
+const MOVED_MODULES: [(&str, &str); 13] = [
+    ("events", "support::events"),
+    ("liveness", "support::watchdog"),
+    ("log", "support::log"),
+    ("nat", "kernel::nat"),
+    ("state", "reconcile::state"),
+    ("sync", "cluster::sync"),
+    ("sync", "cluster::peers"),
+    ("tls", "api::tls"),
+    ("cluster::addresses", "cluster::takeover::addresses"),
+    ("cluster::adopt", "cluster::takeover::adopt"),
+    ("cluster::neighbours", "cluster::takeover::neighbours"),
+    ("cluster::stale", "cluster::takeover::stale"),
+    ("kernel::conflicts", "kernel::neighbour::conflicts"),
+];
+
+fn current_names(module: &str) -> impl Iterator<Item = String> {
+    MOVED_MODULES.iter().filter_map(move |(former, current)| {
+        Some(format!("lvsd::{current}{}", module.strip_prefix("lvsd::")?.strip_prefix(former)?))
+    })
 }

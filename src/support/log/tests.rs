@@ -16,6 +16,7 @@ fn filters_are_levels_for_all_or_single_modules() {
         ("info", Some("info")),
         ("OFF", Some("off")),
         ("warn, lvsd::cluster=debug", Some("lvsd::cluster=debug,warn")),
+        ("lvsd::events=off", Some("lvsd::support::events=off,lvsd::events=off")),
         ("inof", None),
         ("", None),
         ("3", None),
