@@ -206,7 +206,6 @@ impl Director {
             self.update_paths().await;
             self.update_routes();
             self.report_readiness();
-            self.report_expired();
             self.report_storage();
             // The time of the work and that of the wait must not add up.
             self.liveness.report(Component::Director);
@@ -230,7 +229,7 @@ impl Director {
                 Wakeup::Examined(diagnosis) => Box::pin(self.finish_examination(diagnosis)).await,
                 Wakeup::Timeout => self.on_timeout(Instant::now()).await,
                 Wakeup::ThreadEnd(name) => return Err(self.on_thread_end(name).await),
-                Wakeup::Update => {}
+                Wakeup::Update | Wakeup::Cluster(Some(NextEvent::PeerReport)) => {}
             }
         }
     }
@@ -293,15 +292,7 @@ impl Director {
             let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked);
             let status = LocalStatus { not_ready, connectivity, routed_vips, ..LocalStatus::default() };
             member.report_readiness(status, &self.checks);
-        }
-    }
-
-    /// Tells the synchronisation whose connections have ended here.
-    fn report_expired(&self) {
-        if let Some(known) = self.cluster.as_ref().map(|member| &member.handle.sync.expired)
-            && known.borrow().iter().ne(self.reconciler.expired())
-        {
-            known.send_replace(Arc::new(self.reconciler.expired().copied().collect()));
+            member.report_to_peers(&self.config, &self.health, &self.reconciler);
         }
     }
 

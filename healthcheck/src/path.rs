@@ -45,7 +45,7 @@ pub enum PathHealth {
     /// A check through the VIP is down, while no direct check is.
     Broken {
         /// The VIP that the failing check connects to.
-        vip: IpAddr,
+        vip: SocketAddr,
         /// Whether another realserver has answered since the failing check last passed. Otherwise the cause may be on this machine.
         is_confirmed: bool,
     },

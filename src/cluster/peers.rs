@@ -3,6 +3,7 @@
 pub(super) mod calls;
 pub(super) mod listener;
 pub(super) mod message;
+mod report;
 pub(super) mod stream;
 pub(super) mod summaries;
 
@@ -17,6 +18,7 @@ use failover::{NodeId, VipId};
 use crate::kernel::error_text;
 
 pub use calls::{Call, Calls, Pseudonyms};
+pub use report::PeerReport;
 pub use summaries::Summaries;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -321,7 +321,7 @@ impl Worker {
                         _ = connections.changed() => {}
                     }
                 } else if first == Message::SubscribeSummaries {
-                    let Err(error) = summaries.send(writer).await;
+                    let Err(error) = summaries.send(reader, writer).await;
                     tracing::debug!(%error, %peer, "a director receives no more summaries");
                 } else if first == Message::Call {
                     if let Err(error) = calls.answer(peer, reader, writer).await {

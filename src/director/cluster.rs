@@ -7,21 +7,27 @@ pub(super) mod overrides;
 mod recovery;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover::core::{LocalStatus, NodeView, Notice, VipView};
 use failover::{NodeId, NotReady, Role, VipFault, VipId};
 use jiff::Timestamp;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::routes::ClusterRoutes;
 use super::{Cause, MoveTarget, RequestError};
 use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::history::History;
+use crate::cluster::peers::PeerReport;
 use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names};
 use crate::config::{Config, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
+use crate::realservers::health::HealthTracker;
+use crate::reconcile::Reconciler;
 use crate::support::events::{Events, Kind, Subkind};
 use crate::support::watchdog::{Component, Liveness};
 
@@ -56,6 +62,7 @@ pub(super) struct ClusterMember {
     awaits_document: Option<Instant>,
     /// What the last decisions about VIPs were based on.
     pub(super) routes: ClusterRoutes,
+    pub(super) peer_reports: watch::Receiver<BTreeMap<NodeId, PeerReport>>,
     events: Events,
 }
 
@@ -64,17 +71,20 @@ pub(super) enum NextEvent {
     Cluster(ClusterEvent),
     /// All checks have been repeated since this director returned to the cluster.
     ChecksRenewed,
+    /// The report of a peer has changed or expired.
+    PeerReport,
     /// The cluster has stored an override, or has not.
     Override(Box<SharedCommand>),
 }
 
 /// Waits for the next event, forever if there is no cluster. Returns `None` if the cluster thread has ended.
 pub(super) async fn next_event(member: &mut Option<ClusterMember>) -> Option<NextEvent> {
-    let Some(ClusterMember { handle, recovery, overrides, .. }) = member else {
+    let Some(ClusterMember { handle, recovery, overrides, peer_reports, .. }) = member else {
         return std::future::pending().await;
     };
     tokio::select! {
         event = handle.events.recv() => event.map(NextEvent::Cluster),
+        Ok(()) = peer_reports.changed() => Some(NextEvent::PeerReport),
         () = recovery.renewed() => Some(NextEvent::ChecksRenewed),
         Some(Ok(command)) = overrides.commands.join_next() => Some(NextEvent::Override(Box::new(command))),
     }
@@ -120,6 +130,7 @@ impl ClusterMember {
     pub(super) fn new(handle: Handle, node: &str, events: Events) -> Self {
         Self {
             me: handle.names.node_named(node),
+            peer_reports: handle.sync.summaries.reports(),
             handle,
             node: node.to_owned(),
             deadtime: Duration::ZERO,
@@ -165,6 +176,27 @@ impl ClusterMember {
         if self.reported_status.as_ref() != Some(&status) {
             self.reported_status = Some(status.clone());
             self.handle.send(Command::SetStatus(status));
+        }
+    }
+
+    /// Tells the peers what only this director can observe, and tells the synchronisation which realservers have lost their connections here.
+    pub(super) fn report_to_peers(&self, config: &Config, health: &HealthTracker, reconciler: &Reconciler) {
+        // Only the owner's checks take the path of the clients. With a routed VIP, each director has paths of its own.
+        let is_authoritative = |address: IpAddr| match config
+            .vips
+            .iter()
+            .find(|vip| vip.addresses.iter().any(|net| net.addr() == address))
+        {
+            Some(vip) => self.routes.owned.contains(&VipId::of(vip.name.as_str())),
+            None => config.vip_addresses().all(|routed| routed != address),
+        };
+        let broken_paths =
+            health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
+        let sync = &self.handle.sync;
+        sync.summaries
+            .publish_report(PeerReport { broken_paths, own_servers: reconciler.own_servers().clone() });
+        if sync.expired.borrow().iter().ne(reconciler.expired()) {
+            sync.expired.send_replace(Arc::new(reconciler.expired().copied().collect()));
         }
     }
 

@@ -35,10 +35,10 @@ impl Director {
     /// the gateway of NAT, and a realserver that lacks the VIP may pass its checks on to the owner.
     pub(super) async fn update_paths(&mut self) {
         if let Some(member) = &self.cluster {
-            let summaries = member.handle.sync.summaries.others();
-            self.reconciler.add_directors(summaries.values().flat_map(|summary| &summary.own_servers));
+            let reports = member.peer_reports.borrow().clone();
+            self.reconciler.add_directors(reports.values().flat_map(|report| &report.own_servers));
             let kernel = self.reconciler.observed();
-            let broken = summaries.values().flat_map(|summary| &summary.broken_paths);
+            let broken = reports.values().flat_map(|report| &report.broken_paths);
             let broken: BrokenPaths =
                 broken.filter(|(vip, _)| !kernel.owns(&self.config, vip.ip())).copied().collect();
             let realservers = broken.iter().filter_map(|(_, it)| Endpoint::new(it.ip(), it.port()).ok());
@@ -54,7 +54,7 @@ impl Director {
     /// Call it before the changes are recorded. Other events tell of paths that change the health.
     pub(super) fn report_path_changes(&self, changes: &[HealthChange<Key>]) {
         let broken = |path| match path {
-            Some(PathHealth::Broken { vip, .. }) => Some(vip),
+            Some(PathHealth::Broken { vip, .. }) => Some(vip.ip()),
             _ => None,
         };
         let (mut found, mut restored) = (Vec::new(), Vec::new());
@@ -62,7 +62,7 @@ impl Director {
             let before = self.health.get(&change.key).filter(|record| record.health == Health::Up);
             match (broken(before.and_then(|record| record.path)), change.findings.path) {
                 (None, Some(PathHealth::Broken { vip, .. })) => {
-                    found.push((change, format!("passes its checks, but does not answer via {vip}")));
+                    found.push((change, format!("passes its checks, but does not answer via {}", vip.ip())));
                 }
                 (Some(vip), Some(PathHealth::Works)) => restored.push((change, format!("answers via {vip}"))),
                 _ => {}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use failover::VipId;
+use failover::{NodeId, VipId};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Director;
@@ -11,6 +11,7 @@ use super::cluster::ClusterMember;
 use crate::cluster;
 use crate::kernel::Counters;
 use crate::status::build::{self, ClusterSnapshot, Snapshot};
+use crate::status::summary::Summary;
 
 /// A status is published again only when the previous one is older.
 const MIN_AGE: Duration = Duration::from_millis(500);
@@ -28,7 +29,9 @@ impl Director {
         self.problem_starts = starts;
         self.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&counters));
         if let Some(member) = &self.cluster {
-            member.handle.sync.summaries.publish(&status, self.reconciler.own_servers());
+            let encode =
+                |report| serde_json::to_vec(&Summary { report, ..Summary::of(&status) }).unwrap_or_default();
+            member.handle.sync.summaries.publish_summary(encode);
         }
         self.status.send_replace(Arc::new(status));
     }
@@ -101,11 +104,17 @@ impl Director {
 }
 
 impl ClusterMember {
+    /// The latest summary of a peer's status.
+    pub(super) fn summary(&self, peer: NodeId) -> Option<Summary> {
+        let (json, at) = self.handle.sync.summaries.summary(peer)?;
+        Some(Summary { received_at: Some(at), ..serde_json::from_slice(&json).ok()? })
+    }
+
     fn snapshot(&self, now: Timestamp) -> Option<ClusterSnapshot<'_>> {
         let state = self.cluster_state();
-        let mut summaries = self.handle.sync.summaries.others();
-        // The last one of a dead director is outdated.
-        summaries.retain(|id, _| state.view().node(*id).is_some_and(|node| node.state.is_heard()));
+        // The last summary of a dead director is outdated.
+        let heard = state.view().nodes().filter(|(_, node)| node.state.is_heard());
+        let summaries = heard.filter_map(|(id, _)| Some((id, Arc::new(self.summary(id)?)))).collect();
         Some(ClusterSnapshot {
             names: &self.handle.names,
             me: self.me?,

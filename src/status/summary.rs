@@ -1,8 +1,7 @@
 //! What the directors of a cluster tell each other for their status.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter::Sum;
-use std::net::{IpAddr, SocketAddr};
 use std::ops::Add;
 use std::sync::Arc;
 
@@ -11,22 +10,23 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::{VecSkipError, serde_as};
 
-use super::{Problem, RealserverState, Service, Status, Vip};
+use super::{Problem, Service, Status, Vip};
+use crate::cluster::peers::PeerReport;
 use crate::support::format::truncated;
 
 const MAX_PROBLEMS: usize = 20;
-/// In characters.
+/// The longest text of a problem in a summary, in characters.
 const MAX_TEXT: usize = 300;
 
 /// Traffic per second, as the kernel estimates it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Traffic {
-    /// New connections.
+    /// New connections per second.
     pub connections_per_second: f64,
     /// Bytes from clients.
     pub bytes_in_per_second: f64,
-    /// Bytes to clients that pass the director: only those of NAT.
+    /// Bytes to clients that pass the director: only replies by NAT do.
     pub bytes_out_per_second: f64,
 }
 
@@ -53,28 +53,25 @@ impl Sum for Traffic {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
-    /// Of lvsd.
+    /// The sender's version of lvsd.
     pub version: String,
-    /// By the clock of the sender.
+    /// When the status was built, by the sender's clock.
     pub generated_at: Option<Timestamp>,
-    /// By the clock of the receiver.
+    /// When the summary arrived, by the receiver's clock.
     #[serde(skip)]
     pub received_at: Option<Timestamp>,
-    /// The worst ones. Those with an unknown severity are left out.
+    /// The sender's worst problems. Problems with an unknown severity are left out.
     #[serde_as(as = "VecSkipError<_>")]
     pub problems: Vec<Problem>,
     /// Why the director is not ready to take over VIPs.
     pub not_ready: Option<String>,
-    /// For how many seconds it distrusts nodes, by name.
+    /// For how many seconds the sender distrusts nodes, by name.
     pub distrusts: BTreeMap<String, u64>,
     /// Services with traffic or connections, by name.
     pub services: BTreeMap<String, ServiceSummary>,
-    /// The addresses of its own VIPs, each with a realserver that does not answer there.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub broken_paths: BTreeSet<(SocketAddr, SocketAddr)>,
-    /// The addresses at which it is a realserver by direct routing.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub own_servers: BTreeSet<IpAddr>,
+    /// A copy for peers of earlier releases, which get no separate reports.
+    #[serde(flatten)]
+    pub report: PeerReport,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -118,8 +115,7 @@ impl Summary {
             not_ready: own.and_then(|node| node.not_ready.as_ref()).map(|why| truncated(why, MAX_TEXT)),
             distrusts: distrusts.collect(),
             services: services.filter(|(_, summary)| *summary != ServiceSummary::default()).collect(),
-            broken_paths: broken_paths(status).collect(),
-            own_servers: BTreeSet::new(),
+            report: PeerReport::default(),
         }
     }
 
@@ -128,18 +124,6 @@ impl Summary {
     pub fn traffic(&self) -> Traffic {
         self.services.values().map(|service| service.traffic).sum()
     }
-}
-
-/// Leaves out realservers that are held, and services without any path that works: the cause may be this director.
-fn broken_paths(status: &Status) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
-    let services = status.services.iter().filter(|service| {
-        serves(&status.vips, service)
-            && service.has_working_path()
-            && status.routed_vips.iter().all(|vip| service.vip.as_ref() != Some(&vip.name))
-    });
-    let realservers =
-        services.flat_map(|service| &service.realservers).filter(|it| it.state != RealserverState::Held);
-    realservers.filter_map(|it| Some((it.broken_path()?.vip, it.address.parse().ok()?)))
 }
 
 /// Whether this director gets the packets for a service. Otherwise it may have copies of the connections.
@@ -151,7 +135,7 @@ fn serves(vips: &[Vip], service: &Service) -> bool {
     vips.iter().find(|vip| service.vip.as_ref() == Some(&vip.name)).is_none_or(|vip| vip.mine)
 }
 
-/// Adds up what this director and the others have.
+/// Adds up the traffic and the connections of this director and its peers.
 pub(crate) fn add_up(services: &mut [Service], vips: &[Vip], others: &[Arc<Summary>]) {
     for service in services {
         let is_served = serves(vips, service);
@@ -185,6 +169,16 @@ mod tests {
         unknown["severity"] = "fatal".into();
         summary["problems"].as_array_mut().unwrap().push(unknown);
         assert_eq!(serde_json::from_value::<Summary>(summary).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_summary_has_the_report_where_earlier_releases_expect_it() {
+        let fields = serde_json::json!({ "broken_paths": [["192.0.2.1:80", "192.0.2.2:80"]], "own_servers": ["192.0.2.3"] });
+        let report = serde_json::from_value(fields.clone()).unwrap();
+        let summary = serde_json::to_value(Summary { report, ..Summary::default() }).unwrap();
+        for field in ["broken_paths", "own_servers"] {
+            assert_eq!(summary[field], fields[field]);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What the results of one check say about its targets.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -80,8 +80,8 @@ impl<K> CheckState<K> {
     }
 
     /// The VIP that the check connects to. `None` if the check goes directly to its target.
-    pub(super) fn vip(&self) -> Option<IpAddr> {
-        self.monitor.origin.through().map(|(vip, _)| vip.ip())
+    pub(super) fn vip(&self) -> Option<SocketAddr> {
+        self.monitor.origin.through().map(|(vip, _)| vip)
     }
 
     /// Whether this is a check through the VIP whose results are only reported, and do not affect the target's health.

@@ -9,7 +9,7 @@ use failover::{ClusterId, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::message::Message;
-use super::stream::{self, Reader, Writer};
+use super::stream::{self, Reader, Text, Writer};
 use super::{Peer, PeerError, Settings};
 
 /// How long a caller may pause while it sends its request.
@@ -85,8 +85,8 @@ impl Calls {
         let answer = async {
             let (mut reader, mut writer) = stream::connect(0, &settings, peer).await?;
             writer.send(&Message::Call).await?;
-            writer.send_parts(request).await?;
-            reader.receive_parts(patience).await
+            writer.send_parts(Text::Plain, request).await?;
+            reader.receive_parts(patience).await.map(|(_, answer)| answer)
         };
         answer
             .await
@@ -114,12 +114,12 @@ impl Calls {
         let Some(Ok(place)) = self.callee.borrow().clone().map(mpsc::Sender::try_reserve_owned) else {
             return Ok(());
         };
-        let request = reader.receive_parts(REQUEST_TIMEOUT).await?;
+        let (_, request) = reader.receive_parts(REQUEST_TIMEOUT).await?;
         let (reply, answer) = oneshot::channel();
         let pseudonyms = Pseudonyms::new(&settings.keys, &settings.cluster, peer);
         place.send(Call { caller: caller.name.clone(), pseudonyms, request, reply });
         match answer.await {
-            Ok(answer) => writer.send_parts(&answer).await,
+            Ok(answer) => writer.send_parts(Text::Plain, &answer).await,
             Err(_) => Ok(()),
         }
     }

@@ -19,6 +19,8 @@
 //! | 11   | `SubscribeSummaries` |                                                         |
 //! | 12   | `Part`         | whether it is the last part (1), part                         |
 //! | 13   | `Call`         |                                                               |
+//! | 14   | `SubscribeReports` |                                                           |
+//! | 15   | `ReportPart`   | whether it is the last part (1), part                         |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -31,8 +33,8 @@ use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 const FLOW_BYTES: usize = 1 + 4 * (16 + 2) + 4;
 /// How many bytes of a text fit into a message.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
-/// Later releases have kinds from this one on.
-const KINDS: u8 = 14;
+/// The number of message kinds that this release knows.
+const KINDS: u8 = 16;
 /// How many flows fit into a message.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / FLOW_BYTES;
 
@@ -50,9 +52,9 @@ pub(in crate::cluster) enum Message {
     Synced(u64),
     /// The sender has stopped to serve a VIP, and all its connections were sent.
     HandOver(VipId),
-    /// The kernel of the receiver has them.
+    /// The receiver's kernel has the connections of the VIP.
     HandedOver(VipId),
-    /// Their number.
+    /// The number of connections that the receiver has got in a handover.
     Received { vip: VipId, connections: u64 },
     /// Connections that the master daemon had not sent when the sender stopped to serve their VIP. The receiver may own it already.
     Remaining(Vec<u8>),
@@ -60,6 +62,10 @@ pub(in crate::cluster) enum Message {
     Flows(Vec<ServiceFlow>),
     /// Requests summaries of the sender's status instead of connections.
     SubscribeSummaries,
+    /// Follows `SubscribeSummaries`, and requests peer reports on the same stream. Earlier releases never read a second message.
+    SubscribeReports,
+    /// A part of a [`PeerReport`](super::PeerReport).
+    ReportPart { is_last: bool, part: Vec<u8> },
     /// Announces a request, to which the other director sends one answer.
     Call,
     /// A part of a summary, of a request or of an answer.
@@ -78,6 +84,8 @@ impl Message {
             Self::Flows(flows) => [vec![10], flows.iter().flat_map(encode_flow).collect()].concat(),
             Self::SubscribeSummaries => vec![11],
             Self::Call => vec![13],
+            Self::SubscribeReports => vec![14],
+            Self::ReportPart { is_last, part } => [&[15, u8::from(*is_last)], &part[..]].concat(),
             Self::Part { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
             Self::CopyComplete => vec![2],
             Self::Owned { total, vips } => {
@@ -102,7 +110,7 @@ impl Message {
         body.first().is_some_and(|kind| *kind >= KINDS)
     }
 
-    /// Returns `None` if it is malformed.
+    /// Returns `None` if the body is malformed.
     pub(in crate::cluster) fn decode(mut body: Vec<u8>) -> Option<Self> {
         let (kind, fields) = body.split_first()?;
         let mut reader = Reader(fields);
@@ -135,11 +143,17 @@ impl Message {
                 Self::Flows((0..count).map(|_| reader.flow()).collect::<Option<_>>()?)
             }
             11 => Self::SubscribeSummaries,
-            12 => {
+            12 | 15 => {
                 let ([is_last], part) = reader.0.split_first_chunk()?;
-                return Some(Self::Part { is_last: *is_last != 0, part: part.to_vec() });
+                let (is_last, part) = (*is_last != 0, part.to_vec());
+                return Some(if *kind == 12 {
+                    Self::Part { is_last, part }
+                } else {
+                    Self::ReportPart { is_last, part }
+                });
             }
             13 => Self::Call,
+            14 => Self::SubscribeReports,
             _ => return None,
         };
         let is_list = matches!(message, Self::Owned { .. } | Self::Flows(_));
@@ -229,13 +243,20 @@ mod tests {
             Message::Flows(flows),
             Message::SubscribeSummaries,
             Message::Call,
+            Message::SubscribeReports,
+            Message::ReportPart { is_last: true, part: vec![1] },
             Message::Part { is_last: true, part: vec![1, 2, 3] },
             Message::Part { is_last: false, part: Vec::new() },
         ] {
             let body = message.encode();
             assert_eq!(Message::decode(body.clone()), Some(message.clone()));
-            let is_open =
-                matches!(message, Message::Records(_) | Message::Remaining(_) | Message::Part { .. });
+            let is_open = matches!(
+                message,
+                Message::Records(_)
+                    | Message::Remaining(_)
+                    | Message::Part { .. }
+                    | Message::ReportPart { .. }
+            );
             if !is_open {
                 let is_list = matches!(message, Message::Owned { .. } | Message::Flows(_));
                 assert_eq!(

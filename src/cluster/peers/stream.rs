@@ -21,14 +21,22 @@ use crate::kernel::random;
 pub(in crate::cluster) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A peer that does not receive anything for so long is cut off.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
-/// In bytes, so that segments also pass links that lose larger packets than those of heartbeats, which have up to 1,400 bytes.
+/// The TCP MSS in bytes, so that segments also pass links that lose larger packets than those of heartbeats, which have up to 1,400 bytes.
 const MAX_SEGMENT: u32 = 1300;
 /// The traffic class of bulk data, which heartbeats overtake: class selector 1 of RFC 4594 section 3.1.
 const BULK: u32 = 0x20;
-/// In bytes per second, so that a copy of the table leaves room for other traffic on a link of 1 Gbit/s.
+/// The pacing rate in bytes per second, so that a copy of the table leaves room for other traffic on a link of 1 Gbit/s.
 const MAX_RATE: u32 = 25_000_000;
-/// In bytes. A summary of 10,000 realservers with connections has about 400 kB.
+/// The longest JSON text in bytes. A summary of 10,000 realservers with connections has about 400 kB.
 pub(in crate::cluster) const MAX_TEXT: usize = 8 << 20;
+
+/// The kind of a JSON text that is sent in parts. The parts of two texts never interleave.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::cluster) enum Text {
+    /// A summary, or the request or the answer of a call.
+    Plain,
+    Report,
+}
 
 /// Receives messages. [`receive`](Self::receive) can be cancelled without a loss.
 pub(in crate::cluster) struct Reader {
@@ -61,18 +69,22 @@ impl Reader {
     pub(in crate::cluster) async fn receive_parts(
         &mut self,
         patience: Duration,
-    ) -> Result<Vec<u8>, PeerError> {
+    ) -> Result<(Text, Vec<u8>), PeerError> {
         let mut bytes = Vec::new();
         loop {
             let message =
                 timeout(patience, self.receive()).await.map_err(|_| PeerError::Silent(patience))??;
-            let Message::Part { is_last, part } = message else { continue };
+            let (kind, is_last, part) = match message {
+                Message::Part { is_last, part } => (Text::Plain, is_last, part),
+                Message::ReportPart { is_last, part } => (Text::Report, is_last, part),
+                _ => continue,
+            };
             bytes.extend(part);
             if bytes.len() > MAX_TEXT {
                 return Err(PeerError::Malformed);
             }
             if is_last {
-                return Ok(bytes);
+                return Ok((kind, bytes));
             }
         }
     }
@@ -80,10 +92,15 @@ impl Reader {
 
 impl Writer {
     /// Sends a text that may be too long for one message. It must not be empty.
-    pub(in crate::cluster) async fn send_parts(&mut self, text: &[u8]) -> Result<(), PeerError> {
+    pub(in crate::cluster) async fn send_parts(&mut self, kind: Text, text: &[u8]) -> Result<(), PeerError> {
         let mut parts = text.chunks(MAX_PART).peekable();
         while let Some(part) = parts.next() {
-            self.send(&Message::Part { is_last: parts.peek().is_none(), part: part.to_vec() }).await?;
+            let (is_last, part) = (parts.peek().is_none(), part.to_vec());
+            let message = match kind {
+                Text::Plain => Message::Part { is_last, part },
+                Text::Report => Message::ReportPart { is_last, part },
+            };
+            self.send(&message).await?;
         }
         Ok(())
     }

@@ -1,100 +1,157 @@
-//! Exchanges summaries of the directors' status, also if connections are not synchronised.
+//! The stream on which a director follows a peer, also if connections are not synchronised.
+//!
+//! The stream carries two kinds of JSON texts. A [`PeerReport`] influences traffic, and is sent as soon as it changes. A summary of the status
+//! is only displayed, and is sent whenever a status was built; this module does not know its format.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use failover::NodeId;
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::message::Message;
-use super::stream::{self, MAX_TEXT, Reader, Writer};
-use super::{Peer, PeerError, Settings};
-use crate::status::Status;
-use crate::status::summary::Summary;
+use super::stream::{self, MAX_TEXT, Reader, Text, Writer};
+use super::{Peer, PeerError, PeerReport, Settings};
 
-/// The time between two attempts to connect, and between two summaries.
+/// The time between two attempts to connect, and the minimum time between two summaries.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A director sends a summary whenever it has a new status: at least every 10 s, because of its history.
+/// The minimum time between two reports, which limits the traffic when many paths break one after the other.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// The event loop repeats an unchanged report after this time. The report of a director that hangs therefore expires at its peers.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The summaries of all directors. Clones share them.
+type Json = Arc<[u8]>;
+
+/// The reports and summaries of all directors. Clones share the content.
 #[derive(Clone, Debug, Default)]
 pub struct Summaries {
-    /// That of this director, as JSON.
-    own: watch::Sender<Arc<[u8]>>,
-    others: watch::Sender<BTreeMap<NodeId, Arc<Summary>>>,
+    own_summary: watch::Sender<Json>,
+    /// This director's report, and when the event loop last published it.
+    own_report: watch::Sender<(PeerReport, Option<Instant>)>,
+    /// The summary of each peer, with the time of its arrival.
+    received: watch::Sender<BTreeMap<NodeId, (Json, Timestamp)>>,
+    peer_reports: watch::Sender<BTreeMap<NodeId, PeerReport>>,
 }
 
 impl Summaries {
-    /// Sends a summary of this director's status to the others, with [`Summary::own_servers`].
-    pub fn publish(&self, status: &Status, own_servers: &BTreeSet<IpAddr>) {
-        // Without a receiver, this saves the work.
-        if self.own.receiver_count() > 0
-            && let Ok(summary) =
-                serde_json::to_vec(&Summary { own_servers: own_servers.clone(), ..Summary::of(status) })
-        {
-            if summary.len() > MAX_TEXT && self.own.borrow().len() <= MAX_TEXT {
-                tracing::warn!(
-                    "the summary of the status exceeds the limit of {MAX_TEXT} bytes; other directors do not get it"
-                );
+    /// Sends the report to all peers if it has changed, or needs a refresh.
+    pub fn publish_report(&self, report: PeerReport) {
+        self.own_report.send_if_modified(|(known, at)| {
+            let is_due = *known != report || at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
+            if is_due {
+                (*known, *at) = (report, Some(Instant::now()));
             }
-            self.own.send_replace(summary.into());
-        }
+            is_due
+        });
     }
 
-    /// The latest summaries of the directors that can be reached.
+    /// Sends a summary, if any peer is connected. `encode` must include the fields of the report, for peers of earlier releases.
+    pub fn publish_summary(&self, encode: impl FnOnce(PeerReport) -> Vec<u8>) {
+        if self.own_summary.receiver_count() == 0 {
+            return;
+        }
+        let report = self.own_report.borrow().0.clone();
+        let summary = encode(report);
+        if summary.len() > MAX_TEXT && self.own_summary.borrow().len() <= MAX_TEXT {
+            tracing::warn!(
+                "the summary of the status exceeds the limit of {MAX_TEXT} bytes; other directors do not get it"
+            );
+        }
+        self.own_summary.send_replace(summary.into());
+    }
+
+    /// The latest reports of the connected peers.
     #[must_use]
-    pub fn others(&self) -> BTreeMap<NodeId, Arc<Summary>> {
-        self.others.borrow().clone()
+    pub fn reports(&self) -> watch::Receiver<BTreeMap<NodeId, PeerReport>> {
+        self.peer_reports.subscribe()
+    }
+
+    /// The latest summary of a connected peer, and the time of its arrival.
+    #[must_use]
+    pub fn summary(&self, peer: NodeId) -> Option<(Json, Timestamp)> {
+        self.received.borrow().get(&peer).cloned()
     }
 
     pub(in crate::cluster) fn forget_others(&self) {
-        self.others.send_replace(BTreeMap::new());
+        self.received.send_replace(BTreeMap::new());
+        self.peer_reports.send_replace(BTreeMap::new());
     }
 
-    /// Sends the summaries of this director to another one, until the stream ends.
-    pub(in crate::cluster) async fn send(&self, mut writer: Writer) -> Result<Infallible, PeerError> {
-        let mut own = self.own.subscribe();
-        own.mark_unchanged();
+    /// Sends this director's summaries and reports to one peer, until the stream ends.
+    pub(in crate::cluster) async fn send(
+        &self,
+        mut reader: Reader,
+        mut writer: Writer,
+    ) -> Result<Infallible, PeerError> {
+        let (mut summaries, mut reports) = (self.own_summary.subscribe(), self.own_report.subscribe());
+        if reports.borrow().1.is_some_and(|at| at.elapsed() < SILENCE_TIMEOUT) {
+            reports.mark_changed();
+        }
+        let (mut next_summary, mut next_report, mut wants_reports) = (Instant::now(), Instant::now(), false);
         loop {
-            // The sender lives as long as `self`.
-            drop(own.changed().await);
-            let summary = Arc::clone(&own.borrow_and_update());
-            writer.send_parts(&summary).await?;
-            sleep(INTERVAL).await;
+            tokio::select! {
+                message = reader.receive(), if !wants_reports => wants_reports = message? == Message::SubscribeReports,
+                (report, _) = next_change(&mut reports, next_report), if wants_reports => {
+                    writer.send_parts(Text::Report, &serde_json::to_vec(&report).unwrap_or_default()).await?;
+                    next_report = Instant::now() + REPORT_INTERVAL;
+                }
+                summary = next_change(&mut summaries, next_summary) => {
+                    // The peer would end the stream at a longer text, and lose the report.
+                    writer.send_parts(Text::Plain, if summary.len() > MAX_TEXT { b"null" } else { &summary }).await?;
+                    next_summary = Instant::now() + INTERVAL;
+                }
+            }
         }
     }
 
-    /// Receives the summaries of a director, again and again.
+    /// Follows one peer, and connects again whenever the stream ends.
     pub(in crate::cluster) async fn receive(self, settings: Arc<Settings>, peer: Peer) -> anyhow::Result<()> {
         let mut first_link = 0;
         loop {
             let result = async {
                 let (reader, mut writer) = stream::connect(first_link, &settings, &peer).await?;
                 writer.send(&Message::SubscribeSummaries).await?;
+                writer.send(&Message::SubscribeReports).await?;
                 self.read(peer.id, reader).await
             };
             let Err(error) = result.await;
             tracing::debug!(%error, peer = peer.name, "no summaries of the status");
-            self.others.send_if_modified(|others| others.remove(&peer.id).is_some());
+            self.received.send_if_modified(|all| all.remove(&peer.id).is_some());
+            self.peer_reports.send_if_modified(|all| all.remove(&peer.id).is_some());
             first_link += 1;
             sleep(INTERVAL).await;
         }
     }
 
     async fn read(&self, peer: NodeId, mut reader: Reader) -> Result<Infallible, PeerError> {
+        let mut sends_reports = false;
         loop {
-            let bytes = reader.receive_parts(SILENCE_TIMEOUT).await?;
-            let summary = serde_json::from_slice(&bytes).map_err(|_| PeerError::Malformed)?;
-            let summary = Summary { received_at: Some(Timestamp::now()), ..summary };
-            self.others.send_modify(|others| drop(others.insert(peer, Arc::new(summary))));
+            let (kind, json) = reader.receive_parts(SILENCE_TIMEOUT).await?;
+            // The copy in a summary can be older than the last report. It counts only for a peer of an earlier release.
+            sends_reports |= kind == Text::Report;
+            if kind == Text::Report || !sends_reports {
+                let report: PeerReport = serde_json::from_slice(&json).map_err(|_| PeerError::Malformed)?;
+                self.peer_reports
+                    .send_if_modified(|all| all.insert(peer, report.clone()).unwrap_or_default() != report);
+            }
+            if kind == Text::Plain {
+                self.received.send_modify(|all| drop(all.insert(peer, (json.into(), Timestamp::now()))));
+            }
         }
     }
+}
+
+/// Returns the latest value after a change, but not before `earliest`. Cancelling loses no change.
+async fn next_change<T: Clone>(values: &mut watch::Receiver<T>, earliest: Instant) -> T {
+    sleep_until(earliest).await;
+    // The sender lives as long as the `Summaries` of the caller.
+    drop(values.changed().await);
+    values.borrow_and_update().clone()
 }
 
 #[cfg(test)]
@@ -105,7 +162,6 @@ mod tests {
 
     use super::*;
     use crate::cluster::peers::listener;
-    use crate::status::sample::rich;
 
     const ADDRESSES: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2))];
 
@@ -126,41 +182,64 @@ mod tests {
         })
     }
 
-    #[tokio::test]
-    async fn a_director_gets_the_summary_of_another_one_until_it_ends() {
+    /// Connects a new receiver to `sender`. Returns the receiver and the task of the sender.
+    async fn follow(sender: &Summaries, sends_reports: bool) -> (Summaries, tokio::task::AbortHandle) {
         let port = std::net::TcpListener::bind((ADDRESSES[0], 0)).unwrap().local_addr().unwrap().port();
-        let [sender, receiver] = [Summaries::default(), Summaries::default()];
         let sending = sender.clone();
-        let serve = move |_, first, _, mut writer: Writer| {
+        let serve = move |_, first, mut reader: Reader, mut writer: Writer| {
             let sending = sending.clone();
             async move {
                 assert_eq!(first, Message::SubscribeSummaries);
-                // As a later release may do.
+                if !sends_reports {
+                    assert_eq!(reader.receive().await.unwrap(), Message::SubscribeReports);
+                }
+                // A later release may send further messages.
                 writer.send_body(&[200, 1, 2]).await.unwrap();
                 writer.send(&Message::CopyComplete).await.unwrap();
-                drop(sending.send(writer).await);
+                drop(sending.send(reader, writer).await);
             }
         };
         let listening = tokio::spawn(listener::listen(settings(0, port), ADDRESSES[0], serve));
-        let (settings, id) = (settings(1, port), NodeId::new(0).unwrap());
+        let (settings, receiver) = (settings(1, port), Summaries::default());
         tokio::spawn(receiver.clone().receive(Arc::clone(&settings), settings.peers[0].clone()));
-
-        let mut status = rich();
-        // Needs several messages.
-        for number in 0..5_000 {
-            let mut realserver = status.services[0].realservers[0].clone();
-            realserver.name = format!("realserver-{number}").into();
-            status.services[0].realservers.push(realserver);
-        }
-        let mut others = receiver.others.subscribe();
-        while sender.own.receiver_count() == 0 {
+        while sender.own_summary.receiver_count() == 0 {
             sleep(Duration::from_millis(10)).await;
         }
-        sender.publish(&status, &BTreeSet::new());
-        others.wait_for(|others| others.contains_key(&id)).await.unwrap();
-        let summary = &receiver.others()[&id];
-        assert_eq!(**summary, Summary { received_at: summary.received_at, ..Summary::of(&status) });
+        (receiver, listening.abort_handle())
+    }
+
+    fn report(servers: u32) -> PeerReport {
+        PeerReport {
+            own_servers: (0..servers).map(|it| Ipv4Addr::from(it).into()).collect(),
+            ..PeerReport::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_director_gets_reports_and_summaries_until_its_peer_ends() {
+        let (sender, id) = (Summaries::default(), NodeId::new(0).unwrap());
+        sender.publish_report(report(1));
+        let (receiver, listening) = follow(&sender, true).await;
+        let (mut reports, mut summaries) = (receiver.reports(), receiver.received.subscribe());
+        reports.wait_for(|all| all.get(&id) == Some(&report(1))).await.unwrap();
+        // Both texts need several messages.
+        let (large, summary) = (report(20_000), serde_json::to_vec(&report(20_001)).unwrap());
+        sender.publish_report(large.clone());
+        reports.wait_for(|all| all[&id] == large).await.unwrap();
+        sender.publish_summary(|_| summary.clone());
+        summaries.wait_for(|all| all.contains_key(&id)).await.unwrap();
+        assert_eq!(*receiver.summary(id).unwrap().0, summary);
+        assert_eq!(reports.borrow()[&id], large, "a summary does not replace a report");
         listening.abort();
-        others.wait_for(BTreeMap::is_empty).await.unwrap();
+        summaries.wait_for(BTreeMap::is_empty).await.unwrap();
+        reports.wait_for(BTreeMap::is_empty).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_report_of_an_earlier_release_is_read_from_its_summary() {
+        let sender = Summaries::default();
+        let (receiver, _) = follow(&sender, false).await;
+        sender.publish_summary(|_| br#"{"version":"0.2.0","own_servers":["0.0.0.0"]}"#.to_vec());
+        assert!(receiver.reports().wait_for(|all| !all.is_empty()).await.unwrap().values().eq([&report(1)]));
     }
 }

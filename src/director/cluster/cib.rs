@@ -54,7 +54,7 @@ impl ClusterMember {
     pub(in crate::director) fn report(&self) -> Arc<Report> {
         let mut report = Arc::clone(&self.handle.report.borrow());
         let dc = report.view.leader.filter(|dc| Some(*dc) != self.me);
-        if let Some(summary) = dc.and_then(|dc| self.handle.sync.summaries.others().remove(&dc)) {
+        if let Some(summary) = dc.and_then(|dc| self.summary(dc)) {
             let now = now();
             for node in &mut Arc::make_mut(&mut report).view.nodes {
                 let left = summary.distrusts.get(&node.name);

@@ -1,6 +1,7 @@
 //! Keeps realservers in service whose checks through the VIP may fail because of this director.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use healthcheck::{Health, PathHealth, Status, Via};
 use ipvs::Family;
@@ -45,12 +46,30 @@ impl HealthTracker {
             let Some(record) = self.records.get_mut(&key(realserver)) else { continue };
             record.fails_open = match (record.health, record.path) {
                 (Health::Down, Some(PathHealth::Broken { vip, is_confirmed })) => {
-                    let family = Family::from(vip);
+                    let family = Family::from(vip.ip());
                     let is_needed = !proven.contains(&family) && (!was_removed || !served.contains(&family));
                     (!is_confirmed || is_needed) && !served_here.contains(&family)
                 }
                 _ => false,
             };
         }
+    }
+
+    /// The VIP and the realserver of each broken path that other directors should know. Leaves out held realservers, and services without
+    /// any working path, since the cause may then be this director.
+    #[must_use]
+    pub fn broken_paths(&self) -> Vec<(SocketAddr, SocketAddr)> {
+        let (mut working, mut broken) = (BTreeSet::new(), Vec::new());
+        for (key, record) in &self.records {
+            let (Key::Realserver(service, name), Some(path)) = (key, record.path) else { continue };
+            match path {
+                PathHealth::Works => drop(working.insert(service)),
+                PathHealth::Broken { vip, .. } => {
+                    let is_held = self.realserver(service, name).is_some_and(|it| it.status == Status::Held);
+                    broken.extend(record.endpoint.filter(|_| !is_held).map(|it| (service, (vip, it.into()))));
+                }
+            }
+        }
+        broken.into_iter().filter(|(service, _)| working.contains(service)).map(|(_, path)| path).collect()
     }
 }

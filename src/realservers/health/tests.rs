@@ -161,8 +161,9 @@ fn a_realserver_with_a_broken_path_is_removed_only_if_another_one_serves() {
     let text = service("web", 1, "").replace("\"10.0.0.1\"", "'10.0.0.1', '10.0.0.2'");
     let config = config(&text.replace("\"tcp\"", "{ type = 'tcp', via = 'vip' }"));
     let web = &config.services[0];
-    let broken =
-        |is_confirmed| (Health::Down, Some(PathHealth::Broken { vip: [192, 0, 2, 1].into(), is_confirmed }));
+    let broken = |is_confirmed| {
+        (Health::Down, Some(PathHealth::Broken { vip: ([192, 0, 2, 1], 80).into(), is_confirmed }))
+    };
     let (works, dead) = ((Health::Up, Some(PathHealth::Works)), (Health::Down, None));
     let steps = [
         ("the other one may fail next", [broken(false), works], [Status::Held, Status::Up]),

@@ -1,6 +1,7 @@
 //! All directors take a realserver out of service that its clients do not reach.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use lvsd::status::{Health, RealserverState};
 
@@ -81,4 +82,34 @@ fn a_realserver_that_is_not_prepared_leaves_the_service_on_all_directors() {
     setup(&cluster, 1..6, "--undo");
     until_serving(&cluster, 1);
     assert_eq!(cluster.owners(), [1]);
+}
+
+#[test]
+fn a_standby_learns_of_a_broken_path_although_nobody_looks_at_a_status() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_with(&format!(
+        "{CLUSTER}{VIPS}[[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'nat'\n\
+         realservers = ['192.168.71.220', '192.168.71.221']\n\
+         monitor = {{ type = 'tcp', via = 'vip', interval = '300ms', timeout = '200ms', rise = 1, fall = 1 }}\n"
+    ));
+    cluster.until_settled();
+    until("both paths work", || {
+        cluster.status(0).services[0]
+            .realservers
+            .iter()
+            .all(|it| it.path.as_ref().is_some_and(|path| path.works))
+    });
+    // This file has the address of the second realserver in hexadecimal. The checks have further services after those of TCP.
+    let serves = |index: usize| {
+        let table = cluster.nodes[index].enter(|| fs::read_to_string("/proc/thread-self/net/ip_vs")).unwrap();
+        table.split("FWM").next().unwrap().contains("C0A847DD")
+    };
+    // Only the owner of the VIP can test the gateway of a realserver by NAT.
+    for (gateway, expected) in [("192.168.71.1", false), (VIP, true)] {
+        cluster.realservers[1].run(["ip", "route", "replace", "default", "via", gateway]);
+        until("the owner follows the gateway", || serves(0) == expected);
+        let start = Instant::now();
+        until("the standby follows the owner", || serves(1) == expected);
+        assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
+    }
 }

@@ -31,8 +31,7 @@ fn is_direct(check: &DueCheck) -> bool {
 
 #[test]
 fn a_broken_path_is_confirmed_only_by_an_answer_through_the_vip() {
-    let broken =
-        |is_confirmed| Some((Health::Down, Some(PathHealth::Broken { vip: VIP.ip(), is_confirmed })));
+    let broken = |is_confirmed| Some((Health::Down, Some(PathHealth::Broken { vip: VIP, is_confirmed })));
     let mut world = world(Some(Via::Vip));
     assert_eq!(after(&mut world, is_direct), broken(false));
     assert_eq!(after(&mut world, |check| is_direct(check) || check.address != server(1)), broken(true));
