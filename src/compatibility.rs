@@ -134,7 +134,7 @@ fn each_former_default_can_be_chosen() {
         );
         let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();
         assert_eq!(config.services[0].policy.expiry, Expiry { removed: None, quiesced: None });
-        assert!(assign_slots(&config, &PathSlots::new(), BootTime::now()).is_empty());
+        assert!(assign_slots(&config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()).is_empty());
         assert_eq!(config.host.prepare_realserver, Some(false));
     }
 }

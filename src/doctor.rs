@@ -48,10 +48,11 @@ pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     is_concerned && !code.is_harmless_in_move()
 }
 
-/// A director at one moment. Its kernel has what the checks through VIPs need, for the services in [`Config::examined`].
+/// A director at one moment. Its kernel has what the checks through VIPs need, for the services in `examined`.
 pub struct DoctorRun {
     pub config: Config,
     pub status: Arc<Status>,
+    pub examined: BTreeSet<Name>,
     pub kernel: Arc<KernelState>,
     pub host: Host,
     pub routing_problems: Vec<RoutingProblem>,
@@ -83,7 +84,7 @@ impl DoctorRun {
     }
 
     fn services(&self) -> impl Iterator<Item = &VirtualService> {
-        self.config.services.iter().filter(|service| self.config.examined.contains(&service.name))
+        self.config.services.iter().filter(|service| self.examined.contains(&service.name))
     }
 
     fn changed_file(&self) -> Option<Finding> {
@@ -96,8 +97,7 @@ impl DoctorRun {
     fn other_problems(&self, findings: &[Finding]) -> Vec<Finding> {
         let mut known: BTreeSet<String> = findings.iter().map(|finding| finding.object.clone()).collect();
         for service in &self.status.services {
-            let is_examined =
-                Name::new(&service.name).is_some_and(|name| self.config.examined.contains(&name));
+            let is_examined = Name::new(&service.name).is_some_and(|name| self.examined.contains(&name));
             let mut is_explained = !is_examined;
             for realserver in &service.realservers {
                 let object = format!("realserver {}/{}", service.name, realserver.name);

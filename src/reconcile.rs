@@ -104,12 +104,17 @@ pub struct Observed {
 
 impl Observed {
     /// From then on, the kernel thread also watches the sysctls of this configuration.
-    pub fn new(kernel: &kernel::Handle, config: &Config, state: &State) -> Result<Self, KernelError> {
+    pub fn new(
+        kernel: &kernel::Handle,
+        config: &Config,
+        examined: BTreeSet<Name>,
+        state: &State,
+    ) -> Result<Self, KernelError> {
         let observe = |paths: &Paths| {
             let sysctls = sysctls(config, paths).into_keys().chain(state.sysctls.keys().cloned());
             kernel.lock().observe(&sysctls.collect())
         };
-        let mut paths = Paths::look_up(config, |to| kernel.lock().routes(to))?;
+        let mut paths = Paths::look_up(config, examined, |to| kernel.lock().routes(to))?;
         let mut kernel = observe(&paths)?;
         paths.local_node = LocalNode::default().next(config, &kernel);
         if paths.local_node.has_ipv4() {
@@ -202,6 +207,7 @@ impl Reconciler {
         self.has_moved = false;
         path_checks::path_monitors(
             config,
+            &self.paths.examined,
             &self.state.path_slots,
             &self.paths.hops,
             &self.observed,
@@ -241,8 +247,13 @@ impl Reconciler {
     }
 
     /// Reads what a configuration depends on.
-    pub fn observe(&self, config: &Config) -> Result<Observed, KernelError> {
-        Observed::new(&self.kernel, config, &self.state)
+    pub fn observe(&self, config: &Config, examined: BTreeSet<Name>) -> Result<Observed, KernelError> {
+        Observed::new(&self.kernel, config, examined, &self.state)
+    }
+
+    #[must_use]
+    pub fn examined(&self) -> &BTreeSet<Name> {
+        &self.paths.examined
     }
 
     /// Counts the connections of a realserver.
@@ -356,7 +367,7 @@ impl Reconciler {
         if !has_moved {
             return Ok(observed);
         }
-        let paths = Paths::look_up(config, |to| self.kernel.lock().routes(to))?;
+        let paths = Paths::look_up(config, self.paths.examined.clone(), |to| self.kernel.lock().routes(to))?;
         self.has_moved |= paths.hops != self.paths.hops;
         self.paths = Paths { local_node: self.paths.local_node.next(config, &observed), ..paths };
         let routes = std::mem::take(&mut self.desired.routes);

@@ -2,6 +2,7 @@
 
 mod sources;
 
+use std::collections::BTreeSet;
 use std::env;
 use std::io::{self, Write};
 use std::path::Path;
@@ -58,7 +59,8 @@ fn print_warnings(path: &Path, config: &Config, sources: Vec<String>) {
     let nft = (rules && !nft::is_installed()).then(|| nft::Error::NotInstalled.to_string());
     let keys = config.cluster.iter().flat_map(key_warnings);
     let host = host_warnings(config);
-    let paths = limit_warnings(config, &assign_slots(config, &PathSlots::new(), BootTime::now()));
+    let paths =
+        limit_warnings(config, &assign_slots(config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()));
     let file = config.warnings().into_iter().chain(sources).chain(paths);
     for warning in file.chain(nft).chain(keys).chain(lease_warning(config)).chain(host) {
         let _ = writeln!(stderr, "{}: warning: {warning}", path.display());
@@ -74,7 +76,7 @@ pub(super) fn host_warnings(config: &Config) -> Vec<String> {
     }
     let look = || -> Result<_, rtnetlink::Error> {
         let mut addresses = Addresses::open()?;
-        Ok((addresses.read()?, Paths::look_up(config, |to| addresses.routes(to))?))
+        Ok((addresses.read()?, Paths::look_up(config, BTreeSet::new(), |to| addresses.routes(to))?))
     };
     let Ok((kernel, paths)) = look() else { return Vec::new() };
     let mut realservers = config.services.iter().flat_map(|service| &service.realservers);

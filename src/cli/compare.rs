@@ -50,7 +50,8 @@ async fn check_realservers(config: &Config) -> anyhow::Result<HealthByKey> {
         Checks::start(&Store::default_directory(), Liveness::default()).context("start the checks")?;
     // Nothing may change in the kernel, so monitors with `via = "vip"` go to the realservers' own addresses.
     let kernel = KernelState::default();
-    let paths = path_monitors(config, &PathSlots::new(), &Hops::new(), &kernel, &BTreeSet::new());
+    let paths =
+        path_monitors(config, &BTreeSet::new(), &PathSlots::new(), &Hops::new(), &kernel, &BTreeSet::new());
     checks.watch(config, &HealthTracker::default(), &kernel, &paths).await;
     let grace = config.services.iter().map(|service| service.policy.first_check_grace).max();
     let deadline = Instant::now() + grace.unwrap_or_default() + Duration::from_secs(1);

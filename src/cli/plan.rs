@@ -1,5 +1,6 @@
 //! `lvsd plan`.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{self, Path};
 use std::process::ExitCode;
@@ -63,7 +64,7 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
     health.restore(&state::read_health(&directory), &config, is_known, Instant::now());
 
     let kernel = kernel::Handle::new(Linux::open()?);
-    let observed = Observed::new(&kernel, &config, &state)?;
+    let observed = Observed::new(&kernel, &config, BTreeSet::new(), &state)?;
     // A start removes these first, or continues their leases.
     let leaving: Vec<_> = state.of_cluster(&observed.kernel.addresses).cloned().collect();
     state.addresses.extend(leaving);

@@ -5,6 +5,7 @@ mod commands;
 mod maintenance;
 pub(super) mod overrides;
 mod recovery;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,7 +18,6 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::routes::ClusterRoutes;
 use super::{Cause, MoveTarget, RequestError};
 use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::history::History;
@@ -33,10 +33,11 @@ use crate::support::watchdog::{Component, Liveness};
 
 use overrides::{SharedCommand, SharedOverrides};
 use recovery::RecoveryTracker;
+use routes::ClusterRoutes;
 
 /// How long a director that shuts down waits for other nodes to take over, in addition to the deadtime.
 const HANDOVER: Duration = Duration::from_secs(2);
-/// How often it checks whether they have.
+/// How often a stopping director checks whether its VIPs have new owners.
 const HANDOVER_CHECK: Duration = Duration::from_millis(5);
 /// How long a director that starts waits for the latest document, in addition to the deadtime.
 const DOCUMENT_TRANSFER: Duration = Duration::from_secs(1);
@@ -54,7 +55,7 @@ pub(super) struct ClusterMember {
     pub(super) history: History,
     /// How often other nodes have restarted without being dead in between.
     restarts: BTreeMap<NodeId, u32>,
-    /// The status that the cluster thread has.
+    /// The readiness last sent to the cluster thread.
     reported_status: Option<LocalStatus>,
     recovery: RecoveryTracker,
     pub(super) overrides: SharedOverrides,
@@ -146,7 +147,7 @@ impl ClusterMember {
         }
     }
 
-    /// Starts to take part. The IPVS table must be in the kernel.
+    /// Joins the cluster. The IPVS table must be in the kernel.
     pub(super) fn start(&mut self, config: &Config) {
         self.read_config(config);
         self.awaits_document = Some(Instant::now() + self.deadtime + DOCUMENT_TRANSFER);
@@ -227,7 +228,7 @@ impl ClusterMember {
         report.view.vips.iter().filter(is_unmanaged).map(|vip| vip.id).collect()
     }
 
-    /// The directors that can send alerts: neither witnesses nor those that hang.
+    /// The directors that can send alerts: neither witnesses nor directors that hang.
     pub(super) fn directors(&self, config: &Config) -> Option<Directors> {
         let report = self.handle.report.borrow();
         let nodes = report.view.nodes().filter(|(id, node)| {

@@ -4,32 +4,27 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use super::Director;
-use super::loading::Job;
 use crate::config::{Discovered, Server, Source};
-use crate::realservers::discovery::Lookup;
-use crate::support::events::{Cause, Kind};
+use crate::realservers::discovery::{Discovery, Lookup};
+use crate::support::events::{Cause, Events, Kind};
 
 /// A result that was not applied, so that the realservers of its source stay as they are.
 #[derive(Debug)]
-pub(super) struct RejectedLookup {
+struct RejectedLookup {
     why: String,
     since: Timestamp,
     /// The realservers, if a reload accepts them.
     servers: Option<Vec<Server>>,
 }
 
-impl RejectedLookup {
-    /// Whether a reload has accepted it.
-    pub(super) fn is_applied(&self, servers: &[Server]) -> bool {
-        self.servers.as_deref() == Some(servers)
-    }
+/// Follows the DNS names and files that list realservers, and decides which of their results apply.
+pub(super) struct Lookups {
+    discovery: Discovery,
+    rejected: BTreeMap<Source, RejectedLookup>,
+    /// The sources whose latest result has a warning, with the start of the warning.
+    warnings: BTreeMap<Source, (Timestamp, String)>,
+    events: Events,
 }
-
-pub(super) type RejectedLookups = BTreeMap<Source, RejectedLookup>;
-
-/// The sources whose latest result has a warning, with its start.
-pub(super) type LookupWarnings = BTreeMap<Source, (Timestamp, String)>;
 
 /// Refuses a result that lacks most of the realservers of a family.
 fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
@@ -46,64 +41,83 @@ fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
     Ok(())
 }
 
-impl Director {
-    /// Uses the realservers of a source if there are not many fewer than before.
-    pub(super) fn on_lookup(&mut self, (source, result): Lookup) {
-        self.set_lookup_warning(&source, result.as_ref().ok().and_then(|found| found.warning.clone()));
-        let Some(current) = self.config.discovered.get(&source) else {
-            // A reload has removed it.
-            return;
-        };
+impl Lookups {
+    pub(super) fn new(events: Events) -> Self {
+        Self { discovery: Discovery::default(), rejected: BTreeMap::new(), warnings: BTreeMap::new(), events }
+    }
+
+    /// Follows the sources of a new configuration, and forgets the rejections that it has accepted.
+    pub(super) fn follow(&mut self, active: &Discovered) {
+        self.discovery.follow(active);
+        self.warnings.retain(|source, _| active.contains_key(source));
+        self.rejected.retain(|source, lookup| {
+            active.get(source).is_some_and(|it| lookup.servers.as_ref() != Some(it))
+        });
+    }
+
+    pub(super) async fn next(&mut self) -> Lookup {
+        self.discovery.next().await
+    }
+
+    /// Returns the new realservers of a source, unless there are many fewer than before.
+    pub(super) fn on_lookup(
+        &mut self,
+        active: &Discovered,
+        (source, result): Lookup,
+    ) -> Option<(Source, Vec<Server>)> {
+        self.set_warning(active, &source, result.as_ref().ok().and_then(|found| found.warning.clone()));
+        // A reload may have removed the source.
+        let current = active.get(&source)?;
         let rejection = match result.map(|found| found.servers) {
             Ok(servers) if servers == *current => None,
             Ok(servers) => match check_loss(current, &servers) {
                 Err(why) => Some((why, Some(servers))),
-                Ok(()) => return self.load(Job::Discovery { source, servers }),
+                Ok(()) => return Some((source, servers)),
             },
             Err(why) => Some((why.to_string(), None)),
         };
         self.set_rejection(source, rejection);
+        None
     }
 
-    fn set_lookup_warning(&mut self, source: &Source, warning: Option<String>) {
-        let (since, before) = self.lookup_warnings.remove(source).unzip();
-        let Some(warning) = warning.filter(|_| self.config.discovered.contains_key(source)) else { return };
+    fn set_warning(&mut self, active: &Discovered, source: &Source, warning: Option<String>) {
+        let (since, before) = self.warnings.remove(source).unzip();
+        let Some(warning) = warning.filter(|_| active.contains_key(source)) else { return };
         if before.as_ref() != Some(&warning) {
             self.events.record(Kind::LookupFailed, source.to_string(), warning.clone(), Cause::Discovery);
         }
-        self.lookup_warnings.insert(source.clone(), (since.unwrap_or_else(Timestamp::now), warning));
+        self.warnings.insert(source.clone(), (since.unwrap_or_else(Timestamp::now), warning));
     }
 
     /// The rejections and warnings of all sources, for the status.
-    pub(super) fn lookup_problems(&self) -> Vec<(&Source, Timestamp, String)> {
+    pub(super) fn problems(&self) -> Vec<(&Source, Timestamp, String)> {
         let rejections = self
-            .rejected_lookups
+            .rejected
             .iter()
             .map(|(source, it)| (source, it.since, format!("{}; its realservers stay as they are", it.why)));
-        let warnings =
-            self.lookup_warnings.iter().map(|(source, (since, what))| (source, *since, what.clone()));
+        let warnings = self.warnings.iter().map(|(source, (since, what))| (source, *since, what.clone()));
         rejections.chain(warnings).collect()
     }
 
     /// Notes why the latest result of a source is not used, with the realservers if a reload accepts them.
     pub(super) fn set_rejection(&mut self, source: Source, rejection: Option<(String, Option<Vec<Server>>)>) {
         let Some((why, servers)) = rejection else {
-            self.rejected_lookups.remove(&source);
+            self.rejected.remove(&source);
             return;
         };
-        let before = self.rejected_lookups.get(&source);
+        let before = self.rejected.get(&source);
         if before.is_none_or(|before| before.why != why) {
             self.events.record(Kind::LookupFailed, source.to_string(), why.clone(), Cause::Discovery);
         }
         let since = before.map_or_else(Timestamp::now, |before| before.since);
-        self.rejected_lookups.insert(source, RejectedLookup { why, since, servers });
+        self.rejected.insert(source, RejectedLookup { why, since, servers });
     }
 
     /// The realservers that a reload takes for the sources of the active configuration.
-    pub(super) fn accepted_lookups(&self) -> Discovered {
-        let rejected = self.rejected_lookups.iter();
+    pub(super) fn accepted(&self, active: &Discovered) -> Discovered {
+        let rejected = self.rejected.iter();
         let accepted =
             rejected.filter_map(|(source, lookup)| Some((source.clone(), lookup.servers.clone()?)));
-        self.config.discovered.clone().into_iter().chain(accepted).collect()
+        active.clone().into_iter().chain(accepted).collect()
     }
 }

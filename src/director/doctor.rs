@@ -8,8 +8,9 @@ use std::thread;
 use tokio::sync::oneshot;
 
 use super::{Director, RequestError};
-use crate::config::Name;
+use crate::config::{Config, Name};
 use crate::doctor::DoctorRun;
+use crate::reconcile::Reconciler;
 use crate::status::Diagnosis;
 use crate::support::events::Cause;
 
@@ -20,7 +21,7 @@ pub(super) struct Running {
     result: oneshot::Receiver<Diagnosis>,
     reply: Reply,
     services: BTreeSet<Name>,
-    /// Those that this director had at its start.
+    /// The VIPs of this director at the start of the examination. A move invalidates the result.
     vips: BTreeSet<IpAddr>,
 }
 
@@ -33,7 +34,7 @@ pub(super) async fn end(running: &mut Option<Running>) -> Option<Diagnosis> {
 }
 
 impl Director {
-    /// `service` is `None` for all.
+    /// Starts to examine one service, or all services if `service` is `None`.
     pub(super) async fn examine(&mut self, service: Option<String>, reply: Reply) {
         let all = self.config.services.iter().map(|it| &it.name);
         let is_wanted = |name: &&Name| service.as_ref().is_none_or(|wanted| wanted == name.as_str());
@@ -57,19 +58,23 @@ impl Director {
             routing_problems: self.reconciler.routing_problems().to_vec(),
             host: self.reconciler.host(&self.config),
             kernel: Arc::clone(self.reconciler.observed()),
-            status: Arc::clone(&self.status.borrow()),
+            status: self.status.latest(),
+            examined: services.clone(),
             config: self.config.clone(),
         };
         let (sender, result) = oneshot::channel();
         // Without the thread, the sender is dropped, which ends the examination.
         let run = move || examination.run().map(|diagnosis| sender.send(diagnosis));
         drop(thread::Builder::new().name("doctor".into()).spawn(run));
-        self.examination = Some(Running { result, reply, services, vips: self.local_vips() });
+        self.examination =
+            Some(Running { result, reply, services, vips: local_vips(&self.config, &self.reconciler) });
     }
 
     pub(super) async fn finish_examination(&mut self, diagnosis: Option<Diagnosis>) {
         let Some(Running { reply, services, vips, .. }) = self.examination.take() else { return };
-        let result = if self.config.examined == services && self.local_vips() == vips {
+        let result = if *self.reconciler.examined() == services
+            && local_vips(&self.config, &self.reconciler) == vips
+        {
             diagnosis.ok_or(RequestError::Examination("its thread has failed"))
         } else {
             Err(RequestError::Examination("the services have changed meanwhile, or a vip has moved"))
@@ -80,32 +85,23 @@ impl Director {
 
     /// Removes what only an examination has needed. After a failure, the next call tries again.
     pub(super) async fn clean_up_examination(&mut self) {
-        if self.examination.is_none() && !self.config.examined.is_empty() {
+        if self.examination.is_none() && !self.reconciler.examined().is_empty() {
             match self.set_examined(BTreeSet::new()).await {
                 // Addresses may have changed meanwhile.
-                Ok(()) => self.follow_paths().await,
+                Ok(()) => self.realservers.follow_paths(&self.config, &mut self.reconciler).await,
                 Err(refusal) => tracing::debug!(%refusal, "the checks of an examination are removed later"),
             }
         }
     }
 
-    fn local_vips(&self) -> BTreeSet<IpAddr> {
-        self.config
-            .vip_addresses()
-            .filter(|vip| self.reconciler.observed().owns(&self.config, *vip))
-            .collect()
-    }
-
-    /// Changes only the kernel. The regular checks stay as they are.
+    /// Gives the kernel the IPVS services for probing all realservers of these services. The regular checks stay as they are.
     async fn set_examined(&mut self, services: BTreeSet<Name>) -> Result<(), RequestError> {
-        let former = std::mem::replace(&mut self.config.examined, services);
-        let result = match self.plan(&self.config, false, Cause::Start) {
-            Ok(plan) => self.reconciler.apply(plan.kernel, Cause::Operator).await.map_err(RequestError::from),
-            Err(refusal) => Err(refusal),
-        };
-        if result.is_err() {
-            self.config.examined = former;
-        }
-        result.map(drop)
+        let plan = self.plan(&self.config, services, false, Cause::Start)?;
+        self.reconciler.apply(plan.kernel, Cause::Operator).await?;
+        Ok(())
     }
+}
+
+fn local_vips(config: &Config, reconciler: &Reconciler) -> BTreeSet<IpAddr> {
+    config.vip_addresses().filter(|vip| reconciler.observed().owns(config, *vip)).collect()
 }

@@ -1,24 +1,28 @@
-//! Reads configurations and waits until their state is on disk, while the director goes on. One is under way at a time.
+//! Reads configurations and waits until their state is on disk, while the director goes on. One job runs at a time.
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use super::request::Reply;
-use super::{Director, Preview, RequestError};
+use super::discovery::Lookups;
+use super::error::Reply;
+use super::{Preview, RequestError};
 use crate::cluster;
 use crate::config::{Config, Discovered, Purpose, Server, Source};
-use crate::realservers::discovery::look_up_all;
-use crate::reconcile::state::StoreError;
+use crate::realservers::discovery::{Lookup, look_up_all};
+use crate::reconcile::state::{Store, StoreError};
+use crate::status::ActiveConfig;
 use crate::support::background;
-use crate::support::events::Cause;
+use crate::support::events::{Cause, Events, Kind};
 
 /// How long it may take to read a file, with all files, users and hosts that it names.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// How much of that is for the realservers of new sources.
+/// How long a reload waits for the realservers of new DNS names and lists.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a reload waits for the disk before it is refused.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,38 +60,101 @@ pub(super) enum Step {
     Saved(Box<Loaded>, Result<(), StoreError>),
 }
 
-#[derive(Default)]
-pub(super) struct Jobs {
+/// Runs the jobs one at a time, and remembers the outcome of the last reload for the status.
+pub(super) struct ConfigLoader {
     waiting: VecDeque<Job>,
     running: JoinSet<(Job, Step)>,
+    pub(super) lookups: Lookups,
+    file: ActiveConfig,
+    /// When and why the latest version of the file was rejected.
+    rejected: Option<(Timestamp, String)>,
+    /// Whether to take over services and addresses of the configuration that other programs have added.
+    pub(super) adopt: bool,
+    node: String,
+    events: Events,
 }
 
-impl Jobs {
+impl ConfigLoader {
+    pub(super) fn new(node: String, adopt: bool, events: Events) -> Self {
+        Self {
+            waiting: VecDeque::new(),
+            running: JoinSet::new(),
+            lookups: Lookups::new(events.clone()),
+            file: ActiveConfig::of(&Config::default(), Timestamp::now()),
+            rejected: None,
+            adopt,
+            node,
+            events,
+        }
+    }
+
+    pub(super) fn file(&self) -> &ActiveConfig {
+        &self.file
+    }
+
+    pub(super) fn rejected(&self) -> Option<&(Timestamp, String)> {
+        self.rejected.as_ref()
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.running.is_empty()
     }
 
-    /// Waits for the next step, and forever without a job.
-    pub(super) async fn next(&mut self) -> (Job, Step) {
-        match self.running.join_next().await {
-            Some(Ok(step)) => step,
-            _ => std::future::pending().await,
+    /// Waits for the next step of a job. Cancelling loses nothing.
+    pub(super) async fn next(&mut self, active: &Config) -> (Job, Step) {
+        // Results of DNS wait while a job runs, since the job may replace the realservers that they are compared with.
+        loop {
+            match self.running.join_next().await {
+                Some(Ok(step)) => return step,
+                Some(Err(_)) => self.start_next_job(active),
+                None => {
+                    let lookup = self.lookups.next().await;
+                    self.on_lookup(active, lookup);
+                }
+            }
         }
     }
-}
 
-impl Director {
-    pub(super) fn load(&mut self, job: Job) {
-        self.jobs.waiting.push_back(job);
-        self.start_next_job();
+    pub(super) fn on_lookup(&mut self, active: &Config, lookup: Lookup) {
+        if let Some((source, servers)) = self.lookups.on_lookup(&active.discovered, lookup) {
+            self.load(active, Job::Discovery { source, servers });
+        }
     }
 
-    fn start_next_job(&mut self) {
-        if !self.jobs.is_idle() {
+    pub(super) fn load(&mut self, active: &Config, job: Job) {
+        self.waiting.push_back(job);
+        self.start_next_job(active);
+    }
+
+    /// Continues a job with [`Step::Saved`] when the disk has the planned state.
+    pub(super) fn wait_for_disk(&mut self, job: Job, loaded: Box<Loaded>, store: &Arc<Store>) {
+        let is_discovery = matches!(job, Job::Discovery { .. });
+        let flushed = store.flushed(if is_discovery { DISCOVERY_TIMEOUT } else { RELOAD_TIMEOUT });
+        self.running.spawn(async move {
+            let saved = flushed.await;
+            (job, Step::Saved(loaded, if is_discovery { Ok(()) } else { saved }))
+        });
+    }
+
+    pub(super) fn on_applied(&mut self, config: &Config) {
+        self.lookups.follow(&config.discovered);
+        self.file = ActiveConfig::of(config, Timestamp::now());
+    }
+
+    /// Records why a reload was refused, or clears the last refusal.
+    pub(super) fn report_reload(&mut self, path: &Path, error: Option<&RequestError>) {
+        self.rejected = error.map(|error| (Timestamp::now(), error.headline()));
+        if let Some(error) = error {
+            self.events.record(Kind::Refused, path.display().to_string(), error.to_string(), Cause::Reload);
+        }
+    }
+
+    pub(super) fn start_next_job(&mut self, active: &Config) {
+        if !self.is_idle() {
             return;
         }
-        let Some(job) = self.jobs.waiting.pop_front() else { return };
-        let (active, node) = (self.config.clone(), self.node.clone());
+        let Some(job) = self.waiting.pop_front() else { return };
+        let (active, node) = (active.clone(), self.node.clone());
         let (path, text) = match &job {
             Job::Reload { .. } | Job::Discovery { .. } => (active.path.clone(), None),
             Job::Preview { path, text, .. } => (path.clone(), Some(text.clone())),
@@ -97,7 +164,7 @@ impl Director {
             Job::Discovery { source, servers } => {
                 active.discovered.clone().into_iter().chain([(source.clone(), servers.clone())]).collect()
             }
-            _ => self.accepted_lookups(),
+            _ => self.lookups.accepted(&active.discovered),
         };
         let unanswered = RequestError::Unread { path: path.clone(), limit: READ_TIMEOUT };
         let read = move || {
@@ -109,64 +176,14 @@ impl Director {
             };
             complete(config.map_err(RequestError::File)?, known, &active, &node).map(Box::new)
         };
-        self.jobs.running.spawn(async move {
+        self.running.spawn(async move {
             let loaded = background::run("config", READ_TIMEOUT, read).await;
             (job, Step::Read(loaded.unwrap_or(Err(unanswered))))
         });
     }
-
-    pub(super) async fn on_step(&mut self, job: Job, step: Step) {
-        match step {
-            Step::Read(Ok(loaded)) => match self.save_plan(&job, &loaded) {
-                Ok(Some(limit)) => {
-                    let flushed = self.store.flushed(limit);
-                    self.jobs.running.spawn(async move { (job, Step::Saved(loaded, flushed.await)) });
-                }
-                result => self.finish_job(job, result.map(|_| *loaded)).await,
-            },
-            Step::Read(Err(refusal)) => self.finish_job(job, Err(refusal)).await,
-            Step::Saved(loaded, saved) => {
-                let saved = if matches!(job, Job::Discovery { .. }) { Ok(()) } else { saved };
-                self.finish_job(job, saved.map(|()| *loaded).map_err(RequestError::Store)).await;
-            }
-        }
-        if self.jobs.is_idle() {
-            self.reconciler.discard_plan();
-        }
-        self.start_next_job();
-    }
-
-    /// Saves what a configuration will own. If that is new, returns how long the disk may take.
-    fn save_plan(&mut self, job: &Job, loaded: &Loaded) -> Result<Option<Duration>, RequestError> {
-        let (cut, limit) = match job {
-            Job::Reload { cut, .. } => (*cut, RELOAD_TIMEOUT),
-            Job::Discovery { .. } => (false, DISCOVERY_TIMEOUT),
-            Job::Preview { .. } => return Ok(None),
-        };
-        let plan = self.plan(&loaded.config, cut, Cause::Reload);
-        self.watch_current_sysctls();
-        Ok(self.reconciler.save_plan(&plan?.kernel).then_some(limit))
-    }
-
-    async fn finish_job(&mut self, job: Job, loaded: Result<Loaded, RequestError>) {
-        match job {
-            Job::Reload { cut, reply } => {
-                let result = self.reload(loaded, cut, Cause::Reload).await;
-                self.report_reload(&result);
-                drop(reply.send(result));
-            }
-            Job::Preview { reply, .. } => {
-                drop(reply.send(loaded.and_then(|loaded| self.preview(&loaded.config))));
-            }
-            Job::Discovery { source, .. } => {
-                let refusal = self.reload(loaded, false, Cause::Discovery).await.err();
-                self.set_rejection(source, refusal.map(|refusal| (refusal.headline(), None)));
-            }
-        }
-    }
 }
 
-/// Adds the realservers, and reads the other files. Looks up only the sources that are not `known`.
+/// Adds the discovered realservers, and derives the cluster's settings. Looks up only the sources that are not `known`.
 fn complete(
     mut config: Config,
     mut known: Discovered,

@@ -25,10 +25,10 @@ use crate::reconcile::{self, Observed};
 pub struct Current<'a> {
     pub health: &'a HealthTracker,
     pub state: &'a State,
-    /// Those of the cluster.
+    /// The overrides in the cluster's document.
     pub overrides: &'a Overrides,
     pub routed_vips: &'a RoutedVips,
-    /// Whether to take over services and addresses of the configuration that others have added.
+    /// Whether to take over services and addresses of the configuration that other programs have added.
     pub adopt: bool,
 }
 
@@ -90,7 +90,8 @@ pub fn plan(
     let service_changes = health.update(now, config, &overrides, None);
     let mut routed_vips = current.routed_vips.clone();
     routed_vips.configure(config, &observed.kernel.routes().advertised, state.standby, now);
-    state.path_slots = Arc::new(assign_slots(config, &state.path_slots, BootTime::now()));
+    state.path_slots =
+        Arc::new(assign_slots(config, &observed.paths.examined, &state.path_slots, BootTime::now()));
     let desired =
         desired(config, &observed.paths, &state.path_slots, health.decisions(), routed_vips.routes());
 

@@ -1,27 +1,56 @@
 //! Applies a configuration completely, or not at all.
+//!
+//! 1. The [`ConfigLoader`](super::loading::ConfigLoader) reads the file in another thread, and reports all its errors at once.
+//! 2. [`plan()`] computes the changes from copies of the current state. `lvsd plan` prints this result.
+//! 3. The state file gets what lvsd will own. The director handles other events until the disk has it, and then plans again.
+//! 4. The reconciler changes the kernel: sysctls, removed addresses, the IPVS table, NAT rules, added addresses. If a step fails, it undoes
+//!    the earlier steps, and the former configuration stays active.
+//! 5. Only then do health checks, alerts and the cluster get the new configuration.
 
-use jiff::Timestamp;
+use std::collections::BTreeSet;
 
-use super::loading::Loaded;
+use super::loading::{Job, Loaded, Step};
+use super::overrides::shared_overrides;
 use super::plan::{Current, Preview, ReloadPlan, check_interfaces, plan};
 use super::{Director, RequestError};
-use crate::config::Config;
+use crate::config::{Config, Name};
 use crate::reconcile::ATTEMPTS;
-use crate::status::ActiveConfig;
 use crate::support::events::{Cause, Kind};
 
 impl Director {
-    /// Records why the file was refused, or that it is not any more.
-    pub(super) fn report_reload(&mut self, result: &Result<String, RequestError>) {
-        self.rejected = result.as_ref().err().map(|refusal| (Timestamp::now(), refusal.headline()));
-        if let Err(refusal) = result {
-            let (object, what) = (self.config.path.display().to_string(), refusal.to_string());
-            self.events.record(Kind::Refused, object, what, Cause::Reload);
+    pub(super) async fn on_step(&mut self, job: Job, step: Step) {
+        let loaded = match step {
+            Step::Read(Ok(loaded)) if !matches!(job, Job::Preview { .. }) => {
+                match self.dry_run(&loaded.config, matches!(job, Job::Reload { cut: true, .. })) {
+                    Ok(plan) if self.reconciler.save_plan(&plan.kernel) => {
+                        return self.loader.wait_for_disk(job, loaded, &self.storage.store);
+                    }
+                    result => result.map(|_| *loaded),
+                }
+            }
+            Step::Read(loaded) => loaded.map(|loaded| *loaded),
+            Step::Saved(loaded, saved) => saved.map(|()| *loaded).map_err(RequestError::Store),
+        };
+        match job {
+            Job::Reload { cut, reply } => {
+                let result = self.reload(loaded, cut, Cause::Reload).await;
+                self.loader.report_reload(&self.config.path, result.as_ref().err());
+                drop(reply.send(result));
+            }
+            Job::Preview { reply, .. } => {
+                drop(reply.send(loaded.and_then(|loaded| self.preview(&loaded.config))))
+            }
+            Job::Discovery { source, .. } => {
+                let error = self.reload(loaded, false, Cause::Discovery).await.err();
+                self.loader.lookups.set_rejection(source, error.map(|error| (error.headline(), None)));
+            }
         }
+        self.reconciler.discard_plan();
+        self.loader.start_next_job(&self.config);
     }
 
     /// `cut` ends connections instead of draining them.
-    pub(super) async fn reload(
+    async fn reload(
         &mut self,
         loaded: Result<Loaded, RequestError>,
         cut: bool,
@@ -36,7 +65,7 @@ impl Director {
         }
         let result = self.replace_config(config, warnings, cut, cause).await;
         if result.is_err() {
-            self.watch_current_sysctls();
+            self.reconciler.on_change(&self.config, self.realservers.health().decisions());
             if let Some(member) = &self.cluster {
                 member.handle.resume_sync();
             }
@@ -48,14 +77,15 @@ impl Director {
 
     /// What a reload with this configuration would change now.
     pub(super) fn preview(&mut self, config: &Config) -> Result<Preview, RequestError> {
-        let plan = self.plan(config, false, Cause::Reload);
-        self.watch_current_sysctls();
-        plan.map(|plan| plan.preview(&self.nat.rules.changes(&plan.kernel.rules)))
+        self.dry_run(config, false).map(|plan| plan.preview(&self.nat.rules.changes(&plan.kernel.rules)))
     }
 
-    /// After a plan, the kernel thread watches the sysctls of the planned configuration.
-    pub(super) fn watch_current_sysctls(&mut self) {
-        self.reconciler.on_change(&self.config, self.health.decisions());
+    /// Makes a plan that is not applied now.
+    fn dry_run(&mut self, config: &Config, cut: bool) -> Result<ReloadPlan, RequestError> {
+        let plan = self.plan(config, BTreeSet::new(), cut, Cause::Reload);
+        // Planning makes the kernel thread watch the sysctls of the planned configuration. Return to those of the active one.
+        self.reconciler.on_change(&self.config, self.realservers.health().decisions());
+        plan
     }
 
     /// Changes the kernel first, and everything else only after that has succeeded. Returns which clients move, and a summary.
@@ -69,7 +99,7 @@ impl Director {
         let mut attempt = 1;
         let (summary, mut message, overrides, health, service_changes, routed_vips) = loop {
             let ReloadPlan { overrides, health, service_changes, routed_vips, kernel } =
-                self.plan(&config, cut, cause)?;
+                self.plan(&config, BTreeSet::new(), cut, cause)?;
             let moved_clients = kernel.moved_clients();
             match self.reconciler.apply(kernel, cause).await {
                 Ok(summary) => {
@@ -90,38 +120,36 @@ impl Director {
         }
         message.push(summary.clone());
         self.events.record(Kind::Applied, path, summary, cause);
-        self.report_service_changes(&service_changes, cause);
+        self.realservers.report_service_changes(&service_changes, cause);
 
         if config.discovered != self.config.discovered {
-            self.store.save_discovered(&config.discovered);
+            self.storage.store.save_discovered(&config.discovered);
         }
-        self.discovery.follow(&config.discovered);
-        self.lookup_warnings.retain(|source, _| config.discovered.contains_key(source));
-        // A reload accepts what was rejected before.
-        self.rejected_lookups
-            .retain(|source, lookup| config.discovered.get(source).is_some_and(|it| !lookup.is_applied(it)));
-        (self.config, self.overrides, self.health, self.routed_vips) =
-            (config, overrides, health, routed_vips);
-        self.health.retain(&self.config);
-        self.report_path_limits(cause);
-        self.file = ActiveConfig::of(&self.config, Timestamp::now());
-        self.watch().await;
+        (self.config, self.routed_vips) = (config, routed_vips);
+        self.loader.on_applied(&self.config);
+        self.realservers.configure(&self.config, &mut self.reconciler, health, overrides, cause).await;
         self.alerts.reload(&self.config);
         Ok(message.join("\n"))
     }
 
-    /// Compares a configuration with the current state.
-    pub(super) fn plan(&self, config: &Config, cut: bool, cause: Cause) -> Result<ReloadPlan, RequestError> {
-        let observed = self.reconciler.observe(config)?;
+    /// Compares a configuration with the current state. `examined` are the services that `lvsd doctor` probes.
+    pub(super) fn plan(
+        &self,
+        config: &Config,
+        examined: BTreeSet<Name>,
+        cut: bool,
+        cause: Cause,
+    ) -> Result<ReloadPlan, RequestError> {
+        let observed = self.reconciler.observe(config, examined)?;
         if cause != Cause::Start {
             check_interfaces(config, &self.config, &observed.kernel)?;
         }
         let current = Current {
-            health: &self.health,
+            health: self.realservers.health(),
             state: self.reconciler.state(),
-            overrides: &self.shared_overrides(),
+            overrides: &shared_overrides(self.cluster.as_ref()),
             routed_vips: &self.routed_vips,
-            adopt: self.adopt,
+            adopt: self.loader.adopt,
         };
         plan(config, current, observed, cut)
     }

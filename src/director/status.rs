@@ -1,77 +1,128 @@
 //! Takes a snapshot of all components, and publishes the status that [`build`] builds from it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use failover::{NodeId, VipId};
 use jiff::{SignedDuration, Timestamp};
+use tokio::sync::watch;
 
 use super::Director;
 use super::cluster::ClusterMember;
 use crate::cluster;
-use crate::kernel::Counters;
-use crate::status::build::{self, ClusterSnapshot, Snapshot};
+use crate::config::Config;
+use crate::kernel::{Counters, KernelState};
+use crate::reconcile::Reconciler;
+use crate::status::build::{self, ClusterSnapshot, ProblemStarts, Snapshot};
 use crate::status::summary::Summary;
+use crate::status::{ActiveConfig, Status};
 
-/// A status is published again only when the previous one is older.
+/// A status is published again only when the previous status is older than this.
 const MIN_AGE: Duration = Duration::from_millis(500);
 
+/// Holds the latest status for the API, which serves it also while the director is busy.
+pub(super) struct StatusPublisher {
+    status: watch::Sender<Arc<Status>>,
+    problem_starts: ProblemStarts,
+    /// The kernel state and counters that the latest status was built from.
+    shown: (Weak<KernelState>, Weak<Counters>),
+}
+
+impl StatusPublisher {
+    pub(super) fn new(node: String) -> Self {
+        let unknown = Status::empty(node, &Config::default(), Timestamp::now());
+        Self {
+            status: watch::Sender::new(Arc::new(unknown)),
+            problem_starts: ProblemStarts::default(),
+            shown: Default::default(),
+        }
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Arc<Status>> {
+        self.status.subscribe()
+    }
+
+    pub(super) fn latest(&self) -> Arc<Status> {
+        Arc::clone(&self.status.borrow())
+    }
+
+    /// Whether the latest status has the number `snapshot`, and still shows the active file and the current counters of the kernel.
+    pub(super) fn is_current(&self, snapshot: u64, file: &ActiveConfig, reconciler: &Reconciler) -> bool {
+        let (last, (kernel, counters)) = (self.status.borrow(), &self.shown);
+        last.snapshot == snapshot
+            && last.config.loaded_at == file.loaded_at
+            && kernel.as_ptr() == Arc::as_ptr(reconciler.observed())
+            && counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
+    }
+
+    /// Whether the last status is recent and has the current cluster document: `lvsd cib replace` takes effect at once.
+    fn is_recent(&self, cluster: Option<&ClusterMember>, now: Timestamp) -> bool {
+        let last = self.status.borrow();
+        let age = now.duration_since(last.generated_at);
+        let published = last.cluster.as_ref().map(|cluster| cluster.cib.digest.as_str());
+        let current = cluster.map(|it| it.handle.report.borrow().view.document.digest());
+        let same = published == current.map(|digest| digest.to_string()).as_deref();
+        last.snapshot > 0 && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE && same
+    }
+
+    #[cfg(test)]
+    pub(super) fn expire(&self) {
+        self.status.send_modify(|status| Arc::make_mut(status).snapshot = 0);
+    }
+}
+
 impl Director {
-    /// Publishes a new status, unless the last one is recent.
+    /// Publishes a new status, unless the last status is recent.
     pub(super) async fn publish_status(&mut self) {
         let now = Timestamp::now();
-        if self.has_recent_status(now) {
+        if self.status.is_recent(self.cluster.as_ref(), now) {
             return;
         }
         let counters = self.reconciler.counters();
-        let snapshot = self.snapshot(&counters, now).await;
-        let (status, starts) = build::build(&snapshot, &self.problem_starts);
-        self.problem_starts = starts;
-        self.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&counters));
+        let (status, starts) =
+            build::build(&self.snapshot(&counters, now).await, &self.status.problem_starts);
         if let Some(member) = &self.cluster {
             let encode =
                 |report| serde_json::to_vec(&Summary { report, ..Summary::of(&status) }).unwrap_or_default();
             member.handle.sync.summaries.publish_summary(encode);
         }
-        self.status.send_replace(Arc::new(status));
-    }
-
-    /// Whether a new status would have the same realservers and figures as the last one, which has this number.
-    pub(super) fn is_idle_since(&self, snapshot: u64) -> bool {
-        let (last, (kernel, counters)) = (self.status.borrow(), &self.shown);
-        last.snapshot == snapshot
-            && last.config.loaded_at == self.file.loaded_at
-            && self.cluster.is_none()
-            && !self.health.has_checks()
-            && kernel.as_ptr() == Arc::as_ptr(self.reconciler.observed())
-            && counters.as_ptr() == Arc::as_ptr(&self.reconciler.counters())
+        let publisher = &mut self.status;
+        publisher.problem_starts = starts;
+        publisher.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&counters));
+        publisher.status.send_replace(Arc::new(status));
     }
 
     async fn snapshot<'a>(&'a self, counters: &'a Counters, now: Timestamp) -> Snapshot<'a> {
-        let Self { config, reconciler, nat, .. } = self;
-        let checked = self.checks.checker.overview().await;
+        let Self { config, loader, realservers, reconciler, nat, .. } = self;
+        let routing = self.routing();
+        let checked = realservers.checks().checker.overview().await;
         let (targets, checks) = checked.map(|it| (it.targets, it.counters)).unwrap_or_default();
         let retiring = reconciler.retiring().map(|(id, endpoint)| (id, endpoint, None));
         let draining = reconciler.draining().map(|(id, endpoint, left)| (id, endpoint, Some(left)));
         Snapshot {
-            number: self.status.borrow().snapshot + 1,
+            number: self.status.latest().snapshot + 1,
             now,
             instant: Instant::now(),
             node: &self.node,
             config,
-            file: &self.file,
-            rejected: self.rejected.as_ref(),
-            lookup_problems: self.lookup_problems(),
-            path_limits: &self.path_limits,
-            overrides: &self.overrides,
-            health: &self.health,
+            file: loader.file(),
+            rejected: loader.rejected(),
+            lookup_problems: loader.lookups.problems(),
+            path_limits: realservers.path_limits(),
+            overrides: realservers.overrides(),
+            health: realservers.health(),
             targets,
             checks,
             suppressed_alerts: self.alerts.suppressed(),
             kernel: reconciler.observed(),
             host: reconciler.host(config),
             kernel_error: reconciler.error(),
-            storage_error: self.store.failures().next().map(|(_, since, error)| (since, error.to_string())),
+            storage_error: self
+                .storage
+                .store
+                .failures()
+                .next()
+                .map(|(_, since, error)| (since, error.to_string())),
             counters,
             owned: reconciler.state(),
             leaving: retiring.chain(draining).collect(),
@@ -85,21 +136,11 @@ impl Director {
             nat_error: nat.rules.error(),
             failed_programs: self.vip_programs.problems().collect(),
             routes: &self.routed_vips,
-            situations: config.routed_vips.iter().map(|vip| self.situation(vip)).collect(),
-            standby: self.is_standby(),
+            situations: config.routed_vips.iter().map(|vip| routing.inputs(vip)).collect(),
+            standby: routing.is_standby(),
             is_realserver: !reconciler.own_servers().is_empty(),
             cluster: self.cluster.as_ref().and_then(|member| member.snapshot(now)),
         }
-    }
-
-    /// Whether the last status is recent and has the current cluster document: `lvsd cib replace` takes effect at once.
-    fn has_recent_status(&self, now: Timestamp) -> bool {
-        let last = self.status.borrow();
-        let age = now.duration_since(last.generated_at);
-        let published = last.cluster.as_ref().map(|cluster| cluster.cib.digest.as_str());
-        let current = self.cluster.as_ref().map(|it| it.handle.report.borrow().view.document.digest());
-        let same = published == current.map(|digest| digest.to_string()).as_deref();
-        last.snapshot > 0 && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE && same
     }
 }
 

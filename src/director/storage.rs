@@ -1,21 +1,32 @@
-//! Tells operators what the disk does not take.
+//! Tells operators when state files cannot be written.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::Director;
-use super::request::Reply;
-use crate::support::events::Kind;
+use super::error::Reply;
+use crate::reconcile::state::Store;
+use crate::support::events::{Events, Kind};
 
 /// How long the answer to a command waits for the disk.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Director {
+pub(super) struct Storage {
+    pub(super) store: Arc<Store>,
+    /// The state files whose write failure already has an event.
+    failing_files: Vec<&'static str>,
+}
+
+impl Storage {
+    pub(super) fn new(store: Arc<Store>) -> Self {
+        Self { store, failing_files: Vec::new() }
+    }
+
     /// Records an event when a file begins to fail.
-    pub(super) fn report_storage(&mut self) {
+    pub(super) fn report_failures(&mut self, events: &Events) {
         let before = std::mem::take(&mut self.failing_files);
         for (name, _, error) in self.store.failures() {
             if !before.contains(&name) {
-                self.events.record(Kind::StateError, name, error.to_string(), "disk");
+                events.record(Kind::StateError, name, error.to_string(), "disk");
             }
             self.failing_files.push(name);
         }

@@ -1,6 +1,7 @@
 //! The director with a fake kernel.
 
 mod golden;
+mod health;
 mod limits;
 mod overrides;
 mod routed_vips;
@@ -17,11 +18,12 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::cluster::cib::sample::{TEXT, cluster_state};
-use crate::cluster::{Names, Report};
+use crate::cluster::{ClusterEvent, Names, Report};
 use crate::config::{Interface, Server, Source};
 use crate::kernel::fake::Fake;
 use crate::kernel::nat::InstalledRule;
 use crate::kernel::{InterfaceAddress, Routes, Sysctl};
+use crate::realservers::discovery::Lookup;
 use crate::realservers::health::Decisions;
 use crate::realservers::overrides::Action;
 use crate::reconcile::desired::desired;
@@ -151,33 +153,37 @@ impl Machine {
 }
 
 impl Director {
+    fn on_health_changes(&mut self, changes: &[HealthChange<Key>]) {
+        self.realservers.on_health_changes(&self.config, &mut self.reconciler, changes);
+    }
+
     pub(in crate::director) async fn reload_file(&mut self, cut: bool) -> Result<String, RequestError> {
         let (reply, result) = oneshot::channel();
-        self.load(Job::Reload { cut, reply });
+        self.loader.load(&self.config, Job::Reload { cut, reply });
         self.finish_jobs().await;
         result.await.unwrap()
     }
 
     async fn use_lookup(&mut self, lookup: Lookup) {
-        self.on_lookup(lookup);
+        self.loader.on_lookup(&self.config, lookup);
         self.finish_jobs().await;
     }
 
     /// Also waits for the disk, so that tests can read the files.
     async fn finish_jobs(&mut self) {
-        while !self.jobs.is_idle() {
-            let (job, step) = self.jobs.next().await;
+        while !self.loader.is_idle() {
+            let (job, step) = self.loader.next(&self.config).await;
             Box::pin(self.on_step(job, step)).await;
         }
-        drop(self.store.flush(Duration::from_secs(60)));
+        drop(self.storage.store.flush(Duration::from_secs(60)));
     }
 }
 
 /// Publishes a status, although the last one is recent.
 async fn new_status(director: &mut Director) -> Arc<Status> {
-    director.status.send_modify(|status| Arc::make_mut(status).snapshot = 0);
+    director.status.expire();
     director.publish_status().await;
-    Arc::clone(&director.status.borrow())
+    director.status.latest()
 }
 
 fn id(service: u8) -> ServiceId {
@@ -237,7 +243,7 @@ async fn a_change_during_a_repair_is_repaired_too() {
     let before = machine.kernel.world().actual.clone();
     machine.kernel.world().actual.table.clear();
     machine.kernel.world().foreign_change = Some(|actual| actual.addresses.clear());
-    director.reconciler.on_change(&director.config, director.health.decisions());
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
     assert_eq!(machine.kernel.world().actual, before);
     let repaired = machine.kinds().into_iter().filter(|kind| *kind == Kind::DriftRepaired).count();
     assert_eq!(repaired, 2);
@@ -254,7 +260,7 @@ async fn a_reload_that_the_kernel_refuses_is_rolled_back() {
     assert_eq!(machine.kernel.world().actual, before);
 
     machine.kernel.world().missing_schedulers.clear();
-    director.reconciler.on_change(&director.config, director.health.decisions());
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
     assert_eq!(machine.kernel.world().actual, before, "the old configuration must stay active");
     assert_eq!(machine.kinds(), [Kind::Applied, Kind::Refused]);
 }
@@ -288,8 +294,8 @@ async fn drift_is_repaired_and_reported_once() {
     let machine = Machine::new();
     let mut director = machine.start(&[(1, &[1, 2])]).await.unwrap();
     machine.kernel.world().actual.table.clear();
-    director.reconciler.on_change(&director.config, director.health.decisions());
-    director.reconciler.on_change(&director.config, director.health.decisions());
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
     assert_eq!(machine.table(), desired_table(&[(1, &[1, 2])]));
     assert_eq!(machine.kinds(), [Kind::Applied, Kind::DriftRepaired]);
 }
@@ -301,7 +307,7 @@ async fn a_kernel_read_error_is_reported_once_and_retried() {
     machine.kernel.world().actual.table.clear();
     machine.kernel.world().failing_reads = 3;
     for _ in 0..3 {
-        director.reconciler.on_change(&director.config, director.health.decisions());
+        director.reconciler.on_change(&director.config, director.realservers.health().decisions());
     }
     assert!(director.reconciler.next_timeout().is_some());
     director.on_timeout(Instant::now() + RETRY).await;
@@ -331,7 +337,7 @@ async fn a_failed_lookup_of_routes_is_repeated() {
     let mut director = machine.start(&[(1, &[1])]).await.unwrap();
     machine.kernel.world().actual.routes += 1;
     machine.kernel.world().egress = None;
-    director.reconciler.on_change(&director.config, director.health.decisions());
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
 
     let eth1 = Interface::new("eth1").unwrap();
     machine.kernel.world().egress = Some(eth1.clone());
@@ -364,15 +370,15 @@ async fn realservers_of_a_file_are_followed() {
     director.use_lookup((Source::Host("other".to_owned()), Ok(servers(&[4])))).await;
     assert_eq!(machine.table(), desired_table(&[(1, &[1, 2, 3])]));
     assert_eq!(machine.events.latest(1)[0].kind, Kind::LookupFailed);
-    assert_eq!(director.rejected_lookups.len(), 1);
+    assert_eq!(director.loader.lookups.problems().len(), 1);
     director.reload_file(true).await.unwrap();
     assert_eq!(machine.table(), desired_table(&[(1, &[1])]));
-    assert!(director.rejected_lookups.is_empty());
+    assert!(director.loader.lookups.problems().is_empty());
 
     director.use_lookup((source.clone(), Err(anyhow!("unreadable").into()))).await;
-    assert_eq!(director.rejected_lookups.len(), 1);
+    assert_eq!(director.loader.lookups.problems().len(), 1);
     director.use_lookup((source, Ok(servers(&[1])))).await;
-    assert!(director.rejected_lookups.is_empty());
+    assert!(director.loader.lookups.problems().is_empty());
 
     // A reload looks up new sources, and is refused without a result.
     write(&[5, 6]);
@@ -414,7 +420,7 @@ async fn the_end_of_a_drain_is_not_reported_as_drift() {
     }
     machine.reload(&mut director, &[(1, &[1])], false).await.unwrap();
     machine.kernel.world().actual.connections.clear();
-    director.reconciler.on_change(&director.config, director.health.decisions());
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
     assert_eq!(machine.table(), desired_table(&[(1, &[1])]));
     let kinds = machine.kinds();
     assert!(!kinds.contains(&Kind::DriftRepaired), "{kinds:?}");
@@ -429,7 +435,7 @@ async fn only_the_file_keeps_expire_nodest_conn_and_a_start_reports_no_drift() {
         for _ in 0..2 {
             machine.kernel.world().actual.sysctls.insert(Sysctl::ExpireNodestConn, true.into());
             let mut director = machine.start_with(&(file(&[(1, &[1])]) + host)).await.unwrap();
-            director.reconciler.on_change(&director.config, director.health.decisions());
+            director.reconciler.on_change(&director.config, director.realservers.health().decisions());
             director.finish_jobs().await;
             assert_eq!(machine.kernel.world().actual.sysctls[&Sysctl::ExpireNodestConn], expected.into());
         }
@@ -600,7 +606,7 @@ async fn an_address_that_the_kernel_refuses_is_not_announced() {
         world.refused_addresses = std::mem::take(&mut world.actual.addresses);
         assert_eq!(world.refused_addresses.len(), 1);
     }
-    director.reconciler.on_change(&director.config, director.health.decisions());
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
     // Longer than the intervals between announcements and between attempts to add the address.
     let later = |hours| Instant::now() + Duration::from_secs(3600) * hours;
     director.on_timeout(later(1)).await;
@@ -645,7 +651,7 @@ async fn a_reload_can_change_the_prefix_of_an_ipv6_address() {
         machine.reload_with(&mut director, &vip(address), false).await.unwrap();
         assert_eq!(present(), [address]);
         let writes = machine.kernel.world().writes;
-        director.reconciler.on_change(&director.config, director.health.decisions());
+        director.reconciler.on_change(&director.config, director.realservers.health().decisions());
         assert_eq!(machine.kernel.world().writes, writes, "there must be no further changes");
     }
     director.release().await.unwrap();
@@ -665,7 +671,7 @@ async fn a_refused_file_does_not_change_the_watched_sysctls() {
     let repaired = async {
         while forwards() != true.into() {
             assert!(director.reconciler.changed().await);
-            director.reconciler.on_change(&director.config, director.health.decisions());
+            director.reconciler.on_change(&director.config, director.realservers.health().decisions());
         }
     };
     tokio::time::timeout(Duration::from_secs(60), repaired).await.expect("the change is noticed");
@@ -813,11 +819,13 @@ fn run_steps(steps: &[Step]) {
                 }
                 Step::ReadError => {
                     machine.kernel.world().failing_reads = 1;
-                    director.reconciler.on_change(&director.config, director.health.decisions());
+                    director
+                        .reconciler
+                        .on_change(&director.config, director.realservers.health().decisions());
                 }
                 Step::Wait => director.on_timeout(Instant::now() + RETRY).await,
             }
-            director.reconciler.on_change(&director.config, director.health.decisions());
+            director.reconciler.on_change(&director.config, director.realservers.health().decisions());
 
             let table = machine.table();
             assert_eq!(table.get(&id(9)), foreign.get(&id(9)), "the foreign service must not change");
@@ -892,7 +900,7 @@ async fn routed_vips_follow_the_file() {
     // Another program changes something.
     machine.kernel.world().actual.local_routes.clear();
     machine.kernel.world().actual.addresses.clear();
-    director.reconciler.on_change(&director.config, director.health.decisions());
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
     assert_eq!(present(), routes(&[1, 2], &[1]));
 
     machine.kernel.world().missing_schedulers.insert("mh".into());

@@ -19,7 +19,7 @@ impl DoctorRun {
     pub(super) fn examine_addresses(&self, diagnosis: &mut Diagnosis) {
         let endpoints = self.services().flat_map(VirtualService::endpoints);
         let mut served: BTreeSet<IpAddr> = endpoints.map(Endpoint::address).collect();
-        if self.config.examined.len() == self.config.services.len() {
+        if self.examined.len() == self.config.services.len() {
             served.extend(self.config.vip_addresses());
         }
         let mut interfaces: BTreeMap<&Interface, BTreeSet<IpAddr>> = BTreeMap::new();

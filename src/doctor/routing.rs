@@ -42,7 +42,7 @@ impl DoctorRun {
     }
 
     pub(super) fn routing_problems(&self) -> impl Iterator<Item = Finding> {
-        let examined = self.routing_problems.iter().filter(|it| self.config.examined.contains(&it.service));
+        let examined = self.routing_problems.iter().filter(|it| self.examined.contains(&it.service));
         examined.filter_map(|problem @ RoutingProblem { service, address, why }| {
             let (code, command) = match why {
                 // Each director would add it.

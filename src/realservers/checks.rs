@@ -1,4 +1,4 @@
-//! Runs the checks in a thread of their own, and decides when their results are saved.
+//! Runs the checks in a thread of their own.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -7,7 +7,6 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use healthcheck::{Check, Code, HealthChange, Monitor, Outcome, Prober};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -16,17 +15,12 @@ use tokio::sync::mpsc;
 use super::health::{HealthTracker, Key, PathMonitors, targets};
 use crate::config::Config;
 use crate::kernel::KernelState;
-use crate::reconcile::state::Store;
 use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Liveness};
 
 /// The maximum number of concurrent checks if this process may open enough files.
 const MAX_CHECKS: u64 = 16_000;
 /// How many of them may be programs.
 const MAX_PROGRAMS: usize = 32;
-/// Saved health is only restored if it is recent (see [`crate::reconcile::state::MAX_HEALTH_AGE`]).
-const SAVE_INTERVAL: Duration = Duration::from_secs(20);
-/// The same after a change. A daemon that is killed must not start with realservers that failed just before.
-const SAVE_DELAY: Duration = Duration::from_secs(1);
 
 /// Paths of clients, each from a VIP to a realserver.
 pub type BrokenPaths = BTreeSet<(SocketAddr, SocketAddr)>;
@@ -38,10 +32,6 @@ pub struct Checks {
     prober: Arc<Mutex<Arc<Prober>>>,
     /// What the owners of VIPs have found. Their checks see more.
     broken_at_owners: Arc<Mutex<BrokenPaths>>,
-    /// When health was last saved.
-    saved_at: Instant,
-    /// Whether it has changed since.
-    changed: bool,
 }
 
 impl Checks {
@@ -96,7 +86,7 @@ impl Checks {
             }
         });
         thread::Builder::new().name("checks".to_owned()).spawn(move || runtime.block_on(run))?;
-        Ok(Self { checker, changes, prober, broken_at_owners, saved_at: Instant::now(), changed: false })
+        Ok(Self { checker, changes, prober, broken_at_owners })
     }
 
     /// Makes no checks, so that tests determine the results.
@@ -106,14 +96,7 @@ impl Checks {
             healthcheck::CheckerHandle::new(0, NonZeroUsize::MIN, |_, _, _| std::future::pending());
         tokio::spawn(run);
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(0))));
-        Self {
-            checker,
-            changes,
-            prober,
-            broken_at_owners: Arc::default(),
-            saved_at: Instant::now(),
-            changed: false,
-        }
+        Self { checker, changes, prober, broken_at_owners: Arc::default() }
     }
 
     /// Checks what this configuration requires, and nothing else. Certificates of authorities are read again.
@@ -136,26 +119,6 @@ impl Checks {
     /// From now on, checks of these paths fail.
     pub fn set_broken_at_owners(&self, paths: BrokenPaths) {
         *self.broken_at_owners.lock().unwrap_or_else(PoisonError::into_inner) = paths;
-    }
-
-    /// Saves health soon instead of at the next interval.
-    pub fn save_soon(&mut self) {
-        self.changed = true;
-    }
-
-    /// When [`Self::save`] is due.
-    #[must_use]
-    pub fn next_save(&self) -> Instant {
-        self.saved_at + if self.changed { SAVE_DELAY } else { SAVE_INTERVAL }
-    }
-
-    /// Saves health for the next daemon.
-    pub fn save(&mut self, health: &HealthTracker, store: &Store) {
-        (self.saved_at, self.changed) = (Instant::now(), false);
-        let saved = health.to_saved();
-        if !saved.up.is_empty() {
-            store.save_health(&saved);
-        }
     }
 }
 

@@ -95,7 +95,7 @@ pub fn desired(
     decisions: &Decisions,
     routes: Routes,
 ) -> Desired {
-    let (table, check_sources) = path_checks::requirements(config, slots);
+    let (table, check_sources) = path_checks::requirements(config, &paths.examined, slots);
     let services =
         table.iter().map(|(id, it)| (*id, ServiceInfo::of_path_check(it.destinations.keys().copied())));
     let mut desired =

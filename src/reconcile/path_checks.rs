@@ -16,7 +16,7 @@ use ipvs::{
 };
 
 use super::state::{PathSlot, PathSlots};
-use crate::config::{Config, Interface, Realserver, VirtualService};
+use crate::config::{Config, Interface, Name, Realserver, VirtualService};
 use crate::kernel::KernelState;
 use crate::realservers::health::{Key, PathMonitors, monitors};
 
@@ -47,7 +47,10 @@ pub(super) struct PathCheck<'a> {
 }
 
 /// All checks that a configuration needs. Those with `via = "vip"` come first.
-pub(super) fn wanted(config: &Config) -> impl Iterator<Item = PathCheck<'_>> {
+pub(super) fn wanted<'a>(
+    config: &'a Config,
+    examined: &BTreeSet<Name>,
+) -> impl Iterator<Item = PathCheck<'a>> {
     let asked = config.realservers().flat_map(|(service, realserver)| {
         let monitors = monitors(service, realserver).iter().filter(|it| it.origin.via == Some(Via::Vip));
         monitors.flat_map(move |monitor| through_each_vip(service, realserver, Monitor::clone(monitor)))
@@ -56,7 +59,7 @@ pub(super) fn wanted(config: &Config) -> impl Iterator<Item = PathCheck<'_>> {
         Some(through_each_vip(
             service,
             realserver,
-            advisory(service, realserver, config.examined.contains(&service.name))?,
+            advisory(service, realserver, examined.contains(&service.name))?,
         ))
     });
     asked.chain(advisory.flatten())
@@ -173,7 +176,12 @@ impl PathCheck<'_> {
 
 /// Gives each check a slot as long as there are any. It keeps its former one, and gets none that another check has used recently.
 #[must_use]
-pub fn assign_slots(config: &Config, former: &PathSlots, now: BootTime) -> PathSlots {
+pub fn assign_slots(
+    config: &Config,
+    examined: &BTreeSet<Name>,
+    former: &PathSlots,
+    now: BootTime,
+) -> PathSlots {
     let released = former.iter().filter_map(|(key, slot)| {
         let free_at = slot.free_at.unwrap_or(now + QUARANTINE);
         (free_at > now).then(|| (key.clone(), PathSlot { free_at: Some(free_at), ..*slot }))
@@ -189,9 +197,9 @@ pub fn assign_slots(config: &Config, former: &PathSlots, now: BootTime) -> PathS
     let is_free =
         |number: &u16| !taken.contains(number) && !ProbeMark::new(*number).is_some_and(is_configured);
     let mut free: BTreeSet<u16> = (0..ProbeMark::COUNT).filter(is_free).collect();
-    for check in wanted(config) {
+    for check in wanted(config, examined) {
         let (key, is_asked) = (check.key(), check.monitor.origin.via.is_some());
-        let is_examined = !is_asked && config.examined.contains(&check.service.name);
+        let is_examined = !is_asked && examined.contains(&check.service.name);
         let number = slots
             .get(&key)
             .map(|slot| slot.number)
@@ -215,7 +223,7 @@ pub fn assign_slots(config: &Config, former: &PathSlots, now: BootTime) -> PathS
 #[must_use]
 pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<String> {
     let mut missing = BTreeMap::new();
-    for check in wanted(config).filter(|check| check.slot(slots).is_none()) {
+    for check in wanted(config, &BTreeSet::new()).filter(|check| check.slot(slots).is_none()) {
         let is_asked = check.monitor.origin.via.is_some();
         let (_, count) = missing.entry(is_asked).or_insert((check, 0_usize));
         *count += 1;
@@ -241,10 +249,14 @@ pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<String> {
 
 /// The IPVS services of the checks, and the sources that need a local route. They do not depend on who owns a VIP, so that
 /// a takeover changes nothing.
-pub(super) fn requirements(config: &Config, slots: &PathSlots) -> (Table, BTreeSet<IpAddr>) {
+pub(super) fn requirements(
+    config: &Config,
+    examined: &BTreeSet<Name>,
+    slots: &PathSlots,
+) -> (Table, BTreeSet<IpAddr>) {
     let (mut table, mut sources) = (Table::new(), BTreeSet::new());
     let scheduler = Scheduler::new("rr").unwrap_or_else(|_| Scheduler::none());
-    for check in wanted(config) {
+    for check in wanted(config, examined) {
         let Some(slot) = check.slot(slots) else { continue };
         let id = ServiceId::Mark { mark: slot.mark(), family: check.vip.ip().into() };
         let entry = table.entry(id).or_insert_with(|| ServiceEntry::new(Service::new(scheduler.clone())));
@@ -260,6 +272,7 @@ pub(super) fn requirements(config: &Config, slots: &PathSlots) -> (Table, BTreeS
 #[must_use]
 pub fn path_monitors(
     config: &Config,
+    examined: &BTreeSet<Name>,
     slots: &PathSlots,
     hops: &Hops,
     kernel: &KernelState,
@@ -267,7 +280,7 @@ pub fn path_monitors(
 ) -> PathMonitors {
     let vips = config.vip_addresses().collect();
     let mut monitors = PathMonitors::new();
-    for check in wanted(config) {
+    for check in wanted(config, examined) {
         let is_possible = !check.needs_owner(config, directors) || kernel.owns(config, check.vip.ip());
         let source = check.source(hops, &vips, kernel).filter(|_| is_possible);
         let (source, slot) = source.zip(check.slot(slots)).unzip();

@@ -17,6 +17,8 @@ use crate::realservers::health::monitors;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Paths {
+    /// The services that `lvsd doctor` examines now. All their realservers get a path through the VIP.
+    pub examined: BTreeSet<Name>,
     /// The interfaces that lead to IPv4 realservers.
     pub egress: BTreeSet<Interface>,
     pub routing_problems: Vec<RoutingProblem>,
@@ -72,6 +74,7 @@ impl Paths {
     /// `routes` returns the routes to some addresses.
     pub fn look_up<E>(
         config: &Config,
+        examined: BTreeSet<Name>,
         routes: impl FnOnce(&[IpAddr]) -> Result<Vec<Route<Interface>>, E>,
     ) -> Result<Self, E> {
         let services = || config.services.iter();
@@ -88,9 +91,9 @@ impl Paths {
         let routes = routes(&targets)?;
         let (to_realservers, to_services) = routes.split_at(realservers.len().min(routes.len()));
 
-        let mut paths = Self::default();
+        let mut paths = Self { examined, ..Self::default() };
         let mut on_path: BTreeMap<IpAddr, bool> = BTreeMap::new();
-        for check in path_checks::wanted(config) {
+        for check in path_checks::wanted(config, &paths.examined) {
             *on_path.entry(check.realserver.endpoint.address()).or_default() |= check.needs_accept_local();
         }
         for ((service, realserver), route) in realservers.into_iter().zip(to_realservers) {

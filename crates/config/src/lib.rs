@@ -58,7 +58,6 @@ mod value;
 mod vip;
 mod warnings;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
@@ -134,8 +133,6 @@ pub struct Config {
     pub is_witness: bool,
     /// The purpose for which the file was loaded, which decides which secret files were read.
     pub purpose: Purpose,
-    /// The services that `lvsd doctor` is examining. All their realservers are also checked through the VIP.
-    pub examined: BTreeSet<Name>,
     /// The raw content of the configuration file.
     pub text: Secret<Vec<u8>>,
     /// The path of the configuration file.

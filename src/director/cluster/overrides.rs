@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::ClusterMember;
 use crate::cluster::{EditError, Proposer, Report};
 use crate::config::Config;
-use crate::director::overrides::Accepted;
+use crate::director::error::Reply;
 use crate::realservers::overrides::{Action, Override, Overrides, document};
 
 /// The [format level](failover::wire) of nodes that apply overrides.
@@ -50,6 +50,14 @@ pub(in crate::director) enum Unshared {
     Full,
 }
 
+/// A command that was checked.
+pub(in crate::director) struct Accepted {
+    pub(in crate::director) new: Override,
+    /// A sentence about the effect of the override.
+    pub(in crate::director) effect: String,
+    pub(in crate::director) reply: Reply,
+}
+
 /// A command, and the directors that have not confirmed it.
 pub(in crate::director) struct SharedCommand {
     pub(in crate::director) accepted: Accepted,
@@ -58,9 +66,9 @@ pub(in crate::director) struct SharedCommand {
 
 pub(in crate::director) struct SharedOverrides {
     pub(in crate::director) committed: Overrides,
-    /// Of the document that has them.
+    /// The digest of the document that the committed overrides come from.
     pub(super) digest: Option<Digest>,
-    /// When this director looks for those that are not needed, and the document at the last time.
+    /// When this director next looks for needless overrides, and the digest of the document at the last look.
     next_tidy: (Instant, Option<Digest>),
     pub(super) commands: JoinSet<SharedCommand>,
 }
@@ -87,7 +95,7 @@ impl ClusterMember {
         before != self.overrides.committed
     }
 
-    /// What all nodes can read, if all were heard since this daemon started.
+    /// The format level that all nodes can read, if all were heard since this daemon started.
     pub(in crate::director) fn format_level(&self) -> Option<u8> {
         let view = &self.handle.report.borrow().view;
         unheard(view, self.me).is_none().then_some(view.format_level)
@@ -101,7 +109,7 @@ impl ClusterMember {
         } else if view.format_level < FORMAT_LEVEL {
             Some(Unshared::EarlierRelease)
         } else {
-            // It could have a release that refuses the document.
+            // An unheard node could have a release that refuses the document.
             let is_unknown = known_level < FORMAT_LEVEL && self.overrides.committed.is_empty();
             unheard(view, self.me).filter(|_| is_unknown).map(|node| Unshared::Unheard(node.name.clone()))
         }

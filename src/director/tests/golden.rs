@@ -96,7 +96,10 @@ async fn a_director_of_a_cluster() {
     report.announced = vec![(web, Announced { times: 5, asked, confirmed: Vec::new() })];
     report.storage_error = Some("vote.json: No space left on device".into());
     let (mut director, _) = machine.join_as_a(report).await;
-    director.on_cluster_event(ClusterEvent::AddressConflict([192, 0, 2, 5].into(), [2, 0, 0, 0, 0, 9]));
+    director.on_cluster_event(NextEvent::Cluster(ClusterEvent::AddressConflict(
+        [192, 0, 2, 5].into(),
+        [2, 0, 0, 0, 0, 9],
+    )));
     let objects = ["vip web", "vip mail", "vip anycast", "node b", "node c"];
     compare("cluster", &fixed_status(&machine, &mut director).await, &objects);
 }

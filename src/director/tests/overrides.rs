@@ -54,10 +54,10 @@ async fn an_override_for_all_services_ends_by_itself() {
         .await
         .unwrap();
     assert_eq!(weights(&machine), [1, 0, 0]);
-    while let Some(end) = director.next_override_end() {
+    while let Some(end) = director.realservers.next_override_end() {
         assert!(director.next_timeout().is_some_and(|timeout| timeout <= end + Duration::from_secs(1)));
         tokio::time::sleep_until(end.into()).await;
-        director.update_overrides();
+        director.update_overrides(false);
     }
     assert_eq!(weights(&machine), [1, 7, 1]);
     assert_eq!(director.reconciler.state().overrides.iter().count(), 1);

@@ -22,12 +22,12 @@ fn checks(config: &Config, addresses: &[&str]) -> Vec<String> {
     let hop = (addresses[0].interface.clone(), Some(addresses[0].net.addr()));
     let hops = [("192.0.2.101".parse().unwrap(), hop)].into();
     let kernel = KernelState { addresses: addresses.into_iter().collect(), ..KernelState::default() };
-    let slots = assign_slots(config, &PathSlots::new(), BootTime::now());
+    let slots = assign_slots(config, &BTreeSet::new(), &PathSlots::new(), BootTime::now());
     let describe = |monitor: Arc<Monitor>| match (monitor.origin.address, monitor.origin.through()) {
         (Some(source), Some((vip, _))) => format!("{} {source} {vip}", monitor.check.name()),
         _ => format!("{} direct", monitor.check.name()),
     };
-    path_monitors(config, &slots, &hops, &kernel, &BTreeSet::new())
+    path_monitors(config, &BTreeSet::new(), &slots, &hops, &kernel, &BTreeSet::new())
         .into_values()
         .flatten()
         .map(describe)
@@ -83,9 +83,14 @@ fn nat_translates_only_the_port_of_the_service() {
             "{keys}; forward = 'nat'; monitor = {{ type = 'tcp', via = 'vip', {address}port = {port} }}"
         );
         let config = config(&[(&keys, "'192.0.2.101:8080'")]);
-        assert_eq!(wanted(&config).next().unwrap().destination().port(), expected, "{keys}");
+        assert_eq!(
+            wanted(&config, &BTreeSet::new()).next().unwrap().destination().port(),
+            expected,
+            "{keys}"
+        );
         let direct = path_monitors(
             &config,
+            &BTreeSet::new(),
             &PathSlots::new(),
             &Hops::new(),
             &KernelState::default(),
@@ -97,11 +102,10 @@ fn nat_translates_only_the_port_of_the_service() {
 
 #[test]
 fn an_examination_leaves_the_first_slots_to_regular_checks() {
-    let mut config =
-        config(&[("vip = 'web'; port = 80; forward = 'nat'; monitor = 'none'", "'192.0.2.101'")]);
-    assert_eq!(assign_slots(&config, &PathSlots::new(), BootTime::now()), PathSlots::new());
-    config.examined.insert(config.services[0].name.clone());
-    let slots = assign_slots(&config, &PathSlots::new(), BootTime::now());
+    let config = config(&[("vip = 'web'; port = 80; forward = 'nat'; monitor = 'none'", "'192.0.2.101'")]);
+    assert_eq!(assign_slots(&config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()), PathSlots::new());
+    let examined = [config.services[0].name.clone()].into();
+    let slots = assign_slots(&config, &examined, &PathSlots::new(), BootTime::now());
     assert!(slots.values().map(|slot| slot.number).eq([ProbeMark::COUNT - 1]));
 }
 
@@ -116,8 +120,11 @@ fn services_share_a_slot_only_if_their_connections_stay_apart() {
             )
         };
         let config = config(&[(&keys(10), "'192.0.2.101'"), (&keys(11), "'192.0.2.101'")]);
-        let (services, sources) =
-            requirements(&config, &assign_slots(&config, &PathSlots::new(), BootTime::now()));
+        let (services, sources) = requirements(
+            &config,
+            &BTreeSet::new(),
+            &assign_slots(&config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()),
+        );
         assert_eq!(
             (services.len(), sources.len()),
             (expected, usize::from(forward == "nat")),
@@ -141,8 +148,8 @@ fn another_realserver_gets_a_slot_only_when_the_kernel_has_forgotten_its_connect
     for (minutes, realservers, expected) in steps {
         let realservers = realservers.map(|it| format!("'192.0.2.10{it}'")).join(", ");
         let config = config(&[("vip = 'web'; port = 80; forward = 'dr'; monitor = 'tcp'", &realservers)]);
-        slots = assign_slots(&config, &slots, start + Duration::from_secs(60 * minutes));
-        let found: Vec<_> = wanted(&config).map(|check| check.slot(&slots)).collect();
+        slots = assign_slots(&config, &BTreeSet::new(), &slots, start + Duration::from_secs(60 * minutes));
+        let found: Vec<_> = wanted(&config, &BTreeSet::new()).map(|check| check.slot(&slots)).collect();
         assert_eq!(found, expected.map(ProbeMark::new), "after {minutes} minutes");
     }
 }

@@ -55,7 +55,7 @@ fn obstacles_depend_on_routes_and_forwarding() {
         let text = CONFIG.replace("FORWARD", forward);
         let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
         let mail: IpAddr = "192.0.2.11".parse().unwrap();
-        let paths = Paths::look_up(&config, |to| {
+        let paths = Paths::look_up(&config, BTreeSet::new(), |to| {
             let route =
                 |address: &IpAddr| if *address == mail { &to_address } else { &to_realserver }.clone();
             Ok::<_, Infallible>(to.iter().map(route).collect())

@@ -1,23 +1,19 @@
 //! Samples the health of the services for the alerts.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use healthcheck::{Code, Health, Status};
-use jiff::Zoned;
 
-use super::Director;
-use crate::alert::{Failure, Moment, ServiceSample};
-use crate::config::{Name, VirtualService};
+use super::Realservers;
+use crate::alert::{Failure, ServiceSample};
+use crate::config::{Config, Name, VirtualService};
 use crate::realservers::health::Key;
 
-impl Director {
-    pub(super) async fn check_alerts(&mut self, now: Instant) {
+impl Realservers {
+    pub(in crate::director) async fn samples(&self, config: &Config) -> Vec<ServiceSample> {
         let failures = self.consecutive_failures().await;
-        let samples: Vec<ServiceSample> =
-            self.config.services.iter().map(|service| self.sample(service, &failures)).collect();
-        let directors = self.cluster.as_ref().and_then(|member| member.directors(&self.config));
-        self.alerts.observe(&Moment { instant: now, wall: Zoned::now() }, &samples, directors.as_ref());
+        config.services.iter().map(|service| self.sample(config, service, &failures)).collect()
     }
 
     /// The number of consecutive failed checks of each failing realserver.
@@ -34,7 +30,12 @@ impl Director {
         failures.collect()
     }
 
-    fn sample(&self, service: &VirtualService, failures: &BTreeMap<Key, u32>) -> ServiceSample {
+    fn sample(
+        &self,
+        config: &Config,
+        service: &VirtualService,
+        failures: &BTreeMap<Key, u32>,
+    ) -> ServiceSample {
         let key = |realserver: &Name| Key::Realserver(service.name.clone(), realserver.clone());
         let failure = |realserver: &Name| {
             let cause = self.health.get(&key(realserver)).and_then(|record| record.cause.as_ref());
@@ -66,7 +67,7 @@ impl Director {
                 .monitors
                 .first()
                 .map_or(Duration::from_secs(1), |monitor| monitor.pace.interval),
-            suppressed_by: self.health.suppressed_by(&self.config, service),
+            suppressed_by: self.health.suppressed_by(config, service),
         }
     }
 }

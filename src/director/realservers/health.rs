@@ -1,21 +1,24 @@
 //! Applies changes of health to the IPVS table, and reports them.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use healthcheck::{Health, HealthChange, MemberState, Reason, Status, TableEntry};
 
-use super::Director;
-use crate::config::Name;
+use super::Realservers;
+use crate::config::{Config, Name};
 use crate::realservers::health::{Key, ServiceChange, ServiceHealth};
+use crate::reconcile::Reconciler;
 use crate::support::events::{Cause, Kind, MAX_EVENTS};
 use crate::support::format::span;
 
-impl Director {
-    pub(super) fn on_health_changes(&mut self, changes: &[HealthChange<Key>]) {
+impl Realservers {
+    pub(in crate::director) fn on_health_changes(
+        &mut self,
+        config: &Config,
+        reconciler: &mut Reconciler,
+        changes: &[HealthChange<Key>],
+    ) {
         let now = Instant::now();
         let mut services = BTreeSet::new();
         let mut before = BTreeMap::new();
@@ -32,8 +35,8 @@ impl Director {
             wishes.extend((requested_state != change.findings.advice.as_override()).then_some(change));
             self.health.record(change, now);
         }
-        let service_changes = self.update_services(now, &services, Cause::Check);
-        self.checks.save_soon();
+        let service_changes = self.update_services(config, reconciler, now, &services, Cause::Check);
+        self.has_unsaved_changes = true;
         self.report_health_changes(changes, &before);
         // Weights can change with each check, so they cause no events.
         let describe =
@@ -42,10 +45,15 @@ impl Director {
         self.report_service_changes(&service_changes, Cause::Check);
     }
 
-    pub(super) fn on_health_timeout(&mut self, now: Instant) {
+    pub(in crate::director) fn on_health_timeout(
+        &mut self,
+        config: &Config,
+        reconciler: &mut Reconciler,
+        now: Instant,
+    ) {
         let services = self.health.timed_out(now);
         if !services.is_empty() {
-            let changes = self.update_services(now, &services, Cause::Check);
+            let changes = self.update_services(config, reconciler, now, &services, Cause::Check);
             self.report_service_changes(&changes, Cause::Check);
         }
     }
@@ -53,21 +61,25 @@ impl Director {
     /// Decides again which realservers of some services serve, and updates the IPVS table.
     pub(super) fn update_services(
         &mut self,
+        config: &Config,
+        reconciler: &mut Reconciler,
         now: Instant,
         services: &BTreeSet<Name>,
         cause: Cause,
     ) -> Vec<ServiceChange> {
-        let changes = self.health.update(now, &self.config, &self.overrides, Some(services));
-        self.reconciler.update(&self.config, self.health.decisions(), services, cause);
+        let changes = self.health.update(now, config, &self.overrides, Some(services));
+        reconciler.update(config, self.health.decisions(), services, cause);
         changes
     }
 
-    /// Saves health for the next daemon.
-    pub(super) fn save_health(&mut self) {
-        self.checks.save(&self.health, &self.store);
+    /// Applies the check results that are already queued.
+    pub(in crate::director) fn drain_changes(&mut self, config: &Config, reconciler: &mut Reconciler) {
+        while let Ok(changes) = self.checks.changes.try_recv() {
+            self.on_health_changes(config, reconciler, &changes);
+        }
     }
 
-    /// `before` has the former state of each realserver, and since when it had it.
+    /// `before` has the former state of each realserver, and the start of that state.
     fn report_health_changes(
         &self,
         changes: &[HealthChange<Key>],
@@ -118,8 +130,8 @@ impl Director {
         }
     }
 
-    /// Does not report the first state of a service.
-    pub(super) fn report_service_changes(&self, changes: &[ServiceChange], cause: Cause) {
+    /// Records an event for each service whose state has changed, except for its first state.
+    pub(in crate::director) fn report_service_changes(&self, changes: &[ServiceChange], cause: Cause) {
         let changes = changes.iter().filter_map(|change| Some((change, change.before.as_ref()?)));
         let describe = |(ServiceChange { service, after, .. }, before): (&ServiceChange, &ServiceHealth)| {
             let duration = after.since.saturating_duration_since(before.since);

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use healthcheck::{Code, FailureKind, LastCheck, Outcome, Streak};
+use healthcheck::{Code, FailureKind, Health, LastCheck, Outcome, Streak};
 use ipvs::{Endpoint, ServiceId, Table, Weight};
 
 use super::*;
@@ -20,7 +20,7 @@ use crate::support::watchdog::Liveness;
 
 /// A service with three monitored realservers and additional keys.
 struct Machine {
-    directory: tempfile::TempDir,
+    directory: TempDir,
     kernel: Fake,
     events: Events,
     scheduler: &'static str,
@@ -55,7 +55,7 @@ impl Machine {
             node: "lb1".to_owned(),
             adopt: false,
             cluster: None,
-            nat: kernel::nat::RulesThread::start(kernel::nat::fake::Fake::default()).unwrap(),
+            nat: RulesThread::start(kernel::nat::fake::Fake::default()).unwrap(),
             liveness: Liveness::default(),
         };
         Director::start(Config::load(&path).unwrap(), parts).await.unwrap()
@@ -152,13 +152,19 @@ async fn failures_are_handled_as_the_service_is_configured() {
         }
         assert_eq!(machine.table(), expected, "{keys}");
         assert_eq!(
-            director.health.service(&director.config.services[0].name).unwrap().state.into_str(),
+            director
+                .realservers
+                .health()
+                .service(&director.config.services[0].name)
+                .unwrap()
+                .state
+                .into_str(),
             state,
             "{keys}"
         );
         set_health_of_all(&mut director, Health::Up);
         director.publish_status().await;
-        let snapshot = Arc::clone(&director.status.borrow());
+        let snapshot = director.status.latest();
         assert_eq!(snapshot.services[0].realservers.len(), 3, "{keys}");
     }
 }
@@ -197,7 +203,7 @@ async fn the_health_of_realservers_survives_a_restart() {
     let mut director = machine.start().await;
     set_health_of_all(&mut director, Health::Up);
     set_health(&mut director, 2, Health::Down);
-    director.save_health();
+    director.realservers.save_health(&director.storage.store);
     drop(director);
     let writes = machine.kernel.world().writes;
     let director = machine.start().await;
@@ -336,7 +342,7 @@ async fn a_refused_file_changes_neither_weights_nor_health() {
     machine.kernel.world().missing_schedulers.insert("lc".into());
     director.reload_file(false).await.unwrap_err();
 
-    assert_eq!(director.health.connectivity(None).1, None);
+    assert_eq!(director.realservers.health().connectivity(None).1, None);
     set_health(&mut director, 1, Health::Down);
     assert_eq!(machine.table(), [(2, 1), (3, 5)]);
 }

@@ -1,0 +1,103 @@
+//! Why a request to the director fails.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::cluster::{EditError, SettingsError};
+use crate::config::{Report, Source};
+use crate::kernel::KernelError;
+use crate::reconcile::state::StoreError;
+use crate::reconcile::{ApplyError, ReleaseError};
+
+/// Receives a sentence about the result.
+pub(super) type Reply = oneshot::Sender<Result<String, RequestError>>;
+
+/// Why a request failed. It has changed nothing, except for [`Pending`](Self::Pending) and failed releases.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    #[error("{0}")]
+    File(Report),
+    #[error("{}, or a file that it names, was not read within {limit:?}: its disk may hang", path.display())]
+    Unread { path: PathBuf, limit: Duration },
+    /// The change of the cluster's configuration needs a restart.
+    #[error(transparent)]
+    Cluster(#[from] SettingsError),
+    /// The cluster's document was not changed.
+    #[error(transparent)]
+    Unchanged(#[from] EditError),
+    #[error("this director is standalone; the file has no [cluster]")]
+    Alone,
+    #[error("vip {vip} cannot move to {node}: {why}")]
+    Nowhere { vip: String, node: String, why: String },
+    #[error(
+        "vip {vip} is routed: several directors serve it at the same time, so it has no owner. To take a director out of \
+         service, run `lvsd node standby NODE`; `lvsd vip explain {vip}` shows who advertises it"
+    )]
+    Routed { vip: String },
+    /// A VIP cannot be managed or unmanaged now.
+    #[error("vip {vip}: {why}")]
+    Unmanageable { vip: String, why: String },
+    /// The cluster has the command, but has not carried it out in time.
+    #[error("{object}: accepted, but not completed: {why}")]
+    Pending { object: String, why: String },
+    #[error(transparent)]
+    Kernel(#[from] KernelError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+    #[error(transparent)]
+    Release(#[from] ReleaseError),
+    /// The active configuration does not have this source of realservers, so there is no earlier result.
+    #[error("cannot find the realservers of {from}: {why}; nothing was changed")]
+    Undiscovered { from: Source, why: String },
+    #[error("{0}")]
+    NoInterface(String),
+    /// Other programs have added services of the configuration.
+    #[error(
+        "the kernel already has {}, not created by lvsd and different from the file: {}\n\
+         run `ipvsadm -D` to delete such services, or `lvsd run --adopt` to take them over",
+        if .0.len() == 1 { "a service" } else { "services" },
+        .0.join(", ")
+    )]
+    Foreign(Vec<String>),
+    /// The configuration has no object of this name.
+    #[error("there is no {what} {name:?}; the {what}s are {}", .present.join(", "))]
+    Unknown { what: &'static str, name: String, present: Vec<String> },
+    #[error(
+        "the file uses snat, masquerade, source_nat or via = \"vip\", but there is no program nft on this machine: install the package nftables"
+    )]
+    NoNft,
+    #[error(
+        "the cluster's document is full: overrides may take 32 KiB of it. `lvsd cib query` lists them. End some with \
+         `lvsd realserver enable`, or leave out the service: then one override is for all services of a realserver"
+    )]
+    TooManyOverrides,
+    #[error("no examination: {0}; try again")]
+    Examination(&'static str),
+    /// Not every recipient has got the test message.
+    #[error("{0}")]
+    AlertTest(String),
+}
+
+impl RequestError {
+    /// The refusal for the operator who has asked. Unlike the other forms, it has excerpts of the file.
+    #[must_use]
+    pub fn for_caller(&self) -> String {
+        match self {
+            Self::File(report) => report.with_excerpts(false).to_string(),
+            other => other.to_string(),
+        }
+    }
+
+    /// The refusal in one line.
+    #[must_use]
+    pub fn headline(&self) -> String {
+        match self {
+            Self::File(report) => report.headline(),
+            other => other.to_string().replace('\n', "; "),
+        }
+    }
+}

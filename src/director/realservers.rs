@@ -1,0 +1,110 @@
+//! The director's component for realservers: their checks, their health, and the overrides of operators.
+//!
+//! When the check thread reports a change, [`Realservers`] records it and decides again which realservers of that service serve. It passes
+//! the decision to the reconciler, which changes the IPVS table, and then records the events. Within a second, it saves the health for the
+//! next daemon.
+
+mod health;
+mod overrides;
+mod paths;
+mod samples;
+
+use std::time::{Duration, Instant};
+
+use healthcheck::HealthChange;
+use ipvs::ServiceId;
+
+use crate::config::Config;
+use crate::realservers::checks::Checks;
+use crate::realservers::health::{HealthTracker, Key, PathMonitors};
+use crate::realservers::overrides::Overrides;
+use crate::reconcile::Reconciler;
+use crate::reconcile::state::{State, Store};
+use crate::support::events::{Cause, Events};
+
+/// Unchanged health is saved this often, because a start ignores a file older than [`crate::reconcile::state::MAX_HEALTH_AGE`].
+const SAVE_INTERVAL: Duration = Duration::from_secs(20);
+/// Changed health is saved within this time. A daemon that is killed must not restart with realservers that failed just before.
+const SAVE_DELAY: Duration = Duration::from_secs(1);
+
+pub(super) struct Realservers {
+    health: HealthTracker,
+    /// The overrides in force, of this director and of its cluster.
+    overrides: Overrides,
+    checks: Checks,
+    /// The via-VIP monitors last sent to the check thread, kept to detect changes.
+    path_monitors: PathMonitors,
+    /// The warnings about via-VIP checks for which no firewall mark is left.
+    path_limits: Vec<String>,
+    saved_at: Instant,
+    has_unsaved_changes: bool,
+    events: Events,
+}
+
+impl Realservers {
+    /// Starts with the health that the last daemon has saved. Nothing is checked before [`Self::configure`].
+    pub(super) fn new(config: &Config, checks: Checks, store: &Store, state: &State, events: Events) -> Self {
+        let mut health = HealthTracker::default();
+        let is_known = |ids: &[ServiceId], endpoint| state.has_realserver(ids, endpoint);
+        health.restore(&store.health(), config, is_known, Instant::now());
+        Self {
+            health,
+            overrides: Overrides::default(),
+            checks,
+            path_monitors: PathMonitors::new(),
+            path_limits: Vec::new(),
+            saved_at: Instant::now(),
+            has_unsaved_changes: false,
+            events,
+        }
+    }
+
+    /// Takes over the health and the overrides of a reload plan that the kernel has accepted, and starts the checks of its configuration.
+    pub(super) async fn configure(
+        &mut self,
+        config: &Config,
+        reconciler: &mut Reconciler,
+        health: HealthTracker,
+        overrides: Overrides,
+        cause: Cause,
+    ) {
+        (self.health, self.overrides) = (health, overrides);
+        self.health.retain(config);
+        self.report_path_limits(config, reconciler, cause);
+        self.watch(config, reconciler).await;
+    }
+
+    pub(super) fn health(&self) -> &HealthTracker {
+        &self.health
+    }
+
+    pub(super) fn overrides(&self) -> &Overrides {
+        &self.overrides
+    }
+
+    pub(super) fn checks(&self) -> &Checks {
+        &self.checks
+    }
+
+    pub(super) fn path_limits(&self) -> &[String] {
+        &self.path_limits
+    }
+
+    /// Waits for changes of health. `None` if the check thread has ended.
+    pub(super) async fn next_changes(&mut self) -> Option<Vec<HealthChange<Key>>> {
+        self.checks.changes.recv().await
+    }
+
+    /// When [`Self::save_health`] is due.
+    pub(super) fn next_save(&self) -> Instant {
+        self.saved_at + if self.has_unsaved_changes { SAVE_DELAY } else { SAVE_INTERVAL }
+    }
+
+    pub(super) fn save_health(&mut self, store: &Store) {
+        (self.saved_at, self.has_unsaved_changes) = (Instant::now(), false);
+        let saved = self.health.to_saved();
+        if !saved.up.is_empty() {
+            store.save_health(&saved);
+        }
+    }
+}

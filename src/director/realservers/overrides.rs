@@ -1,0 +1,115 @@
+//! Validates the commands of operators for realservers, and puts overrides into force.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Instant;
+
+use jiff::Timestamp;
+
+use super::Realservers;
+use crate::config::{Config, Realserver, VirtualService};
+use crate::director::{OverrideCommand, RequestError};
+use crate::realservers::overrides::{Action, InForce, Override, Overrides};
+use crate::reconcile::Reconciler;
+use crate::support::events::{Cause, Kind};
+use crate::support::format::instant;
+
+impl Realservers {
+    /// Returns the override for a command on the director `node`, and a sentence about its effect.
+    pub(in crate::director) fn check_override(
+        &self,
+        config: &Config,
+        reconciler: &Reconciler,
+        node: &str,
+        command: OverrideCommand,
+    ) -> Result<(Override, String), RequestError> {
+        let OverrideCommand { service, mut realserver, action, duration, user, is_local } = command;
+        if let (None, Ok(address)) = (&service, realserver.parse::<IpAddr>()) {
+            realserver = address.to_string();
+        }
+        let now = Timestamp::now();
+        let new = Override {
+            at: Some(self.overrides.next_time(now)),
+            realserver,
+            service,
+            action,
+            until: duration.and_then(|duration| now.checked_add(duration).ok()),
+            by: user,
+            node: Some(node.to_owned()),
+            is_local,
+        };
+        let members: Vec<_> =
+            config.realservers().filter(|(service, it)| new.applies_to(service, it)).collect();
+        // DNS may omit the realserver at the moment. Its override must still be removable.
+        let ends = |it: &Override| {
+            it.realserver == new.realserver && (new.service.is_none() || new.service == it.service)
+        };
+        let ends_one = action == Action::Enable && self.overrides.iter().any(ends);
+        if members.is_empty() && !ends_one {
+            return Err(unknown_realserver(config, new));
+        }
+        let mut connections: u32 = 0;
+        for (service, realserver) in members {
+            connections =
+                connections.saturating_add(reconciler.connections(&service.ids, realserver.endpoint)?);
+        }
+        let effect = match action {
+            Action::Drain => format!("gets no new connections; {connections} connections are left"),
+            Action::Disable => format!("removed; {connections} connections were open"),
+            Action::Enable => "override removed; its checks decide".to_owned(),
+            Action::Weight(weight) => format!("has the weight {weight}"),
+        };
+        let until = new.until.map(|until| format!("; until {}", instant(until))).unwrap_or_default();
+        Ok((new, effect + &until))
+    }
+
+    pub(in crate::director) fn next_override_end(&self) -> Option<Instant> {
+        let left = Timestamp::now().duration_until(self.overrides.iter().filter_map(|it| it.until).min()?);
+        Instant::now().checked_add(left.try_into().unwrap_or_default())
+    }
+
+    /// Merges the local overrides with the cluster's `shared` overrides, and updates the IPVS table.
+    pub(in crate::director) fn apply_overrides(
+        &mut self,
+        config: &Config,
+        reconciler: &mut Reconciler,
+        shared: &Overrides,
+    ) {
+        let now = Timestamp::now();
+        let mut local = reconciler.state().overrides.clone();
+        local.tidy(shared, config, now);
+        let before = std::mem::replace(&mut self.overrides, local.with(shared, now));
+        reconciler.set_overrides(local);
+        let effect = |it: InForce<'_>| (it.state(), it.weight());
+        let changes =
+            config.realservers().map(|(service, it)| (service, it, self.overrides.get(service, it)));
+        let changes: Vec<_> = changes
+            .filter(|(service, it, after)| effect(before.get(service, it)) != effect(*after))
+            .collect();
+        let services: BTreeSet<_> = changes.iter().map(|(service, ..)| service.name.clone()).collect();
+        let describe = |(service, realserver, after): (&VirtualService, &Realserver, InForce<'_>)| {
+            let what: Vec<_> = after.state.iter().chain(&after.weight).map(ToString::to_string).collect();
+            let what = if what.is_empty() { "no override any more".to_owned() } else { what.join("; ") };
+            (format!("{}/{}", service.name, realserver.name), what)
+        };
+        self.events.record_all(Kind::OverrideChanged, changes, describe, "not listed", Cause::Operator);
+        if !services.is_empty() {
+            let changes =
+                self.update_services(config, reconciler, Instant::now(), &services, Cause::Operator);
+            self.report_service_changes(&changes, Cause::Operator);
+        }
+    }
+}
+
+fn unknown_realserver(config: &Config, Override { service, realserver, .. }: Override) -> RequestError {
+    let names = || config.services.iter().map(|known| known.name.to_string());
+    if let Some(name) = service.clone().filter(|name| names().all(|known| known != *name)) {
+        return RequestError::Unknown { what: "service", name, present: names().collect() };
+    }
+    let members =
+        config.realservers().filter(|(it, _)| service.as_ref().is_none_or(|name| name == it.name.as_str()));
+    let mut seen = BTreeSet::new();
+    let present =
+        members.filter(|(_, it)| seen.insert(&it.name)).map(|(_, it)| it.name.to_string()).collect();
+    RequestError::Unknown { what: "realserver", name: realserver, present }
+}

@@ -1,0 +1,81 @@
+//! Keeps the checks through VIPs up to date, and reports what they find.
+
+use std::collections::BTreeMap;
+
+use failover::NodeId;
+use healthcheck::{Health, HealthChange, PathHealth};
+use ipvs::Endpoint;
+
+use super::Realservers;
+use crate::cluster::peers::PeerReport;
+use crate::config::Config;
+use crate::realservers::checks::BrokenPaths;
+use crate::realservers::health::Key;
+use crate::reconcile::Reconciler;
+use crate::reconcile::path_checks::limit_warnings;
+use crate::support::events::{Cause, Kind};
+
+impl Realservers {
+    /// Sends all targets of the configuration to the check thread.
+    pub(super) async fn watch(&mut self, config: &Config, reconciler: &mut Reconciler) {
+        self.path_monitors = reconciler.path_monitors(config);
+        self.checks.watch(config, &self.health, reconciler.observed(), &self.path_monitors).await;
+    }
+
+    /// Records which checks of a new configuration get no firewall mark.
+    pub(super) fn report_path_limits(&mut self, config: &Config, reconciler: &Reconciler, cause: Cause) {
+        let warnings = limit_warnings(config, &reconciler.state().path_slots);
+        for warning in warnings.iter().filter(|warning| !self.path_limits.contains(warning)) {
+            self.events.record(Kind::Warned, config.path.display().to_string(), warning.clone(), cause);
+        }
+        self.path_limits = warnings;
+    }
+
+    /// Adapts the via-VIP checks to the addresses and routes of this machine.
+    pub(in crate::director) async fn follow_paths(&mut self, config: &Config, reconciler: &mut Reconciler) {
+        self.health.own_addresses = reconciler.observed().own_addresses();
+        if reconciler.path_monitors(config) != self.path_monitors {
+            self.watch(config, reconciler).await;
+        }
+    }
+
+    /// Applies what the owners of other VIPs have found. Without the VIP, a director cannot test the gateway of NAT, and a realserver that
+    /// lacks the VIP may pass this director's checks on to the owner.
+    pub(in crate::director) fn follow_peers(
+        &mut self,
+        config: &Config,
+        reconciler: &mut Reconciler,
+        reports: &BTreeMap<NodeId, PeerReport>,
+    ) {
+        reconciler.add_directors(reports.values().flat_map(|report| &report.own_servers));
+        let broken = reports.values().flat_map(|report| &report.broken_paths);
+        let broken: BrokenPaths =
+            broken.filter(|(vip, _)| !reconciler.observed().owns(config, vip.ip())).copied().collect();
+        let realservers = broken.iter().filter_map(|(_, it)| Endpoint::new(it.ip(), it.port()).ok());
+        self.health.broken_at_owners = realservers.collect();
+        self.checks.set_broken_at_owners(broken);
+    }
+
+    /// Records the paths that break or recover while their realserver stays up. Must run before the health records are updated.
+    pub(super) fn report_path_changes(&self, changes: &[HealthChange<Key>]) {
+        let broken = |path| match path {
+            Some(PathHealth::Broken { vip, .. }) => Some(vip.ip()),
+            _ => None,
+        };
+        let (mut found, mut restored) = (Vec::new(), Vec::new());
+        for change in changes.iter().filter(|change| change.to == Health::Up) {
+            let before = self.health.get(&change.key).filter(|record| record.health == Health::Up);
+            match (broken(before.and_then(|record| record.path)), change.findings.path) {
+                (None, Some(PathHealth::Broken { vip, .. })) => {
+                    found.push((change, format!("passes its checks, but does not answer via {}", vip.ip())));
+                }
+                (Some(vip), Some(PathHealth::Works)) => restored.push((change, format!("answers via {vip}"))),
+                _ => {}
+            }
+        }
+        for (kind, changes) in [(Kind::PathBroken, found), (Kind::PathRestored, restored)] {
+            let describe = |(change, what): (&HealthChange<Key>, String)| (change.key.to_string(), what);
+            self.events.record_all(kind, changes, describe, "not listed", Cause::Check);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Derives from the director's components what it can serve of each routed VIP.
+
+use std::collections::BTreeMap;
+
+use failover::VipId;
+use healthcheck::Health;
+
+use crate::config::{Config, Name, RoutedVip, VirtualService};
+use crate::director::cluster::ClusterMember;
+use crate::realservers::health::{HealthTracker, Key};
+use crate::reconcile::Reconciler;
+use crate::reconcile::routed_vips::{RouteInputs, RouteState, RoutedVips};
+
+/// A read-only view of the components that routed VIPs depend on.
+pub(in crate::director) struct Routing<'a> {
+    pub(super) config: &'a Config,
+    pub(super) health: &'a HealthTracker,
+    pub(super) reconciler: &'a Reconciler,
+    pub(super) cluster: Option<&'a ClusterMember>,
+}
+
+impl Routing<'_> {
+    pub(in crate::director) fn all_inputs(&self) -> BTreeMap<Name, RouteInputs> {
+        self.config.routed_vips.iter().map(|vip| (vip.name.clone(), self.inputs(vip))).collect()
+    }
+
+    /// What the decision about a VIP depends on.
+    pub(in crate::director) fn inputs(&self, vip: &RoutedVip) -> RouteInputs {
+        let services = || self.services_of(vip);
+        let is_known = services().all(|service| self.health.is_known(&service.name))
+            && !self.cluster.is_some_and(ClusterMember::awaits_document);
+        let routes = self.cluster.map(|member| &member.routes);
+        RouteInputs {
+            serving: is_known.then(|| self.serving(vip)),
+            services: number(services().count()),
+            elsewhere: routes.and_then(|routes| routes.elsewhere.get(&VipId::of(vip.name.as_str())).copied()),
+            cut_off: routes.is_some_and(|routes| routes.isolated) && self.reaches_no_realserver(vip),
+            standby: self.is_standby(),
+        }
+    }
+
+    /// Whether the checks of all realservers of a VIP fail, and no fallback serves. Realservers without checks say nothing about the network.
+    fn reaches_no_realserver(&self, vip: &RoutedVip) -> bool {
+        let realservers = self.services_of(vip).flat_map(|service| {
+            service.realservers.iter().map(|it| Key::Realserver(service.name.clone(), it.name.clone()))
+        });
+        let mut checked = realservers.filter_map(|key| self.health.get(&key)).peekable();
+        checked.peek().is_some()
+            && checked.all(|record| record.health == Health::Down)
+            && self.services_of(vip).all(|service| service.fallback.is_none())
+    }
+
+    fn services_of(&self, vip: &RoutedVip) -> impl Iterator<Item = &VirtualService> {
+        self.config.services.iter().filter(|service| vip.has_service(service))
+    }
+
+    /// The number of services of a VIP that have a server here.
+    fn serving(&self, vip: &RoutedVip) -> u8 {
+        number(self.services_of(vip).filter(|service| self.reconciler.serves(service)).count())
+    }
+
+    pub(in crate::director) fn is_standby(&self) -> bool {
+        match self.cluster {
+            Some(member) => member.routes.standby,
+            None => self.reconciler.state().standby,
+        }
+    }
+
+    /// The state of the routed VIPs for the other directors.
+    pub(in crate::director) fn report(&self, routed_vips: &RoutedVips) -> Vec<failover::RoutedVip> {
+        if self.cluster.is_none() {
+            return Vec::new();
+        }
+        let report = |vip: &RoutedVip| failover::RoutedVip {
+            vip: VipId::of(vip.name.as_str()),
+            advertised: routed_vips.get(&vip.name).is_some_and(|vip| vip.state == RouteState::Advertised),
+            serving: self.serving(vip),
+            selection: self.selection(vip),
+        };
+        self.config.routed_vips.iter().map(report).collect()
+    }
+
+    /// A digest of the realservers that this director selects for the clients of a VIP.
+    fn selection(&self, vip: &RoutedVip) -> u32 {
+        self.reconciler.selection(self.services_of(vip).flat_map(|service| &service.ids))
+    }
+}
+
+fn number(count: usize) -> u8 {
+    u8::try_from(count).unwrap_or(u8::MAX)
+}
