@@ -8,6 +8,7 @@
 //!                             +-  heartbeat network 192.168.68.0/24 ----+
 //! ```
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -188,8 +189,11 @@ impl ThreeDirectors {
     #[track_caller]
     pub(crate) fn until_settled(&self) {
         until("the cluster is settled", || {
+            let mut documents = BTreeSet::new();
             let is_settled = |index: usize| {
                 let status = self.status(index);
+                // A node can know the owner before it has the first document, without which it refuses commands for the VIP.
+                documents.extend(status.cluster.as_ref().map(|cluster| cluster.cib.digest.clone()));
                 let nodes = status.cluster.map(|cluster| cluster.nodes).unwrap_or_default();
                 for node in nodes.iter().filter(|node| node.distrusted_until.is_some()) {
                     let command = format!("/v1/vip/cleanup?vip={}&node={}", status.vips[0].name, node.name);
@@ -202,7 +206,7 @@ impl ThreeDirectors {
                     && status.vips.iter().all(|vip| vip.owner.as_deref() == Some(NAMES[0]))
             };
             // This also lets a VIP return that waits for a distrusted director.
-            (0..self.directors.len()).all(is_settled) && self.has_vip(0)
+            (0..self.directors.len()).all(is_settled) && documents.len() <= 1 && self.has_vip(0)
         });
     }
 
