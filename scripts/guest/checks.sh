@@ -15,7 +15,8 @@ wait_for() {
     local limit=$((SECONDS + 180))
     until "${@:2}" >"$work/output" 2>&1; do
         [ $SECONDS -lt $limit ] || fail "$1"
-        sleep 0.2
+        # The guest has one processor, which the command would otherwise take from what it waits for.
+        sleep 1
     done
     echo "ok      $1"
 }

@@ -14,9 +14,13 @@ use super::background::BackgroundThread;
 use super::client::Connection;
 use super::network::Node;
 use super::wait::until;
+use crate::is_long_run;
 
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(10);
+/// The pause with more than three kept connections, except with `scripts/test --long`. A hundred requests a second already cost the
+/// emulator as much as two idle clusters.
+const LONG_PAUSE: Duration = Duration::from_millis(40);
 
 /// A client that sends requests continuously, over new connections and over some that stay open.
 pub(crate) struct Load {
@@ -67,6 +71,7 @@ fn send_requests(
     rounds: &AtomicUsize,
 ) -> Outcome {
     let mut outcome = Outcome::default();
+    let pause = if is_long_run() || kept.len() <= 3 { PAUSE } else { LONG_PAUSE };
     while !stopped.load(Ordering::Relaxed) {
         if let Err(error) = client.request(server) {
             outcome.failures.push((Instant::now(), error));
@@ -86,7 +91,7 @@ fn send_requests(
         });
         outcome.requests_on_kept += kept.len();
         rounds.fetch_add(1, Ordering::Relaxed);
-        thread::sleep(PAUSE);
+        thread::sleep(pause);
     }
     outcome
 }

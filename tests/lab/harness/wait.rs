@@ -2,6 +2,7 @@
 
 use std::{
     env,
+    sync::LazyLock,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -9,18 +10,17 @@ use std::{
 /// Long enough for an emulated guest on a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The pause after the first check of a condition. It is also the longest violation that [`throughout`] can miss.
+/// The pause after the first check of a condition. With a cheap check, it is the longest violation that [`throughout`] can miss.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// The longest pause after an expensive check in virtual time. There, waiting is cheap: building one status is as much work as running three
 /// idle directors for this time.
 const VIRTUAL_PAUSE: Duration = Duration::from_millis(200);
 
-/// Waits until the condition holds, and notices that after a tenth more time. In virtual time, it can also take thirty times as long as a
-/// check, up to [`VIRTUAL_PAUSE`]. Panics after [`TIMEOUT`].
+/// Waits until the condition holds, and notices that after a tenth more time. In virtual time, it can also take a hundred times as long as
+/// a check, up to [`VIRTUAL_PAUSE`]. Panics after [`TIMEOUT`].
 #[track_caller]
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let is_virtual = env::var_os("LVSD_LAB_CLOCK").is_some_and(|clock| clock == "virtual");
     let begin = Instant::now();
     loop {
         let start = Instant::now();
@@ -28,8 +28,7 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
             return;
         }
         assert!(begin.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
-        let shortest = if is_virtual { VIRTUAL_PAUSE.min(30 * start.elapsed()) } else { Duration::ZERO };
-        pause(start, shortest.max(begin.elapsed() / 10));
+        pause(start, begin.elapsed() / 10);
     }
 }
 
@@ -50,5 +49,9 @@ pub(crate) fn throughout(duration: Duration, what: &str, mut holds: impl FnMut()
 /// Pauses between two checks. Slow checks are followed by longer pauses, to leave processor time to the code under
 /// test.
 fn pause(start: Instant, shortest: Duration) {
+    static IS_VIRTUAL: LazyLock<bool> =
+        LazyLock::new(|| env::var_os("LVSD_LAB_CLOCK").is_some_and(|clock| clock == "virtual"));
+    let shortest =
+        if *IS_VIRTUAL { shortest.max(VIRTUAL_PAUSE.min(100 * start.elapsed())) } else { shortest };
     sleep(shortest.max(2 * start.elapsed()).clamp(SHORTEST_PAUSE, Duration::from_secs(1)));
 }

@@ -5,8 +5,8 @@ use std::{io, net::IpAddr, os::fd::AsRawFd, sync::Mutex};
 
 use ipnet::IpNet;
 use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_MULTIPART, NLM_F_REQUEST, NetlinkHeader,
-    NetlinkMessage, NetlinkPayload,
+    Emitable, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_MULTIPART, NLM_F_REQUEST, NLMSG_DONE,
+    NLMSG_ERROR, NetlinkHeader, NetlinkMessage, NetlinkPayload,
 };
 use netlink_packet_route::{
     AddressFamily, RouteNetlinkMessage as Message,
@@ -126,11 +126,16 @@ impl Rtnl {
     pub(crate) fn has_address(&self, index: u32, address: IpAddr) -> bool {
         let mut query = AddressMessage::default();
         query.header.family = family(address);
+        // Tests call this a hundred times a second, and parsing all attributes would take most of their time. A message has a header of 16
+        // bytes, then `ifaddrmsg` with the index in its last 4 of 8 bytes, and then attributes at multiples of 4.
+        let wanted = AddressAttribute::Address(address);
+        let mut attribute = vec![0; wanted.buffer_len()];
+        wanted.emit(&mut attribute);
         let entries =
-            self.request(NLM_F_DUMP, Message::GetAddress(query)).expect("the kernel lists addresses");
+            self.exchange(NLM_F_DUMP, Message::GetAddress(query)).expect("the kernel lists addresses");
         entries.iter().any(|entry| {
-            matches!(entry, Message::NewAddress(entry)
-                if entry.header.index == index && entry.attributes.contains(&AddressAttribute::Address(address)))
+            entry[20..24] == index.to_ne_bytes()
+                && entry[24..].windows(attribute.len()).step_by(4).any(|it| it == attribute)
         })
     }
 
@@ -148,6 +153,16 @@ impl Rtnl {
     }
 
     fn request(&self, flags: u16, message: Message) -> io::Result<Vec<Message>> {
+        let parse =
+            |bytes: &Vec<u8>| match NetlinkMessage::deserialize(bytes).map_err(io::Error::other)?.payload {
+                NetlinkPayload::InnerMessage(message) => Ok(message),
+                other => Err(io::Error::other(format!("{other:?}"))),
+            };
+        self.exchange(flags, message)?.iter().map(parse).collect()
+    }
+
+    /// Returns the messages of the answer without parsing them.
+    fn exchange(&self, flags: u16, message: Message) -> io::Result<Vec<Vec<u8>>> {
         let mut header = NetlinkHeader::default();
         header.flags = NLM_F_REQUEST | flags;
         let mut request = NetlinkMessage::new(header, NetlinkPayload::from(message));
@@ -162,15 +177,17 @@ impl Rtnl {
             let (datagram, _) = socket.recv_from_full()?;
             let mut rest = &datagram[..];
             while !rest.is_empty() {
-                let answer = NetlinkMessage::<Message>::deserialize(rest).map_err(io::Error::other)?;
-                rest = &rest[answer.header.length as usize..];
-                match answer.payload {
-                    NetlinkPayload::Error(error) if error.code.is_some() => return Err(error.to_io()),
-                    NetlinkPayload::InnerMessage(message) => messages.push(message),
-                    // An acknowledgement, or the end of a dump.
-                    _ => return Ok(messages),
+                let length = u32::from_ne_bytes(rest[..4].try_into().unwrap());
+                let [kind, flags] = [4, 6].map(|at| u16::from_ne_bytes([rest[at], rest[at + 1]]));
+                let answer;
+                (answer, rest) = rest.split_at(length as usize);
+                if [NLMSG_DONE, NLMSG_ERROR].contains(&kind) {
+                    // An acknowledgement and the end of a dump have the code 0.
+                    let code = i32::from_ne_bytes(answer[16..20].try_into().unwrap());
+                    return if code < 0 { Err(io::Error::from_raw_os_error(-code)) } else { Ok(messages) };
                 }
-                if answer.header.flags & NLM_F_MULTIPART == 0 {
+                messages.push(answer.to_vec());
+                if flags & NLM_F_MULTIPART == 0 {
                     return Ok(messages);
                 }
             }
