@@ -1,8 +1,8 @@
 //! Linux IPVS, the kernel's layer-4 load balancer, over its generic netlink interface.
 //!
-//! `Connection` talks to the kernel and needs the feature `io`. Everything else is free of I/O: [`model`] describes a
+//! `Connection`, `wire` and `pending` need the feature `io`. All but `Connection` is free of I/O: [`model`] describes a
 //! table, [`plan()`] computes the changes from one table to another, [`Maglev`] selects destinations as the scheduler `mh`
-//! does, [`wire`] encodes requests, [`pending`] matches answers with them, and [`sync`] is the format in which directors
+//! does, `wire` encodes requests, `pending` matches answers with them, and [`sync`] is the format in which directors
 //! exchange connections.
 
 #[cfg(any(test, feature = "proptest"))]
@@ -14,11 +14,13 @@ mod listing;
 mod maglev;
 pub mod model;
 mod op;
+#[cfg(feature = "io")]
 pub mod pending;
 mod plan;
 mod refusal;
 mod settings;
 pub mod sync;
+#[cfg(feature = "io")]
 pub mod wire;
 
 #[cfg(feature = "io")]

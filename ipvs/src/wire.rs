@@ -40,6 +40,8 @@ mod tests;
 
 use std::fmt;
 
+use neli::consts::genl::CtrlCmd;
+
 pub use destination::read_destination;
 pub use netlink::{Content, MalformedMessage, Message, messages, request_ack};
 pub use service::read_service;
@@ -76,10 +78,10 @@ pub enum Request<'a> {
 impl Request<'_> {
     fn command(&self) -> u8 {
         match self {
+            Self::Family => CtrlCmd::Getfamily.into(),
             Self::Change(Op::AddService(..)) => 1,
             Self::Change(Op::EditService(..)) => 2,
-            // `CTRL_CMD_GETFAMILY`
-            Self::Family | Self::Change(Op::DeleteService(..)) => 3,
+            Self::Change(Op::DeleteService(..)) => 3,
             Self::Services | Self::Service(_) => 4,
             Self::Change(Op::AddDestination { .. }) => 5,
             Self::Change(Op::EditDestination { .. }) => 6,

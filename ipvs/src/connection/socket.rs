@@ -2,13 +2,13 @@
 
 use std::fmt;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
+use neli::consts::socket::{Msg, NlFamily};
+use neli::socket::NlSocket;
+use neli::utils::Groups;
 use nix::errno::Errno;
-use nix::sys::socket::{
-    AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, getsockname, recv, send,
-    setsockopt, socket, sockopt,
-};
+use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeVal;
 
 /// Twice the largest datagram of a dump.
@@ -21,22 +21,20 @@ const RECEIVE_BUFFER: usize = 1024 * 1024;
 const TIMEOUT: TimeVal = TimeVal::new(2, 0);
 
 pub(super) struct Socket {
-    inner: OwnedFd,
+    inner: NlSocket,
     port: u32,
     buffer: Box<[u8]>,
 }
 
 impl Socket {
     pub(super) fn open() -> io::Result<Self> {
-        let protocol = SockProtocol::NetlinkGeneric;
-        let inner = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
-        // The kernel chooses the address.
-        bind(inner.as_raw_fd(), &NetlinkAddr::new(0, 0))?;
-        let port = getsockname::<NetlinkAddr>(inner.as_raw_fd())?.pid();
-        setsockopt(&inner, sockopt::ReceiveTimeout, &TIMEOUT)?;
+        // neli sets `SOCK_CLOEXEC`, and the kernel chooses the port ID.
+        let inner = NlSocket::connect(NlFamily::Generic, None, Groups::empty())?;
+        let socket = Self { port: inner.pid()?, inner, buffer: vec![0; BUFFER].into() };
+        setsockopt(&socket, sockopt::ReceiveTimeout, &TIMEOUT)?;
         // This needs CAP_NET_ADMIN, as every request does. The first request reports it if it is missing.
-        let _ = setsockopt(&inner, sockopt::RcvBufForce, &RECEIVE_BUFFER);
-        Ok(Self { inner, port, buffer: vec![0; BUFFER].into() })
+        let _ = setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER);
+        Ok(socket)
     }
 
     /// The netlink address of the socket.
@@ -46,9 +44,9 @@ impl Socket {
 
     pub(super) fn send(&self, bytes: &[u8]) -> io::Result<()> {
         loop {
-            match send(self.inner.as_raw_fd(), bytes, MsgFlags::empty()) {
-                Err(Errno::EINTR) => {}
-                result => return Ok(result.map(drop)?),
+            match self.inner.send(bytes, Msg::empty()) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                result => return result.map(drop),
             }
         }
     }
@@ -56,7 +54,7 @@ impl Socket {
     /// The next datagram, or `None` if one was lost.
     pub(super) fn receive(&mut self) -> io::Result<Option<&[u8]>> {
         let length = loop {
-            match self.read(MsgFlags::empty()) {
+            match self.read(Msg::empty()) {
                 Ok(length) => break length,
                 Err(Errno::EINTR) => {}
                 Err(Errno::ENOBUFS | Errno::EAGAIN) => return Ok(None),
@@ -69,18 +67,23 @@ impl Socket {
 
     /// Discards all datagrams. After an overrun, the kernel drops answers until the socket is empty.
     pub(super) fn drain(&mut self) {
-        while matches!(self.read(MsgFlags::MSG_DONTWAIT), Ok(_) | Err(Errno::EINTR | Errno::ENOBUFS)) {}
+        while matches!(self.read(Msg::DONTWAIT), Ok(_) | Err(Errno::EINTR | Errno::ENOBUFS)) {}
     }
 
     /// Reads a datagram and returns its full length.
-    fn read(&mut self, flags: MsgFlags) -> Result<usize, Errno> {
-        recv(self.inner.as_raw_fd(), &mut self.buffer, flags | MsgFlags::MSG_TRUNC)
+    fn read(&mut self, flags: Msg) -> Result<usize, Errno> {
+        match self.inner.recv(&mut *self.buffer, flags | Msg::TRUNC) {
+            Ok((length, _)) => Ok(length),
+            Err(error) => Err(Errno::try_from(error).unwrap_or(Errno::EIO)),
+        }
     }
 }
 
 impl AsFd for Socket {
+    #[expect(unsafe_code, reason = "`NlSocket` does not implement `AsFd`")]
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.inner.as_fd()
+        // SAFETY: `NlSocket` owns the descriptor and closes it only on drop, which the borrow of `self` prevents.
+        unsafe { BorrowedFd::borrow_raw(self.inner.as_raw_fd()) }
     }
 }
 

@@ -1,6 +1,9 @@
+use nix::libc::{EAFNOSUPPORT, EEXIST, EINVAL, ENODEV, ENOENT, ENOMEM, EPERM, ERANGE, ESRCH};
+
 use super::*;
+use crate::wire::Request;
 use crate::{
-    Destination, Endpoint, Forward, Persistence, PersistenceTimeout, Protocol, Role, Service, ServiceId,
+    Destination, Endpoint, Forward, Op, Persistence, PersistenceTimeout, Protocol, Role, Service, ServiceId,
     SyncDaemon, Timeouts,
 };
 

@@ -1,21 +1,24 @@
-//! The messages and attributes of netlink.
+//! Netlink framing with neli: message headers in both directions, and received attributes.
+//!
+//! Received values are borrowed from the datagram, because copying them into neli's `Buffer` makes decoding a dump several times slower.
+//! Only `Writer`, which encodes the attributes of IPVS requests, does not use neli.
+
+use std::io::Cursor;
+
+use neli::consts::alignto;
+use neli::consts::nl::{NlmF, Nlmsg};
+use neli::err::{DeError, NlmsghdrAck};
+use neli::genl::{Genlmsghdr, GenlmsghdrBuilder, Nlattr};
+use neli::nl::{NlPayload, Nlmsghdr, NlmsghdrBuilder};
+use neli::{FromBytes, FromBytesWithInput, Header, ToBytes};
 
 use crate::{Endpoint, Invalid, ServiceId, Unknown};
-
-const NETLINK_HEADER: usize = 16;
-const GENERIC_HEADER: usize = 4;
 
 /// The version of the IPVS interface. The kernel ignores it.
 const VERSION: u8 = 1;
 
-const FLAG_REQUEST: u16 = 0x001;
-const FLAG_ACK: u16 = 0x004;
-const FLAG_DUMP_INTERRUPTED: u16 = 0x010;
-const FLAG_DUMP: u16 = 0x300;
-
-const TYPE_ERROR: u16 = 2;
-const TYPE_DONE: u16 = 3;
-const TYPE_OVERRUN: u16 = 4;
+/// Bytes reserved for the payload of a request, to avoid reallocations.
+const PAYLOAD_CAPACITY: usize = 256;
 
 pub(super) fn write_message(
     buffer: &mut Vec<u8>,
@@ -25,26 +28,32 @@ pub(super) fn write_message(
     dump: bool,
     attributes: impl FnOnce(&mut Writer<'_>),
 ) {
-    let start = buffer.len();
-    let flags = if dump { FLAG_REQUEST | FLAG_DUMP } else { FLAG_REQUEST };
-    buffer.extend_from_slice(&[0; 4]);
-    buffer.extend_from_slice(&family.to_ne_bytes());
-    buffer.extend_from_slice(&flags.to_ne_bytes());
-    buffer.extend_from_slice(&number.to_ne_bytes());
-    // The port of the sender, which the kernel fills in.
-    buffer.extend_from_slice(&0u32.to_ne_bytes());
-    buffer.extend_from_slice(&[command, VERSION, 0, 0]);
-    attributes(&mut Writer(buffer));
-    let length = u32::try_from(buffer.len() - start).expect("a request of IPVS takes some 200 bytes");
-    if let Some(field) = buffer.get_mut(start..start + 4) {
-        field.copy_from_slice(&length.to_ne_bytes());
-    }
+    let header = GenlmsghdrBuilder::<u8, u16>::default().cmd(command).version(VERSION).build();
+    let mut payload = Vec::with_capacity(PAYLOAD_CAPACITY);
+    append(&mut payload, &header.expect("all required fields are set"));
+    attributes(&mut Writer(&mut payload));
+    let message = NlmsghdrBuilder::default()
+        .nl_type(family)
+        .nl_flags(if dump { NlmF::REQUEST | NlmF::DUMP } else { NlmF::REQUEST })
+        .nl_seq(number)
+        .nl_payload(NlPayload::Payload(payload.as_slice()))
+        .build();
+    append(buffer, &message.expect("all required fields are set"));
+}
+
+/// Serialises a neli value at the end of `buffer`.
+pub(super) fn append(buffer: &mut Vec<u8>, value: &impl ToBytes) {
+    let end = buffer.len() as u64;
+    let mut cursor = Cursor::new(std::mem::take(buffer));
+    cursor.set_position(end);
+    value.to_bytes(&mut cursor).expect("writing to a vector cannot fail");
+    *buffer = cursor.into_inner();
 }
 
 /// Demands an acknowledgement of the message at `start`.
 pub fn request_ack(buffer: &mut [u8], start: usize) {
     if let Some([low, high]) = buffer.get_mut(start + 6..start + 8) {
-        let flags = u16::from_ne_bytes([*low, *high]) | FLAG_ACK;
+        let flags = u16::from_ne_bytes([*low, *high]) | NlmF::ACK.bits();
         [*low, *high] = flags.to_ne_bytes();
     }
 }
@@ -90,28 +99,23 @@ pub fn messages(mut datagram: &[u8]) -> impl Iterator<Item = Result<Message<'_>,
 pub struct MalformedMessage;
 
 fn split(datagram: &[u8]) -> Option<(Message<'_>, &[u8])> {
-    let (header, _) = datagram.split_first_chunk::<NETLINK_HEADER>()?;
-    let [l0, l1, l2, l3, t0, t1, f0, f1, n0, n1, n2, n3, p0, p1, p2, p3] = *header;
-    let length = usize::try_from(u32::from_ne_bytes([l0, l1, l2, l3])).ok()?;
-    let body = datagram.get(NETLINK_HEADER..length)?;
-    let rest = datagram.get(length.checked_next_multiple_of(4)?..).unwrap_or_default();
+    // `NlmsghdrAck` is neli's bare `nlmsghdr`. The parser of `Nlmsghdr` subtracts from lengths unchecked, and can panic on short messages.
+    let header = NlmsghdrAck::<u16>::from_bytes(&mut Cursor::new(datagram)).ok()?;
+    let length = usize::try_from(*header.nl_len()).ok()?;
+    let body = datagram.get(Nlmsghdr::<u16, ()>::header_size()..length)?;
+    let rest = datagram.get(alignto(length)..).unwrap_or_default();
 
-    let content = if u16::from_ne_bytes([f0, f1]) & FLAG_DUMP_INTERRUPTED != 0 {
-        Content::Lost
-    } else {
-        match u16::from_ne_bytes([t0, t1]) {
-            TYPE_ERROR => Content::Ack(errno(body)?),
-            TYPE_DONE => Content::Done(errno(body)?),
-            TYPE_OVERRUN => Content::Lost,
-            family => Content::Answer { family, attributes: body.get(GENERIC_HEADER..)? },
-        }
+    let content = match Nlmsg::from(*header.nl_type()) {
+        _ if header.nl_flags().contains(NlmF::DUMP_INTR) => Content::Lost,
+        Nlmsg::Error => Content::Ack(errno(body)?),
+        Nlmsg::Done => Content::Done(errno(body)?),
+        Nlmsg::Overrun => Content::Lost,
+        _ => Content::Answer {
+            family: *header.nl_type(),
+            attributes: body.get(Genlmsghdr::<u8, u16>::header_size()..)?,
+        },
     };
-    let message = Message {
-        number: u32::from_ne_bytes([n0, n1, n2, n3]),
-        port: u32::from_ne_bytes([p0, p1, p2, p3]),
-        content,
-    };
-    Some((message, rest))
+    Some((Message { number: *header.nl_seq(), port: *header.nl_pid(), content }, rest))
 }
 
 /// The kernel negates errnos.
@@ -144,12 +148,9 @@ impl DecodeError {
     }
 }
 
-const ATTRIBUTE_HEADER: usize = 4;
-
-/// The two highest bits of a type mean "nested" and "network byte order". IPVS does not set them.
-const TYPE_MASK: u16 = 0x3fff;
-
-/// Appends attributes to a message.
+/// Appends attributes to a message in place.
+///
+/// neli's `NlattrBuilder` allocates for every attribute, which makes applying a large table more than a tenth slower.
 pub(super) struct Writer<'a>(pub(super) &'a mut Vec<u8>);
 
 impl Writer<'_> {
@@ -175,9 +176,23 @@ impl Writer<'_> {
         if let Some(field) = self.0.get_mut(start..start + 2) {
             field.copy_from_slice(&length.to_ne_bytes());
         }
-        self.0.resize(self.0.len().next_multiple_of(4), 0);
+        self.0.resize(alignto(self.0.len()), 0);
     }
 }
+
+/// An `Nlattr` payload that leaves the value in the datagram, so that parsing does not allocate.
+#[derive(Debug)]
+struct Unread;
+
+impl FromBytesWithInput for Unread {
+    type Input = usize;
+
+    fn from_bytes_with_input(_: &mut Cursor<impl AsRef<[u8]>>, _: usize) -> Result<Self, DeError> {
+        Ok(Self)
+    }
+}
+
+type AttributeHeader = Nlattr<u16, Unread>;
 
 /// The attributes of a message or nest by type. IPVS has no types above 15.
 #[derive(Clone, Copy)]
@@ -186,17 +201,19 @@ pub(super) struct Attributes<'a>([Option<&'a [u8]>; 16]);
 impl<'a> Attributes<'a> {
     pub(super) fn parse(mut bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut slots = [None; 16];
-        while let Some((&[l0, l1, k0, k1], _)) = bytes.split_first_chunk::<ATTRIBUTE_HEADER>() {
-            let length = usize::from(u16::from_ne_bytes([l0, l1]));
-            let kind = u16::from_ne_bytes([k0, k1]) & TYPE_MASK;
-            let value = bytes.get(ATTRIBUTE_HEADER..length).ok_or(DecodeError::CutShort)?;
+        while !bytes.is_empty() {
+            let header =
+                AttributeHeader::from_bytes(&mut Cursor::new(bytes)).map_err(|_| DecodeError::CutShort)?;
+            let length = usize::from(*header.nla_len());
+            let kind = *header.nla_type().nla_type();
+            let value = bytes.get(AttributeHeader::header_size()..length).ok_or(DecodeError::CutShort)?;
             if let Some(slot) = slots.get_mut(usize::from(kind)) {
                 *slot = Some(value);
             }
             // The last attribute may lack its padding.
-            bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
+            bytes = bytes.get(alignto(length)..).unwrap_or_default();
         }
-        if bytes.is_empty() { Ok(Self(slots)) } else { Err(DecodeError::CutShort) }
+        Ok(Self(slots))
     }
 
     fn get(&self, kind: u16) -> Option<&'a [u8]> {

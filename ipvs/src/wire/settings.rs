@@ -13,7 +13,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::netlink::{Attributes, DecodeError, Writer};
+use neli::consts::genl::CtrlAttr;
+use neli::genl::{AttrTypeBuilder, NlattrBuilder};
+
+use super::netlink::{Attributes, DecodeError, Writer, append};
 use crate::{Group, Info, Interface, Role, SyncDaemon, Timeouts, Unknown};
 
 /// The nest's own attribute in a message.
@@ -37,17 +40,15 @@ const TIMEOUT_UDP: u16 = 6;
 const VERSION: u16 = 1;
 const CONNECTION_TABLE_SIZE: u16 = 2;
 
-/// Attributes of the controller's messages.
-const FAMILY_ID: u16 = 1;
-const FAMILY_NAME: u16 = 2;
-
 pub(super) fn write_family_name(writer: &mut Writer<'_>) {
-    writer.text(FAMILY_NAME, "IPVS");
+    let kind = AttrTypeBuilder::default().nla_type(CtrlAttr::FamilyName).build().expect("the type is set");
+    let name = NlattrBuilder::default().nla_type(kind).nla_payload("IPVS").build();
+    append(writer.0, &name.expect("all required fields are set"));
 }
 
 /// The id of IPVS.
 pub fn read_family(attributes: &[u8]) -> Result<u16, Unknown> {
-    let read = || Ok(u16::from_ne_bytes(Attributes::parse(attributes)?.required(FAMILY_ID)?));
+    let read = || Ok(u16::from_ne_bytes(Attributes::parse(attributes)?.required(CtrlAttr::FamilyId.into())?));
     read().map_err(|error: DecodeError| error.at(None, None))
 }
 

@@ -2,7 +2,7 @@
 
 use super::{add, endpoint, gue, scheduled, sent, tcp};
 use crate::wire::netlink::Writer;
-use crate::wire::{Content, Request, messages, read_destination, read_service};
+use crate::wire::{Content, Request, messages, read_destination, read_family, read_service};
 use crate::{Destination, Encapsulation, Endpoint, Forward, GueChecksum, Op, Statistics, Thresholds};
 
 /// The message of a service, with another value for attribute `kind`, or without this attribute.
@@ -215,6 +215,17 @@ fn counters_of_64_bits_take_precedence() {
 fn unknown_attributes_are_ignored() {
     for kind in [13, 15, 16, 0x3fff] {
         assert!(read_service(&answer(kind, Some(&[1, 2, 3]))).is_ok(), "{kind}");
+    }
+}
+
+#[test]
+fn an_attribute_may_have_flags_and_lack_its_final_padding() {
+    let attribute = |length: u16, kind: u16| [length, kind, 0x20].map(u16::to_ne_bytes).concat();
+    for kind in [1, 0x4001, 0x8001] {
+        assert_eq!(read_family(&attribute(6, kind)), Ok(0x20), "{kind:#x}");
+    }
+    for length in [0, 3, 7, u16::MAX] {
+        assert!(read_family(&attribute(length, 1)).is_err(), "{length}");
     }
 }
 
