@@ -1,7 +1,7 @@
 //! Generates tables for property tests.
 //!
-//! There are only few different values, so that two tables have objects in common. Every kernel since 5.3 accepts all
-//! of them.
+//! Values come from small sets, so that two generated tables have objects in common.
+//! Every kernel since 5.3 accepts all generated values.
 
 #![expect(clippy::missing_panics_doc, reason = "only valid values are drawn")]
 
@@ -124,7 +124,7 @@ pub fn table() -> impl Strategy<Value = Table> {
         .prop_map(|entries| entries.into_iter().collect::<BTreeMap<_, _>>())
 }
 
-/// Two tables. The second has some services of the first, some of them changed, and new ones.
+/// Two overlapping tables: the second keeps or edits some services of the first, and adds new services.
 pub fn two_tables() -> impl Strategy<Value = (Table, Table)> {
     (table(), table(), any::<u64>()).prop_map(|(first, fresh, kept)| {
         let mut second = fresh;

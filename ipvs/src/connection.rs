@@ -1,4 +1,9 @@
-//! The connection to the kernel's IPVS.
+//! The blocking netlink client for IPVS.
+//!
+//! `Connection` sends requests in batches, and reads all answers to a batch before it sends the next batch. A refused operation is a
+//! `Failure` and does not stop later operations. After an `Error::Overrun`, the caller has to list the table again.
+//!
+//! `socket` wraps neli's socket and detects lost datagrams. `module` runs `modprobe` where the kernel cannot safely load a module itself.
 
 mod module;
 mod socket;
@@ -30,7 +35,7 @@ pub enum Error {
         #[source]
         refusal: Refusal,
     },
-    /// Answers were lost. Which requests succeeded is unknown.
+    /// Netlink answers were lost, so any request of the batch may or may not have succeeded.
     #[error("answers of the kernel were lost; the table has to be read again")]
     Overrun,
     #[error("cannot {attempt}: the kernel's answer: {unknown}")]
@@ -41,19 +46,19 @@ pub enum Error {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {op}")]
 pub struct Failure {
-    /// The position among the operations that were to be applied.
+    /// The index of the refused operation in the slice passed to `Connection::apply`.
     pub index: usize,
     pub op: Op,
     #[source]
     pub refusal: Refusal,
 }
 
-/// If so many dumps of the services differ, a listing uses what it has.
+/// The limit on service dumps per listing. If no two consecutive dumps agree, the listing uses the union of all dumps.
 const MAX_DUMPS: usize = 8;
 
 /// A connection to IPVS in the network namespace in which it was opened.
 ///
-/// Its methods block. A missing answer is an [`Error::Overrun`] after two seconds.
+/// Requests block the calling thread. A missing answer is an [`Error::Overrun`] after two seconds.
 #[derive(Debug)]
 pub struct Connection {
     socket: Socket,
@@ -71,7 +76,7 @@ impl Connection {
         let mut connection = Self { socket, pending, writes: 0 };
         let mut family = connection.family()?;
         if family.is_none() {
-            // Kernels before Linux 5.16 do not load it by themselves.
+            // Kernels before Linux 5.16 do not autoload `ip_vs` when its family is looked up.
             module::load("ip_vs");
             family = connection.family()?;
         }
@@ -79,7 +84,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// The id of IPVS, or `None` if the kernel does not know it.
+    /// Looks up the generic netlink family ID of IPVS. `None` if the family is not registered.
     fn family(&mut self) -> Result<Option<u16>, Error> {
         match self.read(Request::Family, wire::read_family) {
             Err(Error::Refused { refusal: Refusal::Other(libc::ENOENT), .. }) => Ok(None),
@@ -87,13 +92,13 @@ impl Connection {
         }
     }
 
-    /// The number of requests so far that change something.
+    /// The number of modifying requests issued on this connection, including refused requests.
     #[must_use]
     pub fn writes(&self) -> u64 {
         self.writes
     }
 
-    /// Reads the whole table.
+    /// Reads all services and destinations, with their counters.
     pub fn list(&mut self) -> Result<Listing, Error> {
         let mut unknown = Vec::new();
         let mut services = self.services(&mut unknown)?;
@@ -113,8 +118,8 @@ impl Connection {
     /// Reads the services without their destinations, until two dumps are equal.
     ///
     /// The kernel continues a dump at a position in the list of the services of all network namespaces. If services
-    /// are deleted in any namespace meanwhile, the dump skips as many others. So the result has every service
-    /// of any dump.
+    /// are deleted in any namespace meanwhile, the dump skips as many remaining services. So the result is the union
+    /// of all dumps.
     fn services(&mut self, unknown: &mut Vec<Unknown>) -> Result<Vec<ServiceListing>, Error> {
         let mut services = Vec::new();
         let mut last = None;
@@ -135,7 +140,7 @@ impl Connection {
         Ok(services)
     }
 
-    /// Drops services that were deleted during the listing. Their destinations are an empty list, not an error.
+    /// Drops services that were deleted during the listing. The destination dump of a deleted service is empty instead of failing.
     fn drop_deleted(&mut self, services: &mut Vec<ServiceListing>) -> Result<(), Error> {
         let empty = services.iter().filter(|service| service.destinations.is_empty());
         let requests: Vec<_> = empty.map(|service| Request::Service(service.id)).collect();
@@ -177,7 +182,7 @@ impl Connection {
         }
     }
 
-    /// Applies operations in their order, and returns those that the kernel refused. The others have succeeded.
+    /// Applies operations in order and returns the refused operations. A refusal does not stop later operations.
     pub fn apply(&mut self, ops: &[Op]) -> Result<Vec<Failure>, Error> {
         module::load_schedulers(ops);
         let requests: Vec<_> = ops.iter().map(Request::Change).collect();
@@ -228,7 +233,7 @@ impl Connection {
 
     /// Stops the synchronisation daemon of a role.
     ///
-    /// Immediately after its start, this may stop it and still be an [`Error::Overrun`]: for a thread that has not
+    /// Stopping a daemon right after its start may succeed and still return [`Error::Overrun`]: for a kernel thread that has not
     /// run yet the result is EINTR, which netlink never reports.
     pub fn stop_daemon(&mut self, role: Role) -> Result<(), Error> {
         self.request_objects(Request::StopDaemon(role), |_| {})
@@ -309,7 +314,7 @@ impl Connection {
     }
 }
 
-/// Removes duplicates: a dump repeats objects if others are added meanwhile.
+/// Removes duplicates: a netlink dump repeats objects if the table grows during the dump.
 fn remove_duplicates<T, K: Eq + Hash>(objects: &mut Vec<T>, key: impl Fn(&T) -> K) {
     let mut seen = HashSet::new();
     objects.retain(|object| seen.insert(key(object)));

@@ -1,4 +1,4 @@
-//! The kernel's connections. `/proc/net/ip_vs_conn` has them in this format:
+//! Entries of the IPVS connection table, which `/proc/net/ip_vs_conn` lists in this format:
 //!
 //! ```text
 //! Pro FromIP   FPrt ToIP     TPrt DestIP   DPrt State       Expires PEName PEData

@@ -1,9 +1,22 @@
 //! Linux IPVS, the kernel's layer-4 load balancer, over its generic netlink interface.
 //!
-//! `Connection`, `wire` and `pending` need the feature `io`. All but `Connection` is free of I/O: [`model`] describes a
-//! table, [`plan()`] computes the changes from one table to another, [`Maglev`] selects destinations as the scheduler `mh`
-//! does, `wire` encodes requests, `pending` matches answers with them, and [`sync`] is the format in which directors
-//! exchange connections.
+//! This crate is internal to lvsd and has no stable API. It uses the kernel's terms: a *service* is a virtual service, and a
+//! *destination* is a realserver of one service.
+//!
+//! These parts do no I/O:
+//!
+//! - [`model`] describes an IPVS table as a value, `Table`. A `Listing` adds the kernel's counters.
+//! - [`plan()`] computes the operations (`Op`) that turn one table into another.
+//! - [`Maglev`] predicts which destination the scheduler `mh` selects for a client.
+//! - [`sync`] reads and writes the messages of the kernel's connection synchronisation daemons.
+//!
+//! The feature `io` adds the netlink client, which is built on neli:
+//!
+//! - `Connection` lists the kernel's table and applies operations. A `Refusal` explains the errno of a failed request.
+//! - `wire` encodes requests and decodes answers.
+//! - `pending` packs requests into batches and matches answers to requests by sequence number.
+//!
+//! `Connection` blocks the calling thread. The crate starts a thread only to reap a `modprobe` that has timed out.
 
 #[cfg(any(test, feature = "proptest"))]
 pub mod arbitrary;

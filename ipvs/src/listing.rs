@@ -4,12 +4,12 @@ use std::fmt;
 
 use crate::{Destination, Endpoint, Service, ServiceEntry, ServiceId, Table};
 
-/// Totals since the creation or the last reset, and rates per second.
+/// The traffic counters of a service or destination: totals since its creation or the last reset, and rates per second.
 ///
 /// `in` is from clients, `out` to clients. Only destinations with NAT have `out`, because other replies do not pass the
 /// director.
 ///
-/// The kernel updates them every two seconds. A destination that is added again within two minutes of its deletion may
+/// The kernel updates the counters every two seconds. A destination that is added again within two minutes of its deletion may
 /// keep its old totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
@@ -41,12 +41,12 @@ pub struct ServiceListing {
     pub id: ServiceId,
     pub service: Service,
     pub statistics: Statistics,
-    /// In the kernel's order: the newest first.
+    /// The service's destinations in the kernel's order: the newest first.
     pub destinations: Vec<DestinationListing>,
 }
 
 impl ServiceListing {
-    /// The configuration without the counters.
+    /// The settings of the service and its destinations, without the counters.
     #[must_use]
     pub fn entry(&self) -> ServiceEntry {
         let destinations =
@@ -58,10 +58,10 @@ impl ServiceListing {
 /// A service or a destination that [`model`](crate::model) cannot represent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Unknown {
-    /// The service, or that of the destination, if it could be read.
+    /// The affected service, or the service of the affected destination, if its ID could be decoded.
     pub service: Option<ServiceId>,
     pub endpoint: Option<Endpoint>,
-    /// What is wrong, in one line.
+    /// Why the object cannot be represented, in one line.
     pub description: String,
 }
 
@@ -77,19 +77,19 @@ impl fmt::Display for Unknown {
     }
 }
 
-/// The whole table.
+/// All services and destinations that the kernel lists, with their counters.
 ///
 /// The kernel does not take a snapshot. While another program changes the table, objects may be missing or outdated.
 /// Two equal listings in succession are correct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
-    /// In the kernel's order.
+    /// The services, in the order of the kernel's dump.
     pub services: Vec<ServiceListing>,
     pub unknown: Vec<Unknown>,
 }
 
 impl Listing {
-    /// The configuration without the counters.
+    /// The settings of all listed services and destinations, without the counters.
     #[must_use]
     pub fn table(&self) -> Table {
         self.services.iter().map(|observed| (observed.id, observed.entry())).collect()

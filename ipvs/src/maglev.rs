@@ -1,9 +1,9 @@
 //! Maglev hashing: which destination the kernel's scheduler `mh` selects for a client.
 //!
-//! Each destination has its own order of preference for the slots of a lookup table. They take turns, each as often as
+//! Each destination has its own order of preference for the slots of a lookup table. Destinations take turns, each as often as
 //! its weight requires, until no slot is free. A client's address and port select a slot.
 //!
-//! The kernel behaves so in `net/netfilter/ipvs/ip_vs_mh.c`, on 64-bit little-endian machines and with its default
+//! This module mirrors `net/netfilter/ipvs/ip_vs_mh.c`, on 64-bit little-endian machines and with the kernel's default
 //! `CONFIG_IP_VS_MH_TAB_INDEX` of 12. The algorithm is from "Maglev: A Fast and Reliable Software Network Load Balancer"
 //! (NSDI 2016).
 
@@ -18,7 +18,7 @@ use siphasher::sip::SipHasher13;
 
 use crate::{Destination, Endpoint, Family, Flags, ServiceEntry, ServiceId, Weight};
 
-/// The number of slots, a prime.
+/// The number of slots in the lookup table, a prime.
 const SLOTS: u32 = 4093;
 /// A destination gets fewer than 2^6 slots in a row.
 const MAX_TURN_BITS: u32 = 6;
@@ -29,14 +29,14 @@ const SECOND_KEY: u64 = 2_654_446_892;
 
 /// The lookup table of a service whose destinations were added in the order of their addresses.
 ///
-/// It ignores thresholds: a destination at its upper threshold is unavailable for the kernel.
+/// Connection thresholds are not modelled, although the kernel treats a destination at its upper threshold as unavailable.
 #[derive(Clone, Debug)]
 pub struct Maglev {
     family: Family,
     flags: Flags,
-    /// Those that have slots.
+    /// The destinations that take part in filling the lookup table.
     destinations: Vec<Candidate>,
-    /// Positions in `destinations`. Empty if there are none.
+    /// For each slot, an index into `destinations`. Empty if no destination is available.
     slots: Vec<usize>,
 }
 
@@ -44,12 +44,12 @@ pub struct Maglev {
 struct Candidate {
     endpoint: Endpoint,
     is_available: bool,
-    /// The last weight above 0.
+    /// The destination's current weight, or its last non-zero weight if it is quiesced.
     weight: u32,
 }
 
 impl Maglev {
-    /// `last_weights` has the last weight above 0 of quiesced destinations. Those that never had one get no slots.
+    /// `last_weights` has the last non-zero weight of each quiesced destination. A destination whose weight was always 0 gets no slots.
     #[must_use]
     pub fn new(id: ServiceId, entry: &ServiceEntry, last_weights: &BTreeMap<Endpoint, u32>) -> Self {
         let candidate = |(&endpoint, destination): (&Endpoint, &Destination)| {
@@ -58,11 +58,11 @@ impl Maglev {
             let weight = if is_available { destination.weight.get() } else { last_weight() };
             Candidate { endpoint, is_available, weight }
         };
-        // The kernel starts with the newest.
+        // The kernel fills the lookup table starting with the newest destination.
         let candidates = entry.destinations.iter().rev().map(candidate);
         let mut destinations: Vec<_> = candidates.filter(|candidate| candidate.weight > 0).collect();
         if !destinations.iter().any(|destination| destination.is_available) {
-            // Each client would search the whole table in vain.
+            // Without an available destination, the fallback would search the whole lookup table in vain for each client.
             destinations.clear();
         }
         let family = id.family();
@@ -76,7 +76,7 @@ impl Maglev {
         self.select_by_key(key(self.family, client, port))
     }
 
-    /// How many of 10,000 clients have a destination in this table and not the same in `next`.
+    /// How many of 10,000 sample clients lose or change their destination when `next` replaces this lookup table.
     #[must_use]
     pub fn moved_clients(&self, next: &Self) -> usize {
         let is_moved = |client: &u32| {

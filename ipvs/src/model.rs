@@ -1,6 +1,6 @@
 //! The contents of an IPVS table.
 //!
-//! These types cannot hold invalid values. The kernel accepts some (protocol 1, a GUE tunnel without a port, firewall
+//! The model's types cannot hold invalid values. The kernel accepts some invalid values (protocol 1, a GUE tunnel without a port, firewall
 //! mark 0); a listing reports them as [`Unknown`](crate::Unknown).
 
 mod destination;

@@ -32,7 +32,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// The virtual service that changes, or whose destination does.
+    /// The virtual service that the operation changes, or whose destination it changes.
     #[must_use]
     pub fn service(&self) -> ServiceId {
         match *self {
@@ -106,7 +106,7 @@ impl fmt::Display for Summary<'_> {
     }
 }
 
-/// Accepts link-local IPv6 addresses: the kernel accepts those of the director.
+/// Link-local IPv6 addresses count as unicast, because the kernel accepts the director's own link-local addresses as destinations.
 fn is_unicast(address: IpAddr) -> bool {
     let broadcast = matches!(address, IpAddr::V4(v4) if v4.is_broadcast());
     !(address.is_unspecified() || address.is_multicast() || broadcast)

@@ -1,7 +1,7 @@
 //! Batches of requests, and which answer belongs to which request.
 //!
-//! A batch is one datagram whose requests have consecutive numbers. The kernel processes them in order and continues
-//! after a failure. It reports every failure, but a success only on demand. Only the last request demands it, so its
+//! A batch is one datagram whose requests have consecutive sequence numbers. The kernel processes the requests in order and continues
+//! after a failure. It reports every failure, but a success only with `NLM_F_ACK`. Only the last request has that flag, so its
 //! result ends the batch. A dump always reports its end, so it must be the last request.
 
 #[cfg(test)]
@@ -37,16 +37,16 @@ pub struct PendingRequests {
 }
 
 impl PendingRequests {
-    /// More requests in a batch are not faster. The default receive buffer of a socket has room for 256 failures.
+    /// The limit on requests per batch. Larger batches are not faster, and a socket's default receive buffer holds 256 error messages.
     pub const MAX_REQUESTS: u32 = 200;
 
-    /// `family` is the id of the generic netlink family, `port` that of the socket.
+    /// `family` is the generic netlink family ID, and `port` the netlink port ID of the socket.
     #[must_use]
     pub fn new(family: u16, port: u32) -> Self {
         Self { family, port, first: 1, count: 0, last: 0, full: false, bytes: Vec::new() }
     }
 
-    /// Starts a new batch. Answers to the previous one are ignored from now on.
+    /// Starts a new batch. Late answers to earlier batches are ignored from now on.
     pub fn start_batch(&mut self) {
         self.first = self.first.wrapping_add(self.count);
         self.count = 0;

@@ -11,8 +11,8 @@ use crate::{Destination, Endpoint, Op, Refusal, ServiceEntry, ServiceId, Table, 
 /// The operations that turn `actual` into `wanted`.
 ///
 /// Additions and edits come first, then edits to weight 0, then deletions. So a service that has destinations before
-/// and after is never without one in between. The same goes for the services of an address family: when the kernel
-/// deletes the last one, it resets the family's connections.
+/// and after never lacks a destination in between. Likewise, an address family never lacks a service: when the kernel
+/// deletes the last service of a family, it resets the family's connections.
 ///
 /// New destinations are in the order of their addresses. Some schedulers (`mh`) depend on the order, and it should be
 /// the same on all directors.
@@ -77,7 +77,7 @@ fn deletions(actual: &Table, wanted: &Table) -> impl Iterator<Item = Op> {
     })
 }
 
-/// Changes a table as the kernel would, or refuses as it would.
+/// Simulates an operation on an in-memory table, with the result or the refusal that the kernel would give.
 pub fn apply(table: &mut Table, op: &Op) -> Result<(), Refusal> {
     if let Some(reason) = op.invalid_reason() {
         return Err(Refusal::Invalid(reason));

@@ -19,7 +19,7 @@ pub enum Refusal {
     NoDestination,
     #[error("the kernel has no scheduler {0} (module ip_vs_{0})")]
     NoScheduler(Scheduler),
-    /// The kernel does not say which of them is missing.
+    /// The persistence engine or the scheduler is missing: the kernel returns ENOENT in both cases.
     #[error(
         "the kernel has no persistence engine {engine} (module ip_vs_pe_{engine}) \
          or no scheduler {scheduler} (module ip_vs_{scheduler})"

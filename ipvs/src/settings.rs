@@ -8,18 +8,18 @@ use crate::Invalid;
 /// Timeouts of idle connections, in seconds. 0 does not change a timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timeouts {
-    /// Of established connections.
+    /// The idle timeout of established TCP connections.
     pub tcp: u32,
-    /// After a FIN.
+    /// The timeout of TCP connections after a FIN.
     pub tcp_fin: u32,
     pub udp: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Info {
-    /// Major, minor, patch.
+    /// The version of IPVS: major, minor, patch.
     pub version: (u8, u8, u8),
-    /// The number of buckets.
+    /// The number of buckets in the connection hash table.
     pub connection_table_size: u32,
 }
 
@@ -46,7 +46,7 @@ impl fmt::Display for Role {
 pub struct Interface(Box<str>);
 
 impl Interface {
-    /// Bytes without the final NUL (`IFNAMSIZ`).
+    /// The longest interface name in bytes, without the final NUL (`IFNAMSIZ`).
     const MAX_LENGTH: usize = 15;
 
     pub fn new(name: &str) -> Result<Self, Invalid> {
@@ -70,7 +70,7 @@ impl fmt::Display for Interface {
     }
 }
 
-/// A multicast address.
+/// The multicast group of a synchronisation daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Group(IpAddr);
 
@@ -87,21 +87,21 @@ impl Group {
 
 /// A synchronisation daemon: a kernel thread that shares connections with other directors.
 ///
-/// While one runs, the kernel refuses destinations of another address family than their service, and the other way
-/// round.
+/// While a daemon runs, the kernel refuses destinations of another address family than their service. While such a destination exists,
+/// the kernel refuses to start a daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncDaemon {
     pub role: Role,
     pub interface: Interface,
-    /// Identifies a group of directors. A backup with 0 accepts messages of all groups.
+    /// The sync ID identifies a group of directors. A backup daemon with ID 0 accepts the messages of all groups.
     pub sync_id: u8,
     /// The largest datagram in bytes. The default depends on the MTU of the interface.
     pub max_length: Option<u16>,
-    /// 224.0.0.81 by default.
+    /// The multicast group of sync messages, 224.0.0.81 by default.
     pub group: Option<Group>,
-    /// 8848 by default.
+    /// The UDP port of sync messages, 8848 by default.
     pub port: Option<u16>,
-    /// 1 by default.
+    /// The TTL of sync messages, 1 by default.
     pub ttl: Option<u8>,
 }
 

@@ -95,7 +95,7 @@ const ESTABLISHED: &str = "ESTABLISHED";
 /// The protocol number of templates of services with a firewall mark.
 const ANY_PROTOCOL: u8 = 0;
 
-/// The kernel could misread the bytes.
+/// A sync message or record is invalid, so the kernel's backup daemon could misread it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed record of a connection")]
 pub struct MalformedRecord;
@@ -114,7 +114,7 @@ impl<'a> Record<'a> {
         Some((Self(record), bytes.get(size.next_multiple_of(4)..).unwrap_or_default()))
     }
 
-    /// Refuses what the backup daemon could misread, and what would match packets of other connections.
+    /// Rejects records that the backup daemon could misread, or that would match packets of other connections.
     fn validate(self) -> Result<Self, MalformedRecord> {
         let is_valid = matches!(self.0.first(), Some(0 | 1))
             && self.has_valid_state()
@@ -158,13 +158,13 @@ impl<'a> Record<'a> {
         self.address(1)
     }
 
-    /// The firewall mark of its service, or 0.
+    /// The firewall mark of the connection's service, or 0.
     #[must_use]
     pub fn mark(self) -> u32 {
         self.u32(16)
     }
 
-    /// For a flow of UDP: its service, and its realserver.
+    /// The service and the realserver of a UDP flow. `None` for other protocols.
     #[must_use]
     pub fn flow(self) -> Option<(ServiceId, Endpoint)> {
         let protocol = Protocol::from_number(self.protocol().into()).filter(|it| *it == Protocol::Udp)?;
@@ -184,7 +184,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    /// Whether this is the template of a service with a firewall mark. It belongs to no virtual address.
+    /// Whether the record is a persistence template of a firewall-mark service. Such a template belongs to no virtual address.
     #[must_use]
     pub fn is_mark_template(self) -> bool {
         self.protocol() == ANY_PROTOCOL
@@ -217,7 +217,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Splits bytes into records. Continues after a malformed one if its size is valid.
+/// An iterator over sync records. Continues after a malformed record if that record's size is valid.
 #[derive(Clone, Debug)]
 pub struct Records<'a>(&'a [u8]);
 
@@ -248,7 +248,7 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// Appends a record to others.
+/// Appends a sync record to a buffer of records, padded to 4 bytes.
 pub fn append(records: &mut Vec<u8>, record: Record<'_>) {
     records.extend(record.bytes());
     records.resize(records.len().next_multiple_of(4), 0);
@@ -284,7 +284,7 @@ pub fn messages<'a>(sync_id: u8, records: impl IntoIterator<Item = Record<'a>>) 
 }
 
 impl ConnectionEntry<'_> {
-    /// UDP datagrams that the director sends to itself.
+    /// The connection entry for UDP datagrams that the director sends to itself.
     #[must_use]
     pub const fn local_datagrams(source: Endpoint, destination: Endpoint, expires: u32) -> Self {
         let (kind, state) = ("UDP", "UDP");
@@ -299,7 +299,7 @@ impl ConnectionEntry<'_> {
         TCP.contains(&self.state) || SCTP.contains(&self.state)
     }
 
-    /// Appends the record of this connection to others. The listing has neither the way in which its packets are forwarded nor
+    /// Appends the sync record of this connection to `records`. `/proc/net/ip_vs_conn` shows neither the forwarding method nor
     /// the firewall mark of its service (0 for none). Returns `false` if such connections cannot be synchronised.
     pub fn append_record(&self, forward: Forward, mark: u32, records: &mut Vec<u8>) -> bool {
         let Some((protocol, flags, state)) = self.kind_and_state() else { return false };
@@ -355,7 +355,7 @@ impl ConnectionEntry<'_> {
         };
         let known = STATES.iter().find(|(_, name, _)| *name == self.kind);
         if self.source.port() == 0 {
-            // Other entries than templates match either every port of the client or none. The listing does not tell which.
+            // With client port 0, an entry that is not a template matches every client port or none. The listing does not tell which.
             let state = number(&TEMPLATE_STATES)?;
             let protocol = known.map(|(protocol, ..)| *protocol);
             return Some((

@@ -23,8 +23,8 @@
 //! | 3 | DAEMON | nest, see `settings` | synchronisation daemons |
 //! | 4, 5, 6 | `TIMEOUT_TCP`, `TIMEOUT_TCP_FIN`, `TIMEOUT_UDP` | u32 seconds | timeouts |
 //!
-//! and, in the answer to `GET_INFO` only, 1 VERSION and 2 `CONN_TAB_SIZE`, u32 both. Messages of the [`CONTROLLER`] have 1 `FAMILY_ID`, u16,
-//! and 2 `FAMILY_NAME`, text.
+//! and, in the answer to `GET_INFO` only, 1 VERSION and 2 `CONN_TAB_SIZE`, u32 both. Messages of the [`CONTROLLER`] have
+//! 1 `FAMILY_ID`, u16, and 2 `FAMILY_NAME`, text.
 //!
 //! A write replaces the whole object: a missing attribute means zero, so every write has all attributes. The kernel
 //! ignores attributes that it does not know.
@@ -49,7 +49,7 @@ pub use settings::{read_daemon, read_family, read_info, read_timeouts};
 
 use crate::{Op, Role, ServiceId, SyncDaemon, Timeouts};
 
-/// The generic netlink family that knows the ids of the others (`GENL_ID_CTRL`).
+/// The generic netlink controller, which resolves family names to IDs (`GENL_ID_CTRL`).
 pub const CONTROLLER: u16 = 16;
 
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +98,7 @@ impl Request<'_> {
         }
     }
 
-    /// Whether the answer is a dump. The kernel runs one at a time.
+    /// Whether the request starts a netlink dump. The kernel runs only one dump per socket at a time.
     #[must_use]
     pub fn is_dump(&self) -> bool {
         matches!(self, Self::Services | Self::Destinations(_) | Self::Daemons)

@@ -1,4 +1,4 @@
-//! Loads `ip_vs` and the modules of two schedulers. The kernel loads all others when they are needed.
+//! Loads `ip_vs` and the modules of `lblc` and `lblcr` with `modprobe`. The kernel autoloads all other IPVS modules.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -14,8 +14,8 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Loads the modules of `lblc` and `lblcr` before the kernel does, which would load them with IPVS locked.
 ///
-/// That is a deadlock (seen in Linux 6.1) while a network namespace is deleted: the module waits for the deletion, and the deletion
-/// for IPVS. It lasts until the process is killed. This needs `CAP_SYS_MODULE`; without it, something else has to load them before.
+/// Autoloading deadlocks (seen in Linux 6.1) while a network namespace is deleted: the module waits for the deletion, and the deletion
+/// for IPVS, until the process is killed. `modprobe` needs `CAP_SYS_MODULE`; without that capability, the modules must be preloaded.
 pub(super) fn load_schedulers(ops: &[Op]) {
     for scheduler in SCHEDULERS {
         let is_used = |op: &Op| match op {
@@ -31,7 +31,7 @@ pub(super) fn load_schedulers(ops: &[Op]) {
     }
 }
 
-/// Tries to load a module. If this fails, the next request shows it.
+/// Runs `modprobe` for at most `DEADLINE`. Errors are ignored, because the next netlink request reveals a missing module.
 pub(super) fn load(module: &str) {
     let mut modprobe = Command::new("/sbin/modprobe");
     modprobe.args(["--quiet", module]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -40,7 +40,7 @@ pub(super) fn load(module: &str) {
     while let Ok(None) = child.try_wait() {
         if Instant::now() >= end {
             let _ = child.kill();
-            // It ends only when the kernel has finished.
+            // A killed `modprobe` exits only when its system call returns, so reap it in the background.
             thread::spawn(move || child.wait());
             return;
         }

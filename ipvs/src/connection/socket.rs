@@ -11,13 +11,13 @@ use nix::errno::Errno;
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::sys::time::TimeVal;
 
-/// Twice the largest datagram of a dump.
+/// The size of the read buffer in bytes: twice the largest datagram of a netlink dump.
 const BUFFER: usize = 64 * 1024;
 
-/// Has room for the answers to many batches.
+/// The size of the socket's receive buffer in bytes, enough for the answers to many batches.
 const RECEIVE_BUFFER: usize = 1024 * 1024;
 
-/// The kernel answers before `send` returns, so after this time an answer is lost.
+/// The receive timeout. The kernel answers before `send` returns, so a timeout means that an answer was lost.
 const TIMEOUT: TimeVal = TimeVal::new(2, 0);
 
 pub(super) struct Socket {
@@ -32,12 +32,12 @@ impl Socket {
         let inner = NlSocket::connect(NlFamily::Generic, None, Groups::empty())?;
         let socket = Self { port: inner.pid()?, inner, buffer: vec![0; BUFFER].into() };
         setsockopt(&socket, sockopt::ReceiveTimeout, &TIMEOUT)?;
-        // This needs CAP_NET_ADMIN, as every request does. The first request reports it if it is missing.
+        // SO_RCVBUFFORCE needs CAP_NET_ADMIN, as every IPVS request does. The first request reports a missing capability.
         let _ = setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER);
         Ok(socket)
     }
 
-    /// The netlink address of the socket.
+    /// The netlink port ID of the socket.
     pub(super) fn port(&self) -> u32 {
         self.port
     }
@@ -51,7 +51,7 @@ impl Socket {
         }
     }
 
-    /// The next datagram, or `None` if one was lost.
+    /// Receives the next datagram. `None` after a receive buffer overrun, a timeout or truncation.
     pub(super) fn receive(&mut self) -> io::Result<Option<&[u8]>> {
         let length = loop {
             match self.read(Msg::empty()) {
@@ -61,7 +61,7 @@ impl Socket {
                 Err(errno) => return Err(errno.into()),
             }
         };
-        // If the datagram did not fit, its length is larger than the buffer.
+        // With MSG_TRUNC, the length of a truncated datagram exceeds the buffer, which yields `None`.
         Ok(self.buffer.get(..length))
     }
 

@@ -10,7 +10,7 @@ use super::Invalid;
 pub struct Weight(u32);
 
 impl Weight {
-    /// No new connections. Established ones continue.
+    /// Weight 0: the destination gets no new connections, and its established connections continue.
     pub const QUIESCED: Self = Self(0);
     pub const ONE: Self = Self(1);
     /// The largest weight, 2^31 - 1: the kernel keeps it in a signed integer.
@@ -34,8 +34,8 @@ impl fmt::Display for Weight {
 
 /// Limits of a destination's connections, active and inactive ones together. 0 means no limit.
 ///
-/// At the upper threshold, the destination gets no new connections until it is below the lower one. If the lower one
-/// is 0, three quarters of the upper one apply.
+/// At the upper threshold, the destination gets no new connections until it is below the lower threshold. A lower threshold
+/// of 0 stands for three quarters of the upper threshold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Thresholds {
     upper: u32,
@@ -72,7 +72,7 @@ impl Thresholds {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum GueChecksum {
     None,
-    /// The UDP checksum.
+    /// The outer UDP header carries a checksum.
     Full,
     /// Remote checksum offload.
     Remote,

@@ -10,7 +10,7 @@ impl Flags {
     pub const FALLBACK: Self = Self(0b001);
     /// `flag-2`. With `sh` and `mh`: include the source port in the hash.
     pub const PORT: Self = Self(0b010);
-    /// `flag-3`.
+    /// The third scheduler flag, `flag-3`.
     pub const THIRD: Self = Self(0b100);
 
     /// The name of a flag, the only scheduler that has it, if any, and its bit. Listings use the first name that fits.
@@ -38,7 +38,7 @@ impl Flags {
         set.into_iter().map(|(name, ..)| *name).collect()
     }
 
-    /// Ignores all but the lowest three bits.
+    /// Takes the scheduler flags from the lowest three bits, and ignores higher bits.
     #[must_use]
     pub fn from_bits(bits: u8) -> Self {
         Self(bits & 0b111)

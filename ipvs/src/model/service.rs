@@ -129,7 +129,7 @@ pub enum ServiceId {
         protocol: Protocol,
         endpoint: Endpoint,
     },
-    /// Takes packets with a firewall mark.
+    /// A service that matches packets by their firewall mark.
     Mark {
         mark: NonZeroU32,
         family: Family,
@@ -168,7 +168,7 @@ impl fmt::Display for ServiceId {
 impl FromStr for ServiceId {
     type Err = Invalid;
 
-    /// Reads what [`Display`](fmt::Display) writes.
+    /// Parses a service ID in the format of its [`Display`](fmt::Display) implementation.
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let invalid = || Invalid::ServiceId(text.to_owned());
         let (kind, rest) = text.split_once(' ').ok_or_else(invalid)?;
@@ -185,7 +185,7 @@ impl FromStr for ServiceId {
     }
 }
 
-/// Bytes without the final NUL (`IP_VS_SCHEDNAME_MAXLEN`).
+/// The longest name of a scheduler or persistence engine in bytes, without the final NUL (`IP_VS_SCHEDNAME_MAXLEN`).
 const MAX_LENGTH: usize = 15;
 
 /// Checks a name that becomes part of a kernel module's name.
@@ -207,12 +207,12 @@ impl Scheduler {
     pub const KNOWN: [&'static str; 14] =
         ["rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sh", "sed", "nq", "fo", "ovf", "mh", "twos"];
 
-    /// Accepts every well-formed name, because there may be a module for it.
+    /// Accepts every well-formed scheduler name, because a kernel module may provide a scheduler that is not in `KNOWN`.
     pub fn new(name: &str) -> Result<Self, Invalid> {
         module_name(name).map(Self)
     }
 
-    /// With `none`, the service gets no new connections.
+    /// The scheduler `none`, with which a service gets no new connections.
     #[must_use]
     pub fn none() -> Self {
         Self("none".into())
@@ -233,17 +233,17 @@ impl fmt::Display for Scheduler {
 /// The part of a client's address that identifies the client for persistence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Netmask {
-    /// The whole address.
+    /// Persistence applies to each client address separately.
     #[default]
     Host,
-    /// An IPv4 mask. Its ones need not be contiguous.
+    /// An IPv4 netmask, which need not be contiguous.
     V4(Ipv4Addr),
     /// An IPv6 prefix length, 1 to 127.
     V6(u8),
 }
 
 impl Netmask {
-    /// A mask of ones is [`Netmask::Host`].
+    /// The netmask 255.255.255.255 becomes [`Netmask::Host`].
     #[must_use]
     pub fn v4(mask: Ipv4Addr) -> Self {
         if mask == Ipv4Addr::BROADCAST { Self::Host } else { Self::V4(mask) }
@@ -264,7 +264,7 @@ impl Netmask {
 pub struct PersistenceTimeout(NonZeroU32);
 
 impl PersistenceTimeout {
-    /// 31 days, as in ipvsadm(8).
+    /// The longest persistence timeout: 31 days, as in ipvsadm(8).
     pub const MAX_SECONDS: u32 = 31 * 24 * 60 * 60;
 
     pub fn from_seconds(seconds: u32) -> Result<Self, Invalid> {
@@ -305,7 +305,7 @@ impl fmt::Display for EngineName {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Persistence {
     pub timeout: PersistenceTimeout,
-    /// Identifies clients by more than their address, for example by a SIP call ID.
+    /// The persistence engine, which identifies clients by more than their address, for example by a SIP call ID.
     pub engine: Option<EngineName>,
 }
 
@@ -315,9 +315,9 @@ pub struct Service {
     pub scheduler: Scheduler,
     pub flags: Flags,
     pub persistence: Option<Persistence>,
-    /// For persistence, but the kernel stores it for every service.
+    /// The persistence netmask. The kernel also stores a netmask for services without persistence.
     pub netmask: Netmask,
-    /// Schedules every UDP datagram separately, without a connection.
+    /// One-packet scheduling: every UDP datagram is scheduled separately, without an entry in the connection table.
     pub one_packet: bool,
 }
 
@@ -333,7 +333,7 @@ impl Service {
         self.flags.names(self.scheduler.as_str())
     }
 
-    /// Whether the scheduler is `mh`, so that [`Maglev`](crate::Maglev) describes it.
+    /// Whether the scheduler is `mh`, whose choice of destination [`Maglev`](crate::Maglev) predicts.
     #[must_use]
     pub fn uses_maglev(&self) -> bool {
         self.scheduler.as_str() == "mh"

@@ -1,4 +1,4 @@
-//! The DEST nest.
+//! The nested netlink attribute DEST, which describes a destination.
 //!
 //! | type | name | value |
 //! |---|---|---|
@@ -23,7 +23,7 @@ use crate::{
     Thresholds, Unknown, Weight,
 };
 
-/// The nest's own attribute in a message.
+/// The top-level attribute that contains a destination (`IPVS_CMD_ATTR_DEST`).
 const DESTINATION: u16 = 2;
 
 const ADDRESS: u16 = 1;
@@ -87,7 +87,7 @@ fn forward_number(forward: Forward) -> u32 {
     }
 }
 
-/// Writes nothing for IP in IP, which is the default. Kernels before 5.2 know nothing else.
+/// Writes the tunnel attributes, except for IP in IP: the default, and the only tunnel type of kernels before 5.2.
 fn write_encapsulation(writer: &mut Writer<'_>, encapsulation: Encapsulation) {
     let (kind, port, flags): (u8, _, u16) = match encapsulation {
         Encapsulation::Ipip => return,

@@ -50,7 +50,7 @@ pub(super) fn append(buffer: &mut Vec<u8>, value: &impl ToBytes) {
     *buffer = cursor.into_inner();
 }
 
-/// Demands an acknowledgement of the message at `start`.
+/// Sets `NLM_F_ACK` on the encoded message at offset `start`, so that the kernel also acknowledges success.
 pub fn request_ack(buffer: &mut [u8], start: usize) {
     if let Some([low, high]) = buffer.get_mut(start + 6..start + 8) {
         let flags = u16::from_ne_bytes([*low, *high]) | NlmF::ACK.bits();
@@ -63,7 +63,7 @@ pub fn request_ack(buffer: &mut [u8], start: usize) {
 pub struct Message<'a> {
     /// The sequence number of the request.
     pub number: u32,
-    /// The netlink address of the socket that sent the request.
+    /// The netlink port ID of the socket that sent the request.
     pub port: u32,
     pub content: Content<'a>,
 }
@@ -80,7 +80,7 @@ pub enum Content<'a> {
     Lost,
 }
 
-/// Splits a datagram into messages. Stops at the first malformed one.
+/// Splits a datagram into netlink messages. Stops at the first malformed message.
 pub fn messages(mut datagram: &[u8]) -> impl Iterator<Item = Result<Message<'_>, MalformedMessage>> {
     std::iter::from_fn(move || {
         if datagram.is_empty() {
@@ -118,12 +118,12 @@ fn split(datagram: &[u8]) -> Option<(Message<'_>, &[u8])> {
     Some((Message { number: *header.nl_seq(), port: *header.nl_pid(), content }, rest))
 }
 
-/// The kernel negates errnos.
+/// Reads the errno of `NLMSG_ERROR` or `NLMSG_DONE`, which the kernel sends negated.
 fn errno(body: &[u8]) -> Option<i32> {
     body.first_chunk().map(|bytes| i32::from_ne_bytes(*bytes).saturating_neg())
 }
 
-/// Why an object cannot be read.
+/// Why the attributes of a netlink answer cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum DecodeError {
     #[error("its description is cut short")]
@@ -230,7 +230,7 @@ impl<'a> Attributes<'a> {
         self.optional(kind)?.ok_or(DecodeError::Missing(kind))
     }
 
-    /// A string up to its first NUL.
+    /// The value of a string attribute, up to its first NUL.
     pub(super) fn text(&self, kind: u16) -> Result<Option<&'a str>, DecodeError> {
         self.get(kind)
             .map(|value| {

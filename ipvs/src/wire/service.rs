@@ -1,4 +1,4 @@
-//! The SERVICE nest.
+//! The nested netlink attribute SERVICE, which describes a virtual service.
 //!
 //! | type | name | value |
 //! |---|---|---|
@@ -23,7 +23,7 @@ use crate::{
     Service, ServiceId, ServiceListing, Statistics, Unknown,
 };
 
-/// The nest's own attribute in a message.
+/// The top-level attribute that contains a service (`IPVS_CMD_ATTR_SERVICE`).
 const SERVICE: u16 = 1;
 
 const FAMILY: u16 = 1;
@@ -120,7 +120,7 @@ pub(super) fn write(writer: &mut Writer<'_>, id: ServiceId, service: &Service) {
             (Netmask::Host, Family::V6) => writer.bytes(NETMASK, &128u32.to_ne_bytes()),
             (Netmask::V4(mask), Family::V4) => writer.bytes(NETMASK, &mask.octets()),
             (Netmask::V6(prefix), Family::V6) => writer.bytes(NETMASK, &u32::from(prefix).to_ne_bytes()),
-            // The kernel refuses a service without a mask.
+            // Omit a netmask of the wrong address family, so that the kernel refuses the service.
             (Netmask::V4(_), Family::V6) | (Netmask::V6(_), Family::V4) => {}
         }
         if let Some(engine) = service.persistence.as_ref().and_then(|persistence| persistence.engine.as_ref())

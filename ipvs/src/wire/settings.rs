@@ -1,4 +1,4 @@
-//! The DAEMON nest, the timeouts, the version and the family.
+//! The netlink attributes of timeouts, the IPVS version, the family lookup and synchronisation daemons. The DAEMON nest contains:
 //!
 //! | type | name | value |
 //! |---|---|---|
@@ -19,7 +19,7 @@ use neli::genl::{AttrTypeBuilder, NlattrBuilder};
 use super::netlink::{Attributes, DecodeError, Writer, append};
 use crate::{Group, Info, Interface, Role, SyncDaemon, Timeouts, Unknown};
 
-/// The nest's own attribute in a message.
+/// The top-level attribute that contains a synchronisation daemon (`IPVS_CMD_ATTR_DAEMON`).
 const DAEMON: u16 = 3;
 
 const STATE: u16 = 1;
@@ -46,7 +46,7 @@ pub(super) fn write_family_name(writer: &mut Writer<'_>) {
     append(writer.0, &name.expect("all required fields are set"));
 }
 
-/// The id of IPVS.
+/// Reads the generic netlink family ID of IPVS from the controller's answer.
 pub fn read_family(attributes: &[u8]) -> Result<u16, Unknown> {
     let read = || Ok(u16::from_ne_bytes(Attributes::parse(attributes)?.required(CtrlAttr::FamilyId.into())?));
     read().map_err(|error: DecodeError| error.at(None, None))
@@ -116,7 +116,7 @@ pub(super) fn write_timeouts(writer: &mut Writer<'_>, timeouts: Timeouts) {
     }
 }
 
-/// A kernel without TCP or UDP support omits their timeouts.
+/// Reads the connection timeouts. A kernel without IPVS support for TCP or UDP omits that protocol's timeouts, which read as 0.
 pub fn read_timeouts(message: &[u8]) -> Result<Timeouts, Unknown> {
     let read = || {
         let message = Attributes::parse(message)?;
