@@ -1,4 +1,18 @@
-//! Reads and changes the IPVS table, the addresses and the sysctls of this machine.
+//! Reads and changes the kernel's network state: the IPVS table, addresses, routes, sysctls, NAT rules and packet filters.
+//!
+//! The `reconcile` module works through the `Kernel` trait: it reads a `KernelState` snapshot and applies a list of `KernelChange`s.
+//! `Linux` implements the trait with netlink and `/proc`. A witness uses `NullKernel`, which is always empty.
+//!
+//! The trait's methods block until the kernel has answered. The director's thread calls them through a `Handle`, which shares the `Kernel`
+//! behind a mutex with the `kernel` thread. That thread looks for changes by other programs (drift) and for address conflicts, and notifies
+//! the director.
+//!
+//! Some modules are also used without the trait:
+//!
+//! - `address` adds and removes addresses, and looks up routes.
+//! - `lease_filter` attaches the eBPF programs that drop a VIP's traffic after its lease has expired.
+//! - `nat` maintains lvsd's nftables table in the `rules` thread, and deletes and transfers conntrack entries.
+//! - `neighbour` schedules gratuitous ARP and neighbour advertisements, and detects address conflicts.
 
 pub mod address;
 mod bpf;
@@ -54,22 +68,22 @@ pub use state::{
 pub use sysctl::Sysctl;
 pub use wakeups::Wakeups;
 
-/// How often the thread looks for changes that others made, at most.
+/// The minimum time between two polls for changes by other programs.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Changes often come in series, so it waits at least this long after the first one.
+/// The minimum delay between a wake-up and the next poll, since changes often come in bursts.
 const SERIES: Duration = Duration::from_millis(50);
-/// How often it looks if nothing wakes it: the kernel does not notify of changed sysctls.
+/// The poll interval if nothing wakes the `kernel` thread. The kernel sends no notifications for changed sysctls.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Realservers, each with a service.
+/// A set of IPVS destinations, each identified by its service and its realserver's endpoint.
 pub type Destinations = BTreeSet<(ServiceId, Endpoint)>;
 
 /// The kernel as the director uses it.
 pub trait Kernel: Send + 'static {
-    /// Reads everything. Later calls of [`has_changed`](Self::has_changed) and [`apply`](Self::apply) read the same `sysctls`.
+    /// Reads the whole `KernelState`. Later calls of [`has_changed`](Self::has_changed) and [`apply`](Self::apply) read the same `sysctls`.
     fn observe(&mut self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError>;
 
-    /// Reads some services.
+    /// Reads the given IPVS services again, and returns the updated state.
     fn refresh(&mut self, services: &[ServiceId]) -> Result<Arc<KernelState>, KernelError>;
 
     /// Makes changes in this order until one fails, and reads what they may have affected.
@@ -79,26 +93,26 @@ pub trait Kernel: Send + 'static {
     /// even if they send nothing.
     fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError>;
 
-    /// Whether anything was changed by others since it was last read.
+    /// Whether the kernel's state has changed since it was last read, for example through another program.
     fn has_changed(&mut self) -> Result<bool, KernelError>;
 
-    /// What tells of changes. `None` if only frequent calls of [`has_changed`](Self::has_changed) find them.
+    /// The file descriptors that signal changes. `None` if only frequent calls of [`has_changed`](Self::has_changed) detect changes.
     fn wakeups(&self) -> Option<Wakeups> {
         None
     }
 
-    /// How packets of this machine get to these addresses, in the same order.
+    /// Looks up the route to each address, and returns the routes in the same order.
     fn routes(&mut self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError>;
 
-    /// The settings that lvsd does not manage, also those of these interfaces.
+    /// Reads the kernel settings that lvsd does not manage, including the sysctls of the given interfaces.
     fn host(&self, _interfaces: &BTreeSet<&Interface>) -> Host {
         Host::default()
     }
 
-    /// Looks for other hosts with these addresses, while this machine has them. [`has_changed`](Self::has_changed) finds them.
+    /// Sets the VIPs to watch for address conflicts while this machine has them. [`has_changed`](Self::has_changed) detects the conflicts.
     fn detect_conflicts(&mut self, vips: BTreeSet<InterfaceAddress>);
 
-    /// Tells the neighbours once that this machine has an address.
+    /// Announces an address once, by gratuitous ARP or an unsolicited neighbour advertisement.
     fn announce(&mut self, address: &InterfaceAddress) -> Result<(), KernelError>;
 
     /// The counters of the IPVS table, when it was last read.
@@ -153,18 +167,18 @@ pub fn random<const N: usize>() -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// A [`Kernel`] that the director shares with a thread that looks for changes by others.
+/// A [`Kernel`] that the director shares with the `kernel` thread, which polls for changes by other programs.
 ///
 /// The kernel's methods block until it has answered, so the director has a thread of its own.
 pub struct Handle {
     kernel: Arc<Mutex<dyn Kernel>>,
-    /// Notifies of changes that others made, and of failures to look for them.
+    /// Signals that another program has changed the kernel, or that polling for such changes has failed.
     pub changes: watch::Receiver<()>,
-    /// Until [`Self::watch`] gives it to the thread.
+    /// The sender for `changes`, until [`Self::watch`] moves it to the `kernel` thread.
     notify: Option<watch::Sender<()>>,
 }
 
-/// Looks for changes by others until the handle is dropped.
+/// Polls for changes by other programs until the `Handle` is dropped.
 fn poll(kernel: &Mutex<dyn Kernel>, notify: &watch::Sender<()>, liveness: &Liveness) {
     let mut wakeups: Option<Wakeups> = None;
     while !notify.is_closed() {
@@ -188,7 +202,7 @@ impl Handle {
         Self { kernel: Arc::new(Mutex::new(kernel)), changes, notify: Some(notify) }
     }
 
-    /// Starts the thread that looks for changes by others. It ends after the handle was dropped.
+    /// Starts the `kernel` thread, which polls for changes by other programs until this handle is dropped.
     pub fn watch(&mut self, liveness: Liveness) -> Result<(), KernelError> {
         let Some(notify) = self.notify.take() else { return Ok(()) };
         let kernel = Arc::clone(&self.kernel);
@@ -199,7 +213,8 @@ impl Handle {
             .map_err(|error| KernelError(format!("start the thread that looks for changes: {error}")))
     }
 
-    /// A panic of the thread does not make this fail: the director learns of it from [`changes`](Self::changes), and ends.
+    /// Locks the kernel, ignoring mutex poisoning: the director learns of a panic in the `kernel` thread from [`changes`](Self::changes),
+    /// and exits.
     pub fn lock(&self) -> MutexGuard<'_, dyn Kernel> {
         self.kernel.lock().unwrap_or_else(PoisonError::into_inner)
     }

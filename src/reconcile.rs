@@ -1,7 +1,24 @@
-//! Keeps the kernel as the configuration and the health of realservers require.
+//! Keeps the kernel in the state that the configuration and the health of realservers require.
 //!
-//! lvsd changes only what it owns, which the state file lists. An address is added last and removed first, so that no packet arrives
-//! before the kernel can forward it.
+//! `Reconciler` runs in the director's thread. `desired` derives the `Desired` state, and `plan` compares it with the last observed
+//! `KernelState`. The reconciler applies the difference, and retries failed changes after a second. The same comparison repairs changes by
+//! other programs (drift), which the `kernel` thread reports.
+//!
+//! lvsd changes only what it owns, which the state file lists (`state`). An address is added last and removed first, so that no packet
+//! arrives before the kernel can forward it. The `cluster` module, not this one, moves a cluster's VIPs between directors.
+//!
+//! A reload is a transaction. Its `Plan` is computed from copies of the current state, and what lvsd will own is saved first. `apply` then
+//! changes the kernel in this order: sysctls, removed addresses, the IPVS table, NAT rules, added addresses. If a step fails, the earlier
+//! steps are undone, and the former configuration stays active.
+//!
+//! A realserver that has left the configuration is *retiring* while it serves in place of realservers that do not serve yet. After that it
+//! is *draining*: quiesced until its last connection ends or `drain_timeout` has passed.
+//!
+//! - `expiry` ends the connections of dead and deleted realservers.
+//! - `local_node` prepares a director that is also a realserver.
+//! - `paths` looks up the routes to realservers, and `path_checks` sets up checks through VIPs.
+//! - `routed_vips` decides which routed VIPs this director advertises.
+//! - `release` removes everything that lvsd owns.
 
 mod apply;
 mod assignment;
@@ -59,7 +76,7 @@ pub(crate) const DRAIN_CHECK: Duration = Duration::from_millis(500);
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 /// The time between two renewals of advertised addresses.
 const RENEWAL: Duration = Duration::from_secs(ADVERTISED_LIFETIME as u64 / 3);
-/// How many plans are made at most if others change the same objects at the same time.
+/// The maximum number of plans to try while other programs concurrently change the same kernel objects.
 pub const ATTEMPTS: usize = 3;
 
 /// Owns everything that lvsd knows about the kernel, and makes all changes except the addresses of a cluster's VIPs.
@@ -70,18 +87,18 @@ pub struct Reconciler {
     events: Events,
     /// What lvsd owns, as in the state file.
     state: State,
-    /// What the file has instead, while a reload waits for the disk.
+    /// The ownership already saved for a pending reload. `state` applies until that reload succeeds.
     planned: Option<State>,
     desired: Desired,
-    /// The NAT rules of the configuration. `None` before the first one.
+    /// The NAT rules of the active configuration. `None` until a configuration is applied.
     rules: Option<RuleSet>,
     paths: Paths,
     /// Whether addresses, routes or `directors` have changed since [`Self::path_monitors`].
     has_moved: bool,
-    /// See [`Self::add_directors`].
+    /// The addresses at which other directors are realservers, see [`Self::add_directors`].
     directors: BTreeSet<IpAddr>,
     observed: Arc<KernelState>,
-    /// The services of others.
+    /// The IPVS services that lvsd does not own.
     foreign: BTreeSet<ServiceId>,
     /// The interfaces of VIPs that do not exist.
     missing: BTreeSet<Interface>,
@@ -89,7 +106,7 @@ pub struct Reconciler {
     announcements: AnnouncementSchedule,
     expiry: Expiry,
     next_drain_check: Option<Instant>,
-    /// When the lifetimes of advertised addresses are extended. `None` if there are none.
+    /// When the lifetimes of advertised addresses are next extended. `None` if no address is advertised.
     next_renewal: Option<Instant>,
     next_retry: Option<Instant>,
     /// Why the kernel cannot be read or changed, and since when.
@@ -103,7 +120,7 @@ pub struct Observed {
 }
 
 impl Observed {
-    /// From then on, the kernel thread also watches the sysctls of this configuration.
+    /// Reads the kernel state and routes that `config` depends on. From then on, the `kernel` thread also watches its sysctls.
     pub fn new(
         kernel: &kernel::Handle,
         config: &Config,
@@ -191,18 +208,18 @@ impl Reconciler {
         &self.paths.local_node.servers
     }
 
-    /// Notes the addresses at which other directors are realservers. They stay so when their daemons end.
+    /// Records the addresses at which other directors are realservers. They are never removed: a local node also serves without its daemon.
     pub fn add_directors<'a>(&mut self, addresses: impl Iterator<Item = &'a IpAddr>) {
         addresses.for_each(|address| self.has_moved |= self.directors.insert(*address));
     }
 
-    /// What keeps clients from getting answers.
+    /// The routing problems that keep clients from getting answers.
     #[must_use]
     pub fn routing_problems(&self) -> &[RoutingProblem] {
         &self.paths.routing_problems
     }
 
-    /// The monitors that take the way of the clients, as the addresses and routes of this machine allow it.
+    /// The monitors for checks through VIPs, as far as this machine's addresses and routes allow such checks.
     pub fn path_monitors(&mut self, config: &Config) -> PathMonitors {
         self.has_moved = false;
         path_checks::path_monitors(
@@ -215,7 +232,7 @@ impl Reconciler {
         )
     }
 
-    /// Whether [`Self::path_monitors`] may return others than before.
+    /// Whether the result of [`Self::path_monitors`] may have changed since its last call.
     #[must_use]
     pub fn has_new_paths(&self) -> bool {
         self.has_moved && !self.state.path_slots.is_empty()
@@ -246,7 +263,7 @@ impl Reconciler {
         self.error.as_ref()
     }
 
-    /// Reads what a configuration depends on.
+    /// Reads the kernel state and routes that a configuration depends on.
     pub fn observe(&self, config: &Config, examined: BTreeSet<Name>) -> Result<Observed, KernelError> {
         Observed::new(&self.kernel, config, examined, &self.state)
     }
@@ -318,12 +335,12 @@ impl Reconciler {
         self.error.is_none() && service.ids.iter().all(is_served)
     }
 
-    /// The realservers that left the configuration and still serve, since others do not yet.
+    /// The retiring realservers: they have left the configuration, but serve until enough configured realservers do.
     pub fn retiring(&self) -> impl Iterator<Item = (ServiceId, Endpoint)> {
         plan::retiring(&self.desired, &self.state, &self.observed)
     }
 
-    /// The realservers that left the configuration and drain, and the rest of their time.
+    /// The realservers that have left the configuration and are draining, each with its remaining drain time.
     pub fn draining(&self) -> impl Iterator<Item = (ServiceId, Endpoint, Duration)> {
         let now = BootTime::now();
         self.state.services.iter().flat_map(move |(id, owned)| {
@@ -386,7 +403,7 @@ impl Reconciler {
     /// Does what is due: announcements, drains, expiries, renewals, and attempts after failures.
     pub fn on_timeout(&mut self, now: Instant, config: &Config, decisions: &Decisions) {
         while let Some(address) = self.announcements.poll(now) {
-            // Another program may have removed it, or the kernel may have refused it.
+            // Another program may have removed the address, or the kernel may have refused it.
             if !self.observed.has_address(&address) {
                 continue;
             }
@@ -405,7 +422,7 @@ impl Reconciler {
         }
         if self.expiry.timeout().is_some_and(|due| due <= now) {
             self.expire();
-            // It has read the table, so the kernel thread does not notice what others have changed meanwhile.
+            // `expire` has read the table, so the `kernel` thread will not report what other programs have changed meanwhile.
             self.repair(config, decisions, Cause::Drift);
         }
         if self.next_renewal.take_if(|due| *due <= now).is_some() && self.renew_routes() {
@@ -418,7 +435,7 @@ impl Reconciler {
 
     /// Extends the lifetimes of advertised addresses. If this director hangs, the kernel removes them.
     ///
-    /// Returns whether this has read changes by others, which the kernel thread then does not notice any more.
+    /// Returns whether the renewal has observed drift. The `kernel` thread will no longer report that drift.
     pub fn renew_routes(&mut self) -> bool {
         let advertised = self.desired.routes.advertised.iter().copied();
         let renewals: Vec<_> = advertised.map(KernelChange::Advertise).collect();
@@ -457,7 +474,7 @@ impl Reconciler {
             let mut state = self.state.clone();
             plan::claim(&mut state, &self.desired, &observed);
             self.save(state);
-            // The check of a drain, or the second round, can be the first to see a change by others.
+            // Polling a drain, or a later round of this loop, can be the first to see a change by another program.
             if round > 0 || matches!(cause, Cause::Drift | Cause::Drain) {
                 self.report_drift(&changes, &observed);
             }
@@ -467,7 +484,7 @@ impl Reconciler {
                 Err(error) => return self.on_read_error(&error, cause),
             }
             if failures.is_empty() {
-                // The kernel does not report these weights, so the next round could not see that they are set.
+                // The kernel does not report the `mh` weights of quiesced realservers. Record them, or the next round would set them again.
                 let mut state = self.state.clone();
                 state.hash_weights = plan::hash_weights(&self.desired, &observed);
                 self.save(state);
@@ -511,7 +528,7 @@ impl Reconciler {
         self.has_moved |= observed.addresses != self.observed.addresses;
         self.observed = observed;
         let is_advertising = !self.desired.routes.advertised.is_empty();
-        // After a restart, the lifetimes may be about to end.
+        // The first renewal is immediate: after a restart, the advertised addresses may be about to expire.
         self.next_renewal = is_advertising.then(|| self.next_renewal.unwrap_or_else(Instant::now));
         let is_draining = self.draining_services().next().is_some();
         self.next_drain_check = is_draining.then(|| Instant::now() + DRAIN_CHECK);
@@ -522,7 +539,7 @@ impl Reconciler {
         desired.sysctls.keys().chain(self.state.sysctls.keys()).cloned().collect()
     }
 
-    /// Looks for other hosts with the addresses of VIPs. The cluster thread does it for those of IPv4.
+    /// Sets the VIP addresses to watch for conflicts. The `cluster` module watches the IPv4 addresses of its VIPs itself.
     fn detect_conflicts(&self) {
         let of_cluster = self.desired.cluster_addresses.iter().filter(|vip| vip.net.addr().is_ipv6());
         self.kernel
@@ -539,7 +556,7 @@ impl Reconciler {
         services.filter(|(_, service)| !service.draining.is_empty()).map(|(id, _)| *id)
     }
 
-    /// Uses a state, and saves it if it is new.
+    /// Makes `state` the current ownership, and saves it if it has changed.
     fn save(&mut self, state: State) {
         if state != self.state {
             self.store.save(&state);
@@ -559,7 +576,7 @@ impl Reconciler {
         }
     }
 
-    /// A switch that lost the link has forgotten where the addresses are.
+    /// Announces the addresses on interfaces that have regained their carrier: a switch forgets its MAC entries when a link goes down.
     fn announce_on_new_carriers(&mut self, observed: &KernelState) {
         for address in &self.desired.addresses {
             if observed.has_carrier(&address.interface) && !self.observed.has_carrier(&address.interface) {

@@ -313,7 +313,7 @@ impl<K: Ord + Clone> ServingSet<K> {
         self.substitute = substitute;
     }
 
-    /// Records that neither outgoing realservers nor the fallback stand in for the members any more.
+    /// Records that neither retiring realservers nor the fallback stand in for the members any more.
     pub fn forget_substitute(&mut self) {
         self.substitute = None;
     }

@@ -28,10 +28,10 @@ pub const FOREVER: u32 = u32::MAX;
 const UNROUTABLE: [i32; 6] =
     [libc::ENETUNREACH, libc::EHOSTUNREACH, libc::EACCES, libc::EINVAL, libc::EAFNOSUPPORT, libc::EOPNOTSUPP];
 
-/// With more routes and rules, looking up the route to each address is faster than listing them.
+/// The maximum number of route and rule prefixes to dump. Beyond that, one route lookup per address is faster.
 const MAX_PREFIXES: usize = 10_000;
 
-/// The kernel treats these specially, whatever its routes are.
+/// The unspecified, multicast and broadcast ranges, which the kernel treats specially regardless of its routes.
 const NOT_UNICAST: [IpNet; 5] = [
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::UNSPECIFIED, 8)),
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(224, 0, 0, 0), 4)),
@@ -42,7 +42,7 @@ const NOT_UNICAST: [IpNet; 5] = [
 
 type Links = BTreeMap<Interface, Link>;
 
-/// The addresses of the network namespace in which this was opened.
+/// An rtnetlink client for the addresses, links and routes of the network namespace in which it was opened.
 #[derive(Debug)]
 pub struct Addresses {
     requests: NetlinkClient,
@@ -111,7 +111,7 @@ impl Addresses {
         self.add_with(interface, address, FOREVER, NLM_F_EXCL)
     }
 
-    /// Adds an address like [`add`](Self::add), or changes its lifetime. The kernel removes it after so many seconds.
+    /// Adds an address like [`add`](Self::add), or changes its lifetime. The kernel removes the address after `lifetime` seconds.
     pub fn add_for(&mut self, interface: &Interface, address: IpNet, lifetime: u32) -> Result<(), Error> {
         self.add_with(interface, address, lifetime, NLM_F_REPLACE)
     }
@@ -133,8 +133,8 @@ impl Addresses {
 
     /// Removes an address from an interface. Succeeds if the interface does not have it or does not exist.
     ///
-    /// With the first IPv4 address of a network, the kernel also removes the others of that network from the interface, unless
-    /// `promote_secondaries` is set. So this sets it meanwhile. If that is not permitted, this adds them again.
+    /// Removing a primary IPv4 address also removes its secondaries, unless `promote_secondaries` is set. This method therefore sets the
+    /// sysctl temporarily or, if that is not permitted, adds the secondaries again.
     pub fn remove(&mut self, interface: &Interface, address: IpNet) -> Result<(), Error> {
         self.remove_matching(interface, address, |net| net == address)
     }
@@ -192,7 +192,7 @@ impl Addresses {
                 Err(error) => Err(Error::new(Operation::Remove(*net, interface.clone()), error)),
             }
         });
-        // This tries to remove all of them, and returns the first error.
+        // Try to remove every matching address, and return the first error.
         results.fold(listed, Result::and)
     }
 
@@ -208,12 +208,12 @@ impl Addresses {
         results.fold(Ok(()), Result::and)
     }
 
-    /// The interfaces by which packets to these addresses leave this machine, in the same order. `None` if they do not leave it.
+    /// The egress interface for each address, in the same order. `None` for a local or unreachable address.
     pub fn egress_interfaces(&mut self, addresses: &[IpAddr]) -> Result<Vec<Option<Interface>>, Error> {
         Ok(self.routes(addresses)?.iter().map(|route| route.interface().cloned()).collect())
     }
 
-    /// How packets of this machine get to these addresses, in the same order.
+    /// Looks up the route to each address, and returns the routes in the same order.
     pub fn routes(&mut self, addresses: &[IpAddr]) -> Result<Vec<Route<Interface>>, Error> {
         let links = self.links()?;
         let external = links.iter().filter(|(_, link)| !link.loopback);
@@ -310,10 +310,10 @@ impl Addresses {
     }
 }
 
-/// While this exists, the kernel keeps the other addresses of a network when the first one is removed.
+/// A guard that enables `promote_secondaries` on an interface, so that secondary addresses survive the removal of their primary.
 struct Promotion {
     sysctl: Sysctl,
-    /// `None` if this is not permitted, for example in a container.
+    /// The sysctl's previous value. `None` if writing it is not permitted, for example in a container.
     before: Option<Value>,
 }
 
@@ -338,7 +338,7 @@ impl Drop for Promotion {
     }
 }
 
-/// The addresses that the kernel removes together with this one: `__inet_del_ifa` in its `net/ipv4/devinet.c`.
+/// The secondary addresses that the kernel removes together with `address`: see `__inet_del_ifa` in `net/ipv4/devinet.c`.
 fn dependents(
     entries: &[(AddressEntry, Vec<u8>)],
     interface: u32,
@@ -354,7 +354,7 @@ fn dependents(
 struct AddressRanges {
     /// The first addresses of the prefixes, sorted.
     starts: Vec<IpAddr>,
-    /// Their last addresses, sorted.
+    /// The last addresses of the prefixes, sorted.
     ends: Vec<IpAddr>,
 }
 

@@ -46,7 +46,7 @@ pub(super) struct MapKind {
     pub(super) flags: u32,
 }
 
-/// A map from `K` to `V` bytes.
+/// A BPF map with keys of `K` bytes and values of `V` bytes.
 #[derive(Debug)]
 pub(super) struct Map<const K: usize, const V: usize>(OwnedFd);
 
@@ -60,7 +60,7 @@ struct Entry {
     flags: u64,
 }
 
-/// The attributes of a command for a name in the BPF file system.
+/// The attributes of `BPF_OBJ_PIN` and `BPF_OBJ_GET`.
 #[repr(C)]
 struct Name {
     path: u64,
@@ -77,12 +77,12 @@ struct Query {
 }
 
 impl<const K: usize, const V: usize> Map<K, V> {
-    /// `kind` must have the sizes of this type.
+    /// Creates a map. The key and value sizes in `kind` must be `K` and `V`.
     pub(super) fn create(kind: MapKind) -> io::Result<Self> {
         open(Command::MapCreate, &kind).map(Self)
     }
 
-    /// Opens a map that [`pin`](Self::pin) gave this name. Fails if it is of another kind.
+    /// Opens the map that was [pinned](Self::pin) at `path`. Fails if the map does not match `kind`.
     pub(super) fn open_pinned(path: &Path, kind: MapKind) -> io::Result<Self> {
         let path = CString::new(path.as_os_str().as_bytes())?;
         let map = Self(open(Command::ObjGet, &Name { path: address(path.as_ptr()), object: 0, flags: 0 })?);
@@ -92,7 +92,7 @@ impl<const K: usize, const V: usize> Map<K, V> {
         if actual == kind { Ok(map) } else { Err(io::Error::other("it is a map of another type")) }
     }
 
-    /// Gives the map a name in the BPF file system. The map exists for as long as the name does.
+    /// Pins the map in the BPF file system, so that it outlives this process.
     pub(super) fn pin(&self, path: &Path) -> io::Result<()> {
         let path = CString::new(path.as_os_str().as_bytes())?;
         let name = Name { path: address(path.as_ptr()), object: number(self.0.as_fd()), flags: 0 };
@@ -161,7 +161,7 @@ impl Map<4, 8> {
 #[derive(Debug)]
 pub(super) struct Program {
     fd: OwnedFd,
-    /// The kernel's number for it.
+    /// The kernel's ID of the program.
     pub(super) id: u32,
 }
 
@@ -190,7 +190,7 @@ impl Program {
         Ok(Self { fd, id })
     }
 
-    /// Runs it once for an Ethernet frame, and returns its result.
+    /// Runs the program once on an Ethernet frame (`BPF_PROG_TEST_RUN`), and returns its return value.
     pub(super) fn run(&self, frame: &[u8]) -> io::Result<i32> {
         #[repr(C)]
         struct Attributes {
@@ -235,7 +235,7 @@ pub(super) fn count_programs(interface: u32, attach_type: u32) -> io::Result<u32
         count: Cell<u32>,
         padding: u32,
         arrays: [u64; 3],
-        /// The kernel writes it even if the attributes are said to end before.
+        /// The kernel writes this field even if it lies beyond the given size of the attributes.
         revision: Cell<u64>,
     }
     let attributes = Attributes { interface, attach_type, ..Attributes::default() };
@@ -252,19 +252,19 @@ fn information<const N: usize>(object: BorrowedFd<'_>) -> io::Result<[u32; N]> {
     Ok(fields)
 }
 
-/// Calls a command that returns a file descriptor. It is closed in child processes.
+/// Calls a `bpf` command that returns a file descriptor, which is close-on-exec.
 fn open<T>(command: Command, attributes: &T) -> io::Result<OwnedFd> {
-    // Kernels before 5.11 count maps and programs as locked memory. The limit may be high enough if this is not permitted.
+    // Kernels before 5.11 count maps and programs as locked memory. If the limit cannot be raised, it may still be high enough.
     let _ = setrlimit(Resource::RLIMIT_MEMLOCK, RLIM_INFINITY, RLIM_INFINITY);
     let fd = call(command, attributes)?;
-    // SAFETY: the kernel has just opened it for this call.
+    // SAFETY: the kernel has just opened the descriptor for this call, so nothing else owns it.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
 /// `attributes` must be the part of `union bpf_attr` that the command uses, up to a field after which all are zero.
 fn call<T>(command: Command, attributes: &T) -> io::Result<i32> {
-    // SAFETY: the kernel copies the attributes, and writes only to cells in them. All pointers in them are to memory that lives longer than this call, and that has
-    // the length which the attributes or the kind of the map say.
+    // SAFETY: the kernel copies the attributes, and writes only to their `Cell` fields. All pointers in the attributes refer to memory that
+    // outlives this call, and that has the length given by the attributes or by the map's `MapKind`.
     let result = unsafe { libc::syscall(libc::SYS_bpf, command as i32, attributes, size_of::<T>()) };
     match i32::try_from(result) {
         Ok(result @ 0..) => Ok(result),

@@ -9,11 +9,11 @@ pub type Counters = BTreeMap<ServiceId, ServiceCounters>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceCounters {
     pub statistics: Statistics,
-    /// Those that have had a connection.
+    /// The counters of the destinations that have had a connection.
     pub destinations: BTreeMap<Endpoint, DestinationCounters>,
 }
 
-/// Numbers of connections.
+/// The connection counts of an IPVS destination.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DestinationCounters {
     pub active: u32,

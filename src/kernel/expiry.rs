@@ -20,7 +20,7 @@ const CONNECTIONS: &str = "/proc/thread-self/net/ip_vs_conn";
 /// For how long [`CONNECTIONS`] is read at most. In Linux 6.1, the time grows with the square of its length.
 const MAX_LISTING: Duration = Duration::from_millis(300);
 
-/// The kernel does not tell when it has finished. These are generous estimates.
+/// The kernel does not report when it has finished expiring connections. These constants give a generous estimate of the time.
 const START: Duration = Duration::from_millis(50);
 const PER_BUCKET: Duration = Duration::from_nanos(20);
 const PER_CONNECTION: Duration = Duration::from_micros(4);
@@ -46,7 +46,7 @@ pub(super) fn duration(state: &KernelState, buckets: u32) -> Duration {
     (START + PER_BUCKET * buckets + PER_CONNECTION * connections).min(MAX_DURATION)
 }
 
-/// What `select` returns for the connections of IPVS, as far as they are read in time.
+/// Filters and maps the IPVS connection table with `select`. Entries that are not read within `MAX_LISTING` are skipped.
 pub fn connections<T>(mut select: impl FnMut(ConnectionEntry<'_>) -> Option<T>) -> impl Iterator<Item = T> {
     let deadline = Instant::now() + MAX_LISTING;
     let lines = File::open(CONNECTIONS).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
@@ -62,11 +62,11 @@ pub fn connections<T>(mut select: impl FnMut(ConnectionEntry<'_>) -> Option<T>) 
     lines.filter_map(move |line| select(ConnectionEntry::parse_bytes(&line)?))
 }
 
-/// The clients and VIPs of established TCP connections, as far as they are found in time.
+/// The client and VIP endpoints of the established TCP connections that were listed within `MAX_LISTING`.
 pub(super) struct Clients(Vec<(Endpoint, Endpoint)>);
 
 impl Clients {
-    /// Leaves out the connections of other services: a client answers at most one [`tickle`](Self::tickle) in 500 ms.
+    /// Lists the clients of `destinations` only, not of other services: a client answers at most one [`tickle`](Self::tickle) in 500 ms.
     pub(super) fn of(destinations: &Destinations) -> Self {
         let with_vip = |&(service, realserver): &(ServiceId, Endpoint)| match service {
             ServiceId::Address { protocol: ipvs::Protocol::Tcp, endpoint } => {
@@ -100,13 +100,13 @@ impl Clients {
     pub(super) fn tickle(self) {
         let mut sockets = HashMap::new();
         for (client, vip) in self.0 {
-            // Only the director that has the VIP gets a socket.
+            // Binding the socket succeeds only on the director that has the VIP.
             let socket = match sockets.entry(vip.address()) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => entry.insert(socket(vip.address()).ok()),
             };
             if let Some(socket) = socket {
-                // Without it, the client gets the reset after its next packet.
+                // If the tickle ACK cannot be sent, the client gets the reset after its next packet.
                 drop(
                     socket
                         .send_to(&acknowledgement(vip, client), &SocketAddr::new(client.address(), 0).into()),

@@ -12,7 +12,7 @@ use super::netlink::NetlinkClient;
 use super::rtnetlink::{self, Route, attribute};
 use crate::config::Interface;
 
-/// Below `/proc/sys/net`.
+/// The sysctls to read, as paths below `/proc/sys/net`.
 const SYSCTLS: [&str; 7] = [
     "ipv4/ip_forward",
     "ipv6/conf/all/forwarding",
@@ -24,22 +24,22 @@ const SYSCTLS: [&str; 7] = [
 ];
 const OF_INTERFACES: [&str; 2] = ["rp_filter", "arp_ignore"];
 
-/// What cannot be read is missing.
+/// A snapshot of the host's sysctls and neighbour table sizes. Values that cannot be read are omitted.
 #[derive(Clone, Debug, Default)]
 pub struct Host {
     sysctls: BTreeMap<String, u32>,
-    /// Those whose sysctls it has.
+    /// The interfaces whose sysctls were read.
     pub interfaces: Vec<Interface>,
     pub neighbours: Vec<NeighbourTable>,
 }
 
-/// All network namespaces share it.
+/// The size of the kernel's ARP or IPv6 neighbour table, which all network namespaces share.
 #[derive(Clone, Copy, Debug)]
 pub struct NeighbourTable {
     /// `ipv4` or `ipv6`.
     pub family: &'static str,
     pub entries: u32,
-    /// `gc_thresh3`
+    /// The maximum number of entries (`gc_thresh3`).
     pub limit: u32,
 }
 
@@ -58,13 +58,13 @@ impl Host {
         Self { sysctls: sysctls.collect(), interfaces, neighbours: neighbours.collect() }
     }
 
-    /// `name` is the path below `/proc/sys/net`.
+    /// The value of the sysctl whose path below `/proc/sys/net` is `name`.
     #[must_use]
     pub fn sysctl(&self, name: &str) -> Option<u32> {
         self.sysctls.get(name).copied()
     }
 
-    /// The value that applies to an interface: the larger of its own and that of `all`.
+    /// The effective value of a per-interface IPv4 sysctl: the maximum of the values for the interface and for `all`.
     #[must_use]
     pub fn of_interface(&self, interface: &Interface, name: &str) -> Option<u32> {
         [interface.as_str(), "all"]
@@ -74,7 +74,7 @@ impl Host {
     }
 }
 
-/// Source: `include/uapi/linux/neighbour.h`. The messages about single interfaces have no limit.
+/// Parses an `RTM_NEWNEIGHTBL` message (`include/uapi/linux/neighbour.h`). Returns `None` for per-interface messages, which have no limit.
 fn neighbour_table(body: &[u8]) -> Option<NeighbourTable> {
     const NDTA_THRESH3: u16 = 4;
     const NDTA_CONFIG: u16 = 5;
@@ -97,17 +97,17 @@ pub fn reverse_path_drops() -> Option<u64> {
     count.parse().ok()
 }
 
-/// How packets leave this machine.
+/// The next hop and MTU of a route.
 #[derive(Clone, Copy, Debug)]
 pub struct NextHop {
-    /// Its index.
+    /// The index of the egress interface.
     pub interface: u32,
     pub gateway: Option<IpAddr>,
-    /// `None` if that of the interface applies.
+    /// The route's MTU. `None` if the interface's MTU applies.
     pub mtu: Option<u32>,
 }
 
-/// `None` if they do not leave it.
+/// Looks up the next hop towards `to`. `None` if the address is local or unreachable, or if the lookup fails.
 #[must_use]
 pub fn next_hop(to: IpAddr, from: Option<IpAddr>) -> Option<NextHop> {
     let body = from.map_or_else(|| rtnetlink::route_body(to), |from| rtnetlink::route_from_body(to, from));

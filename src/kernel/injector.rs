@@ -8,19 +8,19 @@ use super::bpf::assembly::{assemble, call, exit, set};
 const CLONE_REDIRECT: i32 = 13;
 const BPF_F_INGRESS: i32 = 1;
 
-/// Leaves nothing in the kernel when the process ends.
+/// An eBPF program that injects frames into an interface's ingress path. It leaves nothing in the kernel when the process ends.
 #[derive(Debug)]
 pub struct Injector(Program);
 
 impl Injector {
-    /// `interface` is an index. This needs `CAP_BPF` and `CAP_NET_ADMIN`.
+    /// Loads the program for the interface with this index. Needs `CAP_BPF` and `CAP_NET_ADMIN`.
     pub fn open(interface: u32) -> io::Result<Self> {
         let interface = interface.try_into().map_err(io::Error::other)?;
         let lines = [set(2, interface), set(3, BPF_F_INGRESS), call(CLONE_REDIRECT), exit()];
         Program::load(&assemble::<()>(&lines)).map(Self)
     }
 
-    /// The frame passes all filters, as one from the network does.
+    /// Injects a frame, which traverses all filters like a frame from the network.
     pub fn inject(&self, frame: &[u8]) -> io::Result<()> {
         match self.0.run(frame)? {
             error @ ..0 => Err(io::Error::from_raw_os_error(error.saturating_neg())),

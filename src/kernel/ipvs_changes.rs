@@ -23,17 +23,17 @@ const WRITERS: [&str; 2] = ["ip_vs_genl_set_cmd", "do_ip_vs_set_ctl"];
 /// The size of a ring buffer in bytes. A record takes 8. The kernel counts records that do not fit.
 const RING: usize = 1 << 16;
 
-/// `PERF_RECORD_SAMPLE` in `linux/perf_event.h`: a call of one of the functions.
+/// `PERF_RECORD_SAMPLE` in `linux/perf_event.h`: the record type for a call of a probed function.
 const SAMPLE: u32 = 9;
 
-/// What each other record, for example for lost ones, adds to the version. No number of own changes is as large, so the table is
-/// read.
+/// The version increment for a record other than a sample, such as a notice of lost records. lvsd never makes this many changes itself, so
+/// the table is read again.
 const UNKNOWN_CHANGES: u64 = 1 << 40;
 
 pub(super) enum ChangeDetector {
     CountCalls {
         rings: Vec<Sampler>,
-        /// The number of calls so far.
+        /// The number of calls of the probed functions so far.
         count: u64,
     },
     CompareText,
@@ -54,7 +54,7 @@ impl ChangeDetector {
         }
     }
 
-    /// The current version.
+    /// The current version of the IPVS table.
     pub(super) fn version(&mut self) -> io::Result<Version> {
         match self {
             Self::CountCalls { rings, count } => {
@@ -70,7 +70,7 @@ impl ChangeDetector {
         }
     }
 
-    /// The version after so many commands of this process, if no other process changes the table. `None` if it is not known.
+    /// The table's version after `commands` IPVS commands of this process, if no other process changes it. `None` without kprobes.
     pub(super) fn version_after(&self, version: Version, commands: u64) -> Option<Version> {
         match self {
             Self::CountCalls { .. } => Some(Version(version.0.wrapping_add(commands))),

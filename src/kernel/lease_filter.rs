@@ -3,6 +3,11 @@
 //!
 //! The end of a [`Lease`] is an absolute boot time in memory that this process shares with the kernel. So renewing it needs no
 //! system call, and a process that was delayed cannot renew an expired lease by mistake.
+//!
+//! `LeaseFilter` loads the two eBPF programs of `program`, and attaches them to the `tc` ingress and egress hooks of the VIPs' interfaces.
+//! The `cluster` module moves the end of a lease whenever a majority has granted it again. The maps of addresses and leases are pinned in
+//! the BPF file system, so leases survive a restart of the daemon. `local_node` has the exceptions for a director that is also a
+//! realserver.
 
 mod local_node;
 mod program;
@@ -30,14 +35,14 @@ use tc::{Hook, Tc};
 
 pub use local_node::{FOR_OWN_SERVER, Served};
 
-/// The number of slots. Each lease has two: one for its end, and one [`RESETS`] after it.
+/// The number of slots in the lease map. Each lease has two: its expiry time and, [`RESETS`] slots later, the end of reset suppression.
 const SLOTS: u32 = 1024;
 /// From an IPv6 address to the slot of its lease: a hash table whose entries are allocated when they are added
 /// (`BPF_F_NO_PREALLOC`).
 const ADDRESSES: MapKind = MapKind { kind: 1, key_bytes: 16, value_bytes: 4, entries: 16 * SLOTS, flags: 1 };
 /// From a slot to a boot time: an array in shared memory (`BPF_F_MMAPABLE`).
 const LEASES: MapKind = MapKind { kind: 2, key_bytes: 4, value_bytes: 8, entries: SLOTS, flags: 1 << 10 };
-/// See [`Maps::forwarders`]. Each process has its own.
+/// The layout of [`Maps::forwarders`]. This map is not pinned, so each process has its own.
 const FORWARDERS: MapKind = MapKind { value_bytes: 16, ..ADDRESSES };
 /// A directory in the BPF file system, which all network namespaces share. The systemd unit can write to it, but not create it.
 const PINS: &str = "/sys/fs/bpf/lvsd";
@@ -46,7 +51,7 @@ const _: () = assert!(SLOTS == 2 * RESETS.unsigned_abs());
 
 type Programs = [(Hook, Program); 2];
 
-/// An operation that failed.
+/// A failed operation on the lease filter.
 #[derive(Debug, thiserror::Error)]
 #[error("{operation}")]
 pub struct Error {
@@ -65,7 +70,7 @@ impl Error {
 #[derive(Clone, Copy, Debug)]
 pub struct Lease {
     slot: u32,
-    /// The boot time in nanoseconds at which it expires.
+    /// The boot time in nanoseconds at which the lease expires.
     end: &'static AtomicU64,
     /// The boot time until which this machine sends no TCP resets from the addresses.
     resets: &'static AtomicU64,
@@ -84,8 +89,8 @@ impl Lease {
         self.end.store(end, Ordering::Relaxed);
     }
 
-    /// Drops TCP resets from the addresses until then, except those that this machine forwards. So clients repeat packets of
-    /// connections that IPVS does not know yet.
+    /// Drops locally generated TCP resets from the leased addresses until `until`; forwarded resets pass. Clients then retransmit the
+    /// packets of connections that IPVS does not know yet.
     pub fn drop_resets(&self, until: BootTime) {
         let until = u64::try_from(until.since_origin().as_nanos()).unwrap_or(u64::MAX);
         self.resets.store(until, Ordering::Relaxed);
@@ -135,7 +140,7 @@ pub struct LeaseFilter {
     leased: BTreeMap<IpAddr, u32>,
     /// The interfaces with filters, by index.
     interfaces: BTreeMap<u32, &'static [Hook]>,
-    /// What runs before the filters of an interface.
+    /// By interface index, a description of another program's filter that runs before the lease filter.
     predecessors: BTreeMap<u32, String>,
 }
 
@@ -146,7 +151,7 @@ impl LeaseFilter {
     pub fn open() -> Result<Self, Error> {
         let (addresses, leases) = open_pinned().or_else(|_| create_pinned())?;
         let (programs, forwarders) = load_programs(&addresses, &leases)?;
-        // The first call of `serve` replaces or removes them. No interface has the index 0.
+        // The first call of `serve` replaces or removes the previous process's local-node addresses. No interface has the index 0.
         let served = slots(&addresses).unwrap_or_default().into_iter().filter(|(_, slot)| *slot == NO_LEASE);
         let served =
             Served { addresses: served.map(|(address, _)| (address, 0)).collect(), ..Served::default() };
@@ -175,9 +180,8 @@ impl LeaseFilter {
         Ok(slots.into_iter().filter_map(|(address, slot)| Some((address, lease(slot)?))).collect())
     }
 
-    /// Makes the kernel drop traffic for an address on this interface unless the lease is valid. If another program's qdisc has no
-    /// place for the second filter, the kernel drops only the packets that arrive, and this fails. So it does if packets can bypass the
-    /// filters.
+    /// Makes the kernel drop traffic for an address on this interface unless the lease is valid. Returns an error if packets can bypass the
+    /// filters, or if another program's qdisc has no egress hook; in the latter case, only ingress packets are filtered.
     pub fn insert(&mut self, link: &Link, address: IpAddr, lease: Lease) -> Result<(), Error> {
         if link.mac.is_none() {
             let cause = io::Error::other("it is not an Ethernet interface");
@@ -188,7 +192,7 @@ impl LeaseFilter {
         if self.leased.insert(address, link.index).is_none() {
             self.set_forwarder(address, NOBODY)?;
         }
-        // Otherwise a later process would believe that the kernel enforces this lease.
+        // Remove the address if attaching fails, or a later process would believe that the kernel enforces this lease.
         self.attach(link.index).inspect_err(|_| self.remove(address))?;
         match self.interfaces.get(&link.index) {
             Some([_]) => {
@@ -209,7 +213,7 @@ impl LeaseFilter {
     /// Lets traffic for an address pass again, which must not be on an interface any more. Removes the filters of the interface
     /// after its last address.
     pub fn remove(&mut self, address: IpAddr) {
-        // These fail only if the map is full, or lacks the address.
+        // The map operations fail only if the map is full, or lacks the address.
         let _ = if self.served.addresses.contains_key(&address) {
             self.addresses.insert(key(address), NO_LEASE)
         } else {
@@ -221,7 +225,7 @@ impl LeaseFilter {
     }
 
     /// Forgets the filters that another program removed, so that [`insert`](Self::insert) attaches them again. Returns whether
-    /// there are any.
+    /// any filter was lost.
     pub fn forget_lost(&mut self) -> bool {
         let mut is_lost = |hook: &Hook, interface| {
             let program =
@@ -277,7 +281,7 @@ pub fn check_support() -> Result<(), Error> {
     load_programs(&addresses, &leases).map(drop)
 }
 
-/// Without [`PINS`], the maps end with this process.
+/// Creates and pins the address and lease maps. If pinning in [`PINS`] fails, the next process cannot take the leases over.
 fn create_pinned() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
     let (addresses, leases) = create_maps()?;
     if let Err(error) = pin(&addresses, &leases) {
@@ -297,7 +301,7 @@ fn create_maps() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
     Ok((addresses, Map::create(LEASES).map_err(Error::new(operation))?))
 }
 
-/// Also returns their map [`FORWARDERS`].
+/// Loads the ingress and egress programs, and returns them with their new [`FORWARDERS`] map.
 fn load_programs(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> Result<(Programs, Map<16, 16>), Error> {
     let forwarders = Map::create(FORWARDERS).map_err(Error::new("create a BPF map"))?;
     let maps = Maps { addresses: addresses.as_fd(), leases: leases.as_fd(), forwarders: forwarders.as_fd() };
@@ -336,7 +340,7 @@ fn key(address: IpAddr) -> [u8; 16] {
     }
 }
 
-/// When the leases of the last process in this network namespace end. Fails if there is none.
+/// The expiry times of the leases that the last process in this network namespace has left. Fails if there are no pinned maps.
 pub fn last_leases() -> io::Result<BTreeMap<IpAddr, BootTime>> {
     let (addresses, leases) = open_pinned()?;
     let mut ends = BTreeMap::new();
@@ -359,10 +363,10 @@ fn open_pinned() -> io::Result<(Map<16, 4>, Map<4, 8>)> {
     Ok((addresses, Map::open_pinned(&directory.join("leases"), LEASES)?))
 }
 
-/// Gives the maps names by which the next process finds them.
+/// Pins the maps, so that the next process finds them.
 fn pin(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> io::Result<()> {
     let directory = directory()?;
-    // Fails if it does not exist.
+    // The removal fails harmlessly if the directory does not exist.
     let _ = fs::remove_dir_all(&directory);
     fs::create_dir_all(&directory)?;
     addresses.pin(&directory.join("addresses"))?;

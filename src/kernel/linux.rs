@@ -24,20 +24,20 @@ use super::watched_file::WatchedFile;
 use super::{Applied, Counters, Destinations, Failure, Kernel, KernelError};
 use crate::config::Interface;
 
-/// The whole table is read from time to time even if no change was detected. This takes at most 1/200 of the time.
+/// An audit reads the whole IPVS table although no change was detected. Audits take at most 1/200 of the time.
 const AUDIT_DIVISOR: u32 = 200;
 /// Routes can change all the time. Looking up those to realservers takes at most 1/20 of the time.
 const ROUTES_DIVISOR: u32 = 20;
-/// Both happen at most once in this time.
+/// The minimum time between two audits, and between two reports of changed routes.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Without traffic, the pause between two reads of the table is so many times as long, up to a limit.
+/// Without traffic, the interval between audits grows by this factor, up to `MAX_IDLE_PAUSE`.
 const IDLE_AUDIT_FACTOR: u32 = 30;
 const MAX_IDLE_PAUSE: Duration = Duration::from_secs(300);
 /// The packets and rates of all services. Unlike in `ip_vs_stats`, a packet counts at once.
 const TRAFFIC: &str = "/proc/thread-self/net/ip_vs_stats_percpu";
-/// How often the table is read at once if others change it meanwhile. After that, [`Kernel::has_changed`] reads it again.
+/// The maximum number of consecutive dumps of a table that other programs keep changing. [`Kernel::has_changed`] retries later.
 const MAX_LISTINGS: usize = 5;
-/// If more services were changed, reading the whole table is faster than reading each.
+/// The maximum number of changed services to read individually. Beyond that, reading the whole table is faster.
 const MAX_SINGLE_READS: usize = 16;
 
 /// After this number of seconds without a renewal, the kernel removes an advertised address, and its route is withdrawn.
@@ -46,7 +46,7 @@ pub const ADVERTISED_LIFETIME: u32 = 30;
 /// The kernel of the network namespace in which this was opened.
 pub struct Linux {
     ipvs: Connection,
-    /// Opened by the first [`Kernel::has_changed`], since this takes long.
+    /// The detector of IPVS changes. Opening it is slow, so that is left to the first [`Kernel::has_changed`].
     ipvs_changes: Option<ChangeDetector>,
     addresses: Addresses,
     local_routes: LocalRoutes,
@@ -56,7 +56,7 @@ pub struct Linux {
     conflicts: ConflictDetector,
     wakeups: Wakeups,
     observed_sysctls: BTreeSet<Sysctl>,
-    /// Their files, from before `state.sysctls` was read.
+    /// The files of `observed_sysctls`, with their content from just before `state.sysctls` was read.
     sysctl_files: Option<Vec<WatchedFile>>,
     /// Whether routes have changed since `state.routes` was incremented.
     routes_changed: bool,
@@ -138,7 +138,7 @@ impl Linux {
         tracing::debug!(services = listing.services.len(), elapsed = ?start.elapsed(), "read the whole table");
         Arc::make_mut(&mut self.state).set_listing(&listing);
         let counters = listing.services.iter().map(|it| (it.id, it.into())).collect();
-        // The director recognises equal ones by their address.
+        // Keep the `Arc` if the counters are unchanged, so that the director can recognise them by pointer equality.
         if *self.counters != counters {
             self.counters = Arc::new(counters);
         }
@@ -158,7 +158,8 @@ impl Linux {
         now >= self.next_audit
     }
 
-    /// Connections expire without a packet, and a synchronisation daemon adds them without one.
+    /// Whether the IPVS counters cannot have changed. Absence of traffic is not enough: connections expire without a packet, and a
+    /// synchronisation daemon adds connections without one.
     fn is_idle(&mut self) -> bool {
         self.has_kprobes()
             && self.state.connections.is_empty()
@@ -176,7 +177,7 @@ impl Linux {
         version.map_err(|error| KernelError(format!("look for changes of the IPVS table: {error}")))
     }
 
-    /// Reads the addresses and links if there are notices of changes.
+    /// Drains the rtnetlink notifications, and reads the addresses, links and local routes again if they have changed.
     fn process_notices(&mut self) -> Result<(), KernelError> {
         let changes = self.notices.drain().map_err(KernelError::new)?;
         if changes.addresses || changes.links {
@@ -372,7 +373,7 @@ impl Kernel for Linux {
             Arc::make_mut(&mut self.state).routes += 1;
         }
         if !self.sysctl_files.as_ref().is_some_and(|files| files.iter().all(WatchedFile::is_unchanged)) {
-            // A timeout has no file, so it is read each time.
+            // An IPVS timeout has no file to watch, so it is read at each poll.
             let files = self.observed_sysctls.iter().map(|sysctl| self.sysctls.watch(sysctl)).collect();
             self.read_sysctls()?;
             self.sysctl_files = files;
@@ -385,14 +386,14 @@ impl Kernel for Linux {
         self.read_table()?;
         let has_changed = before != self.state;
         if !has_changed {
-            // Reading the table has made a copy, which would stay beside the director's.
+            // Reading the table has cloned the state. Drop the equal clone, so that one copy is shared with the director.
             self.state = before;
         }
         Ok(has_changed)
     }
 
     fn wakeups(&self) -> Option<Wakeups> {
-        // Changes of routes wait for `next_routes`.
+        // A pending route change is reported only at `next_routes`, which needs polling.
         (self.has_kprobes() && !self.routes_changed).then(|| self.wakeups.clone())
     }
 

@@ -21,7 +21,7 @@ pub(super) struct LocalRoutes {
 
 impl LocalRoutes {
     pub(super) fn open() -> Result<Self, Error> {
-        // The kernel then lists only the requested routes. A director can have a million others.
+        // With strict checking, the kernel dumps only the requested routes. A director can have a million other routes.
         let requests = NetlinkClient::open_strict(NETLINK_ROUTE);
         Ok(Self { requests: requests.map_err(|cause| Error::new(Operation::Open, cause))? })
     }

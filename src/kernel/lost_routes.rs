@@ -26,7 +26,7 @@ impl LostRoutes {
     }
 
     fn try_save(&mut self, interface: u32) -> io::Result<()> {
-        // The kernel then lists only the requested routes. A director can have a million others.
+        // With strict checking, the kernel dumps only the requested routes. A director can have a million other routes.
         let mut requests = NetlinkClient::open_strict(NETLINK_ROUTE)?;
         let routes =
             requests.request(libc::RTM_GETROUTE, NLM_F_DUMP, &rtnetlink::routes_through_body(interface))?;
@@ -35,10 +35,10 @@ impl LostRoutes {
         Ok(())
     }
 
-    /// Adds the routes that are possible now that the interface has an address. The others wait for the next one.
+    /// Restores an interface's saved routes after it has got an address. Routes that the kernel still refuses wait for the next address.
     pub(super) fn restore(&mut self, interface: u32, requests: &mut NetlinkClient) {
         let Some(mut routes) = self.0.remove(&interface) else { return };
-        // The kernel lists the default route first, but accepts a router only if there is a route to it.
+        // Repeat while there is progress: the kernel lists the default route first, but accepts a gateway only if it has a route to it.
         loop {
             let count = routes.len();
             routes.retain(|body| {

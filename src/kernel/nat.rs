@@ -1,7 +1,11 @@
-//! Source NAT: keeps the nftables rules of the configuration in the kernel.
+//! Maintains lvsd's nftables table, `inet lvsd`. Its rules do source NAT, clear the firewall marks of checks on arriving packets, and let
+//! packets for the local node bypass IPVS.
 //!
-//! A [`RuleSet`] lists the rules of a configuration. [`RulesThread`] is the only thread that runs `nft`. Others request
-//! rules through [`Rules`], which never blocks.
+//! A [`RuleSet`] lists the rules of a configuration. [`RulesThread`] runs `nft`, which may take seconds. The director and the cluster
+//! request rules through the [`Rules`] handle, which never blocks: a request returns a `Revision`, whose `Outcome` is available later.
+//!
+//! The thread replaces the whole table in one transaction, retries every second after a failure, and undoes changes by other programs.
+//! After a change, it deletes the conntrack entries whose source address no longer fits the rules. It reports all this as `NatEvent`s.
 
 mod chain;
 pub mod conntrack;

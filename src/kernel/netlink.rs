@@ -15,26 +15,26 @@ use netlink_sys::{Socket, SocketAddr};
 use nix::libc;
 use socket2::SockRef;
 
-/// How long the kernel may take to answer: other programs can hold its lock for network devices for seconds.
+/// How long the kernel may take to answer: other programs can hold the RTNL lock for seconds.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of requests that are sent at once. All answers must fit into the socket's buffer.
 const BATCH: usize = 64;
 
-/// How often a list is read if it changes meanwhile.
+/// The maximum number of attempts at a dump that concurrent changes interrupt (`NLM_F_DUMP_INTR`).
 const ATTEMPTS: usize = 10;
 
-/// The size of the buffer for a datagram. The kernel sends lists in datagrams of at most 32 KiB.
+/// The size of the receive buffer. The kernel sends dumps in datagrams of at most 32 KiB.
 pub(crate) const DATAGRAM: usize = 64 * 1024;
 
-/// A socket for requests.
+/// A blocking netlink socket for requests to the kernel.
 #[derive(Debug)]
 pub(crate) struct NetlinkClient {
-    /// `NETLINK_*`.
+    /// The netlink protocol, a `NETLINK_*` constant.
     protocol: isize,
     /// See [`open_strict`](Self::open_strict).
     strict: bool,
-    /// `None` after an incomplete answer, since the rest of it could still arrive.
+    /// The socket is closed (`None`) after an incomplete answer, since the rest of that answer could still arrive.
     socket: Option<Socket>,
     sequence: u32,
     buffer: Vec<u8>,
@@ -45,8 +45,7 @@ impl NetlinkClient {
         Self::open_with(protocol, false)
     }
 
-    /// Opens a socket on which the kernel checks requests strictly, and lists only what matches them. A kernel older than 4.20 lists
-    /// everything.
+    /// Opens a socket with `NETLINK_GET_STRICT_CHK`, so that the kernel filters dumps by the request. Kernels before 4.20 dump everything.
     pub(crate) fn open_strict(protocol: isize) -> io::Result<Self> {
         Self::open_with(protocol, true)
     }
@@ -71,8 +70,8 @@ impl NetlinkClient {
         Err(io::Error::other("the list did not stay the same while it was read"))
     }
 
-    /// Requests a list that can be too long for memory, and passes the body of each message to `handle` until it breaks. The list
-    /// may change meanwhile.
+    /// Streams a dump that may be too large for memory: passes each message body to `handle` until it breaks. The dump is not repeated if
+    /// concurrent changes make it inconsistent.
     pub(crate) fn dump(
         &mut self,
         kind: u16,
@@ -82,7 +81,7 @@ impl NetlinkClient {
         self.exchange(kind, NLM_F_DUMP, body, handle).map(drop)
     }
 
-    /// Returns whether the list changed while the kernel wrote it.
+    /// Sends a request, and passes the bodies of the answer to `handle`. Returns whether a concurrent change interrupted the dump.
     fn exchange(
         &mut self,
         kind: u16,
@@ -207,7 +206,7 @@ pub(super) struct Answer {
     kind: u16,
     sequence: u32,
     pub(super) bodies: Vec<Vec<u8>>,
-    /// Whether the list changed while the kernel wrote it.
+    /// Whether a concurrent change made the dump inconsistent (`NLM_F_DUMP_INTR`).
     pub(super) interrupted: bool,
 }
 
@@ -248,7 +247,7 @@ impl Answer {
 pub(super) struct Answers {
     kind: u16,
     first: u32,
-    /// `None` if the answer has not arrived.
+    /// The result of each request. `None` until its answer has arrived.
     pub(super) outcomes: Vec<Option<io::Result<Vec<u8>>>>,
 }
 
@@ -287,7 +286,7 @@ fn parse_status(status: &[u8]) -> io::Result<()> {
     }
 }
 
-/// The messages in a datagram. The first malformed one ends them with an error.
+/// Iterates over the netlink messages in a datagram. A malformed message yields an error and ends the iteration.
 pub(crate) fn messages(mut datagram: &[u8]) -> impl Iterator<Item = io::Result<NetlinkBuffer<&[u8]>>> {
     std::iter::from_fn(move || {
         if datagram.is_empty() {

@@ -1,4 +1,4 @@
-//! The rtnetlink messages for addresses, links and routes, and notices of their changes.
+//! The rtnetlink messages for addresses, links and routes, and the notifications of their changes.
 //!
 //! This decodes only the attributes that lvsd needs. So a new kind of attribute or an interface with an unusual name does not hide
 //! the rest.
@@ -35,30 +35,30 @@ const BATCH: usize = 1000;
 
 /// The protocol number of lvsd's routes, which is not in `/etc/iproute2/rt_protos`.
 const PROTOCOL: u8 = 108;
-/// The priority of lvsd's routes. The kernel's own ones to the same addresses have 0, and would be in conflict.
+/// The metric of lvsd's routes. It must differ from 0, the metric of the kernel's own routes to the same addresses.
 const PRIORITY: u32 = 108;
 /// The loopback interface has this index in every network namespace.
 const LOOPBACK: u32 = 1;
 
-// These are in linux/rtnetlink.h, but not in libc.
+// These constants are in linux/rtnetlink.h, but not in libc.
 const RTM_NEWNEXTHOP: u16 = 104;
 const RTM_DELNEXTHOP: u16 = 105;
 const RTM_DELCHAIN: u16 = 101;
-/// Group `n` is bit `n - 1`.
+/// The multicast group for nexthop objects. Group `n` is bit `n - 1` of the group mask.
 const RTNLGRP_NEXTHOP: u32 = 32;
 
 /// A network interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Changes if the interface is created again.
+    /// The interface index, which changes if the interface is created again.
     pub index: u32,
-    /// `None` if it is not an Ethernet interface.
+    /// The MAC address. `None` unless this is an Ethernet interface.
     pub mac: Option<[u8; 6]>,
     pub up: bool,
-    /// Whether it is up and connected.
+    /// Whether the interface is up and has a carrier (`IFF_LOWER_UP`).
     pub carrier: bool,
     pub loopback: bool,
-    /// In bytes.
+    /// The MTU in bytes.
     pub mtu: u32,
 }
 
@@ -72,7 +72,7 @@ pub enum Operation {
     CreateLink(Interface),
     DeleteLink(Interface),
     GetRoute(IpAddr),
-    /// With the number of addresses.
+    /// A batch of route lookups, with the number of addresses.
     GetRoutes(usize),
     Add(IpNet, Interface),
     Remove(IpNet, Interface),
@@ -102,7 +102,7 @@ impl fmt::Display for Operation {
     }
 }
 
-/// An operation that failed.
+/// A failed rtnetlink operation.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{operation}")]
@@ -151,7 +151,7 @@ pub(super) struct AddressEntry {
     pub(super) net: IpNet,
     /// The network of the peer's address if there is one, and of the address itself otherwise.
     pub(super) network: IpNet,
-    /// Whether the interface had another IPv4 address of this network before.
+    /// Whether this is a secondary IPv4 address: the interface already had an address in the same network.
     pub(super) secondary: bool,
 }
 
@@ -252,13 +252,13 @@ pub(super) fn dummy_body(interface: &Interface) -> Vec<u8> {
     bytes(&message)
 }
 
-/// How packets of this machine get to an address.
+/// The result of a route lookup. `I` identifies an interface, by name or by index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route<I> {
     /// The address belongs to this machine.
     Local,
     Unreachable,
-    /// They leave by an interface.
+    /// Packets to the address leave by an interface.
     Egress {
         interface: I,
         /// The source address that the kernel selects.
@@ -277,7 +277,7 @@ impl<I> Route<I> {
     }
 }
 
-/// Parses the `RTM_NEWROUTE` message that answers a lookup. It has the index of the interface.
+/// Parses the `RTM_NEWROUTE` message that answers a lookup. The result identifies the interface by its index.
 pub(super) fn parse_route(body: &[u8]) -> io::Result<Route<u32>> {
     let header = RouteHeader::parse(body).map_err(malformed)?;
     let attributes = after(&header, body);
@@ -329,7 +329,7 @@ pub(super) fn route_body(to: IpAddr) -> Vec<u8> {
     bytes(&message)
 }
 
-/// The same for packets from an address of this machine.
+/// The body of an `RTM_GETROUTE` message that looks up the route to `to` for packets from the local address `from`.
 pub(super) fn route_from_body(to: IpAddr, from: IpAddr) -> Vec<u8> {
     let mut message = RouteMessage::default();
     let length = IpNet::from(to).prefix_len();
@@ -444,13 +444,13 @@ fn bytes(message: &impl Emitable) -> Vec<u8> {
     bytes
 }
 
-/// What may have changed.
+/// The kinds of kernel objects that may have changed, according to rtnetlink notifications.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Changes {
     pub addresses: bool,
     pub links: bool,
-    /// Only IPv4 routes.
+    /// IPv4 routes, policy rules or nexthop objects. IPv6 routes are ignored.
     pub routes: bool,
     /// The local routes of lvsd.
     pub local_routes: bool,
@@ -487,7 +487,7 @@ impl Changes {
     }
 }
 
-/// Receives notices of changes. Readable when there are any.
+/// Receives rtnetlink notifications. Its file descriptor is readable while notifications are pending.
 #[derive(Debug)]
 pub struct NetlinkMonitor {
     socket: Socket,
@@ -512,7 +512,7 @@ impl NetlinkMonitor {
                     io::ErrorKind::WouldBlock => break,
                     io::ErrorKind::Interrupted => {}
                     io::ErrorKind::InvalidData => changes = Changes::ALL,
-                    // The socket's buffer was full, so notices were lost.
+                    // The socket's buffer was full, so notifications were lost.
                     _ if error.raw_os_error() == Some(libc::ENOBUFS) => changes = Changes::ALL,
                     _ => return Err(Error::new(Operation::Listen, error)),
                 },

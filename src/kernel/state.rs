@@ -34,13 +34,13 @@ pub struct InterfaceAddress {
 }
 
 impl InterfaceAddress {
-    /// Compares without the prefix length.
+    /// Whether the interface and the address are equal, ignoring the prefix length.
     #[must_use]
     pub fn is_same_address(&self, other: &Self) -> bool {
         self.interface == other.interface && self.net.addr() == other.net.addr()
     }
 
-    /// Compares as the kernel does: it distinguishes IPv4 addresses by their prefix length, too, but not IPv6 addresses.
+    /// Whether `addresses` contains this address. As in the kernel, the prefix length distinguishes IPv4 addresses, but not IPv6 addresses.
     #[must_use]
     pub fn is_in(&self, addresses: &BTreeSet<Self>) -> bool {
         addresses.contains(self)
@@ -98,7 +98,7 @@ impl Routes {
 /// What the kernel held when it was last read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KernelState {
-    /// The IPVS table, with the services of others.
+    /// The IPVS table, including services that lvsd does not own.
     pub table: Table,
     /// The destinations of services, oldest first, unless this is the order of their addresses.
     pub orders: HashMap<ServiceId, Vec<Endpoint>>,
@@ -108,7 +108,7 @@ pub struct KernelState {
     pub unknown: Vec<String>,
     pub links: BTreeMap<Interface, Link>,
     pub addresses: BTreeSet<InterfaceAddress>,
-    /// The IPv4 addresses that came after another one of their network. The kernel uses the first one as the source of its connections.
+    /// The secondary IPv4 addresses. The kernel uses the primary address of their network as the source of its connections.
     pub secondary: BTreeSet<InterfaceAddress>,
     /// The addresses of VIPs that another host uses as well, with its MAC address.
     pub conflicts: BTreeMap<IpAddr, [u8; 6]>,
@@ -133,7 +133,7 @@ impl KernelState {
         self.links.iter().find(|(_, link)| link.index == index).map(|(name, _)| name)
     }
 
-    /// Those of all interfaces.
+    /// The addresses of all interfaces.
     #[must_use]
     pub fn own_addresses(&self) -> BTreeSet<IpAddr> {
         self.addresses.iter().map(|own| own.net.addr()).collect()
@@ -145,7 +145,7 @@ impl KernelState {
         self.addresses.iter().any(|own| own.net.addr() == address)
     }
 
-    /// Whether this director has an address of a service. That of a VIP counts only on its interface: realservers have it on `lo`.
+    /// Whether this director has a service's address. A cluster's VIP counts only on its own interface: a local node also has it on `lo`.
     #[must_use]
     pub fn owns(&self, config: &Config, address: IpAddr) -> bool {
         let vip = config.vips.iter().find(|vip| vip.addresses.iter().any(|net| net.addr() == address));
@@ -162,8 +162,8 @@ impl KernelState {
         self.addresses.iter().filter(is_there).map(|own| own.net.addr()).filter(|ip| !ip.is_loopback())
     }
 
-    /// The addresses of VIPs in networks where a VIP came before the first address of this machine, for example because its network
-    /// was restarted. The kernel then uses the VIP as its source, and a realserver that has the VIP, too, answers to itself.
+    /// The VIP addresses in networks where a VIP is the primary address and the machine's own address a secondary, for example after a
+    /// restart of the network. The kernel then uses the VIP as its source, and a realserver that also has the VIP replies to itself.
     #[must_use]
     pub fn misplaced(&self, vips: &BTreeSet<InterfaceAddress>) -> BTreeSet<InterfaceAddress> {
         let network = |address: &InterfaceAddress| (address.interface.clone(), address.net.trunc());
@@ -208,7 +208,7 @@ impl KernelState {
         }
     }
 
-    /// `None` means that the service does not exist.
+    /// Replaces the recorded state of one service. `observed` is `None` if the service does not exist.
     pub fn set_service(&mut self, id: ServiceId, observed: Option<&ServiceListing>) {
         self.connections.retain(|(service, _), _| *service != id);
         self.orders.remove(&id);
@@ -232,8 +232,8 @@ impl KernelState {
         order.into_iter().flatten().chain(sorted)
     }
 
-    /// Represents a service or destination that lvsd cannot represent by one that no configuration asks for. So lvsd edits it if it
-    /// owns it, instead of adding it a second time.
+    /// Inserts a placeholder for a service or destination that lvsd cannot represent. The placeholder matches no configuration, so lvsd
+    /// edits the kernel's entry if it owns it, instead of adding it a second time.
     pub(crate) fn insert_placeholder(&mut self, id: ServiceId, endpoint: Option<Endpoint>) {
         let placeholder = || ServiceEntry::new(Service::new(Scheduler::none()));
         let entry = self.table.entry(id).or_insert_with(placeholder);
@@ -259,7 +259,7 @@ impl KernelState {
     }
 }
 
-/// Says that the interface of a VIP does not exist, and which ones do. `None` if it does.
+/// An error message if the VIP's interface does not exist. The message lists the existing interfaces.
 #[must_use]
 pub fn missing_interface(vip: &Vip, links: &BTreeMap<Interface, Link>) -> Option<String> {
     let Vip { name, interface, .. } = vip;
@@ -278,14 +278,14 @@ pub fn mac_text(mac: [u8; 6]) -> String {
 pub enum KernelChange {
     Sysctl(Sysctl, Value),
     RemoveAddress(InterfaceAddress),
-    /// Makes routers send no more packets for this address.
+    /// Withdraws the route to this address, by removing the address from `ADVERTISED_INTERFACE`.
     Withdraw(IpAddr),
     Table(Vec<Op>),
     /// Adds a local route, so that packets for this address reach IPVS.
     AddLocalRoute(IpAddr),
     RemoveLocalRoute(IpAddr),
     AddAddress(InterfaceAddress),
-    /// Makes routers send packets for this address until [`ADVERTISED_LIFETIME`](super::ADVERTISED_LIFETIME) has passed.
+    /// Advertises a route to this address until [`ADVERTISED_LIFETIME`](super::ADVERTISED_LIFETIME) has passed.
     Advertise(IpAddr),
     RemoveInterface(Interface),
 }

@@ -25,35 +25,35 @@ pub enum Sysctl {
     /// Whether the kernel sends ICMP redirects on an interface. If clients and realservers are in the same network, they would then
     /// bypass the director.
     ///
-    /// It sends them if this *or* [`SendRedirectsAll`](Self::SendRedirectsAll) is on (`IN_DEV_TX_REDIRECTS` in its
+    /// The kernel sends redirects if this *or* [`SendRedirectsAll`](Self::SendRedirectsAll) is on (`IN_DEV_TX_REDIRECTS` in its
     /// `include/linux/inetdevice.h`), and both are on by default.
     #[strum(disabled)]
     SendRedirects(Interface),
-    /// The same for all interfaces.
+    /// Whether the kernel sends ICMP redirects on all interfaces.
     SendRedirectsAll,
-    /// Whether the kernel keeps the other addresses of a network when the first one is removed from an interface.
+    /// Whether the kernel promotes a secondary address when the primary is removed, instead of removing the secondaries too.
     #[strum(disabled)]
     PromoteSecondaries(Interface),
-    /// The groups whose processes may ping without capabilities, from the first to the last one.
+    /// The range of group IDs whose processes may ping without capabilities.
     PingGroupRange,
     /// Whether netfilter tracks the connections of IPVS. SNAT rules for them need it.
     IpvsConntrack,
     /// After how many packets, and then how often, the kernel synchronises a connection with other directors. `0 0` does it from the
-    /// first packet on, and then as the following two say.
+    /// first packet on, and then according to `SyncRefreshPeriod` and `SyncRetries`.
     SyncThreshold,
-    /// How often it does so at most while the state of the connection stays the same, in seconds.
+    /// The period, in seconds, that limits how often IPVS synchronises a connection whose state stays the same.
     SyncRefreshPeriod,
-    /// How often it repeats each message.
+    /// How often IPVS repeats each synchronisation message.
     SyncRetries,
-    /// The format of the messages.
+    /// The version of the IPVS synchronisation protocol.
     SyncVersion,
     /// The number of master daemons and of backup daemons.
     SyncPorts,
-    /// Whether it omits the connections of persistent clients.
+    /// Whether IPVS synchronises only the templates of persistent services, and omits their connections.
     SyncPersistMode,
     /// Whether IPVS accepts TCP connections whose beginning it has not seen.
     SloppyTcp,
-    /// The same for SCTP.
+    /// Whether IPVS accepts SCTP associations whose beginning it has not seen.
     SloppySctp,
     /// Whether IPVS selects a realserver for ICMP errors that belong to no connection it knows.
     ScheduleIcmp,
@@ -65,9 +65,9 @@ pub enum Sysctl {
     ConnReuseMode,
     /// For how many seconds IPVS keeps an established TCP connection without packets.
     TcpTimeout,
-    /// The same after a FIN.
+    /// For how many seconds IPVS keeps a TCP connection after a FIN.
     TcpFinTimeout,
-    /// The same for UDP.
+    /// For how many seconds IPVS keeps a UDP flow without packets.
     UdpTimeout,
     /// Whether the kernel accepts packets from an interface whose source is an address of this machine. The owner of a VIP gets such
     /// packets when a realserver answers a check through it.
@@ -77,7 +77,7 @@ pub enum Sysctl {
     ArpIgnoreAll,
     /// Which addresses the ARP requests of all interfaces have as their sender.
     ArpAnnounceAll,
-    /// Which routes must lead to the source of a packet from an interface.
+    /// The mode of reverse path filtering on an interface.
     #[strum(disabled)]
     RpFilter(Interface),
     /// Whether a host that does not forward accepts ICMP redirects on all interfaces.
@@ -85,7 +85,7 @@ pub enum Sysctl {
     /// Whether the kernel forwards the IPv4 packets from an interface.
     #[strum(disabled)]
     Ipv4Forwarding(Interface),
-    /// Whether it is an IPv6 router on an interface.
+    /// Whether the kernel acts as an IPv6 router on an interface.
     #[strum(disabled)]
     Ipv6Forwarding(Interface),
 }
@@ -94,7 +94,7 @@ pub enum Sysctl {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Value {
-    /// Whether the number is not 0.
+    /// A boolean sysctl: any number other than 0 is `true`.
     Switch(bool),
     /// One or more numbers, separated by spaces.
     Numbers(String),
@@ -170,7 +170,7 @@ impl Sysctl {
         }
     }
 
-    /// Its field in `timeouts`, if it is one of them.
+    /// The field of `timeouts` for this sysctl, if it is an IPVS timeout.
     pub const fn field_of<'a>(&self, timeouts: &'a mut Timeouts) -> Option<&'a mut u32> {
         match self {
             Self::TcpTimeout => Some(&mut timeouts.tcp),
@@ -213,7 +213,7 @@ impl Sysctl {
     }
 }
 
-/// As in sysctl(8): a dot in the name of an interface becomes a slash.
+/// Formats the name as sysctl(8) does: a dot in the name of an interface becomes a slash.
 impl fmt::Display for Sysctl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts: Vec<_> = self.path().split('/').map(|part| part.replace('.', "/")).collect();
@@ -293,7 +293,7 @@ impl Sysctls {
         Self { root: root.into() }
     }
 
-    /// Returns `None` if it does not exist, for example on a machine without IPv6.
+    /// Reads a sysctl. Returns `None` if the sysctl does not exist, for example on a machine without IPv6.
     pub fn read(&self, sysctl: &Sysctl) -> Result<Option<Value>, Error> {
         let bytes = match fs::read(self.root.join(sysctl.path())) {
             Ok(bytes) => bytes,

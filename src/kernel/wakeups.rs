@@ -22,7 +22,7 @@ impl Wakeups {
         }
     }
 
-    /// Returns `false` if nothing has happened in this time.
+    /// Waits until a file descriptor is readable. Returns `false` on timeout.
     pub(super) fn wait(&self, time: Duration) -> bool {
         self.0.wait(&mut [EpollEvent::empty()], EpollTimeout::try_from(time).unwrap_or(EpollTimeout::MAX))
             != Ok(0)

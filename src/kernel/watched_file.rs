@@ -5,7 +5,7 @@ use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-/// The file stays open, since looking its path up takes longer than reading it.
+/// A file and its original content. The file stays open, since looking its path up takes longer than reading it.
 pub(super) struct WatchedFile {
     file: File,
     content: Vec<u8>,
@@ -18,7 +18,7 @@ impl WatchedFile {
         Some(Self { file, content })
     }
 
-    /// Whether it still exists, and has the content with which it was opened.
+    /// Whether the file still exists, and has the content with which it was opened.
     pub(super) fn is_unchanged(&self) -> bool {
         let mut buffer = vec![0; self.content.len() + 1];
         self.file.read_at(&mut buffer, 0).is_ok_and(|length| buffer.get(..length) == Some(&self.content))

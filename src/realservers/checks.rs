@@ -19,10 +19,10 @@ use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Liveness};
 
 /// The maximum number of concurrent checks if this process may open enough files.
 const MAX_CHECKS: u64 = 16_000;
-/// How many of them may be programs.
+/// The maximum number of concurrent checks that run a program.
 const MAX_PROGRAMS: usize = 32;
 
-/// Paths of clients, each from a VIP to a realserver.
+/// Broken forwarding paths, as pairs of VIP and realserver.
 pub type BrokenPaths = BTreeSet<(SocketAddr, SocketAddr)>;
 
 /// The thread that checks realservers and hosts.
@@ -30,14 +30,14 @@ pub struct Checks {
     pub(crate) checker: healthcheck::CheckerHandle<Key>,
     pub(crate) changes: mpsc::Receiver<Vec<HealthChange<Key>>>,
     prober: Arc<Mutex<Arc<Prober>>>,
-    /// What the owners of VIPs have found. Their checks see more.
+    /// The paths that the owners of VIPs report as broken. An owner's checks detect failures that other directors cannot see.
     broken_at_owners: Arc<Mutex<BrokenPaths>>,
 }
 
 impl Checks {
     /// Starts the thread without any checks. Monitors that are programs may keep files in a subdirectory of `state_directory`.
     pub fn start(state_directory: &Path, liveness: Liveness) -> io::Result<Self> {
-        // systemd-tmpfiles creates it, because lvsd cannot change owners in its unit.
+        // systemd-tmpfiles creates this directory, because lvsd's systemd unit does not let it change the owner of files.
         let files = state_directory.join("mon");
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(MAX_PROGRAMS))));
         let current = Arc::clone(&prober);
@@ -51,7 +51,7 @@ impl Checks {
             healthcheck::CheckerHandle::new(seed, max_checks(), move |address, monitor, held| {
                 let prober = Arc::clone(&current.lock().unwrap_or_else(PoisonError::into_inner));
                 let monitor = with_state_directory(monitor, &files);
-                // On a busy thread, the task below waits behind all checks.
+                // Each check also feeds the watchdog: on a busy thread, the periodic task below waits behind all checks.
                 let report = report_check.clone();
                 let broken = monitor
                     .origin
@@ -99,7 +99,7 @@ impl Checks {
         Self { checker, changes, prober, broken_at_owners: Arc::default() }
     }
 
-    /// Checks what this configuration requires, and nothing else. Certificates of authorities are read again.
+    /// Replaces the running checks by the checks that `config` requires. CA certificates are read again.
     pub async fn watch(
         &self,
         config: &Config,
@@ -116,13 +116,14 @@ impl Checks {
         self.checker.watch(targets).await;
     }
 
-    /// From now on, checks of these paths fail.
+    /// Sets the paths that the owners of VIPs report as broken. From now on, checks of these paths also fail on this director.
     pub fn set_broken_at_owners(&self, paths: BrokenPaths) {
         *self.broken_at_owners.lock().unwrap_or_else(PoisonError::into_inner) = paths;
     }
 }
 
-/// Sets the variable with the directory where a program may keep files, as mon does. A variable of the same name in the configuration takes precedence.
+/// Sets `MON_STATEDIR`, the directory where a monitor program may keep files, as mon does. A variable of the same name in the configuration
+/// takes precedence.
 fn with_state_directory(monitor: Arc<Monitor>, files: &Path) -> Arc<Monitor> {
     let Check::Exec(exec) = &monitor.check else { return monitor };
     let mut exec = exec.clone();
@@ -130,8 +131,8 @@ fn with_state_directory(monitor: Arc<Monitor>, files: &Path) -> Arc<Monitor> {
     Arc::new(Monitor { check: Check::Exec(exec), ..Monitor::clone(&monitor) })
 }
 
-/// Raises this process's limit of open files as far as allowed, and uses half of it: a check that cannot open a file would fail
-/// although the realserver works.
+/// The maximum number of concurrent checks. Raises `RLIMIT_NOFILE` to the hard limit, and uses at most half of it: a check that cannot open
+/// a file would fail although the realserver works.
 fn max_checks() -> NonZeroUsize {
     let files = getrlimit(Resource::RLIMIT_NOFILE)
         .map_or(0, |(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard).map_or(soft, |()| hard));

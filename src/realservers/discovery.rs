@@ -29,7 +29,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// The realservers of a source, or why they are unknown.
 pub type Lookup = (Source, Result<Found, Error>);
 
-/// Also returns the time until the next lookup. Blocks for as long as the system's resolver, which can be many seconds.
+/// Looks up a source's realservers, and also returns the time until the next lookup. The system's resolver can block for many seconds.
 fn look_up(source: &Source, targets: &mut Targets) -> (Result<Found, Error>, Duration) {
     let (found, interval) = match source {
         Source::Host(name) => (look_up_host(name), HOST_INTERVAL),
@@ -66,7 +66,7 @@ pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: D
         let (source, results) = (source.clone(), results.clone());
         thread::spawn(move || {
             let (result, _) = look_up(&source, &mut Targets::new());
-            // Nobody waits after the deadline.
+            // Sending fails harmlessly after the deadline, when the receiver is gone.
             drop(results.send((source, result)));
         });
     }
@@ -86,7 +86,7 @@ pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: D
 
 /// Adds the sources that `known` lacks, as far as they are found in time. Returns their lookups.
 pub fn look_up_missing(known: &mut Discovered, sources: &Discovered) -> Vec<Lookup> {
-    // A start or a command does not wait longer.
+    // The longest time for which the daemon's start or a command waits for lookups.
     const TIMEOUT: Duration = Duration::from_secs(5);
     known.retain(|_, servers| !servers.is_empty());
     let missing = sources.keys().filter(|source| !known.contains_key(source));
@@ -98,8 +98,8 @@ pub fn look_up_missing(known: &mut Discovered, sources: &Discovered) -> Vec<Look
     lookups
 }
 
-/// Adds the realservers of `saved` and of new sources. Leaves out a source that contradicts the file or another source, or that exceeds
-/// the size of the table. The director reports such a source later.
+/// Adds the realservers of `saved` and of new sources to `config`. Leaves out a source that contradicts the configuration file or another
+/// source, or that exceeds the size of the table. The director reports such a source later.
 #[must_use]
 pub fn add_usable(config: Config, mut saved: Discovered) -> Config {
     let new: BTreeMap<_, _> = look_up_missing(&mut saved, &config.discovered).into_iter().collect();
@@ -114,7 +114,7 @@ pub fn add_usable(config: Config, mut saved: Discovered) -> Config {
     })
 }
 
-/// Looks up sources again and again. Each one has a thread, since the system's resolver blocks.
+/// Looks up sources periodically. Each source has a thread, since the system's resolver blocks.
 pub struct Discovery {
     /// A thread ends when its sender is dropped.
     threads: BTreeMap<Source, mpsc::Sender<Infallible>>,
@@ -130,7 +130,7 @@ impl Default for Discovery {
 }
 
 impl Discovery {
-    /// Follows exactly these sources.
+    /// Starts and stops lookup threads, so that exactly `sources` are polled.
     pub fn follow(&mut self, sources: &Discovered) {
         self.threads.retain(|source, _| sources.contains_key(source));
         for (source, saved) in
@@ -143,11 +143,11 @@ impl Discovery {
         }
     }
 
-    /// Waits for the result of a source. An unchanged one is returned only once a minute.
+    /// Waits for the next lookup result of any source. An unchanged result is returned only once a minute.
     pub async fn next(&mut self) -> Lookup {
         match self.changes.recv().await {
             Some(lookup) => lookup,
-            // `self` has a sender, too.
+            // The channel never closes, since `self` holds a sender.
             None => std::future::pending().await,
         }
     }

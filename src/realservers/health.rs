@@ -1,4 +1,11 @@
 //! Tracks the health of realservers, and decides from it which of them serve.
+//!
+//! `HealthTracker` keeps a `HealthRecord` for each checked realserver, ping host and cluster monitor (see `targets`), and a `ServingSet`
+//! for each service that needs decisions. The director passes changes of health to `record`, and then calls `update`, which combines them
+//! with overrides and agent reports into `Decisions`. `paths` decides beforehand which realservers fail open.
+//!
+//! The records also yield this director's `Connectivity`, by which a cluster ranks its directors, and the `SavedHealth` for the next
+//! daemon.
 
 mod paths;
 mod targets;
@@ -26,12 +33,12 @@ use targets::is_checked;
 
 pub use targets::{Key, PathMonitors, monitors, targets};
 
-/// What the next daemon starts with, by service and realserver.
+/// The health that is saved for the next daemon, by service and realserver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedHealth {
     #[serde(rename = "kept")]
     pub up: BTreeMap<String, BTreeMap<String, bool>>,
-    /// As the answer of an agent.
+    /// The agent reports, in the text format of an agent's reply.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     advice: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -44,17 +51,17 @@ pub type Decisions = BTreeMap<Name, Decision<Name>>;
 pub struct HealthRecord {
     pub health: Health,
     pub since: Instant,
-    /// The check that changed it.
+    /// The check that last changed `health`.
     pub cause: Option<LastCheck>,
-    /// What a realserver says about itself.
+    /// The state and weight that the realserver reports for itself.
     pub advice: AgentReport,
-    /// Whether clients reach it.
+    /// The health of the forwarding path through the VIP to the realserver.
     pub path: Option<PathHealth>,
-    /// Whether it counts as up although it is down, see [`HealthTracker::fail_open`].
+    /// Whether the realserver counts as up although it is down, see [`HealthTracker::fail_open`].
     fails_open: bool,
-    /// Whether it is dead, and since when this is known.
+    /// How the realserver has failed and when that was confirmed, if it is dead.
     death: Option<(FailureKind, Instant)>,
-    /// The address of a realserver. `None` if it was not needed yet.
+    /// The realserver's address, kept to reset the record when the address changes. `None` until it is first needed.
     endpoint: Option<Endpoint>,
 }
 
@@ -72,7 +79,7 @@ impl HealthRecord {
         }
     }
 
-    /// The health by which it is treated.
+    /// The health that decisions use: a realserver that fails open counts as up.
     #[must_use]
     pub fn effective(&self) -> Health {
         if self.fails_open { Health::Up } else { self.health }
@@ -92,7 +99,7 @@ pub struct HealthTracker {
     pub own_addresses: BTreeSet<IpAddr>,
 }
 
-/// The state and the weight that operators, the realserver itself or the file ask for.
+/// A realserver's requested state and weight. Operators' overrides take precedence over its agent report and the configuration.
 fn requested_state(
     service: &VirtualService,
     realserver: &Realserver,
@@ -191,7 +198,8 @@ pub struct ServiceChange {
 }
 
 impl HealthTracker {
-    /// Starts with what an earlier daemon saved. `is_known` tells whether it had a realserver with this address in the service.
+    /// Restores the health that an earlier daemon saved. `is_known` tells whether that daemon had a realserver with the given address in
+    /// the service.
     pub fn restore(
         &mut self,
         saved: &SavedHealth,
@@ -216,13 +224,12 @@ impl HealthTracker {
         }
     }
 
-    /// Learns from the kernel's table which realservers serve. `retiring` are the services in which others do that left the
-    /// configuration.
+    /// Learns from the IPVS table which realservers serve. `retiring` lists the services in which retiring realservers still serve.
     pub fn observe(&mut self, config: &Config, table: &Table, retiring: &BTreeSet<ServiceId>) {
         for service in config.services.iter().filter(|service| is_checked(service)) {
             let entries = || service.ids.iter().filter_map(|id| table.get(id));
             if entries().next().is_none() {
-                // It is new, or has a new address.
+                // The service is new, or has a new address.
                 if let Some(serving_set) = self.serving_sets.get_mut(&service.name) {
                     serving_set.forget_substitute();
                 }
@@ -361,7 +368,7 @@ impl HealthTracker {
         is_changed.then(|| ServiceChange { service: service.clone(), before, after })
     }
 
-    /// The health of a realserver. A new one, or one with a new address, is unknown from now on. `None` if it has no checks.
+    /// A realserver's health record, which is reset to unknown if the realserver is new or has a new address. `None` without checks.
     fn record_of(
         &mut self,
         service: &VirtualService,
@@ -381,7 +388,7 @@ impl HealthTracker {
         Some(record)
     }
 
-    /// Forgets what is not in the configuration.
+    /// Drops the records and decisions of everything that is no longer configured.
     pub fn retain(&mut self, config: &Config) {
         let known: BTreeSet<Key> =
             targets(config, self, &PathMonitors::new()).into_iter().map(|(key, _)| key).collect();
@@ -416,7 +423,7 @@ impl HealthTracker {
         members.all(|member| member.status != Status::Probing)
     }
 
-    /// What was decided for a realserver. `None` like for [`Self::service`].
+    /// The decision for a realserver. `None` if its service has no state, see [`Self::service`].
     #[must_use]
     pub fn realserver(&self, service: &Name, realserver: &Name) -> Option<&MemberState> {
         self.decisions.get(service)?.members.get(realserver)
@@ -438,7 +445,7 @@ impl HealthTracker {
     /// The number of ping hosts that answer and of monitors that do not fail. Without any ping host, a director is cut off, whatever
     /// its monitors say.
     fn pings(&self, cluster: &Cluster) -> usize {
-        // Until their first results, a director that was restarted keeps its VIPs.
+        // Monitors without a result count as passing, so that a restarted director keeps its VIPs.
         let monitors = cluster.monitors.len().saturating_sub(self.failing_monitors().count());
         let is_up = |host: &&IpAddr| {
             self.records.get(&Key::Ping(**host)).is_some_and(|record| record.health == Health::Up)
@@ -452,7 +459,7 @@ impl HealthTracker {
         }
     }
 
-    /// What this director reaches. It is not ready until the first checks of all realservers and monitors of the cluster have finished.
+    /// This director's connectivity and readiness. It is not ready until all realservers and cluster monitors have a first result.
     #[must_use]
     pub fn connectivity(&self, cluster: Option<&Cluster>) -> (Connectivity, Option<NotReady>) {
         let (mut all, mut up, mut unknown, mut known_monitors) = (0, 0, false, 0);
@@ -460,7 +467,7 @@ impl HealthTracker {
             match key {
                 Key::Realserver(..) => {
                     all += 1;
-                    // Only the owner may see a broken path, and so would the next one.
+                    // A broken path counts as reachable: it may be visible only to the VIP's owner, and the next owner would see it too.
                     let is_broken =
                         path.is_some() || endpoint.is_some_and(|it| self.broken_at_owners.contains(&it));
                     up += usize::from(*health == Health::Up || is_broken);
@@ -474,7 +481,7 @@ impl HealthTracker {
         let connectivity = Connectivity {
             pings: cluster.map_or(0, |cluster| self.pings(cluster).try_into().unwrap_or(u8::MAX)),
             realservers: match up {
-                // A director that checks nothing misses nothing.
+                // A director without checked realservers gets the best rank.
                 0 if all > 0 => 0,
                 up if 2 * up < all => 1,
                 _ => 2,

@@ -1,7 +1,10 @@
-//! What operators have set for realservers, which takes precedence over the file and the checks.
+//! Operators' overrides for realservers, which take precedence over the configuration and the health checks.
 //!
-//! A director has those of the cluster's [`document`] and its own, from the [`state_file`]. For each realserver, the latest one counts.
-//! So an `enable` is an override, too, for as long as it ends an earlier one that is stored elsewhere.
+//! A director merges the overrides in the cluster's committed [`document`] with its local overrides from the [`state_file`]. In a cluster,
+//! a command goes to the state file if there is no majority, or if a node could not read it in the document.
+//!
+//! For each realserver, the latest override wins. An `enable` is therefore an override too, for as long as it cancels an earlier override
+//! that is stored elsewhere.
 
 pub mod document;
 pub mod state_file;
@@ -42,21 +45,21 @@ impl Action {
     }
 }
 
-/// The order of the fields is that in which overrides apply.
+/// An operator's command for a realserver. The order of the fields matters: overrides apply in the order of the derived `Ord`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Override {
-    /// `None` if an earlier release has set it.
+    /// When the override was set. `None` if an earlier release has set it.
     pub at: Option<Timestamp>,
     /// The name of the realserver. Without a service, it can also be its address.
     pub realserver: String,
-    /// `None` is all services, also those that get the realserver later.
+    /// The name of the service. `None` means all services, including services that get the realserver later.
     pub service: Option<String>,
     pub action: Action,
     pub until: Option<Timestamp>,
-    /// The user who ran the command, and where.
+    /// The user who ran the command on `node`.
     pub by: Option<String>,
     pub node: Option<String>,
-    /// Whether only this director has it.
+    /// Whether the override is only in this director's state file, rather than in the cluster's document.
     pub is_local: bool,
 }
 
@@ -70,12 +73,12 @@ impl Override {
         }
     }
 
-    /// The name of a realserver that was found is its address, with or without a port.
+    /// The IP address in `realserver`, if any. A discovered realserver is named after its address, with or without a port.
     fn address(&self) -> Option<IpAddr> {
         self.realserver.parse().ok().or_else(|| Some(self.realserver.parse::<SocketAddr>().ok()?.ip()))
     }
 
-    /// Whether `earlier` has no effect any more, also after this one has ended.
+    /// Whether this override supersedes `earlier` for good, even after its own expiry.
     fn replaces(&self, earlier: &Self) -> bool {
         let ends_first = self.until.is_some_and(|end| !earlier.has_ended(end));
         self.action.replaces(earlier.action)
@@ -111,7 +114,7 @@ impl fmt::Display for Override {
 /// The overrides that count for a realserver of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InForce<'a> {
-    /// Anything but a weight.
+    /// The latest drain, disable or enable.
     pub state: Option<&'a Override>,
     pub weight: Option<&'a Override>,
 }
@@ -134,7 +137,7 @@ impl<'a> InForce<'a> {
         }
     }
 
-    /// Those by which this director differs from the file or from its cluster.
+    /// The overrides that make this director differ from its configuration or from its cluster.
     pub fn notable(self) -> impl Iterator<Item = &'a Override> {
         self.state.into_iter().filter(|it| it.action != Action::Enable || it.is_local).chain(self.weight)
     }
@@ -164,7 +167,7 @@ impl Overrides {
         self.0.values().flatten()
     }
 
-    /// These and `others`, as far as they have not ended.
+    /// The union of these overrides and `others`, without expired overrides.
     #[must_use]
     pub fn with(&self, others: &Self, now: Timestamp) -> Self {
         self.iter().chain(others.iter()).filter(|it| !it.has_ended(now)).cloned().collect()
@@ -179,7 +182,7 @@ impl Overrides {
         })
     }
 
-    /// All that apply to a realserver, oldest first.
+    /// All overrides that apply to a realserver, oldest first.
     fn history(&self, service: &VirtualService, realserver: &Realserver) -> BTreeSet<&Override> {
         if self.is_empty() {
             return BTreeSet::new();
@@ -189,7 +192,7 @@ impl Overrides {
         candidates.into_iter().flatten().flatten().filter(|it| it.applies_to(service, realserver)).collect()
     }
 
-    /// The time for a new override. It is after all others, even if a clock is wrong. The document has milliseconds.
+    /// The timestamp for a new override: later than all existing overrides even if a clock is wrong, in the document's whole milliseconds.
     #[must_use]
     pub fn next_time(&self, now: Timestamp) -> Timestamp {
         let latest = self.iter().filter_map(|it| it.at?.checked_add(SignedDuration::from_millis(1)).ok());
@@ -211,7 +214,7 @@ impl Overrides {
         });
     }
 
-    /// Those that have an effect, or can have one later. A realserver that a lookup omits may return.
+    /// The overrides that have an effect now or may have one later: a realserver that is missing from a discovery lookup may return.
     #[must_use]
     pub fn needed(&self, config: &Config) -> BTreeSet<&Override> {
         let (mut needed, mut applied) = (BTreeSet::new(), BTreeSet::new());
@@ -231,7 +234,7 @@ impl Overrides {
             None => !discovered.is_empty() && it.address().is_some(),
         };
         for it in self.iter().filter(may_return) {
-            // Those for the same realserver, or for all of its address.
+            // Find the overrides for the same realserver, or for all realservers with its address.
             let keys = [Some(it.realserver.clone()), it.address().map(|address| address.to_string())];
             let related = keys.iter().flatten().filter_map(|key| self.0.get(key)).flatten();
             let mut wider = related.filter(|other| {
@@ -247,9 +250,9 @@ impl Overrides {
         needed
     }
 
-    /// Removes the local overrides that are not needed beside those of the cluster.
+    /// Removes the local overrides that are not needed, given the cluster's overrides in `shared`.
     pub fn tidy(&mut self, shared: &Self, config: &Config, now: Timestamp) {
-        // An `enable` is needed until the override before it is gone.
+        // Two passes, since an `enable` is needed until the override that it cancels is gone.
         for _ in 0..2 {
             let all = self.with(shared, now);
             let needed = all.needed(config);

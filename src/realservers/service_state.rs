@@ -22,13 +22,13 @@ use strum::{IntoStaticStr, VariantArray};
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum ServiceState {
-    /// By all realservers that the operator has not taken out.
+    /// All realservers that the operator has not taken out are serving.
     Up,
-    /// By some of them.
+    /// Only some of the realservers are serving.
     Degraded,
-    /// Also by realservers whose checks fail.
+    /// Realservers are kept in service although their checks fail.
     Panic,
-    /// By the fallback server.
+    /// No realserver is serving, so the fallback server does.
     Fallback,
     Down,
 }

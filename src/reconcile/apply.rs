@@ -11,7 +11,7 @@ use crate::kernel::nat::RuleSet;
 use crate::kernel::{Applied, Failure, KernelChange, KernelError, KernelState};
 use crate::support::events::Cause;
 
-/// How long a start waits for the disk. Clients wait for the start.
+/// How long the daemon's start waits for the state file to reach the disk. It is short, because clients are waiting to be served.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A plan that was not carried out. What it had changed was undone.
@@ -24,7 +24,7 @@ pub enum ApplyError {
 }
 
 impl ApplyError {
-    /// Whether only changes by others were in the way, so that a new plan may succeed.
+    /// Whether all failures were races with other programs, so that a new plan may succeed.
     #[must_use]
     pub fn is_raced(&self) -> bool {
         matches!(self, Self::Failed(failures) if failures.iter().all(|failure| matches!(failure, Failure::Raced(_))))
@@ -45,7 +45,7 @@ impl Reconciler {
         plan.state != self.state
     }
 
-    /// Saves what lvsd owns, if the file has a plan that was not carried out.
+    /// Reverts the state file to the current ownership if it holds a plan that was not applied.
     pub fn discard_plan(&mut self) {
         if self.planned.take().is_some() {
             self.store.save(&self.state);
@@ -55,12 +55,12 @@ impl Reconciler {
     /// Carries a plan out, or undoes what was done of it. Returns a summary of the changes.
     pub async fn apply(&mut self, plan: Plan, cause: Cause) -> Result<String, ApplyError> {
         if self.save_plan(&plan) && cause == Cause::Start {
-            // The store reports a failure, and tries again.
+            // Ignore a write failure: the store reports it, and retries.
             drop(self.store.flushed(START_TIMEOUT).await);
         }
         let summary = plan.summary();
         let Plan { paths, desired, state, before, changes, rules, cut, .. } = plan;
-        // What the active configuration could not add either is no reason to refuse a new one.
+        // An address that the active configuration could not add either is no reason to reject the new configuration.
         let fails_already = |change: &KernelChange| matches!(change, KernelChange::AddAddress(address) if self.desired.addresses.contains(address));
         let (failing, changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(fails_already);
         let adds_address = |change: &KernelChange| matches!(change, KernelChange::AddAddress(_));
@@ -71,10 +71,10 @@ impl Reconciler {
         if is_ready && !addresses.is_empty() {
             applied = self.kernel.lock().apply(addresses);
         }
-        // After a start, the other VIPs are served nevertheless.
+        // At start-up, an address that cannot be added must not keep the other VIPs from being served.
         let tolerates_failures = is_ready && cause == Cause::Start;
         let Applied { actual, mut failures } = applied;
-        // Without an answer, it is unknown what was done.
+        // If the kernel cannot be read back, it is unknown which changes were made, so treat that as a race.
         failures.extend(actual.as_ref().err().map(|error| Failure::Raced(error.to_string())));
         let after = match actual {
             Ok(after) if failures.is_empty() || tolerates_failures => after,
@@ -114,7 +114,7 @@ impl Reconciler {
         let after = self.kernel.lock().observe(&sysctls).or_else(|error| after.map_err(|_| error))?;
         let failures = self.kernel.lock().apply(&plan::undo(desired, state, before, &after)).failures;
         if plan::hash_weights(desired, before) != self.state.hash_weights {
-            // The kernel may have seen other weights. The next update sets them again.
+            // The failed plan may have changed the `mh` weights in the kernel. Forget them, so that the next update sets them again.
             self.state.hash_weights.clear();
         }
         self.planned = None;
@@ -134,7 +134,8 @@ impl Reconciler {
         applied
     }
 
-    /// Waits for the rules that this director needs by itself. Those of the cluster's VIPs are installed with their addresses.
+    /// Requests `rules`, and waits if this director needs any regardless of VIP ownership. The rules of the cluster's VIPs are installed
+    /// with their addresses.
     pub(super) async fn install_rules(&self, rules: &RuleSet) -> Result<(), String> {
         let is_needed = self.rules.iter().chain([rules]).any(RuleSet::has_permanent_rules);
         let revision = self.nat.configure(rules.clone());
@@ -142,13 +143,13 @@ impl Reconciler {
             return self.nat.installed(revision).await;
         }
         if rules.has_local_node() {
-            // The file does not ask for these, so their failure is only a problem of the status.
+            // The configuration does not ask for local-node rules, so their failure only shows as a problem in the status.
             drop(self.nat.installed(revision).await);
         }
         Ok(())
     }
 
-    /// Requests the rules of the active configuration again, or without one those that the last run left.
+    /// Requests the active configuration's NAT rules again or, without a configuration, the rules that the last run left.
     pub(super) fn request_rules(&self) {
         match &self.rules {
             Some(rules) => drop(self.nat.configure(rules.clone())),

@@ -26,7 +26,7 @@ impl Plan {
             }
         }
         let line = |(name, moved): (&Name, Vec<usize>)| {
-            // In thousandths, rounded up.
+            // The share of reassigned clients in thousandths, rounded up.
             let share = moved.iter().sum::<usize>().div_ceil(10 * moved.len());
             let text =
                 format!("service {name}: {}.{} % of clients get another realserver", share / 10, share % 10);

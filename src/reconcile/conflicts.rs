@@ -12,14 +12,14 @@ pub struct Conflicts(BTreeMap<IpAddr, Conflict>);
 
 #[derive(Clone, Copy, Debug)]
 struct Conflict {
-    /// The other host, while it uses the address, and since when.
+    /// The MAC address of the conflicting host and the start of the conflict, while the conflict lasts.
     current: Option<(Mac, Timestamp)>,
     /// How often a conflict has begun.
     count: u64,
 }
 
 impl Conflicts {
-    /// Records what was observed. Returns the new conflicts.
+    /// Records the observed address conflicts, and returns the new conflicts among them.
     pub(super) fn update(
         &mut self,
         observed: &BTreeMap<IpAddr, Mac>,

@@ -11,12 +11,12 @@ use crate::kernel::{InterfaceAddress, KernelChange, KernelState, is_path_check};
 /// How many realservers of one service are named.
 const MAX_NAMES: usize = 3;
 
-/// One object that differs, and how.
+/// A kernel object that differs from its desired state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Difference {
     /// The object: `tcp 192.0.2.10:80`, `192.0.2.10/24 on eth0`, `net.ipv4.ip_forward`.
     pub object: Object,
-    /// What was found.
+    /// A description of the observed state, such as `was missing`.
     pub found: String,
 }
 
@@ -96,7 +96,7 @@ fn route(to: &IpAddr, found: &str) -> Difference {
 #[derive(Default)]
 struct ServiceDifference {
     service: Option<String>,
-    /// What was found and what it becomes. `None` means that there is no such realserver.
+    /// The observed and the desired destination of each realserver. `None` means that the realserver is absent.
     realservers: BTreeMap<Endpoint, (Option<Destination>, Option<Destination>)>,
 }
 
@@ -195,7 +195,7 @@ pub fn summary(changes: &[KernelChange]) -> String {
                         Op::EditDestination { endpoint, .. } => (Some(endpoint), Verb::Changed),
                         Op::DeleteDestination { endpoint, .. } => (Some(endpoint), Verb::Removed),
                     };
-                    // Only what is removed first and then added again is changed in the end.
+                    // With several operations on one object, the first decides, except that a deletion and re-addition count as a change.
                     let again = |first: &mut Verb| *first = (*first).min(Verb::Changed);
                     objects.entry((op.service(), endpoint)).and_modify(again).or_insert(verb);
                 }

@@ -21,19 +21,19 @@ use crate::kernel::sysctl::{Sysctl, Value};
 use crate::kernel::{InterfaceAddress, Routes};
 use crate::realservers::health::Decisions;
 
-/// In seconds. The copy of a connection expires earlier than the connection itself by at most this time.
+/// The `sync_refresh_period` in seconds. A synchronised copy of a connection expires at most this much earlier than the original.
 const SYNC_REFRESH_PERIOD: &str = "10";
 
 /// The `conn_reuse_mode` for connections whose replies bypass the director. IPVS sees only the client's FIN, and would send the next
 /// connection from this port to the same realserver for two minutes, even to one that is gone.
 const REUSE_AFTER_FIN: u32 = 3;
 
-/// The `arp_announce` with which no request has a VIP as its sender.
+/// The `arp_announce` value with which no ARP request has a VIP as its sender.
 const ANNOUNCE_BEST_ADDRESS: u32 = 2;
-/// The `rp_filter` that accepts a source with any route.
+/// The `rp_filter` value for loose mode, which accepts a source that is reachable through any interface.
 const LOOSE_FILTER: u32 = 2;
 
-/// All groups. This is also systemd's default.
+/// The `ping_group_range` that lets all groups ping. This is also systemd's default.
 const PING_GROUP_RANGE: &str = "0 2147483647";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub struct Desired {
     pub hash_weights: HashWeights,
     /// The realservers that are down and do not serve, by service.
     pub(super) failed: BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
-    /// The services without enough realservers. Those that left the configuration continue to serve.
+    /// The services with too few serving realservers, in which retiring realservers continue to serve.
     pub(super) understaffed: BTreeSet<ServiceId>,
     /// For each service with the scheduler `mh`, a digest of what determines the realserver of a client.
     pub(super) assignments: BTreeMap<ServiceId, [u8; 32]>,
@@ -62,7 +62,7 @@ pub struct Desired {
 /// What happens to the connections of a realserver that is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failed {
-    /// It is not in the table. They continue if it returns with this destination.
+    /// The realserver is removed from IPVS. Its connections resume if it is added again with this destination.
     Suspended(Destination),
     Expired,
 }
@@ -78,7 +78,7 @@ pub struct ServiceInfo {
 }
 
 impl ServiceInfo {
-    /// That of a service for checks through a VIP.
+    /// The `ServiceInfo` of an IPVS service for checks through a VIP.
     #[expect(clippy::missing_panics_doc, reason = "the name is valid")]
     #[must_use]
     pub fn of_path_check(members: impl Iterator<Item = Endpoint>) -> Self {
@@ -145,7 +145,7 @@ impl Desired {
         u32::from_be_bytes([a, b, c, d])
     }
 
-    /// Whether this is an address of the cluster's VIPs that this director has as a realserver.
+    /// Whether `address` is the local node's copy of a cluster's VIP: the same IP address on another interface.
     pub(super) fn is_for_local_node(&self, address: &InterfaceAddress) -> bool {
         let mut vips = self.cluster_addresses.iter();
         vips.any(|vip| vip.net.addr() == address.net.addr() && vip.interface != address.interface)
@@ -162,7 +162,7 @@ impl Desired {
         self.table.get(&id).is_some_and(has_server)
     }
 
-    /// Puts the realservers of a service into the table that serve by this decision; without one, all of them.
+    /// Updates a service's entries in the desired IPVS table from `decision`. Without a decision, all its realservers serve.
     pub fn update_table(&mut self, service: &VirtualService, decision: Option<&Decision<Name>>) {
         for &id in &service.ids {
             let mut entry = ServiceEntry::new(service.definition.clone());
@@ -170,7 +170,7 @@ impl Desired {
                 .realservers_of(id)
                 .filter_map(|realserver| Some((realserver.endpoint, destination(realserver, decision)?)))
                 .collect();
-            // The kernel refuses the clients that it assigns to a quiesced realserver.
+            // Waiting realservers get no share of the `mh` lookup table: IPVS refuses the clients that it assigns to a quiesced realserver.
             let is_waiting = |realserver: &&Realserver| {
                 let member = decision.and_then(|decision| decision.members.get(&realserver.name));
                 member.is_some_and(|member| match member.reason {
@@ -220,12 +220,12 @@ fn failed(realserver: &Realserver, decision: &Decision<Name>) -> Option<Failed> 
     is_suspended.then_some(Failed::Suspended(realserver.destination))
 }
 
-/// Whether new connections get a server.
+/// Whether an IPVS service has a destination that is not quiesced.
 fn has_server(entry: &ServiceEntry) -> bool {
     entry.destinations.values().any(|destination| destination.weight != Weight::QUIESCED)
 }
 
-/// Whether realservers that left the configuration are needed. The decision is about all addresses of a service, but some of them may
+/// Whether the IPVS service `id` needs its retiring realservers. The decision covers all addresses of a service, but some addresses may
 /// lack a realserver of their family.
 fn is_understaffed(
     service: &VirtualService,
@@ -269,7 +269,7 @@ fn hash_weights<'a>(
     realservers.filter_map(weight).collect()
 }
 
-/// `None` if the realserver is not in the kernel.
+/// A realserver's IPVS destination according to `decision`. `None` if the realserver should be absent from the table.
 fn destination(realserver: &Realserver, decision: Option<&Decision<Name>>) -> Option<Destination> {
     let mut destination = realserver.destination;
     let Some(decision) = decision else { return Some(destination) };
@@ -326,7 +326,8 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
     }
     let forwarding = || config.services.iter().filter(|service| !service.ids.is_empty());
     if forwarding().next().is_some() {
-        // With 1, each deletion would end the connections of realservers that may return, and of those that `mh` needs in another order.
+        // With `expire_nodest_conn=1`, each deletion would end the connections of realservers that may return, and of realservers that are
+        // only added again to keep the order for `mh`.
         sysctls.insert(Sysctl::ExpireNodestConn, config.host.expire_nodest_conn.unwrap_or(false).into());
     }
     let mut realservers = forwarding().flat_map(|service| &service.realservers);

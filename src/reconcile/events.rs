@@ -20,14 +20,14 @@ use crate::support::events::{Cause, Kind, MAX_EVENTS, Subkind};
 const MAX_NAMES: usize = 10;
 
 impl Reconciler {
-    /// Changes by others that are about to be undone.
+    /// Records events for the changes by other programs that are about to be undone.
     pub(super) fn report_drift(&self, changes: &[KernelChange], observed: &KernelState) {
         let is_drift = |op: &Op| !ends_drain(op, &self.desired, &self.state);
         let drift = |change: &KernelChange| match change {
             KernelChange::Table(ops) => {
                 Some(KernelChange::Table(ops.iter().filter(|op| is_drift(op)).cloned().collect()))
             }
-            // The others are restored when the last drain ends.
+            // Restoring a sysctl that is no longer desired is not drift: it happens when the last drain ends.
             KernelChange::Sysctl(sysctl, _) if !self.desired.sysctls.contains_key(sysctl) => None,
             KernelChange::RemoveAddress(address) if self.desired.is_for_local_node(address) => None,
             change => Some(change.clone()),
@@ -72,7 +72,7 @@ impl Reconciler {
         self.events.record_all(kind, drains, describe, "not listed", cause);
     }
 
-    /// Services of others that appear or disappear.
+    /// Records events for IPVS services of other programs that appear or disappear.
     pub(super) fn report_foreign(&mut self, observed: &KernelState, cause: Cause) {
         let is_owned =
             |id: &&ServiceId| self.desired.table.contains_key(id) || self.state.services.contains_key(id);
@@ -92,7 +92,8 @@ impl Reconciler {
         self.foreign = foreign;
     }
 
-    /// Other hosts that use the addresses of VIPs. In a cluster, only its thread knows whether to announce an address.
+    /// Records events for new address conflicts, and announces the affected addresses again. A cluster's VIPs are not announced here: only
+    /// the `cluster` module knows whether to announce them.
     pub(super) fn report_conflicts(&mut self, observed: &KernelState, cause: Cause) {
         let new = self.conflicts.update(&observed.conflicts, Timestamp::now());
         let vips = self.desired.addresses.iter().filter(|vip| new.contains_key(&vip.net.addr()));
@@ -104,7 +105,7 @@ impl Reconciler {
         self.events.record_all(Kind::VipConflict, new, describe, "also used by other hosts", cause);
     }
 
-    /// Interfaces of VIPs that disappear or appear. The addresses on them follow by themselves.
+    /// Records events for interfaces of VIPs that disappear or appear. Ordinary reconciliation restores their addresses.
     pub(super) fn report_interfaces(&mut self, observed: &KernelState, cause: Cause) {
         let interfaces = self.desired.addresses.iter().map(|address| &address.interface);
         let missing: BTreeSet<Interface> =

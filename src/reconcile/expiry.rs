@@ -1,7 +1,7 @@
 //! Ends the connections of realservers that are dead or gone. Otherwise the kernel drops their packets silently.
 //!
-//! The kernel can only end those of all deleted destinations at once. So for this moment, the table has exactly the destinations whose
-//! connections continue.
+//! The kernel can only expire the connections of all deleted destinations at once. During an expiry, the IPVS table therefore holds exactly
+//! the destinations whose connections must survive.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use super::{RETRY, Reconciler};
 use crate::kernel::{Destinations, KernelChange, KernelError, KernelState, is_path_check};
 use crate::support::events::{Cause, Kind};
 
-/// The time between two expiries, at least. The director waits during each.
+/// The minimum time between two expiries, each of which blocks the director's thread.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// For so long, other directors may still have a realserver that this one has deleted.
+/// How long a deleted destination is remembered, since other directors may still have the realserver.
 const MEMORY: Duration = Duration::from_secs(3600);
 
-/// Whose connections have to end.
+/// Tracks the destinations whose connections must be expired.
 #[derive(Default)]
 pub(super) struct Expiry {
     pending: Destinations,
-    /// As in the last [`Desired`].
+    /// The failed realservers of the last [`Desired`], kept to detect changes.
     failed: BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
-    /// The suspended ones that are known to have no connections.
+    /// The suspended destinations that are known to have no connections.
     unused: Destinations,
-    /// Those whose connections end or have ended and that are not in the table, and since when.
+    /// The deleted destinations whose connections have been or will be expired, each with the time when it was last pending.
     gone: BTreeMap<(ServiceId, Endpoint), Instant>,
     earliest: Option<Instant>,
     has_failed: bool,
@@ -69,7 +69,7 @@ impl Expiry {
             let is_expired = |(_, failed): &(_, Failed)| *failed == Failed::Expired;
             let expired = all(&desired.failed).filter(is_expired).map(|(it, _)| it);
             self.pending.extend(expired.filter(|it| get(&self.failed, *it) != Some(Failed::Expired)));
-            // Unless they have returned, they were disabled or have left the configuration.
+            // Realservers that are no longer suspended and have not returned were disabled or have left the configuration.
             self.pending.extend(all(&self.failed).filter(|it| !is_expired(it)).map(|(it, _)| it));
             self.failed.clone_from(&desired.failed);
         }
@@ -87,7 +87,8 @@ impl Expiry {
         self.earliest.get_or_insert(now);
     }
 
-    /// Removes expired realservers that are quiesced, and adds those whose connections are suspended.
+    /// The IPVS operations before an expiry: delete quiesced realservers whose connections must end, and add suspended realservers with
+    /// weight 0, so that their connections survive.
     fn preparation(&self, observed: &KernelState) -> Vec<Op> {
         let op = |(it @ (service, endpoint), failed)| match failed {
             Failed::Suspended(destination)
@@ -130,7 +131,7 @@ impl Reconciler {
         self.expiry.gone.keys()
     }
 
-    /// Ends the connections that have to, and restores the table.
+    /// Expires the connections of the pending destinations, and then restores the IPVS table.
     pub(super) fn expire(&mut self) {
         let mut observed = Arc::clone(&self.observed);
         let result = self.end_connections(&mut observed);
@@ -167,7 +168,7 @@ impl Reconciler {
         self.kernel.lock().expire_connections(&self.expiry.pending)
     }
 
-    /// Other events tell of realservers that were deleted for other reasons.
+    /// Records an event for each dead realserver whose connections were expired. Deletions for other reasons have their own events.
     fn report_expiry(&self) {
         let dead = self.expiry.pending.iter().filter(|it| get(&self.expiry.failed, **it).is_some());
         let describe = |(id, endpoint): &(ServiceId, Endpoint)| {

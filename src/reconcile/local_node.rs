@@ -1,8 +1,11 @@
-//! What this director needs to be a realserver by direct routing, too.
+//! What this director needs to be a local node: a realserver of its own cluster, by direct routing.
 //!
-//! It has the addresses of these VIPs on its loopback interface, also while it owns them. So a move changes nothing here, and the machine
-//! serves whatever happens to the daemon. The [filter](crate::kernel::lease_filter) and some [rules](crate::kernel::nat) lead forwarded packets
-//! past IPVS, which would schedule them again.
+//! A local node has the served VIP addresses on its loopback interface, even while it owns the VIPs. So a move changes nothing here, and
+//! the machine serves whatever happens to the daemon.
+//!
+//! The `takeover` thread sees the addresses on `lo`, and tells the [lease filter](crate::kernel::lease_filter). Without a valid lease, the
+//! filter then tags forwarded packets with a priority instead of dropping them. [Rules](crate::kernel::nat) lead the tagged packets past
+//! IPVS, which would schedule them again.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,24 +16,25 @@ use ipvs::{Forward, ServiceId};
 use crate::config::{Config, Interface};
 use crate::kernel::{InterfaceAddress, KernelState};
 
-/// Empty unless this director is a realserver.
+/// This director's role as a local node. Empty unless the director is a realserver.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LocalNode {
-    /// Its addresses as a realserver.
+    /// The realserver addresses that belong to this machine.
     pub(super) servers: BTreeSet<IpAddr>,
     pub(super) services: BTreeSet<ServiceId>,
-    /// The addresses of their VIPs, on the loopback interface.
+    /// The VIP addresses of `services`, on the loopback interface.
     pub(super) addresses: BTreeSet<InterfaceAddress>,
-    /// The interfaces of `servers` that differ from that of a VIP, for IPv4.
+    /// The interfaces that have an IPv4 address of `servers` and differ from the interface of some VIP.
     pub(super) other_interfaces: BTreeSet<Interface>,
 }
 
 impl LocalNode {
-    /// A machine stays a realserver while its address is missing, as one of IPv6 is when its interface is down.
+    /// Derives the new local-node role from the configuration and the kernel's addresses. A machine stays a realserver while its address is
+    /// missing, as an IPv6 address is while its interface is down.
     pub(super) fn next(&self, config: &Config, kernel: &KernelState) -> Self {
         let mut local_node = Self::default();
         let (Some(_), Some(loopback)) = (&config.cluster, loopback(kernel)) else { return local_node };
-        // The filter needs Ethernet.
+        // The lease filter works only on Ethernet interfaces.
         let vips = config
             .vips
             .iter()
@@ -42,7 +46,7 @@ impl LocalNode {
             let direct = service.servers().filter(|(_, destination)| destination.forward == Forward::Route);
             for (server, _) in direct.filter(|(server, _)| own.contains(&server.address())) {
                 for id in service.ids.iter().filter(|id| id.family() == server.family()) {
-                    // Any VIP can have a firewall mark.
+                    // A firewall-mark service can get packets for any VIP of its address family.
                     let is_served = |vip: &&IpAddr| {
                         id.endpoint()
                             .map_or_else(|| id.family() == (**vip).into(), |it| it.address() == **vip)
@@ -61,7 +65,7 @@ impl LocalNode {
             // The other directors must still know that their checks through the VIP cannot reach this server.
             return Self { servers: local_node.servers, ..Self::default() };
         }
-        // The packets of clients arrive there, although the route to them leads elsewhere.
+        // Clients' packets arrive on the interface of the realserver address, although the route back to the clients leads elsewhere.
         let own = kernel
             .addresses
             .iter()

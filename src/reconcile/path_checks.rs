@@ -1,4 +1,10 @@
-//! The checks that take the way of the clients, and what they need in the kernel: an IPVS service for each [`ProbeMark`].
+//! Checks through the VIP, which test the forwarding path that clients use, and the kernel objects that these checks need.
+//!
+//! Each path to a realserver gets a slot: a [`ProbeMark`], which is a firewall mark with its own source ports. The state file remembers the
+//! slots. Each mark has an IPVS service with only that realserver, so a check that connects to the VIP with the mark reaches it.
+//!
+//! Monitors with `via = "vip"` decide a realserver's health. *Advisory* checks are added by default, and only report. For `lvsd doctor`,
+//! the director temporarily adds advisory checks for the realservers of the examined services.
 
 #[cfg(test)]
 mod tests;
@@ -20,10 +26,11 @@ use crate::config::{Config, Interface, Name, Realserver, VirtualService};
 use crate::kernel::KernelState;
 use crate::realservers::health::{Key, PathMonitors, monitors};
 
-/// IPVS keeps a connection for 15 minutes by default. Until then, it drops other packets from the same port.
+/// How long a released slot is not reassigned. IPVS keeps a connection for 15 minutes by default, and until then drops other packets from
+/// the same port.
 const QUARANTINE: Duration = Duration::from_secs(15 * 60);
 
-/// The pace of checks that nobody has asked for. They are never more frequent than the first monitor.
+/// The timing of advisory checks. Their regular intervals are never shorter than those of the realserver's first monitor.
 const ADVISORY_PACE: CheckTiming = CheckTiming {
     interval: Duration::from_secs(10),
     fast_interval: Duration::from_secs(1),
@@ -31,7 +38,7 @@ const ADVISORY_PACE: CheckTiming = CheckTiming {
     rise: NonZeroU32::MIN,
     fall: NonZeroU32::MIN.saturating_add(2),
 };
-/// Checks that nobody has asked for get only slots whose ports the kernel does not choose by default. This also limits their costs.
+/// The number of slots for advisory checks: the slots whose ports are outside the default ephemeral range. This also limits their cost.
 const ADVISORY_SLOTS: u16 = 567;
 const ADVISORY_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -46,7 +53,7 @@ pub(super) struct PathCheck<'a> {
     vip: SocketAddr,
 }
 
-/// All checks that a configuration needs. Those with `via = "vip"` come first.
+/// All path checks that a configuration needs. Checks with `via = "vip"` come before advisory checks.
 pub(super) fn wanted<'a>(
     config: &'a Config,
     examined: &BTreeSet<Name>,
@@ -80,8 +87,8 @@ fn through_each_vip<'a>(
     })
 }
 
-/// The monitor that only reports, for a realserver whose monitors have no `via`. Outside an examination, only checked realservers by direct
-/// routing or tunnel get one, and only if it can use the protocol of the service.
+/// The advisory monitor for a realserver whose monitors have no `via`. Outside a doctor run, only checked realservers with direct routing
+/// or tunnelling get this monitor, and only if it can use the protocol of the service.
 fn advisory(service: &VirtualService, realserver: &Realserver, is_examined: bool) -> Option<Monitor> {
     let monitors = monitors(service, realserver);
     let is_wanted = match realserver.destination.forward {
@@ -113,12 +120,13 @@ impl PathCheck<'_> {
         self.realserver.destination.forward == Forward::Masquerade
     }
 
-    /// Whether the answers come from an address of IPv4 that this machine may have, too.
+    /// Whether the check needs `accept_local`: its replies come from an IPv4 VIP, which this machine may have too.
     pub(super) fn needs_accept_local(&self) -> bool {
         self.vip.is_ipv4() && !self.is_nat()
     }
 
-    /// NAT translates the ports of the service, and keeps all others.
+    /// The endpoint of the check's IPVS destination. NAT translates the service's ports; in all other cases the port is 0 and not
+    /// translated.
     fn destination(&self) -> Endpoint {
         let has_port = |id: &ServiceId| match id {
             ServiceId::Address { endpoint, .. } => endpoint.port() == self.vip.port(),
@@ -143,14 +151,14 @@ impl PathCheck<'_> {
         ProbeMark::new(slots.get(&self.key()).filter(|slot| slot.free_at.is_none())?.number)
     }
 
-    /// Whether only the owner of the VIP can test the path. It is the gateway for NAT. If it is also the realserver, it schedules the
-    /// checks of others again, so that they reach any realserver.
+    /// Whether only the VIP's owner can test the path. With NAT, the owner is the realserver's gateway. If the owner is itself the
+    /// realserver, it schedules the checks of other directors again, so that they could reach any realserver.
     fn needs_owner(&self, config: &Config, directors: &BTreeSet<IpAddr>) -> bool {
         let address = self.realserver.endpoint.address();
         self.is_nat() || directors.contains(&address) || config.director_at(address).is_some()
     }
 
-    /// The source that the file or the forwarding method determines.
+    /// The check's source address, if the configuration or the forwarding method determines it.
     fn fixed_source(&self) -> Option<IpAddr> {
         let mut sources = self
             .monitor
@@ -161,7 +169,7 @@ impl PathCheck<'_> {
         sources.find(|source| source.is_ipv4() == self.vip.is_ipv4())
     }
 
-    /// `None` if this machine is the realserver itself, or has no address beside its VIPs.
+    /// The check's source address. `None` if this machine is the realserver itself, or has no address besides its VIPs.
     fn source(&self, hops: &Hops, vips: &BTreeSet<IpAddr>, kernel: &KernelState) -> Option<IpAddr> {
         let (interface, selected) = hops.get(&self.realserver.endpoint.address())?;
         let own = kernel.addresses.iter().filter(|own| own.interface == *interface).map(|own| own.net.addr());
@@ -174,7 +182,7 @@ impl PathCheck<'_> {
     }
 }
 
-/// Gives each check a slot as long as there are any. It keeps its former one, and gets none that another check has used recently.
+/// Assigns slots to path checks until none is free. A check keeps its former slot, and never gets another check's slot in `QUARANTINE`.
 #[must_use]
 pub fn assign_slots(
     config: &Config,
@@ -206,7 +214,7 @@ pub fn assign_slots(
             .filter(|it| is_asked || is_examined || *it < ADVISORY_SLOTS);
         let number = number.or_else(|| match (is_asked, is_examined) {
             (true, _) => free.pop_first(),
-            // It leaves half of them to other checks.
+            // A doctor run takes only the upper half of the slots, and leaves the rest to other checks.
             (_, true) => {
                 free.last().is_some_and(|last| *last >= ProbeMark::COUNT / 2).then(|| free.pop_last())?
             }

@@ -1,4 +1,4 @@
-//! The way of packets to services and realservers, as the kernel's addresses and routes determine it.
+//! Looks up the routes to services and realservers, and detects routing problems.
 
 #[cfg(test)]
 mod tests;
@@ -22,11 +22,11 @@ pub struct Paths {
     /// The interfaces that lead to IPv4 realservers.
     pub egress: BTreeSet<Interface>,
     pub routing_problems: Vec<RoutingProblem>,
-    /// Of the realservers that are checked through a VIP.
+    /// The egress interface and source address for each realserver that is checked through a VIP.
     pub(super) hops: Hops,
-    /// The interfaces on which their answers arrive from an address of this machine.
+    /// The interfaces that need `accept_local`, because replies to path checks arrive there from an address of this machine.
     pub(super) accept_local: BTreeSet<Interface>,
-    /// [`look_up`](Self::look_up) leaves it empty, since an address of IPv6 gets its route late.
+    /// This director's role as a local node. [`look_up`](Self::look_up) leaves it empty, since an IPv6 address gets its local route late.
     pub(super) local_node: LocalNode,
 }
 
@@ -71,7 +71,7 @@ impl fmt::Display for RoutingProblem {
 }
 
 impl Paths {
-    /// `routes` returns the routes to some addresses.
+    /// Derives the paths of a configuration. `routes` must return the route to each given address, in the same order.
     pub fn look_up<E>(
         config: &Config,
         examined: BTreeSet<Name>,

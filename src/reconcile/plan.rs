@@ -1,7 +1,11 @@
-//! Compares what the kernel holds with what it should hold. Nothing here changes anything but the state that it is given.
+//! Computes the `KernelChange`s that lead from the observed kernel state to the `Desired` state. This module never changes the kernel.
 //!
-//! The state lists what lvsd owns. It is written before the kernel is changed, so that a crash in between leaves no object
-//! without an owner.
+//! It also maintains the `State`, which lists what lvsd owns: `retarget` and `claim` take ownership before a change, `drain` starts drains,
+//! and `disown` gives up objects that are gone. The state is saved before the kernel is changed, so that a crash in between leaves no
+//! object without an owner.
+//!
+//! A `Plan` holds the changes for a new configuration, and `undo` computes their rollback. `lookup_table` adds the operations that the
+//! scheduler `mh` needs, and `sysctls` sets and restores sysctls.
 
 mod lookup_table;
 mod sysctls;
@@ -48,7 +52,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// `state` is what lvsd owns now.
+    /// Plans the changes from `observed` to `desired`. `state` is what lvsd owns now.
     #[must_use]
     pub fn new(
         desired: Desired,
@@ -81,7 +85,7 @@ impl Plan {
     }
 }
 
-/// The services of this director's own server, also those in which it drains. `None` unless it is a realserver.
+/// The services of the local node, including services that it is still leaving. `None` unless this director is a realserver.
 pub(super) fn local_node(
     desired: &Desired,
     state: &State,
@@ -117,7 +121,7 @@ fn is_local_node(desired: &Desired, observed: &KernelState, id: ServiceId, reals
         && observed.is_local(realserver.address())
 }
 
-/// The services of `config` in which realservers serve that are not in it.
+/// The services of `config` in which retiring realservers still serve.
 #[must_use]
 pub fn services_with_retiring(config: &Config, state: &State, observed: &KernelState) -> BTreeSet<ServiceId> {
     let has_retiring = |service: &VirtualService, id: ServiceId| {
@@ -132,7 +136,7 @@ pub fn services_with_retiring(config: &Config, state: &State, observed: &KernelS
     ids.filter_map(|(service, id)| has_retiring(service, id)).collect()
 }
 
-/// The realservers that left the configuration and still serve, since others do not yet.
+/// The retiring realservers: they have left the configuration, but serve until enough configured realservers do.
 pub(super) fn retiring<'a>(
     desired: &'a Desired,
     state: &'a State,
@@ -145,7 +149,7 @@ pub(super) fn retiring<'a>(
     desired.understaffed.iter().flat_map(of_service)
 }
 
-/// The same for one service.
+/// The retiring realservers of one service.
 pub(super) fn retiring_of<'a>(
     desired: &'a Desired,
     state: &'a State,
@@ -171,7 +175,7 @@ pub(super) fn retarget(
     now: BootTime,
     cut: bool,
 ) {
-    // Also without a state file, those that checks have left belong to lvsd.
+    // Leftover IPVS services of path checks belong to lvsd, even without a state file.
     let left =
         observed.table.iter().filter(|(id, _)| is_path_check(**id) && !desired.services.contains_key(id));
     let left: Vec<_> = left.map(|(id, _)| (id, ServiceInfo::of_path_check(iter::empty()))).collect();
@@ -238,10 +242,10 @@ pub(super) fn changes(
     }
 
     let needed = sysctls::changes(&desired.sysctls, &observed.sysctls).into_iter();
-    // Connections that drain need them.
+    // Draining connections still need the sysctls and the local node's addresses.
     let is_draining = matches!(target, Cow::Owned(_));
     let restored = sysctls::restoration(state, desired, observed).into_iter().filter(|_| !is_draining);
-    // Without the first address of a network, the kernel gives the next one its place. So that comes last.
+    // Remove primary addresses last, since the kernel promotes a secondary address in their place.
     let is_first = |address: &InterfaceAddress| !observed.secondary.contains(address);
     let mut removed: Vec<_> = removed_addresses(desired, state, observed).into_iter().collect();
     removed.retain(|address| !(is_draining && desired.is_for_local_node(address)));
@@ -273,14 +277,14 @@ fn advertised_interface(observed: &KernelState) -> Option<Interface> {
     observed.links.keys().find(|interface| interface.as_str() == ADVERTISED_INTERFACE).cloned()
 }
 
-/// With the prefix length that they have in the kernel.
+/// The owned addresses that are no longer desired, with the prefix length that they have in the kernel.
 fn removed_addresses(desired: &Desired, state: &State, observed: &KernelState) -> BTreeSet<InterfaceAddress> {
     let unwanted = observed.addresses.difference(&desired.addresses);
     unwanted.filter(|address| address.is_in(&state.addresses)).cloned().collect()
 }
 
-/// The VIPs that must be removed and added again to come after the addresses of this machine. Those that lvsd does not own stay, as if
-/// they belonged to this machine.
+/// The VIP addresses that must be removed and added again to become secondaries of this machine's own address. VIPs that lvsd does not own
+/// count as the machine's addresses, and stay.
 fn misplaced_addresses(
     desired: &Desired,
     state: &State,
@@ -289,7 +293,8 @@ fn misplaced_addresses(
     observed.misplaced(&(&desired.addresses & &state.addresses))
 }
 
-/// An IPv6 address must be removed and added again to change its prefix length. An address waits for its interface.
+/// The desired addresses that are missing and whose interface exists. An IPv6 address is removed and added again to change its prefix
+/// length.
 fn added_addresses(desired: &Desired, state: &State, observed: &KernelState) -> BTreeSet<InterfaceAddress> {
     let staying = &observed.addresses - &removed_addresses(desired, state, observed);
     let missing = desired.addresses.iter().filter(|address| !address.is_in(&staying));
@@ -308,7 +313,7 @@ pub(super) fn ends_drain(op: &Op, desired: &Desired, state: &State) -> bool {
     }
 }
 
-/// The changes that undo everything that was done since `before`, except changes by others.
+/// The changes that roll the kernel back to `before`. Objects of other programs stay as they are.
 #[must_use]
 pub(super) fn undo(
     desired: &Desired,
@@ -340,8 +345,8 @@ pub(super) fn undo(
         .collect()
 }
 
-/// Deletions come in a change of their own after everything else has succeeded, so that a rejected addition costs nothing. Services
-/// that are not in `target` are only deleted if they are owned.
+/// The changes from the IPVS table `present` to `target`. Deletions are a separate, last change, so that a rejected addition costs nothing.
+/// Services that are not in `target` are only deleted if lvsd owns them.
 fn table_changes(
     present: &Table,
     target: &Table,
@@ -349,14 +354,14 @@ fn table_changes(
 ) -> Vec<KernelChange> {
     let is_deletion = |op: &Op| matches!(op, Op::DeleteService(_) | Op::DeleteDestination { .. });
     let mut rest = table_difference(present, target);
-    // They come last.
+    // `table_difference` puts deletions last.
     let mut deletions = rest.split_off(rest.iter().position(is_deletion).unwrap_or(rest.len()));
     deletions.retain(|op| target.contains_key(&op.service()) || is_owned(&op.service()));
     let changes = [rest, deletions].into_iter().filter(|ops| !ops.is_empty());
     changes.map(KernelChange::Table).collect()
 }
 
-/// The desired table and the realservers that left it: some still serve, others drain.
+/// The desired IPVS table plus the retiring and the draining realservers.
 fn target_table<'a>(
     desired: &'a Desired,
     state: &State,
@@ -383,7 +388,7 @@ fn target_table<'a>(
     target
 }
 
-/// A realserver that leaves is quiesced first. Its drain ends with its last connection or with the timeout.
+/// Whether a removed realserver is still draining. It is quiesced first, and its drain ends with its last connection or the timeout.
 fn is_draining(
     desired: &Desired,
     owned: &OwnedService,
@@ -396,7 +401,7 @@ fn is_draining(
     let present = observed.table.get(&id).and_then(|service| service.destinations.get(&realserver));
     let is_quiesced = present.is_some_and(|destination| destination.weight == Weight::QUIESCED);
     let has_connections = observed.connections.contains_key(&(id, realserver));
-    // Only the owner of the VIP knows all connections, and it may not have the new file yet.
+    // A local node drains until the timeout: only the VIP's owner knows all connections, and it may not have the new configuration yet.
     let is_used = has_connections || is_local_node(desired, observed, id, realserver);
     end.since(now) > Duration::ZERO && (is_used || !is_quiesced)
 }
@@ -436,8 +441,8 @@ pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelStat
     sysctls::disown(state, desired, observed);
 }
 
-/// The services of `desired` that the kernel has in another form and that lvsd does not own. To change them would destroy the work of
-/// others.
+/// The services of `desired` that the kernel has in another form and that lvsd does not own. Changing them would overwrite the
+/// configuration of another program.
 #[must_use]
 pub fn conflicts<'a>(
     desired: &'a Desired,

@@ -1,8 +1,12 @@
 //! Decides which routed VIPs this director advertises.
 //!
-//! A director withdraws a VIP if it cannot serve all of its services, and another director can serve more, or if it is cut off from the
-//! others and from its realservers. If none can serve any, all of them advertise it: that clients are refused is better than that they wait
-//! for an answer.
+//! A director withdraws a VIP if it cannot serve all of the VIP's services and another director can serve more, or if it is cut off from
+//! the other directors and from its realservers. Heartbeats carry each director's count. If no director can serve any service, all
+//! directors advertise the VIP: refusing clients is better than letting them time out.
+//!
+//! For an advertised VIP, the reconciler adds a local route, by which the kernel accepts the VIP's packets, and an address on the interface
+//! `lvsd-vips`, which BIRD or FRR advertises. It extends the address's lifetime every 10 seconds. To withdraw the VIP, it removes the
+//! address first, and the local route after `withdraw_delay`.
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +34,7 @@ pub struct RoutedVip {
     addresses: Vec<IpAddr>,
     withdraw_delay: Duration,
     pub state: RouteState,
-    /// When it was last advertised or withdrawn.
+    /// When the VIP was last advertised or withdrawn.
     pub since: Instant,
     /// When the current decision takes effect, if it has to last for [`DAMPEN`].
     dampened_until: Option<Instant>,
@@ -52,9 +56,9 @@ pub enum RouteState {
 pub struct RouteInputs {
     /// The number of services of the VIP that have a server here. `None` before the first checks.
     pub serving: Option<u8>,
-    /// The number of all its services.
+    /// The total number of the VIP's services.
     pub services: u8,
-    /// The same as `serving` at the best other director that advertises the VIP. `None` if there is no such director.
+    /// The highest `serving` count among the other directors that advertise the VIP. `None` if there is no such director.
     pub elsewhere: Option<u8>,
     /// Whether this director hears no majority of its cluster, and reaches none of the realservers that it checks.
     pub cut_off: bool,
@@ -75,9 +79,9 @@ pub struct Change {
 enum Decision {
     Keep,
     Advertise,
-    /// This director can serve only a part, but no other one can serve more.
+    /// This director cannot serve all of the VIP's services, but no other director can serve more.
     AdvertiseAnyway,
-    /// Another director can serve more.
+    /// Another director can serve more of the VIP's services.
     Inferior,
     Withdraw,
 }
@@ -87,7 +91,7 @@ impl RouteInputs {
         match self.serving {
             _ if self.standby => Decision::Withdraw,
             None => Decision::Keep,
-            // When the connection returns, routers may notice it before the checks pass.
+            // Withdraw while cut off: when connectivity returns, routers could otherwise send traffic before the checks pass.
             Some(_) if self.cut_off => Decision::Withdraw,
             Some(serving) if serving == self.services => Decision::Advertise,
             Some(serving) if Some(serving) < self.elsewhere => Decision::Inferior,
@@ -137,7 +141,7 @@ impl RoutedVips {
         }));
     }
 
-    /// Decides again. Returns what was advertised or withdrawn.
+    /// Re-evaluates each routed VIP. Returns the VIPs that were advertised or withdrawn.
     pub fn update(&mut self, now: Instant, situation: impl Fn(&Name) -> RouteInputs) -> Vec<Change> {
         let mut changes = Vec::new();
         for (name, vip) in &mut self.0 {
@@ -149,8 +153,8 @@ impl RoutedVips {
         changes
     }
 
-    /// Withdraws the VIPs that another director can serve, or `all`, since this one stops. The others stay advertised until the kernel
-    /// removes them, so that a restart does not interrupt them.
+    /// Before this director stops, withdraws the VIPs that another director can serve, or `all` VIPs. The remaining VIPs stay advertised
+    /// until their addresses expire, so that a restart does not interrupt their traffic.
     pub fn leave(
         &mut self,
         now: Instant,
@@ -195,7 +199,7 @@ impl RoutedVips {
 }
 
 impl RoutedVip {
-    /// Returns whether the VIP is advertised now if that has changed.
+    /// Applies a decision. Returns `Some(true)` if the VIP becomes advertised, and `Some(false)` if it ceases to be.
     fn update(&mut self, now: Instant, decision: Decision) -> Option<bool> {
         let due = match (self.state, decision) {
             (RouteState::Advertised, Decision::Inferior) => self.dampened_until.unwrap_or(now + DAMPEN),

@@ -1,6 +1,11 @@
 //! The state file: what lvsd owns in the kernel, and which values it has replaced. It survives restarts of the daemon.
 //!
-//! It is saved before the kernel is changed, so that lvsd still owns everything after a crash in between.
+//! The `State` is saved before the kernel is changed, so that lvsd still owns everything after a crash in between. A reboot empties the
+//! kernel, so only the overrides, standby and the cluster's format level survive it.
+//!
+//! `Store` locks the state directory, which also holds the health of realservers and the discovered realservers. Each file has a writer
+//! thread, so saving never blocks the director. A reload awaits `Store::flushed` before it changes the kernel; meanwhile the director
+//! handles other events.
 
 mod file;
 mod lock;
@@ -34,7 +39,7 @@ pub type PathSlots = BTreeMap<String, PathSlot>;
 pub struct PathSlot {
     /// See [`healthcheck::ProbeMark`].
     pub number: u16,
-    /// When the kernel has forgotten its last connection. `None` while it is in use.
+    /// When IPVS will have forgotten the slot's last connection. `None` while the slot is in use.
     pub free_at: Option<BootTime>,
 }
 
@@ -63,7 +68,7 @@ pub struct State {
     #[serde_as(as = "Arc<_>")]
     #[serde(default, skip_serializing_if = "PathSlots::is_empty")]
     pub path_slots: Arc<PathSlots>,
-    /// Those of this director alone. Also survives a restart of the machine.
+    /// The overrides that only this director has. They also survive a reboot.
     #[serde(flatten, with = "overrides::state_file")]
     pub overrides: Overrides,
     /// Whether an operator has put this director into standby. Directors of a cluster have this in their document instead. Also survives
@@ -73,12 +78,12 @@ pub struct State {
     /// The [format level](failover::wire) of the cluster when all its nodes were last heard. Also survives a restart of the machine.
     #[serde(default)]
     pub cluster_format_level: u8,
-    /// What later releases have added.
+    /// Unknown fields that later releases have added, kept for the next upgrade.
     #[serde(flatten)]
     pub extensions: serde_json::Map<String, serde_json::Value>,
 }
 
-/// The first releases refuse further fields, so new ones belong to [`State`].
+/// An IPVS service that lvsd owns. The first releases reject unknown fields here, so new fields belong in [`State`].
 #[serde_as]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnedService {
@@ -87,13 +92,13 @@ pub struct OwnedService {
     pub drain_timeout: Duration,
     #[serde_as(as = "Arc<BTreeSet<DisplayFromStr>>")]
     pub realservers: Arc<BTreeSet<Endpoint>>,
-    /// The removed realservers that still have connections, and when these end.
+    /// The draining realservers, each with the deadline of its drain.
     #[serde_as(as = "BTreeMap<DisplayFromStr, _>")]
     pub draining: BTreeMap<Endpoint, BootTime>,
 }
 
 impl OwnedService {
-    /// Whether it has this realserver, and does not drain it.
+    /// Whether the service has this realserver and is not draining it.
     #[must_use]
     pub fn has(&self, realserver: Endpoint) -> bool {
         self.realservers.contains(&realserver) && !self.draining.contains_key(&realserver)
@@ -101,7 +106,7 @@ impl OwnedService {
 }
 
 impl State {
-    /// Whether a realserver of a service has this address. Assumes it if the service is new.
+    /// Whether a service in `ids` has a realserver at `endpoint` that is not draining. Also true if lvsd owns none of the services yet.
     #[must_use]
     pub fn has_realserver(&self, ids: &[ServiceId], endpoint: Endpoint) -> bool {
         let mut services = ids.iter().filter_map(|id| self.services.get(id)).peekable();

@@ -1,6 +1,6 @@
 //! The instructions of eBPF that lvsd uses (RFC 9669).
 //!
-//! Register 0 has results, 1 to 5 have arguments, which a call destroys, and 10 points to the end of the stack.
+//! r0 holds return values, r1 to r5 hold arguments and are clobbered by calls, and r10 is the frame pointer.
 
 use std::os::fd::{AsRawFd, BorrowedFd};
 
@@ -9,9 +9,9 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::kernel) struct Instruction {
     code: u8,
-    /// The destination in the low four bits, the source in the high ones.
+    /// The destination register in the low four bits, the source register in the high four bits.
     registers: u8,
-    /// Of a memory access in bytes, of a jump in instructions.
+    /// The offset of a memory access in bytes, or of a jump in instructions.
     offset: i16,
     immediate: i32,
 }
@@ -24,7 +24,7 @@ pub(in crate::kernel) enum Line<L> {
     Jump(Instruction, L),
 }
 
-/// Replaces labels by distances. The kernel refuses a program with a jump to a label that it lacks.
+/// Resolves labels to forward jump offsets. A missing label yields an offset that the kernel's verifier rejects.
 pub(in crate::kernel) fn assemble<L: Copy + PartialEq>(lines: &[Line<L>]) -> Vec<Instruction> {
     let distance = |rest: &[Line<L>], to: L| {
         let end = rest.iter().position(|line| matches!(line, Line::Label(label) if *label == to))?;
@@ -71,11 +71,11 @@ lines! {
     jump(next: L) = Jump(0x05, 0, 0, 0, 0), next;
     jump_if_equal(register: u8, value: i32, next: L) = Jump(0x15, register, 0, 0, value), next;
     jump_unless_equal(register: u8, value: i32, next: L) = Jump(0x55, register, 0, 0, value), next;
-    /// Compares two registers.
+    /// Jumps if two registers are equal.
     jump_if_same(register: u8, other: u8, next: L) = Jump(0x1d, register, other, 0, 0), next;
-    /// Compares two registers.
+    /// Jumps if two registers differ.
     jump_if_different(register: u8, other: u8, next: L) = Jump(0x5d, register, other, 0, 0), next;
-    /// Compares two registers as unsigned numbers.
+    /// Jumps if `register` is less than `other`, compared as unsigned numbers.
     jump_if_less(register: u8, other: u8, next: L) = Jump(0xad, register, other, 0, 0), next;
 }
 

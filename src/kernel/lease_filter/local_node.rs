@@ -1,10 +1,10 @@
-//! The addresses of which this machine is a realserver, too.
+//! The lease filter's exceptions for VIP addresses of which this machine is also a realserver (a local node).
 //!
 //! Without a lease, the filter lets their packets leave, and gives those that arrive the priority [`FOR_OWN_SERVER`]. ARP and neighbour
 //! discovery are dropped as for all addresses.
 //!
-//! After the end of a lease, neighbours still send packets to this machine. Its server would reset the connections of all others. So
-//! the filter then accepts only packets of the host that has last announced the address, and the checks of all directors.
+//! After a lease has ended, neighbours still send packets to this machine, whose server would reset the connections of all other
+//! realservers. The filter therefore accepts only packets from the host that last announced the address, and the checks of all directors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,19 +14,19 @@ use super::{Error, LeaseFilter, SLOTS, key};
 /// The priority of packets that IPVS must not schedule. In contrast to firewall marks, nobody else sets it for arriving packets.
 pub const FOR_OWN_SERVER: i32 = i32::from_be_bytes(*b"lvsd");
 
-/// In place of the MAC address of the host that may forward packets.
+/// Sentinel values for the MAC address of the host that may forward packets to the local node.
 pub(super) const ANYONE: i32 = 0;
 pub(super) const NOBODY: i32 = -1;
 
 /// The slot of an address without a lease.
 pub(super) const NO_LEASE: [u8; 4] = SLOTS.to_ne_bytes();
 
-/// Where this machine is a realserver. Interfaces are indices.
+/// The addresses and interfaces on which this machine serves as a local node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Served {
-    /// Each with the interface of its VIP.
+    /// The served addresses, each with the index of its VIP's interface.
     pub addresses: BTreeMap<IpAddr, u32>,
-    /// Those on which their packets arrive.
+    /// The indices of the interfaces on which packets for the served addresses arrive.
     pub interfaces: BTreeSet<u32>,
 }
 
@@ -35,7 +35,7 @@ impl LeaseFilter {
     pub fn serve(&mut self, served: Served) -> Result<(), Error> {
         let former = std::mem::replace(&mut self.served, served.clone());
         for address in former.addresses.keys().filter(|it| !served.addresses.contains_key(it)) {
-            // These fail only if it is not in the map.
+            // The removals fail only if the address is not in the map.
             let _ = self.forwarders.remove(key(*address));
             if !self.leased.contains_key(address) {
                 let _ = self.addresses.remove(key(*address));
@@ -62,7 +62,7 @@ impl LeaseFilter {
         self.set_forwarder(address, ANYONE)
     }
 
-    /// Does nothing unless the address is served.
+    /// Sets who may forward packets for `address`: `ANYONE` or `NOBODY`. Does nothing unless the local node serves the address.
     pub(super) fn set_forwarder(&self, address: IpAddr, forwarder: i32) -> Result<(), Error> {
         let Some(&interface) = self.served.addresses.get(&address) else { return Ok(()) };
         let mut value = [0; 16];

@@ -11,7 +11,7 @@
 //! | neighbour advertisement | the address it announces | the address it announces |
 //!
 //! All other packets pass, and so do those for addresses that are not in the maps. Resets of realservers are forwarded, and pass as well.
-//! For an address of which this machine is a [realserver](super::combined), the second row has exceptions.
+//! For an address of which this machine is a [realserver](super::local_node), the second row has exceptions.
 
 use std::os::fd::BorrowedFd;
 
@@ -24,22 +24,22 @@ use crate::kernel::bpf::assembly::{
     store_u64, write_u32, write_u64,
 };
 
-/// An IPv4 address `a.b.c.d` is stored as `::ffff:a.b.c.d`.
+/// The BPF maps that the programs use. An IPv4 address `a.b.c.d` is stored as `::ffff:a.b.c.d`.
 #[derive(Clone, Copy)]
 pub(super) struct Maps<'a> {
-    /// From an address to a slot.
+    /// Maps an address to the slot of its lease.
     pub(super) addresses: BorrowedFd<'a>,
     /// From a slot to the boot time, in nanoseconds, at which the lease expires. Another slot, [`RESETS`] after it, has the time until
     /// which this machine sends no TCP resets from the address.
     pub(super) leases: BorrowedFd<'a>,
-    /// From an address to a MAC address and the index of an interface, in eight bytes each.
+    /// Maps a local-node address to the MAC address of its permitted forwarder and the index of its VIP's interface, eight bytes each.
     pub(super) forwarders: BorrowedFd<'a>,
 }
 
 /// The distance between the two slots of an address.
 pub(super) const RESETS: i32 = 512;
 
-/// Where a packet has the address that counts. Offsets count from the start of the Ethernet header.
+/// The offset of the address to look up in each type of packet, from the start of the Ethernet header.
 struct Offsets {
     arp: i32,
     ipv4: i32,
@@ -62,7 +62,7 @@ const SOLICITATION: i32 = 135;
 const ADVERTISEMENT: i32 = 136;
 
 const TCP: i32 = 6;
-/// The flag in a TCP header.
+/// The RST bit in the flags of a TCP header.
 const RST: i32 = 4;
 /// Offsets of the transport protocol and of the TCP flags, in a packet without options or extension headers. Resets have none.
 const IPV4_TCP: [i32; 2] = [23, 47];
@@ -71,14 +71,14 @@ const IPV6_TCP: [i32; 2] = [NEXT_HEADER, 67];
 /// Offsets in `struct __sk_buff`, the packet as a program sees it.
 const PROTOCOL: i16 = 16;
 const PRIORITY: i16 = 32;
-/// 0 if this machine has created the packet.
+/// The offset of `ingress_ifindex`, which is 0 for locally generated packets.
 const INGRESS_INTERFACE: i16 = 36;
 const INTERFACE: i16 = 40;
 const ARP: i32 = 0x0806_u16.to_be() as i32;
 const IPV4: i32 = 0x0800_u16.to_be() as i32;
 const IPV6: i32 = 0x86dd_u16.to_be() as i32;
 
-/// Places in the stack: 16 bytes for the address, and 40 for anything.
+/// Stack offsets: 16 bytes for the address, and 40 bytes of scratch space.
 const KEY: i16 = -16;
 const BUFFER: i16 = -56;
 
@@ -160,7 +160,7 @@ fn address(offsets: &Offsets) -> Lines {
         call(SKB_LOAD_BYTES),
         jump_unless_equal(0, 0, To::Pass),
     ];
-    // From the next header to the type of `ICMPv6`.
+    // The 35 bytes reach from the IPv6 field "next header" to the `ICMPv6` type.
     [&ipv4[..], &read(35), &ipv6].concat()
 }
 
@@ -183,7 +183,8 @@ fn lease(maps: Maps<'_>, valid: To) -> Lines {
     ].concat()
 }
 
-/// Hands checks and what the owner of the VIP forwards to the server of this machine. Learns from announcements who the owner is.
+/// Passes health checks, and packets that the VIP's owner forwards, to the local node. Learns the owner's MAC address from gratuitous ARP
+/// and neighbour advertisements.
 #[rustfmt::skip]
 fn forwarded() -> Lines {
     [
@@ -287,7 +288,7 @@ fn read(bytes: i32) -> [Line<To>; 5] {
     [copy(1, 6), copy(3, 10), add(3, BUFFER.into()), set(4, bytes), call(SKB_LOAD_BYTES)]
 }
 
-/// Afterwards, r0 points to the value for the key at this place of the stack, or is 0.
+/// Looks up the key at stack offset `key` in `map`. Afterwards, r0 points to the value, or is 0.
 fn look_up(map: BorrowedFd<'_>, key: i16) -> [Line<To>; 5] {
     let [first, second] = load_map(1, map);
     [first, second, copy(2, 10), add(2, key.into()), call(MAP_LOOKUP_ELEM)]

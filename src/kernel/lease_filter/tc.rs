@@ -46,15 +46,14 @@ impl Hook {
 pub(super) struct Tc(NetlinkClient);
 
 impl Tc {
-    /// Uses the network namespace of the calling thread.
+    /// Opens an rtnetlink socket in the network namespace of the calling thread.
     pub(super) fn open() -> io::Result<Self> {
         NetlinkClient::open(NETLINK_ROUTE).map(Self)
     }
 
-    /// Creates the place for filters on an interface, if there is none yet. It stays when the filters are gone, since other
-    /// programs may use it by then.
+    /// Adds a `clsact` qdisc to an interface unless it has one. The qdisc is never removed, since other programs may come to use it.
     ///
-    /// Returns the available hooks. If another program has created the older `ingress` qdisc, that is only one.
+    /// Returns the available hooks: only ingress if another program has created the older `ingress` qdisc.
     pub(super) fn hooks(&mut self, interface: u32) -> io::Result<&'static [Hook]> {
         let clsact = TcHandle { major: TcHandle::CLSACT.major, minor: 0 };
         let mut qdisc = message(interface, TcHandle::CLSACT, clsact, 0, "clsact");
@@ -62,7 +61,7 @@ impl Tc {
             Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {}
             created => return created.map(|_| &[Hook::Ingress, Hook::Egress][..]),
         }
-        // This fails if the qdisc is of another kind.
+        // The query fails if the existing qdisc is not `clsact`.
         qdisc.header.parent = TcHandle::UNSPEC;
         match self.0.request(libc::RTM_GETQDISC, 0, &bytes(&qdisc)) {
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(&[Hook::Ingress]),
@@ -88,9 +87,9 @@ impl Tc {
         }
     }
 
-    /// What sees packets before the attached program, and can let them pass it by; with the remedy.
+    /// Describes a foreign tcx program or `tc` filter that runs first and can let packets bypass the lease filter, with the remedy.
     pub(super) fn predecessor(&mut self, interface: u32, hook: Hook) -> Option<String> {
-        // Kernels before 6.6 have no tcx, and refuse the question.
+        // Kernels before 6.6 have no tcx, and reject the query.
         if bpf::count_programs(interface, hook.tcx()).is_ok_and(|count| count > 0) {
             return Some(format!(
                 "another program has attached eBPF to tcx/{hook}, which runs before it; `bpftool net` lists it; detach it, or use \

@@ -1,8 +1,8 @@
-//! The chains of the table.
+//! The chains of lvsd's nftables table.
 
 use strum::VariantArray;
 
-/// In the order of the table. The owner of a rule determines its chain.
+/// An nftables chain. The variants are in the order of the table. The owner of a rule determines its chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub(super) enum Chain {
     Checks,
@@ -18,7 +18,7 @@ impl Chain {
         Self::VARIANTS.iter().copied().find(|chain| Some(chain.owner()) == owner).unwrap_or(Self::Nat)
     }
 
-    /// The owner of all its rules. Those of [`Self::Nat`] have various ones.
+    /// The `Rule::owner` of all rules in this chain. Only the rules in [`Self::Nat`] have various owners.
     pub(super) const fn owner(self) -> &'static str {
         match self {
             Self::Checks => "checks",
@@ -37,8 +37,8 @@ impl Chain {
         }
     }
 
-    /// IPVS schedules at the priorities 99 (input) and -98 (output), and translates answers one step earlier. The first chain that gives a
-    /// flow a source decides, so [`Self::Nat`] precedes those at `srcnat` (100).
+    /// The chain's type, hook and priority. IPVS schedules at the priorities 99 (input) and -98 (output), and translates replies one step
+    /// earlier. The first chain that sets a flow's source wins, so [`Self::Nat`] precedes the chains at `srcnat` (100).
     pub(super) const fn hook(self) -> &'static str {
         match self {
             Self::Checks => "filter hook input priority 90",

@@ -77,7 +77,7 @@ pub struct StaleFlows {
 }
 
 impl StaleFlows {
-    /// `egress` is the interface by which the flow's packets leave.
+    /// Whether a flow is stale, given that its packets leave by the interface `egress`.
     #[must_use]
     pub fn contains(&self, flow: &Flow, egress: Option<&Interface>) -> bool {
         if self.local.contains(&flow.original.destination.ip()) {
@@ -147,7 +147,7 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, String> {
     stale.local.extend(addresses.list().map_err(address_error)?.iter().map(|address| address.net.addr()));
 
     let mut requests = NetlinkClient::open(NETLINK_NETFILTER).map_err(context("open conntrack"))?;
-    // The routes are read only for flows that are stale by at least one interface.
+    // Look up routes only for flows that would be stale with at least one of the possible egress interfaces.
     let interfaces: Vec<Option<Interface>> = stale.interfaces().into_iter().map(Some).chain([None]).collect();
     let may_be_stale =
         |flow: &Flow| interfaces.iter().any(|interface| stale.contains(flow, interface.as_ref()));
@@ -177,7 +177,7 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, String> {
         let identifier = flow_identifier(body).map_err(context("describe a flow"))?;
         match requests.request(DELETE, 0, &identifier) {
             Ok(_) => deleted += 1,
-            // It has expired.
+            // The flow has expired since the dump.
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => {}
             Err(error) => return Err(context("delete a flow")(error)),
         }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::rules::{Change, InstalledRule, Rule, RuleSet, changes};
 
-/// Longer than several runs of nft, each of which has a limit of its own once it has started.
+/// How long `Rules::installed` waits. It covers several runs of `nft`, each of which has its own timeout once it has started.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Identifies a request. A revision includes all earlier ones.
@@ -26,7 +26,7 @@ pub enum Outcome {
     Pending,
     /// The rules are in the kernel.
     Done,
-    /// The thread retries until it succeeds.
+    /// Installing the rules has failed with this error. The `rules` thread retries until it succeeds.
     Failed(String),
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Shared {
     state: Mutex<State>,
     /// Wakes the thread.
     pub(super) wake: EventFd,
-    /// Both notify of new outcomes: the cluster thread polls the first, and the director awaits the second.
+    /// `outcome_fd` and `outcome` both signal new outcomes: the cluster polls the eventfd, and the director awaits the channel.
     outcome_fd: EventFd,
     outcome: watch::Sender<()>,
 }
@@ -67,14 +67,14 @@ pub(super) struct Requested {
 #[derive(Debug)]
 struct Failure {
     revision: Revision,
-    /// The first attempt that failed with this error.
+    /// The time of the first attempt that failed with this error.
     since: Timestamp,
     error: String,
 }
 
-/// What the thread has to do.
+/// The current request, as the `rules` thread sees it.
 pub(super) struct Task {
-    /// `None` without a configuration.
+    /// The rules to install. `None` without a configuration.
     pub(super) rules: Option<Vec<Rule>>,
     pub(super) revision: Revision,
     /// This revision was installed before.
@@ -105,7 +105,7 @@ impl Rules {
         self.0.wake();
     }
 
-    /// Requests the rules of a VIP that this node acquires. Returns `None` if it has none.
+    /// Requests the rules of a VIP that this node acquires. Returns `None` if the VIP has no rules.
     #[must_use]
     pub fn add_vip(&self, vip: VipId) -> Option<Revision> {
         let revision = self.request(self.0.lock(), false, |requested| {
@@ -122,12 +122,12 @@ impl Rules {
         });
     }
 
-    /// Requests the removal of the rules of all other VIPs.
+    /// Requests the removal of the rules of all VIPs that are not in `vips`.
     pub fn retain_vips(&self, vips: &BTreeSet<VipId>) {
         self.request(self.0.lock(), false, |requested| requested.vips.retain(|vip| vips.contains(vip)));
     }
 
-    /// Wakes the thread only if the rules change, or if this is the `first` configuration.
+    /// Applies `change` to the request. Starts a revision and wakes the thread only if the rules change, or for the `first` configuration.
     fn request(
         &self,
         mut state: MutexGuard<'_, State>,

@@ -40,7 +40,7 @@ const MAX_MESSAGE: usize = 500;
 /// The directories with administration programs, which are not in the `PATH` of every user.
 const SBIN: [&str; 2] = ["/usr/sbin", "/sbin"];
 
-/// The number of datagrams that one call reads.
+/// The maximum number of datagrams that one call of `Monitor::take_change` reads.
 const MAX_DATAGRAMS: usize = 1000;
 /// `NFNLGRP_NFTABLES`; group n is bit n - 1.
 const GROUP: u32 = 7;
@@ -51,7 +51,7 @@ const TABLE_NAME: u16 = 1;
 /// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_DELTABLE`
 const DELETE_TABLE: u16 = 10 << 8 | 2;
 
-/// The table is unchanged after an error.
+/// A failure to run `nft`. The table is unchanged after an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("there is no program nft on this machine: install the package nftables")]
@@ -73,7 +73,7 @@ pub enum TableChange {
     Deleted,
 }
 
-/// The table in the kernel.
+/// Access to lvsd's nftables table in the kernel.
 pub trait Table: Send {
     /// The installed rules; none if there is no table.
     fn read(&mut self) -> Result<Vec<InstalledRule>, Error>;
@@ -81,7 +81,7 @@ pub trait Table: Send {
     /// Replaces all rules in one transaction.
     fn replace(&mut self, rules: &[InstalledRule]) -> Result<(), Error>;
 
-    /// Returns the number of deleted flows.
+    /// Deletes stale flows from conntrack, and returns their number.
     fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, String>;
 
     /// The last change by any program, including this one, since the last call.
@@ -94,7 +94,7 @@ pub trait Table: Send {
 /// The table of the current network namespace.
 #[derive(Debug, Default)]
 pub struct Nft {
-    /// `None` until the kernel has loaded nftables. There is no table before that.
+    /// The receiver of nftables notifications. `None` until the kernel has loaded nftables; there is no table before that.
     monitor: Option<Monitor>,
 }
 
@@ -203,7 +203,7 @@ pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
     listing.lines().map(str::trim).filter(is_rule).map(rule).collect()
 }
 
-/// Once it was found, this does not ask the disk again.
+/// Whether `nft` is in the search path. A positive result is cached, to avoid further disk access.
 #[must_use]
 pub fn is_installed() -> bool {
     static FOUND: OnceLock<()> = OnceLock::new();
@@ -261,7 +261,7 @@ fn wait(mut child: Child) -> Result<ExitStatus, Error> {
         thread::sleep(POLL_INTERVAL);
     }
     let group = i32::try_from(child.id()).map(Pid::from_raw);
-    // Waiting could block for ever if it was not killed.
+    // Reap `nft` only if the kill succeeded, or `wait` could block for ever.
     if group.is_ok_and(|group| killpg(group, Signal::SIGKILL).is_ok()) {
         let _ = child.wait();
     }

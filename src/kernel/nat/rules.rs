@@ -22,8 +22,8 @@ use crate::kernel::lease_filter::FOR_OWN_SERVER;
 /// A rule. The first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The part of the configuration that requires it: `vip web`, `service http`, `host`, `cluster` or `checks`. Those of
-    /// this machine's own server have the name of their chain.
+    /// The part of the configuration that requires the rule: `vip web`, `service http`, `host`, `cluster` or `checks`. Local-node rules
+    /// have the name of their chain instead.
     pub owner: String,
     pub matches: Match,
     pub action: Action,
@@ -33,31 +33,31 @@ pub struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Match {
     Traffic(Family, Traffic),
-    /// From clients to a service.
+    /// Packets from clients to a service.
     Service(ServiceId),
     /// Heartbeats to this address and port of another node.
     Heartbeat(IpAddr, u16),
     /// All arriving packets with a firewall mark of checks through VIPs. IPVS would take them for checks.
     CheckMarks,
-    /// All packets for the server of this machine, or those with a firewall mark.
+    /// Packets that are tagged for the local node, optionally only with the given firewall mark.
     ForOwnServer(Option<NonZeroU32>),
     /// All packets of this machine to a service whose VIP is also their source. No other realserver could answer them.
     OwnClient(Protocol, Endpoint),
 }
 
-/// What a rule does with the source address of a packet.
+/// What a rule does with a matching packet. Only `Snat` and `Masquerade` change the source address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Snat(IpAddr),
-    /// Replaces it by an address of the outgoing interface.
+    /// Replaces the source address by an address of the outgoing interface.
     Masquerade,
-    /// Keeps it.
+    /// Exempts the packet from lvsd's later source NAT rules.
     Accept,
-    /// Keeps it, and clears the firewall mark.
+    /// Clears the firewall mark.
     ClearMark,
-    /// Keeps it, and makes the packet one [for the server of this machine](Match::ForOwnServer).
+    /// Sets the priority that tags the packet as [for the local node](Match::ForOwnServer).
     ToOwnServer,
-    /// Keeps it, and inverts the first bits of a destination of this family.
+    /// Inverts the first 32 bits of a destination address of this family, which hides the packet from IPVS or restores it.
     Invert(Family),
 }
 
@@ -78,7 +78,7 @@ impl Rule {
     }
 }
 
-/// Such as `udp to port 161 of 192.168.4.0/24 by eth0, source 192.168.71.205`.
+/// Describes the rule, for example `udp to port 161 of 192.168.4.0/24 by eth0, source 192.168.71.205`.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.matches {
@@ -132,7 +132,7 @@ impl Match {
             Self::CheckMarks => {
                 format!("meta mark {:#x}-{:#x}", ProbeMark::MARKS.start(), ProbeMark::MARKS.end())
             }
-            // IPVS finds the connection of an ICMP message by its content.
+            // ICMP is left out: IPVS finds the connection of an ICMP message by its payload.
             Self::ForOwnServer(None) => {
                 format!("meta priority {} meta l4proto {{ tcp, udp, sctp }}", priority())
             }
@@ -237,7 +237,7 @@ impl RuleSet {
         }
     }
 
-    /// Sets the services of this machine's own server; `None` if it is no realserver. Returns whether the rules change.
+    /// Sets the services of the local node; `None` if this machine is not a realserver. Returns whether the rules change.
     pub fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
         let rules = services.map(local_node::rules).unwrap_or_default();
         std::mem::replace(&mut self.local_node, rules) != self.local_node
@@ -278,13 +278,13 @@ impl RuleSet {
         vips.map(|(vip, _)| *vip).collect()
     }
 
-    /// Whether the file asks for rules that this node has even without any VIP of a cluster.
+    /// Whether the configuration requires rules even while this node owns no VIP of a cluster. Local-node rules do not count.
     #[must_use]
     pub fn has_permanent_rules(&self) -> bool {
         self.rules(&BTreeSet::new()).len() > self.local_node.len()
     }
 
-    /// Whether the file asks for no rule on any node.
+    /// Whether the configuration requires no rule on any node.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.checks.is_none() && self.services.is_empty() && self.vips.is_empty() && self.host.is_empty()
@@ -301,7 +301,8 @@ fn heartbeat_rules(config: &Config) -> Vec<Rule> {
     cluster.nodes.iter().flat_map(|node| &node.links).map(rule).collect()
 }
 
-/// If one service has `source_nat`, netfilter sees the packets of all services. The others must keep their source.
+/// The rules of all services. If one service has `source_nat`, netfilter sees the packets of all services, so the other services need a
+/// rule that keeps their source address.
 fn service_rules(config: &Config) -> Vec<Rule> {
     if !config.services.iter().any(|service| service.source_nat) {
         return Vec::new();
@@ -317,7 +318,8 @@ fn service_rules(config: &Config) -> Vec<Rule> {
     rules.collect()
 }
 
-/// In a cluster, realservers see an address of the VIP if they are in its network. So they can reach its next owner.
+/// The action for a service with `source_nat`. In a cluster, this is SNAT to an address of the VIP whose network has all realservers, so
+/// that their replies also reach the VIP's next owner. Without such an address, the service is masqueraded.
 fn service_source(config: &Config, service: &VirtualService, id: ServiceId) -> Action {
     let ServiceId::Address { endpoint, .. } = id else { return Action::Masquerade };
     let fallback = service.fallback.filter(|fallback| fallback.serves(id)).map(|fallback| fallback.endpoint);
@@ -352,7 +354,7 @@ fn masquerade_rules(traffic: &Traffic) -> Vec<Rule> {
 /// A rule in the kernel, possibly from another program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstalledRule {
-    /// Its comment, or an empty string. See [`Rule::tag`].
+    /// The rule's nftables comment, or an empty string. See [`Rule::tag`].
     pub tag: String,
     /// The rule in nft's syntax, without the comment.
     pub text: String,

@@ -58,7 +58,7 @@ impl NatEvent {
     }
 }
 
-/// Ends when it is dropped.
+/// The `rules` thread with its handle and events. Dropping this value stops and joins the thread.
 #[derive(Debug)]
 pub struct RulesThread {
     pub rules: Rules,
@@ -126,7 +126,7 @@ impl<'a, T: Table> Worker<'a, T> {
         }
     }
 
-    /// Does what is due. Returns whether the thread ends.
+    /// Installs rules or deletes stale flows, if either is due. Returns whether the thread should exit.
     fn update(&mut self) -> bool {
         let _ = self.shared.wake.read();
         match self.table.take_change() {
@@ -151,7 +151,7 @@ impl<'a, T: Table> Worker<'a, T> {
             None => self.is_deleted || (self.installed.is_none() && self.next_read <= now),
         };
         if !is_due && !is_new {
-            // This can take long, so the rules are installed first.
+            // Deleting stale flows can take long, so it waits until no installation of rules is due.
             if std::mem::take(&mut self.check_flows) {
                 self.delete_flows(rules);
             }
@@ -185,7 +185,7 @@ impl<'a, T: Table> Worker<'a, T> {
         let installed = match self.installed.take() {
             Some(installed) => installed,
             None => match self.table.read() {
-                // Nobody needs nft without rules.
+                // A missing `nft` is no error as long as no rules are requested.
                 Err(Error::NotInstalled) if rules.is_empty() => Vec::new(),
                 installed => installed.map_err(|error| error_text(&error))?,
             },
@@ -203,7 +203,7 @@ impl<'a, T: Table> Worker<'a, T> {
         Ok(changes)
     }
 
-    /// Undoes all changes.
+    /// Restores the rules that the table had before this process first changed it.
     fn restore(&mut self) {
         let Some(initial) = self.initial.take() else { return };
         self.installed = None;

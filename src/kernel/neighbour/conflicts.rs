@@ -1,7 +1,7 @@
 //! Finds other hosts that use the addresses of VIPs on this machine.
 //!
-//! This asks for each address again and again, and also notices what other hosts announce. Neither ARP nor neighbour discovery is
-//! authenticated: the result is only reported.
+//! The detector probes each address periodically, and also listens to the announcements of other hosts. Neither ARP nor neighbour discovery
+//! is authenticated, so a conflict never causes the removal of an address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
@@ -19,13 +19,13 @@ use crate::kernel::wakeups::Wakeups;
 
 type Mac = [u8; 6];
 
-/// The time between two questions about an address.
+/// The time between two probes for an address.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// With many addresses, the interval is longer, so that all neighbours together get at most ten questions in a second.
+/// The minimum average time between any two probes. With many addresses, the interval grows to keep to ten probes per second.
 const SPACING: Duration = Duration::from_millis(100);
-/// How many questions are sent at once, since switches limit the rate of ARP.
+/// The maximum number of probes in a burst, since switches rate-limit ARP.
 const BURST: usize = 16;
-/// A host that did not answer so many questions does not use the address any more.
+/// The number of unanswered probes after which a conflict counts as over.
 const MAX_LOST: u32 = 3;
 /// How many messages are read at once, so that a flood cannot keep the caller busy.
 const BATCH: usize = 512;
@@ -36,7 +36,7 @@ const MESSAGE_BYTES: usize = 42;
 pub(in crate::kernel) struct ConflictDetector {
     /// The addresses of VIPs, on this machine or not.
     vips: BTreeSet<InterfaceAddress>,
-    /// Those that this machine has.
+    /// The VIP addresses that this machine currently has on Ethernet interfaces.
     watched: BTreeMap<(Interface, IpAddr), Watched>,
     listeners: BTreeMap<Interface, Listener>,
     /// The VIPs, addresses or links have changed since `watched` was updated.
@@ -46,17 +46,17 @@ pub(in crate::kernel) struct ConflictDetector {
 #[derive(Debug)]
 struct Watched {
     next_question: Instant,
-    /// The other host, and when any was last heard.
+    /// The MAC address of the conflicting host, and when any other host last claimed the address.
     other: Option<(Mac, Instant)>,
 }
 
-/// Receives what other hosts say about their addresses.
+/// Receives the ARP packets and neighbour advertisements on an interface.
 #[derive(Debug)]
 struct Listener {
     /// The index of the interface.
     index: u32,
     arp: PacketListener,
-    /// `None` on a machine without IPv6.
+    /// The socket for neighbour advertisements. `None` on a machine without IPv6.
     advertisements: Option<PacketListener>,
 }
 
@@ -95,12 +95,12 @@ impl ConflictDetector {
         (self.vips, self.outdated) = (vips, true);
     }
 
-    /// Addresses or links have changed.
+    /// Notes that addresses or links have changed, so that the next poll updates the watched addresses.
     pub(in crate::kernel) fn follow_addresses(&mut self) {
         self.outdated = true;
     }
 
-    /// Does what is due. Returns which addresses other hosts use as well.
+    /// Reads replies and sends the probes that are due. Returns the addresses in conflict, each with the other host's MAC address.
     pub(in crate::kernel) fn poll(
         &mut self,
         state: &KernelState,
@@ -115,7 +115,7 @@ impl ConflictDetector {
                 listener.advertised_addresses().map(|claim| (interface.clone(), claim))
             })
             .collect();
-        // An address that was added or removed meanwhile may have belonged to another director.
+        // Discard the claims after a change: an address that was added or removed meanwhile may have belonged to another director.
         let is_current = !std::mem::take(&mut self.outdated);
         if is_current {
             self.receive(now, heard, state);
@@ -136,7 +136,7 @@ impl ConflictDetector {
         }
     }
 
-    /// Follows the addresses and interfaces of this machine.
+    /// Updates the watched addresses and the listening sockets to match this machine's addresses and interfaces.
     fn watch(&mut self, now: Instant, state: &KernelState, wakeups: &Wakeups) {
         let mut before = std::mem::take(&mut self.watched);
         let mut ports = BTreeMap::new();
@@ -183,7 +183,7 @@ impl ConflictDetector {
     }
 }
 
-/// Asks for some addresses on an interface now, and returns the other hosts that claim them. This takes at least 300 ms.
+/// Probes for `addresses` on an interface, and returns the other hosts that claim them. Probing blocks for at least 300 ms.
 pub fn who_has(
     interface: &Interface,
     addresses: &BTreeSet<IpAddr>,
@@ -194,7 +194,7 @@ pub fn who_has(
     let (listener, packets) = (Listener::open(interface, link.index)?, PacketSocket::open()?);
     let questions: Vec<_> =
         addresses.iter().filter_map(|it| probe_frame(*it, interface, link, state)).collect();
-    // A second question replaces a lost one, and the last round only waits.
+    // Each probe is sent twice in case one is lost. The last round only waits for replies.
     for burst in questions.chunks(BURST).chain(questions.chunks(BURST)).chain([&[][..]]) {
         burst.iter().try_for_each(|frame| packets.send(link.index, frame))?;
         thread::sleep(SPACING);
@@ -204,7 +204,8 @@ pub fn who_has(
     Ok(claims)
 }
 
-/// Asks who has an address. `None` for IPv6 on an interface without a link-local address, which the answer needs.
+/// Builds an ARP probe or a neighbour solicitation for `address`. `None` without Ethernet, and for IPv6 on an interface without a
+/// link-local address, which the reply needs.
 #[must_use]
 pub fn probe_frame(
     address: IpAddr,

@@ -2,7 +2,7 @@
 
 use crate::config::Server;
 
-/// The most realservers of a name in DNS. One answer can name a thousand ports of a thousand addresses.
+/// The maximum number of realservers for one DNS name. One answer can name a thousand ports of a thousand addresses.
 pub(super) const MAX_SERVERS: usize = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,7 +10,7 @@ use nix::libc::O_NONBLOCK;
 
 use crate::config::{Server, text};
 
-/// A hundred thousand IPv6 addresses with ports take less.
+/// The maximum size of a realserver list, enough for a hundred thousand IPv6 addresses with ports.
 const MAX_BYTES: u64 = 8 * 1024 * 1024;
 
 /// How much of a line an error shows.
@@ -32,7 +32,7 @@ pub enum Error {
 }
 
 pub fn read(path: &Path) -> Result<Vec<Server>, Error> {
-    // Without the flag, opening a pipe waits for a writer.
+    // Without `O_NONBLOCK`, opening a FIFO waits for a writer.
     let file = File::options().read(true).custom_flags(O_NONBLOCK).open(path)?;
     if file.metadata()?.file_type().is_fifo() {
         return Err(Error::Pipe);

@@ -18,7 +18,8 @@ use crate::config::{Preference, Server, names};
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// Some servers leave out records that do not fit into a datagram, without saying so. It has 1232 bytes, and a record at most 300.
+/// Answers of more than this many bytes are requested again over TCP: some name servers omit records that do not fit into a datagram
+/// without setting the TC flag. A datagram holds 1232 bytes, and a record takes at most 300.
 const MAYBE_SHORTENED: usize = 900;
 
 /// How many targets a warning names.
@@ -32,7 +33,7 @@ pub(super) fn look_up(name: &str, last: &mut Targets) -> anyhow::Result<(Found, 
     let name: Name<Vec<u8>> = name.parse()?;
     let mut conf = ResolvConf::new();
     for line in fs::read_to_string(RESOLV_CONF).unwrap_or_default().lines() {
-        // The parser ends at the first line that it does not know.
+        // Parse each line separately, since the parser stops at the first line that it does not know.
         drop(conf.parse(&mut line.as_bytes()));
     }
     conf.finalize();
@@ -64,8 +65,8 @@ async fn query(name: &Name<Vec<u8>>, conf: &ResolvConf) -> anyhow::Result<Answer
     result
 }
 
-/// `addresses_of` is for targets whose addresses the answer lacks. If that fails, a target keeps its `last` addresses, since the cause may
-/// be an outage of DNS.
+/// Extracts the realservers and the lowest TTL from an SRV answer. `addresses_of` resolves targets whose addresses the answer lacks. If
+/// that fails, a target keeps its `last` addresses, since the cause may be a DNS outage.
 fn servers(
     answer: Message<&[u8]>,
     last: &mut Targets,
@@ -92,7 +93,7 @@ fn servers(
         let record = record?;
         let srv = record.data();
         valid = valid.min(record.ttl().into_duration());
-        // This target means that there is no service.
+        // The target `.` means that the service is not available.
         if srv.target().is_root() {
             continue;
         }

@@ -11,10 +11,11 @@ use crate::config::{Realserver, VirtualService};
 use crate::realservers::overrides::Overrides;
 
 impl HealthTracker {
-    /// Decides which realservers of a service are spared: only their checks through the VIP fail, and no other one passes them. A
-    /// sysctl or a firewall of this director would otherwise remove all. One that was removed returns only if no other one is left.
+    /// Decides which realservers of a service fail open: only their checks through the VIP fail, and no other realserver passes such a
+    /// check. A sysctl or a firewall of this director would otherwise remove all realservers. A realserver that was already removed returns
+    /// only if no other is left.
     ///
-    /// None is spared while this machine is a realserver that works. Otherwise a pair would never remove its dead machine.
+    /// No realserver fails open while this machine is a healthy local node. Otherwise a pair would never remove its dead machine.
     pub(super) fn fail_open(&mut self, service: &VirtualService, overrides: &Overrides) {
         let key = |it: &Realserver| Key::Realserver(service.name.clone(), it.name.clone());
         let families = |it: &Realserver| -> Vec<Family> {

@@ -12,7 +12,7 @@ use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
 use super::HealthTracker;
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
 
-/// What is checked.
+/// Identifies the target of a health check.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     /// A realserver of a service.
@@ -23,7 +23,7 @@ pub enum Key {
     Monitor(usize, String),
 }
 
-/// The monitors of realservers that are about the way of the clients. They replace those with `via = "vip"`.
+/// Each realserver's monitors of the forwarding path through the VIP. They replace the configured monitors with `via = "vip"`.
 pub type PathMonitors = BTreeMap<Key, Vec<Arc<Monitor>>>;
 
 impl fmt::Display for Key {
@@ -40,7 +40,7 @@ impl fmt::Display for Key {
 fn director_monitors(cluster: &Cluster) -> impl Iterator<Item = (Key, &Arc<Monitor>)> {
     cluster.monitors.iter().enumerate().map(|(index, monitor)| {
         let description = match (&monitor.check, monitor.address, monitor.port) {
-            // Its arguments may contain secrets.
+            // Omit the program's arguments, which may contain secrets.
             (Check::Exec(exec), ..) => exec.program.display().to_string(),
             (check, Some(address), Some(port)) => {
                 format!("{} {}", check.name(), SocketAddr::new(address, port))
@@ -51,7 +51,7 @@ fn director_monitors(cluster: &Cluster) -> impl Iterator<Item = (Key, &Arc<Monit
     })
 }
 
-/// The address for monitors that have none.
+/// The target address for cluster monitors without an `address`.
 const THIS_DIRECTOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// The monitors of a realserver: its own, or the service's.

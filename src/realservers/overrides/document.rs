@@ -16,7 +16,7 @@ use toml::{Table, Value};
 
 use super::{Action, Override, Overrides};
 
-/// Half of the document. The rest is for nodes, VIPs and constraints.
+/// The size limit for overrides: half of the document. The rest is for nodes, VIPs and constraints.
 pub const MAX_BYTES: usize = 32 * 1024;
 
 const KEY: &str = "realservers";
@@ -67,7 +67,7 @@ pub fn write(cib: &mut Cib, overrides: &Overrides) {
     cib.extensions = if extensions.is_empty() { String::new() } else { Value::Table(extensions).to_string() };
 }
 
-/// How many bytes of the document they take.
+/// How many bytes the overrides take in the cluster's document.
 #[must_use]
 pub fn size(overrides: &Overrides) -> usize {
     table(overrides).to_string().len()

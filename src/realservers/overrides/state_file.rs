@@ -10,10 +10,10 @@ use serde_with::{MapSkipError, VecSkipError, serde_as};
 
 use super::{Action, Override, Overrides};
 
-/// By service and realserver.
+/// The drains and disables in the format of earlier releases, by service and realserver.
 type Words = BTreeMap<String, BTreeMap<String, Action>>;
 
-/// Entries of later releases are left out.
+/// The state file's fields for overrides. Entries that only later releases understand are skipped.
 #[serde_as]
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -25,12 +25,12 @@ struct Fields {
     overrides: Vec<Override>,
 }
 
-/// The service of an override that `words` has.
+/// The service under which `words` lists an override. `None` if `words` cannot express the override.
 fn word_service(it: &Override) -> Option<&String> {
     it.service.as_ref().filter(|_| matches!(it.action, Action::Drain | Action::Disable))
 }
 
-/// Overrides of the same realserver are in the order of their times, so the latest one counts.
+/// Converts overrides to `words`. The overrides of a realserver are sorted by time, so the latest wins.
 fn to_words(overrides: &[Override]) -> Words {
     let mut words = Words::new();
     for (service, it) in overrides.iter().filter_map(|it| Some((word_service(it)?, it))) {

@@ -31,7 +31,7 @@ impl<'a> LookupTables<'a> {
             let mut by_age = self.observed.by_age(id);
             for (endpoint, destination) in &service.destinations {
                 let weight = counted_weight(self.desired, id, *endpoint, destination);
-                // A failed search leaves nothing, so all that follow are added again.
+                // A failed search exhausts `by_age`, so all following destinations are added again too.
                 let is_in_order = weight == Weight::QUIESCED || by_age.any(|present| present == endpoint);
                 let is_quiesced = destination.weight == Weight::QUIESCED;
                 let is_counted = !is_quiesced || self.present_weight(id, *endpoint) == Some(weight);
@@ -95,8 +95,8 @@ fn uses_maglev(desired: &Desired, id: ServiceId) -> bool {
     desired.table.get(&id).is_some_and(|entry| entry.service.uses_maglev())
 }
 
-/// The weight by which a destination should count. A realserver that is drained because it left the configuration does not count:
-/// on other directors, it may have no connections any more.
+/// The weight that a destination should have in the `mh` lookup table. It is 0 for a realserver that drains because it has left the
+/// configuration: on other directors, that realserver may have no connections any more.
 fn counted_weight(desired: &Desired, id: ServiceId, endpoint: Endpoint, destination: &Destination) -> Weight {
     let configured = || desired.hash_weights.get(&id)?.get(&endpoint).copied();
     match destination.weight {

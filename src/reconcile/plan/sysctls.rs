@@ -32,7 +32,7 @@ pub(super) fn restoration(state: &State, desired: &Desired, observed: &KernelSta
     changes(&unneeded, &observed.sysctls)
 }
 
-/// Notes the values that are about to be changed.
+/// Records the original values of the sysctls that are about to be changed.
 pub(super) fn claim(state: &mut State, desired: &Desired, observed: &KernelState) {
     let is_new =
         |it: &Sysctl| !state.sysctls.contains_key(it) && differs(it, &desired.sysctls, &observed.sysctls);
@@ -41,7 +41,7 @@ pub(super) fn claim(state: &mut State, desired: &Desired, observed: &KernelState
     state.sysctls.append(&mut former);
 }
 
-/// Forgets the values that are restored.
+/// Forgets the original values of the sysctls that have been restored.
 pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelState) {
     let former = state.sysctls.clone();
     state

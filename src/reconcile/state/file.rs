@@ -1,7 +1,8 @@
 //! A file of the state directory, which a thread writes.
 //!
 //! As long as the disk lacks the latest content, a copy in the runtime directory has it. So a daemon that restarts finds what its
-//! predecessor has saved, also if the disk is full, read-only or hangs. The copy is in memory, and ends with the kernel's tables.
+//! predecessor has saved, even if the disk is full, read-only or hangs. The copy is on tmpfs: like the kernel's tables, it is lost at
+//! reboot.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -26,7 +27,7 @@ pub(super) type Replace = fn(&Path, &[u8]) -> io::Result<()>;
 
 #[derive(Debug)]
 pub(super) struct StateFile {
-    /// Each content has the next number.
+    /// The writer thread, which gets each content with its sequence number.
     writer: Writer<(u64, Vec<u8>)>,
     shared: Arc<Shared>,
 }
@@ -41,13 +42,13 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Progress {
-    /// The number of the latest content.
+    /// The sequence number of the latest content.
     requested: u64,
-    /// The number of the latest one that the disk has taken or refused.
+    /// The sequence number of the latest write that has succeeded or failed.
     attempted: u64,
-    /// Why it has refused that one.
+    /// The error of the latest write, if it failed.
     error: Option<io::Error>,
-    /// Since when the disk is behind without any success.
+    /// Since when content has been waiting without any successful write. `None` if the disk is up to date.
     behind_since: Option<(Instant, Timestamp)>,
 }
 
@@ -61,20 +62,20 @@ impl StateFile {
             target.record(*number, result)
         };
         let file = Self { writer: Writer::start(name, || write)?, shared };
-        // The disk has not taken this from the last process.
+        // A leftover copy on tmpfs has content that the previous process could not write to disk.
         if let Some(Ok(content)) = file.shared.copy.as_ref().map(fs::read) {
             file.write(content);
         }
         Ok(file)
     }
 
-    /// Does not wait for the disk.
+    /// Updates the copy on tmpfs, and queues `content` for the writer thread. Does not wait for the disk.
     pub(super) fn write(&self, content: Vec<u8>) {
         let mut progress = self.shared.progress();
         if let Some(copy) = &self.shared.copy
             && write_unsynchronised(copy, &content).is_err()
         {
-            // It would hide what the disk gets.
+            // Remove the outdated copy, which readers would prefer to the newer file on disk.
             drop(fs::remove_file(copy));
         }
         progress.requested += 1;
@@ -91,7 +92,7 @@ impl StateFile {
         self.error(&progress, wait.timed_out()).map_or(Ok(()), Err)
     }
 
-    /// Why the disk is behind, and since when.
+    /// Since when and why the file on disk is outdated, if a write has failed or hangs.
     pub(super) fn failure(&self) -> Option<(Timestamp, StoreError)> {
         let progress = self.shared.progress();
         let (since, timestamp) = progress.behind_since?;
@@ -132,12 +133,12 @@ fn now() -> (Instant, Timestamp) {
     (Instant::now(), Timestamp::now())
 }
 
-/// Reads the latest content.
+/// Reads a file's latest content: its copy on tmpfs if there is one, otherwise the file on disk.
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     in_memory(path).and_then(|copy| fs::read(copy).ok()).map_or_else(|| fs::read(path), Ok)
 }
 
-/// The counterpart of a file in the runtime directory. `None` if that is missing or on a disk.
+/// The path of a file's copy in the runtime directory. `None` if that directory is missing or not on tmpfs.
 pub(super) fn in_memory(path: &Path) -> Option<PathBuf> {
     let directory = std::env::var_os("RUNTIME_DIRECTORY").map_or_else(|| "/run/lvsd".into(), PathBuf::from);
     statfs(&directory).ok().filter(|it| it.filesystem_type() == TMPFS_MAGIC)?;
@@ -155,7 +156,7 @@ pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all())
 }
 
-/// Replaces a file that is useless after a crash of the machine.
+/// Replaces a file without `fsync`, for content that is useless after a crash of the machine anyway.
 pub(super) fn write_unsynchronised(path: &Path, content: &[u8]) -> io::Result<()> {
     fs::write(fresh(path), content)?;
     fs::rename(fresh(path), path)

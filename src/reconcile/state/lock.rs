@@ -17,7 +17,7 @@ use super::file::in_memory;
 /// executes that program.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Locks a file in the directory, which all releases know, and one in memory, which a disk cannot refuse.
+/// Takes two locks: on a file in the state directory, which all releases know, and on a file on tmpfs, which works even if the disk fails.
 pub(super) fn lock(directory: &Path) -> Result<Vec<Flock<File>>, StoreError> {
     let path = directory.join("lock");
     let created = if directory.is_dir() { Ok(()) } else { fs::create_dir_all(directory) };
@@ -36,7 +36,7 @@ pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
         || error.raw_os_error() == Some(nix::libc::EIO)
 }
 
-/// A frozen file system blocks whoever opens a file for writing.
+/// Opens a lock file read-only if it exists, since opening it for writing would block on a frozen file system.
 fn open(path: &Path) -> io::Result<File> {
     File::open(path).or_else(|_| OpenOptions::new().create(true).append(true).mode(0o600).open(path))
 }
@@ -48,7 +48,7 @@ fn acquire(mut file: File, path: &Path) -> Result<Flock<File>, StoreError> {
             Ok(lock) => return Ok(lock),
             Err((unlocked, Errno::EWOULDBLOCK)) if Instant::now() < deadline => file = unlocked,
             Err((_, Errno::EWOULDBLOCK)) => return Err(StoreError::Busy(path.to_owned())),
-            // NFS grants this lock only to writers.
+            // NFS grants an exclusive lock only on a file that is open for writing.
             Err((_, Errno::EBADF)) if Instant::now() < deadline => {
                 file = OpenOptions::new().append(true).open(path).map_err(StoreError::io("open", path))?;
             }

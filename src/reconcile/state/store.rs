@@ -1,4 +1,4 @@
-//! The state directory: the state, the health of realservers, and the realservers that were found.
+//! The state directory, with files for the `State`, the health of realservers, and the discovered realservers.
 
 use std::borrow::Cow;
 use std::fs::{self, File};
@@ -54,7 +54,7 @@ impl StoreError {
 /// The result of reading the state file.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Found {
-    /// After a restart of the machine, only what survives that.
+    /// The saved state. After a reboot, it has only the overrides, standby and the cluster's format level.
     State(State),
     /// There is no file, or it is useless after a restart of the machine.
     Nothing,
@@ -126,7 +126,7 @@ impl Store {
         save(&self.discovered, &Vec::from_iter(discovered));
     }
 
-    /// After a crash, the file has either the old state or the new one.
+    /// Saves the state atomically in the background: after a crash, the file has either the old state or the new one.
     pub fn save(&self, state: &State) {
         save(&self.state, &Document { boot: self.boot.clone(), state: state.clone() });
     }
@@ -143,7 +143,7 @@ impl Store {
         }
     }
 
-    /// The same for all files, in this thread.
+    /// Blocks until the latest content of every file is on disk or has failed to be written, or until `limit` is over.
     pub fn flush(&self, limit: Duration) -> Result<(), StoreError> {
         let deadline = Instant::now() + limit;
         let flush =
@@ -151,7 +151,7 @@ impl Store {
         self.files().map(flush).fold(Ok(()), Result::and)
     }
 
-    /// The names of the files that the disk does not take, since when, and why.
+    /// The files whose writes fail or hang: each file's name, the start of the failure, and the error.
     pub fn failures(&self) -> impl Iterator<Item = (&'static str, Timestamp, StoreError)> {
         self.files().filter_map(|(name, file)| file.failure().map(|(since, error)| (name, since, error)))
     }
@@ -176,7 +176,7 @@ fn save(file: &StateFile, document: &impl Serialize) {
     }
 }
 
-/// Older health is not restored.
+/// The maximum age at which saved health is still restored.
 pub const MAX_HEALTH_AGE: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]

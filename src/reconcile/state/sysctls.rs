@@ -10,7 +10,7 @@ use crate::kernel::sysctl::{Sysctl, Value};
 
 type Values = BTreeMap<Sysctl, Value>;
 
-/// The last one that all releases know.
+/// The last `Sysctl` variant that all releases know.
 const LAST_KNOWN: Sysctl = Sysctl::ScheduleIcmp;
 
 #[serde_as]

@@ -55,15 +55,15 @@ pub struct ServiceFlow {
     /// The endpoint of the service.
     pub service: SocketAddr,
     pub realserver: SocketAddr,
-    /// What the realserver sees instead of the client.
+    /// The source after SNAT, which the realserver sees instead of the client.
     pub source: SocketAddr,
-    /// In seconds.
+    /// The remaining lifetime of the conntrack entry, in seconds.
     pub timeout: u32,
 }
 
 impl ServiceFlow {
-    /// Whether it could be a flow through a service at one of these addresses, and has one of them as its new source. Other
-    /// sources do not move with the VIP.
+    /// Whether the flow is plausible, and both its service address and its SNAT source are in `vips`. Other sources do not move with the
+    /// VIP.
     #[must_use]
     pub fn is_valid(&self, vips: &BTreeSet<IpAddr>) -> bool {
         let Self { protocol, client, service, realserver, source, .. } = self;
@@ -88,7 +88,7 @@ impl ServiceFlow {
         }))
     }
 
-    /// The request that creates it, without the header.
+    /// The attributes of the ctnetlink request that creates this flow.
     fn attributes(&self) -> io::Result<Vec<u8>> {
         // The kernel puts the new source into the reply's tuple.
         let mut attributes = tuple(CTA_TUPLE_ORIG, self.protocol, self.client, self.service)?;
@@ -148,7 +148,7 @@ fn header(address: IpAddr) -> [u8; HEADER] {
     [u8::try_from(family).unwrap_or_default(), 0, 0, 0]
 }
 
-/// Lists the flows through services at these addresses whose new source is one of them.
+/// Lists the flows whose service address and SNAT source are both in `vips`.
 pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
     let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
     let mut flows = Vec::new();
@@ -165,8 +165,8 @@ pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
 
 /// Adds flows to the kernel. If some cannot be added, adds the others, and returns the last error.
 ///
-/// Replaces the flows that the kernel had before the VIP moved away: it would refuse newer sequence numbers of the same connection,
-/// and another connection can have its port now.
+/// Replaces conflicting entries from before the VIP moved away: conntrack would refuse newer sequence numbers of the same connection, and
+/// another connection may use the port by now.
 pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
     let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
     let outcomes = create(&mut requests, flows.iter())?;
@@ -180,7 +180,7 @@ pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
         let reply = tuple(CTA_TUPLE_REPLY, flow.protocol, flow.realserver, flow.source)?;
         former.extend([original, reply].map(|tuple| [&header[..], &tuple].concat()));
     }
-    // Usually only one of the two exists.
+    // Usually only one of the two deletions per flow finds an entry, so their results are ignored.
     requests.request_each(DELETE, ACKNOWLEDGE, &former)?;
     let replaced = create(&mut requests, existing())?;
     outcomes

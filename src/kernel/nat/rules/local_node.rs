@@ -1,7 +1,7 @@
-//! The rules that keep packets for the server of this machine from IPVS.
+//! The rules that let packets for the local node bypass IPVS. The lease filter tags forwarded packets with the priority `FOR_OWN_SERVER`.
 //!
-//! netfilter cannot skip a hook, and IPVS follows its copies of connections, which can be outdated. So the packets have another
-//! destination while they pass it: a rule inverts some bits, and a later one inverts them again.
+//! netfilter cannot skip a hook, and IPVS follows its synchronised connections, which can be outdated. So the packets have another
+//! destination address while they traverse the IPVS hook: a rule before the hook inverts some bits, and a rule after it restores them.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use ipvs::{Family, ServiceId};
 use super::{Action, Match, Rule};
 use crate::kernel::nat::chain::Chain;
 
-/// In the order of the table.
+/// The local-node rules for `services`, in the order of the table.
 pub(super) fn rules(services: &BTreeSet<ServiceId>) -> Vec<Rule> {
     let rule = |chain: Chain, matches, action| Rule { owner: chain.owner().to_owned(), matches, action };
     let invert = |chain| {
