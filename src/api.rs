@@ -1,4 +1,17 @@
 //! The HTTP API: on the control socket for the command line, and read-only over TCP.
+//!
+//! Both servers run on the daemon's main thread, and render large responses on Tokio's blocking threads. `server` limits the number and
+//! duration of connections.
+//!
+//! - `Socket` is the Unix control socket, protected by its file permissions. Its command routes send a `Request` to the director thread and
+//!   wait for the reply.
+//! - `serve_status` is the TCP server, with optional TLS. It requires a password if one is configured (`authentication`), and otherwise
+//!   checks the `Host` header against DNS rebinding (`host`).
+//! - `StatusApi` backs the read-only routes of both servers. It asks the director for a fresh status, and falls back to the previous status
+//!   if the director does not reply in time.
+//!
+//! `pages` serves the status page and its live updates, and `recorder` samples the status for the charts. `openapi` describes the `/v1/`
+//! routes, so users read the doc comments of the query and response types.
 
 mod authentication;
 mod cib;
@@ -51,11 +64,11 @@ pub use status::{EventQuery, StatusApi};
 /// The default path of the control socket.
 pub const SOCKET: &str = "/run/lvsd/lvsd.sock";
 
-/// These clients can control lvsd anyway, so the limits only protect against mistakes.
+/// Limits of the control socket. Its clients can control lvsd anyway, so the limits only protect against mistakes.
 const LOCAL: Limits =
     Limits { connections: 64, streams: 64, waiting: 32, head: Duration::from_secs(5), whole: None };
 
-/// With thousands of realservers an answer has megabytes, which limits the number of connections.
+/// Limits of the TCP server. It allows few connections, because a response takes megabytes with thousands of realservers.
 const REMOTE: Limits = Limits {
     connections: 32,
     streams: 256,
@@ -68,7 +81,7 @@ const REMOTE: Limits = Limits {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Reply {
     pub done: bool,
-    /// What was done, or the reason why not.
+    /// What the command did, or why it failed.
     pub message: String,
 }
 
@@ -79,11 +92,11 @@ pub struct ReloadQuery {
     pub now: bool,
 }
 
-/// The file of a plan. The body has its text.
+/// Names the configuration file to plan a reload with. The request body holds the file's content.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PlanQuery {
-    /// Absolute, since paths in the file are relative to it.
+    /// The path of the configuration file. It must be absolute, since relative paths in the file are resolved against it.
     pub file: PathBuf,
 }
 
@@ -100,7 +113,7 @@ pub struct Planned {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NodeQuery {
-    /// If it is missing, the node of the daemon.
+    /// The node to put into standby or bring online. Defaults to the daemon's own node.
     pub node: Option<String>,
     pub standby: bool,
 }
@@ -109,7 +122,7 @@ pub struct NodeQuery {
 #[serde(deny_unknown_fields)]
 pub struct MoveQuery {
     pub vip: String,
-    /// If it is missing, any other node.
+    /// The node to move the VIP to. Defaults to the best node other than the current owner.
     pub node: Option<String>,
 }
 
@@ -117,7 +130,7 @@ pub struct MoveQuery {
 #[serde(deny_unknown_fields)]
 pub struct CleanupQuery {
     pub vip: String,
-    /// If it is missing, every node.
+    /// The node on which to reset the VIP's fail count. Defaults to all nodes.
     pub node: Option<String>,
 }
 
@@ -125,7 +138,7 @@ pub struct CleanupQuery {
 #[serde(deny_unknown_fields)]
 pub struct ManageQuery {
     pub vip: String,
-    /// The host that has the VIP is known to be down.
+    /// Confirms that the host holding the unmanaged VIP is down, so that the command does not wait for that host.
     #[serde(default)]
     pub force: bool,
 }
@@ -154,7 +167,7 @@ impl Drop for SocketFile {
 }
 
 impl Socket {
-    /// Binds the socket, and replaces one that a killed daemon left.
+    /// Binds the control socket, replacing a stale socket file left by a killed daemon.
     pub fn bind(path: &Path) -> io::Result<Self> {
         if let Some(directory) = path.parent() {
             fs::create_dir_all(directory)?;
@@ -171,7 +184,7 @@ impl Socket {
         Ok(Self { listener, file: SocketFile(path.to_owned()) })
     }
 
-    /// Accepts requests until `end`, and then completes the running ones.
+    /// Serves the control socket until `end`, then finishes the requests in flight.
     pub async fn serve(
         self,
         director: mpsc::Sender<Request>,
@@ -246,11 +259,11 @@ fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiR
 /// Who can read the status over TCP.
 #[derive(Default)]
 pub struct Access {
-    /// What clients must send.
+    /// The user and password required for HTTP basic authentication.
     pub credentials: Option<Credentials>,
     /// Clients must use TLS if there is a certificate.
     pub certificate: Option<Certificate>,
-    /// The host names that clients can use without credentials.
+    /// The names accepted in the `Host` header when no credentials are configured.
     pub names: Vec<String>,
 }
 
@@ -271,7 +284,7 @@ pub async fn serve_status(
     serve(listener, with_headers(router), REMOTE, certificate, end).await;
 }
 
-/// The read-only routes.
+/// The read-only routes, served both on the control socket and over TCP.
 fn read_only(status: StatusApi, limits: Limits) -> ApiRouter {
     status.clone().routes(limits.waiting).merge(pages::router(status))
 }
@@ -314,7 +327,7 @@ async fn plan(
     Ok(Json(Planned { done: true, message: summary, changes }))
 }
 
-/// A command that was not carried out.
+/// The error response to a command that was not carried out.
 type Failure = (StatusCode, Json<Reply>);
 
 fn refused(message: String) -> Failure {
@@ -333,7 +346,7 @@ impl Control {
         request: impl FnOnce(oneshot::Sender<Result<T, RequestError>>) -> Request,
     ) -> Result<T, Failure> {
         let (reply, result) = oneshot::channel();
-        // The director drops the sender when it ends.
+        // If the director has stopped, `reply` is dropped, which is detected below.
         drop(self.director.send(request(reply)).await);
         let Ok(result) = result.await else {
             let message = "the daemon is shutting down".to_owned();

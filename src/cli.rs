@@ -1,4 +1,13 @@
-//! The command line.
+//! The command line: parses the arguments and dispatches each `Command` to its module.
+//!
+//! - `run` starts the daemon.
+//! - `status`, `watch`, `events`, `explain`, `doctor`, `drill`, `operator`, `realserver` and `cib` talk to a running daemon. `client` sends
+//!   their HTTP requests over the control socket, from a single-threaded runtime on the calling thread.
+//! - `check`, `import`, `compare`, `route` and `realserver::setup` need no daemon. `plan` and `report` use the daemon if it runs.
+//! - `migrate` switches between lvsd and another load balancer through systemd.
+//! - `ipvs` emulates ipvsadm and bypasses clap.
+//!
+//! The doc comments of the clap types are the help texts and the manual pages.
 
 mod check;
 mod cib;
@@ -235,7 +244,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     })
 }
 
-/// Loads a file with the realservers that were found. The error has the report about it.
+/// Loads a configuration file with its discovered realservers. The error includes the report of the file's problems.
 fn load(purpose: &Purpose, path: &Path) -> anyhow::Result<Config> {
     load_discovered(purpose, path).map(|(config, _)| config).map_err(|report| file_error(path, &report))
 }
@@ -244,7 +253,8 @@ fn file_error(path: &Path, report: &impl Display) -> anyhow::Error {
     anyhow::anyhow!("{} has problems\n{report}", path.display())
 }
 
-/// Loads a file with the realservers that the last daemon has found. Looks up only those that it did not know, and returns these lookups.
+/// Loads a configuration file with the discovery results that the daemon last saved. Looks up only the sources without a saved result, and
+/// also returns those lookups.
 fn load_discovered(purpose: &Purpose, path: &Path) -> Result<(Config, Vec<discovery::Lookup>), Report> {
     let config = Config::load_for(purpose, path)?;
     if config.discovered.is_empty() {
@@ -260,7 +270,7 @@ fn this_node(node: Option<&str>) -> Purpose {
     node_name(node).map_or(Purpose::Any, Purpose::Node)
 }
 
-/// Writes a page for a command and for each of its subcommands.
+/// Writes a manual page for a command and for each of its subcommands.
 fn write_manual_pages(command: clap::Command, directory: &Path) -> anyhow::Result<ExitCode> {
     let mut command = command.disable_help_subcommand(true);
     command.build();

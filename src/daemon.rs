@@ -1,4 +1,11 @@
-//! `lvsd run`: starts all threads, and ends them at a signal.
+//! The life cycle of `lvsd run`: starts the threads, handles signals and shuts down.
+//!
+//! `run` opens the kernel interfaces, prepares the cluster, binds the control socket, and starts the health checks and the `director`
+//! thread. Once the director has applied the configuration, the daemon reports readiness to the service manager. The main thread then runs
+//! the control socket, the status page and the history recorder on a single-threaded Tokio runtime.
+//!
+//! SIGHUP requests a reload. SIGTERM and SIGINT ask the director to stop, and leave it time to hand over its VIPs. The IPVS services stay
+//! in the kernel.
 
 use std::io;
 use std::path::PathBuf;
@@ -30,10 +37,10 @@ use crate::support::events::{Events, Kind};
 use crate::support::heap;
 use crate::support::watchdog::Liveness;
 
-/// How long the director may take to receive the request to stop, and open connections to end.
+/// The timeout for delivering the stop request to the director, and again for open API connections to finish.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often free memory returns to the kernel.
+/// How often free heap memory is returned to the kernel.
 const TRIM_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The time between two attempts to serve the status page.
@@ -50,7 +57,7 @@ pub struct Options {
     pub xml: Xml,
 }
 
-/// Runs until SIGTERM, SIGINT or a release, or until a thread fails. The kernel keeps what it has.
+/// Runs the daemon until SIGTERM, SIGINT or `lvsd release`, or until a thread fails. Only a release removes the services from the kernel.
 pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()> {
     let Options { socket, adopt, node, xml } = options;
     heap::use_small_pages();
@@ -77,7 +84,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     };
     let cluster = plan.map(prepare).transpose()?;
     if !config.syncs_connections() {
-        // They may run because of an earlier configuration, and the kernel could then refuse realservers of this one.
+        // IPVS sync daemons may be left from an earlier configuration, and could make the kernel refuse realservers of the new one.
         sync::remove()?;
     }
     let history = store.directory().join("history");
@@ -127,12 +134,12 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
         drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, tasks.join_all()).await);
         Ok::<_, anyhow::Error>(director)
     })?;
-    // Nobody can send requests any more, which also ends the director. Threads that wait for a disk are left behind.
+    // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
     runtime.shutdown_background();
     join(director)
 }
 
-/// Signals wait here until the director runs.
+/// The signal handlers. Signals received during start-up stay pending until the director runs.
 struct Signals {
     hangup: Signal,
     terminate: Signal,
@@ -158,7 +165,7 @@ impl Signals {
                 _ = self.hangup.recv() => {
                     let requests = requests.clone();
                     tasks.spawn(async move {
-                        // The result is in the log.
+                        // The result of the reload is logged, so the reply is not needed.
                         let (reply, _) = oneshot::channel();
                         drop(requests.send(Request::Reload { cut: false, reply }).await);
                     });
@@ -176,7 +183,7 @@ async fn trim_heap() {
     }
 }
 
-/// The page of the configuration, which also has the names of this machine and of all nodes.
+/// Returns the status page's settings, with the names of this machine and of all nodes added to the accepted host names.
 fn status_page(config: &Config, node: &str) -> anyhow::Result<Option<StatusPage>> {
     let Some(mut page) = config.status.clone() else { return Ok(None) };
     let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| node.name.to_string());
@@ -184,8 +191,8 @@ fn status_page(config: &Config, node: &str) -> anyhow::Result<Option<StatusPage>
     Ok(Some(page))
 }
 
-/// Serves the status page until `end`. Clients do not need it, so the daemon also runs while its address or its certificate is
-/// missing.
+/// Serves the status page until `end`. Load balancing does not depend on the page, so a missing listen address or certificate only causes a
+/// warning and retries.
 async fn serve_page(page: StatusPage, status: StatusApi, events: Events, end: impl Future<Output = ()>) {
     tokio::pin!(end);
     let mut reported = None;
@@ -215,7 +222,7 @@ async fn open_page(page: &StatusPage) -> anyhow::Result<(TcpListener, Access)> {
     Ok((listener, Access { credentials, certificate, names }))
 }
 
-/// Adds the realservers of host names and files. Whatever is found, the daemon can start.
+/// Adds the realservers discovered in DNS and files. No lookup result can prevent the daemon from starting.
 fn discover(config: Config, store: &Store, node: &str) -> Config {
     let role = config.cluster.as_ref().and_then(|cluster| cluster.node(node)).map(|node| node.role);
     if config.discovered.is_empty() || role == Some(Role::Witness) {
@@ -255,7 +262,7 @@ async fn start_director(
     };
     let until_end = move || {
         let result = runtime.block_on(run);
-        // Its threads may wait for a disk.
+        // Do not join the runtime's blocking threads, which may be stuck in disk I/O.
         runtime.shutdown_background();
         result
     };
@@ -272,7 +279,7 @@ fn join(director: JoinHandle<anyhow::Result<()>>) -> anyhow::Result<()> {
     director.join().map_err(|_| anyhow!("the director panicked"))?
 }
 
-/// The name of this node: the host's, unless another one is `given`.
+/// Returns the name of this node: `given`, or else the host name.
 pub fn node_name(given: Option<&str>) -> anyhow::Result<String> {
     if let Some(given) = given {
         return Ok(given.to_owned());
@@ -282,7 +289,7 @@ pub fn node_name(given: Option<&str>) -> anyhow::Result<String> {
 }
 
 fn new_runtime() -> anyhow::Result<Runtime> {
-    // The thread that records the history stays until the next step.
+    // Keep idle blocking threads long enough that the history recorder need not spawn a thread for each sample.
     tokio::runtime::Builder::new_current_thread()
         .thread_keep_alive(2 * history::INTERVAL)
         .enable_all()

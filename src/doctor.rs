@@ -1,6 +1,15 @@
-//! Finds what keeps clients from being served, beyond the results of checks.
+//! `lvsd doctor`: finds faults that keep clients from being served, beyond the results of health checks.
 //!
-//! The status has the `findings` that need no packets. An [`DoctorRun`] also sends packets. [`managers`] looks at other programs.
+//! The status already has the passive findings (`status::findings`). A [`DoctorRun`] adds active probes, on a `doctor` thread that exists
+//! only during the examination. The director first sets up via-VIP check paths to the realservers, and removes them afterwards.
+//!
+//! - `paths` probes each realserver through the VIP, and `mtu` finds path MTU black holes.
+//! - `network` finds address conflicts, and clients in the subnet of a NAT realserver.
+//! - `routing` examines local routes and reverse path filtering.
+//! - `peers` compares the nodes' configurations and probes the heartbeat links.
+//!
+//! Two modules run in the command line's process instead: [`managers`] looks for programs that interfere with lvsd, and `drill` is the test
+//! client of `lvsd vip drill`.
 
 #[cfg(feature = "cli")]
 pub(crate) mod drill;
@@ -32,12 +41,12 @@ pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     let (kind, name) = finding.object.split_once(' ').unwrap_or_default();
     let is_concerned = match kind {
         "vip" => name == vip,
-        // These problems do not affect a move. The drill checks the synchronisation of the nodes itself.
+        // Status problems of these objects do not affect a move. The drill checks connection synchronisation separately.
         "file" | "source" | "link" | "node" => code != Code::StatusProblem,
         "service" | "realserver" => {
             let (name, realserver) = name.split_once('/').unwrap_or((name, ""));
             let Some(service) = status.services.iter().find(|it| it.name == name) else { return true };
-            // One that answers ARP gets clients without any weight.
+            // A realserver that answers ARP for the VIP gets clients even with weight 0.
             let is_idle = code != Code::RealserverAnswersArp
                 && service.realservers.iter().any(|it| it.name == realserver && it.effective_weight == 0);
             let is_degraded = kind == "service" && code == Code::StatusProblem && service.serving > 0;
@@ -48,7 +57,7 @@ pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     is_concerned && !code.is_harmless_in_move()
 }
 
-/// A director at one moment. Its kernel has what the checks through VIPs need, for the services in `examined`.
+/// A snapshot of the director to examine. The kernel already has the via-VIP check paths for the services in [`Config::examined`].
 pub struct DoctorRun {
     pub config: Config,
     pub status: Arc<Status>,
@@ -61,7 +70,7 @@ pub struct DoctorRun {
 }
 
 impl DoctorRun {
-    /// Blocks for some seconds. `None` if this process cannot open more files.
+    /// Runs the examination, blocking for a few seconds. Returns `None` if the process is out of file descriptors.
     #[must_use]
     pub fn run(self) -> Option<Diagnosis> {
         let mut diagnosis = Diagnosis::default();
@@ -101,7 +110,7 @@ impl DoctorRun {
             let mut is_explained = !is_examined;
             for realserver in &service.realservers {
                 let object = format!("realserver {}/{}", service.name, realserver.name);
-                // The examination accepts any answer, so it does not explain a wrong one.
+                // The probes accept any response, so they cover only layer 4 failures, not a wrong response.
                 let is_tested =
                     realserver.broken_path().is_some_and(|path| path.check.code.starts_with("L4"));
                 if !is_examined || is_tested || known.contains(&object) {
@@ -111,7 +120,7 @@ impl DoctorRun {
             }
             known.extend(is_explained.then(|| format!("service {}", service.name)));
         }
-        // The status shows a conflict for some minutes after its end.
+        // Skip address conflicts, which stay in the status for some minutes after they have ended.
         let is_conflict = |problem: &Problem| problem.command.starts_with("arping ");
         let others = self.status.problems.iter().filter(|it| !known.contains(&it.object) && !is_conflict(it));
         others.map(|it| Code::StatusProblem.finding(&it.object, &it.what, &it.command)).collect()

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Faster than the allocator of musl, which also has one lock for all threads. Unlike mimalloc, it returns memory to the kernel although
-/// lvsd has locked it.
+/// dlmalloc is faster than musl's allocator, although both use a single global lock. Unlike mimalloc, it returns memory to the kernel even
+/// though lvsd has locked its pages.
 #[global_allocator]
 static ALLOCATOR: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
 

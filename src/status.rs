@@ -1,6 +1,15 @@
 //! The status of a director: one value for `lvsd status`, the status page, `/v1/status` and `/metrics`.
 //!
-//! The comments of the fields are their descriptions in `/v1/openapi.json`.
+//! The director thread has `build` turn a snapshot of its components into a `Status`, and publishes it. The API and the command line render
+//! that value; this module starts no threads. A `Problem` lowers the director's `Health`, whereas a `Finding` does not.
+//!
+//! - This file, `cluster`, `routed_vip` and `finding` define the data model. `former_names` adds the deprecated JSON field names.
+//! - `findings` has the tests of `lvsd doctor` that send no packets.
+//! - `summary` is the part of the status that directors exchange.
+//! - `text`, `page` and `metrics` render the status for terminals, browsers and Prometheus. The first two share `explain` and `wording`.
+//! - `history` keeps seven days of the values listed in `charts`.
+//!
+//! The doc comments of the fields are their descriptions in `/v1/openapi.json`.
 
 pub(crate) mod build;
 pub mod charts;
@@ -41,7 +50,7 @@ pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
-    /// Increases with each new status. 0 before the first one.
+    /// The sequence number of this status. 0 until the director has published its first status.
     pub snapshot: u64,
     /// When this director collected the values.
     pub generated_at: Timestamp,
@@ -51,22 +60,22 @@ pub struct Status {
     pub version: String,
     /// The highest severity in `problems`.
     pub health: Health,
-    /// The highest severity comes first.
+    /// The conditions that an operator has to resolve, most severe first.
     pub problems: Vec<Problem>,
-    /// What the cheap tests of `lvsd doctor` find. This does not change `health`.
+    /// The findings of the tests of `lvsd doctor` that send no packets. They do not affect `health`.
     #[serde(default)]
     pub findings: Vec<Finding>,
     pub config: ActiveConfig,
-    /// Null on a standalone director.
+    /// The cluster as this node sees it. Null on a standalone director.
     #[serde(serialize_with = "former_names::serialize")]
     pub cluster: Option<Cluster>,
-    /// Those with one owner.
+    /// Failover VIPs: each is active on one director at a time.
     #[serde(serialize_with = "former_names::serialize")]
     pub vips: Vec<Vip>,
-    /// Those that several directors serve at the same time.
+    /// Routed VIPs: several directors serve each of them at the same time.
     #[serde(default)]
     pub routed_vips: Vec<RoutedVip>,
-    /// In the order of the file, and then those that left it and still have connections.
+    /// The virtual services in configuration order, followed by removed services that still have connections.
     pub services: Vec<Service>,
     pub checks: CheckCounters,
 }
@@ -129,7 +138,7 @@ pub struct Problem {
     /// A command that shows the cause or resolves the problem.
     #[serde(default)]
     pub command: String,
-    /// When it began, or was first detected.
+    /// When the problem began, or was first detected.
     pub since: Timestamp,
 }
 
@@ -137,7 +146,7 @@ pub struct Problem {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActiveConfig {
     pub path: String,
-    /// Of the active version, which may differ from the file.
+    /// The SHA-256 digest of the active configuration, which may differ from the file on disk.
     pub sha256: String,
     pub loaded_at: Timestamp,
     /// Why the last reload was refused. Null if it was successful.
@@ -169,14 +178,14 @@ pub struct CheckCounters {
     pub lateness: Histogram,
 }
 
-/// A histogram of times.
+/// A histogram of durations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Histogram {
-    /// The number of times.
+    /// The number of observations.
     pub count: u64,
-    /// Their sum.
+    /// The sum of all observed durations.
     pub sum_seconds: f64,
-    /// Upper bounds in seconds, and the number of times between the previous bound and this one.
+    /// The upper bound of each bucket in seconds, and its number of observations. The counts are not cumulative.
     pub buckets: Vec<(f64, u64)>,
 }
 
@@ -184,41 +193,41 @@ pub struct Histogram {
 #[schemars(transform = former_names::describe)]
 pub struct Vip {
     pub name: String,
-    /// With prefix lengths.
+    /// The VIP's addresses, with prefix lengths.
     pub addresses: Vec<String>,
     pub interface: String,
-    /// The director that owns it, or will own it after a running transfer. Null if there is none, or it is unknown.
+    /// The director that owns the VIP, or will own it after a handover in progress. Null if there is no known owner.
     pub owner: Option<String>,
-    /// Whether this director owns it.
+    /// Whether this director owns the VIP.
     pub mine: bool,
-    /// When it got this owner.
+    /// When the VIP's owner last changed.
     pub since: Timestamp,
-    /// Why it is at its owner.
+    /// The reason for the VIP's placement.
     pub reason: String,
-    /// This director's lease.
+    /// The state of this director's lease on the VIP.
     pub lease: LeaseState,
     /// Time until the lease expires if no majority renews it. Null without a lease, and on a standalone director.
     pub lease_remaining_seconds: Option<f64>,
     /// The target of `lvsd vip move`.
     pub moved_to: Option<String>,
-    /// The only director that may own it; null if all may.
+    /// The only director that may own the VIP. Null if the VIP is not reserved.
     pub reserved_for: Option<String>,
-    /// The director that keeps it because of `lvsd vip unmanage`.
+    /// The director that keeps the VIP because of `lvsd vip unmanage`.
     pub unmanaged_at: Option<String>,
-    /// Why nodes cannot take it over from its owner.
+    /// Why a node cannot take over the VIP, by node name.
     pub obstacles: BTreeMap<String, String>,
     /// The director that will own it, if it does not yet.
     #[serde(default)]
     pub awaits: Option<Awaited>,
-    /// Null if this director does not own it, and on a standalone director.
+    /// The announcements of the VIP to its neighbours. Null if this director does not own the VIP, or is standalone.
     pub announced: Option<Announced>,
-    /// Other hosts that use one of its addresses. In a cluster, IPv4 conflicts stay for ten minutes.
+    /// Other hosts that use an address of the VIP. In a cluster, IPv4 conflicts stay listed for ten minutes.
     pub conflicts: Vec<Conflict>,
     /// Changes of the owner since the daemon started.
     pub moves_total: u64,
-    /// Announcements of its addresses by other hosts since the daemon started.
+    /// How often other hosts have announced the VIP's addresses since the daemon started.
     pub conflicts_total: u64,
-    /// Null if no rule of the file uses it as a source address.
+    /// The VIP's source NAT rules. Null if no configured rule uses the VIP as a source address.
     pub snat: Option<Snat>,
 }
 
@@ -226,16 +235,16 @@ pub struct Vip {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Awaited {
     pub node: String,
-    /// Why it does not own the VIP yet.
+    /// Why the director does not own the VIP yet.
     pub why: String,
 }
 
-/// Rules that replace source addresses with a VIP.
+/// Source NAT rules that translate to a VIP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Snat {
     /// Which packets leave with an address of the VIP.
     pub rules: Vec<String>,
-    /// Whether this kernel has the rules.
+    /// Whether the source NAT rules are installed in this director's kernel.
     pub active: bool,
 }
 
@@ -243,9 +252,9 @@ pub struct Snat {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Service {
     pub name: String,
-    /// `ADDRESS:PORT` or `fwmark MARK`. Several are separated by `, `.
+    /// The service's addresses, each `ADDRESS:PORT` or `fwmark MARK`, separated by `, `.
     pub address: String,
-    /// The VIP with its address. Null if the file has no such VIP.
+    /// The name of the VIP that has the service's address. Null if no such VIP is configured.
     #[serde(default)]
     pub vip: Option<String>,
     /// tcp, udp, sctp or fwm. Empty if lvsd only checks the realservers.
@@ -254,38 +263,38 @@ pub struct Service {
     /// The forwarding method of the first realserver.
     pub forward: String,
     pub state: ServiceState,
-    /// Why it has this state.
+    /// The reason for the service's state.
     pub reason: String,
-    /// When this state began.
+    /// When the service entered its state.
     pub since: Timestamp,
-    /// Realservers of the file that get new connections.
+    /// The number of configured realservers that get new connections.
     pub serving: u32,
-    /// Minimum that checks leave in service.
+    /// The minimum number of realservers that stay in service even if their checks fail.
     pub min_serving: u32,
-    /// Connections at this director.
+    /// The total number of connections to the service through this director.
     pub connections_total: u64,
     /// Packets from clients.
     pub packets_in_total: u64,
-    /// Packets to clients that pass the director: only those of NAT.
+    /// Packets to clients. Only NAT replies pass through the director and are counted.
     pub packets_out_total: u64,
     /// Bytes from clients.
     pub bytes_in_total: u64,
-    /// Bytes to clients that pass the director: only those of NAT.
+    /// Bytes to clients. Only NAT replies pass through the director and are counted.
     pub bytes_out_total: u64,
     #[serde(flatten)]
     pub traffic: Traffic,
     /// The traffic at the other directors of the cluster.
     #[serde(default)]
     pub elsewhere: Traffic,
-    /// How long the checks of its realservers took.
+    /// The durations of the health checks of the service's realservers.
     #[serde(default)]
     pub check_duration: Histogram,
-    /// In the order of the file, and then those that left it.
+    /// The realservers in configuration order, followed by removed realservers that still have connections.
     pub realservers: Vec<Realserver>,
 }
 
 impl Service {
-    /// The realservers of the file.
+    /// The realservers that are still in the configuration.
     pub fn configured(&self) -> impl Iterator<Item = &Realserver> {
         self.realservers.iter().filter(|realserver| realserver.in_file)
     }
@@ -303,7 +312,7 @@ impl Service {
     }
 }
 
-/// Earlier releases report only these.
+/// The default of `in_file`: a daemon that lacks the field reports only configured realservers.
 const fn is_in_file() -> bool {
     true
 }
@@ -318,76 +327,77 @@ pub struct Realserver {
     #[schemars(with = "String")]
     pub forward: CompactString,
     pub state: RealserverState,
-    /// Why it has this state.
+    /// The reason for the realserver's state.
     #[schemars(with = "String")]
     pub reason: CompactString,
-    /// When this state began.
+    /// When the realserver entered its state.
     pub since: Timestamp,
-    /// The weight in the file.
+    /// The configured weight.
     pub weight: u32,
     /// The weight in the kernel.
     pub effective_weight: u32,
-    /// Whether the kernel's table has it.
+    /// Whether the realserver is in the IPVS table.
     pub in_kernel: bool,
-    /// False for one that left the file and still has connections. Its address is its name then, and `weight` is 0.
+    /// False for a realserver that was removed from the configuration but still has connections. Its name is then its address, and `weight`
+    /// is 0.
     #[serde(default = "is_in_file")]
     pub in_file: bool,
-    /// Active connections at this director, with copies of those at other directors.
+    /// Active connections at this director, including connections synchronised from other directors.
     pub active: u32,
-    /// Inactive connections, likewise.
+    /// Inactive connections at this director, including connections synchronised from other directors.
     pub inactive: u32,
-    /// Active connections at all directors that serve it, without copies.
+    /// Active connections to the realserver through all directors, not counting synchronised copies.
     #[serde(default)]
     pub active_everywhere: u32,
-    /// Inactive connections, likewise.
+    /// Inactive connections to the realserver through all directors, not counting synchronised copies.
     #[serde(default)]
     pub inactive_everywhere: u32,
-    /// Connections since it was added to the kernel.
+    /// Connections since the realserver was added to the IPVS table.
     pub connections_total: u64,
-    /// The last check. With several monitors, that of the monitor which determines the state. Null before the first one.
+    /// The last health check, from the monitor that determines the realserver's state. Null before the first check.
     pub check: Option<Box<Check>>,
-    /// Whether clients reach it. Null if this director does not test that, or if other checks fail.
+    /// The result of checking the realserver through the VIP. Null if this director runs no such check, or if other checks fail.
     #[serde(default)]
     pub path: Option<Box<Path>>,
-    /// What operators have set: at most one state and one weight.
+    /// The operator overrides in force: at most one state and one weight.
     #[serde(default)]
     pub overrides: Vec<Override>,
 }
 
 impl Realserver {
-    /// Its path, if clients do not reach it.
+    /// The path through the VIP, if the realserver does not answer on that path.
     #[must_use]
     pub fn broken_path(&self) -> Option<&Path> {
         self.path.as_deref().filter(|path| !path.works)
     }
 }
 
-/// The way of clients to a realserver.
+/// The path that clients take through the VIP to a realserver.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Path {
-    /// Whether the realserver answers on it.
+    /// Whether the realserver answers through the VIP.
     pub works: bool,
-    /// The address and port that the check connects to. With several, one that fails.
+    /// The virtual address and port that the check connects to. If there are several, a failing address is preferred.
     pub vip: SocketAddr,
-    /// The last check.
+    /// The last check through the VIP.
     pub check: Check,
 }
 
-/// The effect of `lvsd realserver`.
+/// An operator override, set with `lvsd realserver`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Override {
     /// drain, disable or weight; enable if this director alone has ended an override of the cluster.
     pub action: String,
-    /// Null for other actions.
+    /// The weight that the action `weight` sets. Null for other actions.
     pub weight: Option<u32>,
     /// The user who ran the command. Null if that is unknown, like `node` and `at`.
     pub by: Option<String>,
-    /// Where it ran.
+    /// The node on which the command ran.
     pub node: Option<String>,
     pub at: Option<Timestamp>,
-    /// When it ends by itself.
+    /// When the override expires.
     pub until: Option<Timestamp>,
-    /// Whether it applies only to this director.
+    /// Whether the override applies only to this director.
     pub local: bool,
 }
 
@@ -417,19 +427,19 @@ pub enum RealserverState {
     /// Keeps its connections and gets no new ones.
     Draining,
     Disabled,
-    /// In service although its checks failed: because of `min_serving`, or because no other one answers through the VIP.
+    /// In service although its checks failed: because of `min_serving`, or because no other realserver answers through the VIP.
     Held,
 }
 
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Check {
-    /// HAProxy's code for it.
+    /// The check's status code in HAProxy's notation, such as `L4OK`.
     pub code: String,
-    /// The answer or the error.
+    /// The response to the check, or the error.
     pub detail: String,
-    /// The duration.
+    /// The duration of the check.
     pub seconds: f64,
-    /// When it completed.
+    /// When the check completed.
     pub at: Timestamp,
 }

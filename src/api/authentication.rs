@@ -1,4 +1,4 @@
-//! Asks clients for a user and a password.
+//! HTTP basic authentication for the TCP server.
 
 use axum::Router;
 use axum::extract::Request;
@@ -24,7 +24,7 @@ pub(super) fn require(router: Router, Credentials { user, password }: &Credentia
     }))
 }
 
-/// The time of a comparison of digests does not tell how much of a password is correct.
+/// Hashes credentials before they are compared, so that timing does not reveal how much of a password is correct.
 fn digest(credentials: &str) -> [u8; 32] {
     Sha256::digest(credentials).into()
 }

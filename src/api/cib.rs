@@ -36,11 +36,11 @@ pub struct FormQuery {
 /// The active document, as this node knows it.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Committed {
-    /// Without a quorum, other nodes may have a later document.
+    /// Whether this node has quorum. Without quorum, other nodes may have a newer document.
     pub quorate: bool,
     /// The number of ping hosts.
     pub ping_hosts: u32,
-    /// Warnings about inconsistent times in the director's file.
+    /// Warnings about inconsistent cluster timers in the director's configuration file.
     #[serde(default)]
     pub timing: Vec<String>,
     pub text: String,
@@ -53,24 +53,24 @@ pub struct ReplaceQuery {
     /// The format of the new document.
     pub source: Source,
     pub dry_run: bool,
-    /// Replace it even if a VIP has no owner afterwards.
+    /// Replace the document even if that leaves a VIP without an owner.
     pub force: bool,
-    /// Replace only this version.
+    /// Replace the document only if this is its current version.
     #[serde_as(as = "Option<DisplayFromStr>")]
     #[schemars(with = "Option<String>")]
     pub if_version: Option<Version>,
 }
 
-/// The result of a replacement.
+/// The result of replacing the cluster document.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Replaced {
     pub done: bool,
-    /// What was done, or the reason why not.
+    /// What the request did, or why it failed.
     pub message: String,
     /// Warnings, and what the import ignored.
     #[serde(default, rename = "told")]
     pub notes: Vec<String>,
-    /// The differences, and the VIPs that move.
+    /// The changes to the document, and the VIPs that move as a result.
     #[serde(default)]
     pub preview: Vec<String>,
 }
@@ -78,9 +78,9 @@ pub struct Replaced {
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ExplainQuery {
-    /// If it is missing, every VIP.
+    /// The VIP to explain. Defaults to all VIPs.
     pub vip: Option<String>,
-    /// Predict the placement without this node.
+    /// Predict the placement as if the named node had failed.
     pub without: Option<String>,
 }
 
@@ -155,7 +155,7 @@ async fn replace(
 ) -> Result<(StatusCode, Json<Replaced>), Failure> {
     let session = control.request(|reply| Request::OpenCib { reply }).await?;
     let (state, source, expected) = (session.state.clone(), query.source, query.if_version);
-    // Blocks the thread for a while if the text is large.
+    // Checking a large document would block the async runtime.
     let checked =
         tokio::task::spawn_blocking(move || state.check_replacement(&text, source, control.xml, expected))
             .await;

@@ -14,7 +14,7 @@ use crate::status::Diagnosis;
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DoctorQuery {
-    /// If it is missing, all services.
+    /// The service to examine. Defaults to all services.
     pub service: Option<String>,
 }
 

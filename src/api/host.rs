@@ -17,12 +17,12 @@ use rustls::server::ParsedCertificate;
 use super::status::{ALIVE, READY};
 use crate::alert::host_name;
 
-/// Monitoring systems and load balancers ask these by any name.
+/// Paths exempt from the `Host` check, because monitoring systems and load balancers request them under any name.
 const FOR_ALL_NAMES: [&str; 4] = ["/metrics", ALIVE, READY, "/v1/alerts"];
 
-/// The names of the page, besides addresses, `localhost` and the name of this machine with its domain.
+/// The accepted host names, in addition to IP addresses, `localhost` and this machine's FQDN.
 pub(super) struct KnownNames {
-    /// `*` at the beginning stands for any text.
+    /// Host name patterns. A leading `*` matches any prefix.
     pub(super) patterns: Vec<String>,
     pub(super) certificate: Option<CertificateDer<'static>>,
 }
@@ -50,7 +50,7 @@ pub(super) fn require(router: Router, names: KnownNames) -> Router {
     router.layer(middleware::from_fn(move |request: Request, next: Next| {
         let names = Arc::clone(&names);
         async move {
-            // Each browser sends a name.
+            // Browsers always send `Host`, so a request without the header can pass.
             match host(&request).filter(|_| !is_for_all_names(&request)) {
                 Some(host) if !names.contains(&host).await => {
                     let text = format!(
@@ -65,15 +65,17 @@ pub(super) fn require(router: Router, names: KnownNames) -> Router {
     }))
 }
 
-/// Browsers send `Accept-Language`. A page can empty this header, but cannot remove it. `Sec-Fetch-*` would not do: browsers leave those
-/// headers out with plain HTTP.
+/// Whether a request is exempt from the `Host` check: a GET or HEAD that is for an exempt path or does not come from a browser.
+///
+/// Browsers are recognised by `Accept-Language`, which a script can empty but not remove. `Sec-Fetch-*` would not work, because browsers
+/// omit those headers over plain HTTP.
 fn is_for_all_names(request: &Request) -> bool {
     let is_program = !request.headers().contains_key(header::ACCEPT_LANGUAGE);
     matches!(*request.method(), Method::GET | Method::HEAD)
         && (is_program || FOR_ALL_NAMES.contains(&request.uri().path()))
 }
 
-/// In lower case, without the port and without a final dot.
+/// Returns the `Host` header in lower case, without the port or a trailing dot.
 fn host(request: &Request) -> Option<String> {
     let value = String::from_utf8_lossy(request.headers().get(header::HOST)?.as_bytes());
     let authority = value.parse::<Authority>().ok();

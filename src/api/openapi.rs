@@ -16,7 +16,7 @@ use super::server::render;
 
 pub(super) const PATH: &str = "/v1/openapi.json";
 
-/// Where the schemas are in the description.
+/// The JSON pointer to the schemas in the OpenAPI document.
 const SCHEMAS: &str = "/components/schemas";
 
 type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
@@ -31,13 +31,13 @@ struct Operation {
     answer: SchemaOf,
 }
 
-/// A router that describes its routes.
+/// A router that also collects the OpenAPI descriptions of its routes.
 pub(super) struct ApiRouter<S = ()> {
     router: Router<S>,
     operations: Vec<Operation>,
 }
 
-/// Adds routes without a description.
+/// Wraps routes that are left out of the OpenAPI document.
 impl<S> From<Router<S>> for ApiRouter<S> {
     fn from(router: Router<S>) -> Self {
         Self { router, operations: Vec::new() }
@@ -110,7 +110,7 @@ impl ApiRouter {
         description(&self.operations)
     }
 
-    /// Adds the route of the description.
+    /// Finishes the router by adding the route that serves the OpenAPI document.
     pub(super) fn into_router(self) -> Router {
         let operations: Arc<[Operation]> = self.operations.into();
         let handler = async || render(move || Json(description(&operations))).await;
@@ -178,7 +178,7 @@ fn description(operations: &[Operation]) -> Value {
     })
 }
 
-/// The fields of a struct as parameters.
+/// Converts the fields of a query struct to OpenAPI parameters.
 fn parameters(query: &Schema) -> Value {
     let required = query.get("required").and_then(Value::as_array);
     let properties = query.get("properties").and_then(Value::as_object);

@@ -1,4 +1,7 @@
 //! The status page and the pages of single objects: as HTML, as text, and as a stream of changes for browsers.
+//!
+//! A browser first gets the whole page from `status::page`. While any browser shows the page, it is rendered again on a blocking thread, at
+//! most once a second. The changed lines are sent as server-sent events, and `page.js` replaces them.
 
 #[cfg(test)]
 mod tests;
@@ -31,15 +34,15 @@ use crate::status::page::{self, Content, View};
 use crate::status::text::{self, Style};
 use crate::support::format::truncated;
 
-/// The time between two changes of a page.
+/// The minimum time between two updates of an open page.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A page is rendered again after at least this multiple of the time that it took.
+/// The minimum pause before a page is rendered again, as a multiple of its last rendering time.
 const MIN_PAUSE: u32 = 4;
-/// The number of different pages that browsers show: more than the servers have streams.
+/// The maximum number of distinct open pages. It exceeds the stream limits of both servers together.
 const MAX_PAGES: usize = 512;
-/// How often a browser at least hears from the daemon. `page.js` waits three times as long.
+/// The keep-alive interval of an event stream. `page.js` times out after three intervals.
 const KEEPALIVE: Duration = Duration::from_secs(5);
-/// In characters.
+/// The maximum length of a filter, in characters.
 const MAX_FILTER: usize = 200;
 
 #[derive(Debug, Default, Deserialize)]
@@ -54,7 +57,7 @@ struct PageQuery {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct ObjectQuery {
-    /// The range of the charts.
+    /// The time range of the charts.
     range: Range,
 }
 
@@ -126,19 +129,19 @@ impl StatusApi {
     }
 }
 
-/// Sends a page that browsers show, and then its changes. It ends with the daemon.
+/// Streams a page and then its changes as server-sent events, until the daemon stops.
 fn stream(page: watch::Receiver<Arc<Frame>>) -> impl IntoResponse {
     let changes = unfold((page, None), async |(mut page, seen)| {
         let frame = page.wait_for(|frame| frame.number > seen.unwrap_or_default()).await.ok()?.clone();
         let event = Event::default().data(frame.edits_since(seen));
         Some((Ok::<_, Infallible>(event), (page, Some(frame.number))))
     });
-    // Scripts notice these, other than comments. They change nothing.
+    // Keep-alives are empty edit lists, because scripts cannot see SSE comments.
     let alive = KeepAlive::new().interval(KEEPALIVE).event(Event::default().data("[]"));
     Sse::new(changes).keep_alive(alive)
 }
 
-/// The pages that browsers show. Clones share them.
+/// The pages currently open in browsers. Clones share the same set.
 #[derive(Clone)]
 struct OpenPages {
     api: StatusApi,
@@ -146,7 +149,7 @@ struct OpenPages {
 }
 
 impl OpenPages {
-    /// Returns `None` if there are too many pages.
+    /// Subscribes to a page, starting its update task if necessary. Returns `None` if too many pages are open.
     fn open(&self, view: View) -> Option<watch::Receiver<Arc<Frame>>> {
         let mut pages = self.pages();
         if let Some(page) = pages.get(&view) {
@@ -205,18 +208,18 @@ impl OpenPages {
 /// The HTML of a page at one time.
 #[derive(Default)]
 struct Frame {
-    /// Increases from 1.
+    /// The sequence number of the frame, starting at 1.
     number: u64,
     lines: Vec<String>,
-    /// The edits of the previous frame, as JSON.
+    /// The edits that turn the previous frame into this frame, as JSON.
     edits: String,
 }
 
-/// Replaces lines: the number of the first one, how many, and the new ones.
+/// A splice of a page's lines: the start index, the number of lines to remove, and the lines to insert.
 type Edit<'a> = (usize, usize, &'a [String]);
 
 impl Frame {
-    /// Returns `None` if nothing has changed.
+    /// Returns the next frame, or `None` if the HTML has not changed.
     fn next(&self, html: &str) -> Option<Self> {
         let lines: Vec<String> = html.lines().map(ToOwned::to_owned).collect();
         let edits = edits(&self.lines, &lines);
@@ -226,12 +229,12 @@ impl Frame {
         Some(Self { number: self.number + 1, edits: json(&edits), lines })
     }
 
-    /// The edits for a browser that shows the frame `seen`, or `None` if that is unknown.
+    /// The edits for a browser that shows frame `seen`. Unless that is the previous frame, they replace the whole page.
     fn edits_since(&self, seen: Option<u64>) -> Cow<'_, str> {
         if seen.is_some_and(|seen| seen + 1 == self.number) {
             Cow::Borrowed(&self.edits)
         } else {
-            // More lines than any page has.
+            // No page has `u32::MAX` lines, so this edit replaces all lines.
             Cow::Owned(json(&[(0, u32::MAX as usize, &self.lines)]))
         }
     }
@@ -241,7 +244,7 @@ fn json(edits: &[Edit<'_>]) -> String {
     serde_json::to_string(edits).unwrap_or_default()
 }
 
-/// The edits that turn `old` into `new`. They do not change the numbers of each other's lines.
+/// The edits that turn `old` into `new`. No edit shifts the line numbers of another edit.
 fn edits<'a>(old: &[String], new: &'a [String]) -> Vec<Edit<'a>> {
     let start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
     let (_, old) = old.split_at(start);

@@ -21,24 +21,24 @@ const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
 /// The length of a login name in utmp(5).
 const MAX_USER: usize = 32;
 
-/// Parameters that were added later are left out if possible, since the daemon of an earlier release refuses them.
+/// The parameters of a realserver override. Unused parameters are omitted, since an older daemon rejects parameters that it does not know.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OverrideQuery {
-    /// If it is missing, all services.
+    /// The service of the realserver. Defaults to all services.
     pub service: Option<String>,
-    /// Its name. Without `service`, also its address.
+    /// The name of the realserver. Without `service`, its address is accepted too.
     pub realserver: String,
-    /// If this and `weight` are missing, all overrides end.
+    /// The state to put the realserver in. If both `override` and `weight` are omitted, all overrides of the realserver end.
     #[serde(rename = "override", alias = "said")]
     #[schemars(with = "Option<String>", extend("enum" = ["drain", "disable"]))]
     pub state: Option<RealserverState>,
-    /// Replaces the weight of the file.
+    /// A weight that overrides the configured weight.
     pub weight: Option<u32>,
     /// After this time, such as `2h`, the override ends.
     #[serde(rename = "for")]
     pub duration: Option<String>,
-    /// Only on this director.
+    /// Apply the override only on this director, not in the whole cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local: bool,
 }

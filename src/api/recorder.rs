@@ -1,4 +1,7 @@
 //! Records the history of the status, and saves it for the next start.
+//!
+//! The status is sampled every 10 seconds. A director without a cluster, checks or traffic builds no status for the recorder, which then
+//! repeats the last sample.
 
 use std::fs;
 use std::io;
@@ -14,14 +17,14 @@ use crate::reconcile::state::write_atomically;
 use crate::status::history::{History, INTERVAL, Sample};
 use crate::support::events::{Event, Kind};
 
-/// A crash loses at most the history of this time.
+/// How often the history is saved, which bounds how much of it a crash loses.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
-/// The same for a history that only repeats the last values.
+/// How often the history is saved while it only repeats the last sample.
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(3600);
-/// The cause and the object of events about the file.
+/// The `cause` and `object` of events about the history file.
 const CAUSE: &str = "history";
 
-/// The time until the middle of the next step of the history, so that none is left out.
+/// The time until the middle of the history's next step. Sampling in the middle avoids skipping a step.
 fn until_next_step(now: Timestamp) -> Duration {
     let step = i64::try_from(INTERVAL.as_millis()).unwrap_or(i64::MAX);
     let elapsed = now.as_millisecond().rem_euclid(step);
@@ -29,7 +32,7 @@ fn until_next_step(now: Timestamp) -> Duration {
 }
 
 impl StatusApi {
-    /// Continues the history in a file until `end`.
+    /// Loads the history from `path`, then samples the status and saves the history periodically until `end`.
     pub async fn record_history(self, path: PathBuf, end: impl Future<Output = ()>) {
         tokio::pin!(end);
         let (api, file) = (self.clone(), path.clone());
@@ -37,7 +40,7 @@ impl StatusApi {
         let (mut last_step, mut last_event) = (None, 0);
         let (mut last_save, mut saved_status) = (Instant::now(), None);
         let mut has_error = false;
-        // The steps must go on while the disk hangs: they also send the summaries to the other directors.
+        // Save in the background: sampling also sends the summaries to the other directors, so it must go on while the disk hangs.
         let mut saving = JoinSet::new();
         let mut is_ending = false;
         while !is_ending {
@@ -62,7 +65,7 @@ impl StatusApi {
         saving.join_all().await;
     }
 
-    /// Returns whether it has failed, which is an event unless the last attempt has failed, too.
+    /// Saves the history and returns whether that failed. Only the first of consecutive failures is recorded as an event.
     async fn save_history(self, path: PathBuf, had_error: bool) -> bool {
         let (history, file) = (self.history.clone(), path.clone());
         let saved = spawn_blocking(move || {
@@ -77,7 +80,7 @@ impl StatusApi {
         error.is_some()
     }
 
-    /// Records the status, and returns its number and values. An idle director need not build one: the `last` values are repeated.
+    /// Samples the status, and returns its snapshot number and the sample. An idle director builds no status; `last` is repeated instead.
     async fn record_step(&self, last: Option<(u64, Sample)>, events: Vec<Event>) -> Option<(u64, Sample)> {
         let history = self.history.clone();
         let recorded = if let Some((since, sample)) = last

@@ -26,11 +26,11 @@ pub(super) const MAX_RENDERING: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// Simultaneous connections. One more closes the oldest, so that slow or idle clients cannot keep others out.
+    /// The maximum number of connections. A further connection evicts the oldest, so slow or idle clients cannot lock others out.
     pub(super) connections: usize,
-    /// Connections with a stream. One more closes the oldest.
+    /// The maximum number of event streams. A further stream evicts the oldest.
     pub(super) streams: usize,
-    /// Requests that wait for events at the same time, fewer than `connections`. One more gets status 503.
+    /// The maximum number of concurrent long polls for events, less than `connections`. Further polls get status 503.
     pub(super) waiting: usize,
     /// Time from the start of a connection until the head of its request has arrived.
     pub(super) head: Duration,
@@ -38,7 +38,7 @@ pub(super) struct Limits {
     pub(super) whole: Option<Duration>,
 }
 
-/// Tells that a connection carries a stream. Only [`Limits::streams`] applies to it.
+/// Marks a connection as an event stream, which is subject only to [`Limits::streams`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct StreamFlag(Arc<AtomicBool>);
 
@@ -52,8 +52,8 @@ impl StreamFlag {
     }
 }
 
-/// Accepts requests until `end`, and then completes the running ones. Each connection carries one request, so that the
-/// limits of the connection are those of the request. Clients must use TLS if there is a certificate.
+/// Accepts requests until `end`, then finishes the requests in flight. HTTP keep-alive is off, so the limits of a connection are also
+/// limits per request. Clients must use TLS if there is a certificate.
 pub(super) async fn serve<L: Listener>(
     mut listener: L,
     router: Router,
@@ -63,7 +63,7 @@ pub(super) async fn serve<L: Listener>(
 ) {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(limits.head).max_buf_size(MAX_HEAD).keep_alive(false);
-    // Oldest first.
+    // Both queues have the oldest connection at the front.
     let mut connections: VecDeque<(AbortHandle, StreamFlag)> = VecDeque::new();
     let mut streams: VecDeque<AbortHandle> = VecDeque::new();
     let graceful = GracefulShutdown::new();

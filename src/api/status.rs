@@ -28,7 +28,7 @@ pub(super) const ALIVE: &str = "/healthz";
 pub(super) const READY: &str = "/readyz";
 /// How long a request waits for new events.
 const LONG_POLL: Duration = Duration::from_secs(30);
-/// How long a request waits for the director. Then it gets the previous status.
+/// How long a request waits for the director before it falls back to the previous status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -58,7 +58,7 @@ impl SharedHistory {
 pub struct StatusApi {
     status: watch::Receiver<Arc<Status>>,
     pub(super) events: Events,
-    /// Updates `status` at a request.
+    /// The channel for asking the director to refresh `status`.
     director: Option<mpsc::Sender<Request>>,
     liveness: Liveness,
     pub(super) history: SharedHistory,
@@ -77,7 +77,7 @@ impl StatusApi {
         self
     }
 
-    /// All routes except those of pages. At most `waiting` requests wait for events at the same time.
+    /// The read-only routes other than the pages. `waiting` limits the number of concurrent long polls for events.
     pub(super) fn routes(self, waiting: usize) -> ApiRouter {
         let others = Router::new()
             .route("/metrics", get(show_metrics))
@@ -115,7 +115,7 @@ impl StatusApi {
         Arc::clone(&self.status.borrow())
     }
 
-    /// `None` if the director does not answer in time.
+    /// Sends a request to the director and returns the reply, or `None` if no reply arrives in time.
     pub(super) async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         let asked = async {

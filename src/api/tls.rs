@@ -15,10 +15,10 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::config::CertificateFiles;
 
-/// If the disk takes longer, a connection gets the previous certificate.
+/// How long a new connection waits for the certificate files to be read before it uses the previous certificate.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Changes when a file is written, or gets other permissions.
+/// A file's ctime, which changes when the file is written or its permissions change.
 type Version = Option<(i64, i64)>;
 
 fn versions(files: &CertificateFiles) -> [Version; 2] {
@@ -26,10 +26,10 @@ fn versions(files: &CertificateFiles) -> [Version; 2] {
         .map(|path| fs::metadata(path).ok().map(|file| (file.ctime(), file.ctime_nsec())))
 }
 
-/// The certificate of a server. When another program has renewed the files, it is read again.
+/// A server certificate that is reloaded when another program renews its files.
 pub struct Certificate {
     files: CertificateFiles,
-    /// Locked while a thread looks at the files.
+    /// The last seen ctimes of the certificate and the key. Locked while a thread checks the files.
     versions: Arc<Mutex<[Version; 2]>>,
     config: watch::Sender<Arc<ServerConfig>>,
 }
@@ -41,13 +41,13 @@ impl Certificate {
         Ok(Self { files, versions, config })
     }
 
-    /// The certificate itself, without those of authorities.
+    /// Reads the end-entity certificate, without the rest of the chain.
     #[must_use]
     pub fn end_entity(&self) -> Option<CertificateDer<'static>> {
         CertificateDer::from_pem_file(&self.files.certificate).ok()
     }
 
-    /// Returns the server side of a new connection.
+    /// Returns the TLS acceptor for a new connection, after reloading the certificate if its files have changed.
     pub fn acceptor(&self) -> impl Future<Output = TlsAcceptor> + use<> {
         let (files, known, config) = (self.files.clone(), Arc::clone(&self.versions), self.config.clone());
         let current = config.subscribe();
@@ -58,7 +58,7 @@ impl Certificate {
                 if std::mem::replace(&mut *known, versions) != versions {
                     match files.read() {
                         Ok(new) => drop(config.send_replace(Arc::new(new))),
-                        // The program may not have written the key yet.
+                        // The program that renews the certificate may not have written the key yet.
                         Err(error) => {
                             tracing::warn!("the status page keeps its previous certificate: {error:#}")
                         }

@@ -32,7 +32,7 @@ pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
             } else {
                 format!("{}: {}\n", path.display(), summary(&config))
             };
-            // Nobody reads an error if standard output is closed.
+            // Ignore write errors: standard output may be closed.
             let _ = io::stdout().write_all(text.as_bytes());
             let Remarks { mut warnings, errors } = Remarks::about(&config, &lookups);
             warnings.extend(config.permission_warning());
@@ -67,8 +67,8 @@ fn print_warnings(path: &Path, config: &Config, sources: Vec<String>) {
     }
 }
 
-/// What on this machine keeps clients from getting answers. Empty if it is probably not a director of this configuration: it has no IPVS,
-/// or is in no network of a realserver.
+/// Warns about missing interfaces and routing problems on this machine. Returns nothing if the machine is probably not a director of this
+/// configuration, for example because it lacks IPVS or shares no subnet with a realserver.
 pub(super) fn host_warnings(config: &Config) -> Vec<String> {
     let is_director = |cluster| role_here(cluster).is_some_and(|role| role != Role::Witness);
     if !Path::new("/proc/net/ip_vs").exists() || !config.cluster.as_ref().is_none_or(is_director) {
@@ -90,7 +90,7 @@ pub(super) fn host_warnings(config: &Config) -> Vec<String> {
     missing.chain(routing_problems).collect()
 }
 
-/// The role of this machine. It may not belong to the cluster.
+/// The cluster role of this machine, or `None` if it is not a node of the cluster.
 fn role_here(cluster: &Cluster) -> Option<Role> {
     let name = daemon::node_name(None).ok()?;
     Some(cluster.node(&name)?.role)
@@ -106,7 +106,7 @@ fn lease_warning(config: &Config) -> Option<String> {
     Some(format!("leases: {}", not_enforced_text(&error_text(&error), cluster.deadtime)))
 }
 
-/// Whether `lvsd run` refuses the keys because others can read them. On a machine that is no node, they can be keys for tests.
+/// Whether `lvsd run` would refuse the key file for its owner or mode. False on a machine outside the cluster, which may have test keys.
 fn refuses_keys(cluster: &Cluster) -> bool {
     let keys = role_here(cluster).map(|role| read_keys(&cluster.keys, role));
     matches!(keys, Some(Err(ReadError::Owner(..) | ReadError::Mode(_))))

@@ -178,7 +178,7 @@ fn read_file(file: &Path) -> anyhow::Result<Vec<u8>> {
     };
     read.with_context(|| format!("read {}", display_name(file)))?;
     if bytes.len() > MAX_FILE_BYTES {
-        // Without its byte-order mark, a file that was cut could fit.
+        // Do not decode an oversized file: without its byte-order mark, the truncated text could pass the size limit.
         return Ok(bytes);
     }
     Ok(text::readable(&text::decode(&bytes)).into_bytes())
@@ -224,7 +224,7 @@ fn compare(socket: &Path, files: &[PathBuf], source: Source) -> anyhow::Result<E
     let (old, new) = match files {
         [new] => {
             let (old, mut new) = (active_document(socket)?.0, read_document(new, source)?);
-            // Other programs use other names for VIPs.
+            // Heartbeat and Pacemaker name VIPs differently, so match their names to the active document first.
             if let Some(new) = new.as_mut().filter(|_| source != Source::Toml) {
                 for line in match_declaration(&mut new.cib, &old.cib)? {
                     eprintln!("{}", printable(&line));
@@ -265,7 +265,7 @@ fn delete(socket: &Path, ids: &[String], options: &ChangeOptions) -> anyhow::Res
     replace_active(socket, &document, options)
 }
 
-/// Replaces the document from which `document` was made, unless another one has replaced it.
+/// Submits an edited copy of the active document. Fails if the active version has changed since the copy was read.
 fn replace_active(socket: &Path, document: &Cib, options: &ChangeOptions) -> anyhow::Result<ExitCode> {
     let text = document.to_string().into_bytes();
     replace(socket, text, Source::Toml, Some(document.version), options)

@@ -17,7 +17,7 @@ use crate::api::Reply;
 /// How long the daemon may take to answer with its status.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// After an upgrade, the former daemon runs until it is restarted.
+/// The error for an unparsable response. It suggests a restart, because the old daemon keeps running after an upgrade.
 const INVALID_ANSWER: &str =
     "cannot read the answer of the daemon; if it is of another version, run `systemctl restart lvsd`";
 
@@ -27,7 +27,7 @@ pub(super) struct Daemon {
 }
 
 impl Daemon {
-    /// Does not connect yet.
+    /// Creates a client for the control socket, without connecting yet.
     pub(super) fn at(socket: &Path) -> anyhow::Result<Self> {
         // The socket does not use TLS. Without a configuration, reqwest would load the certificates of this machine.
         let tls = tls::client(RootCertStore::empty())?;
@@ -75,7 +75,7 @@ impl Daemon {
         response.json().await.context(INVALID_ANSWER)
     }
 
-    /// The same without a body, for a command that records its user.
+    /// Sends a command without a body, naming `user` in the `From` header for the daemon to record.
     pub(super) async fn post_as(
         &self,
         user: &str,

@@ -1,4 +1,4 @@
-//! `lvsd import --compare`: compares the active program with what lvsd would do.
+//! `lvsd import --compare`: compares the IPVS table of the running load balancer with what lvsd would configure.
 
 #[cfg(test)]
 mod tests;
@@ -105,7 +105,7 @@ fn service_differences(
         let endpoint = realserver.endpoint;
         let key = Key::Realserver(service.name.clone(), realserver.name.clone());
         let found = present.destinations.get(&endpoint);
-        // The weight in the kernel is then not that of the file.
+        // A monitor that reports a weight makes the kernel's weight differ from the configured weight, so do not compare the two.
         let has_advice = monitors(service, realserver).iter().any(|monitor| monitor.check.gives_advice());
         let is_passing = health.get(&key).is_some_and(|(health, _)| *health == Health::Up);
         let advised = found
@@ -130,7 +130,7 @@ fn service_differences(
     differences
 }
 
-/// Returns whether a realserver is up, and how the kernel differs from that.
+/// Returns whether a realserver is up, and any mismatch between its health and its IPVS entry.
 fn compare_health(
     realserver: &Realserver,
     health: Option<&(Health, String)>,

@@ -33,14 +33,14 @@ pub(super) fn doctor(socket: &Path, Options { service, json }: Options) -> anyho
     Ok(if diagnosis.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
 }
 
-/// `service` is `None` for all. Also returns the status afterwards.
+/// Examines one service, or all services if `service` is `None`. Returns the diagnosis and the status fetched afterwards.
 pub(super) async fn examine(daemon: &Daemon, service: Option<String>) -> anyhow::Result<(Diagnosis, Status)> {
     let query = DoctorQuery { service };
     let mut diagnosis: Diagnosis = daemon.get("/v1/doctor", &query).await?;
     let mut status: Status = daemon.get("/v1/status", &()).await?;
     let events: Vec<Event> = daemon.get("/v1/events", &()).await?;
     status.services.retain(|it| query.service.as_ref().is_none_or(|wanted| *wanted == it.name));
-    // The daemon's unit hides other processes from it.
+    // Look for network managers here, because the systemd unit hides other processes from the daemon.
     diagnosis.findings.extend(managers::findings(&status, &events));
     Ok((diagnosis, status))
 }

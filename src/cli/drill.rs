@@ -24,7 +24,7 @@ use crate::status::cluster::{Node, SyncState};
 use crate::status::{Diagnosis, Status, Vip, text};
 use crate::support::format::{printable, printable_json};
 
-/// The daemon answers a move within about 15 s.
+/// The timeout for a command to the daemon, which answers a VIP move within about 15 s.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
@@ -73,7 +73,7 @@ pub(super) fn drill(socket: &Path, options: &Options) -> anyhow::Result<ExitCode
 async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
     let name = &options.vip;
     let mut status: Status = daemon.get("/v1/status", &()).await?;
-    // Mistakes need no examination.
+    // Reject invalid arguments before the slow examination.
     prepare(&status, options)?;
     if !options.force {
         let diagnosis;
@@ -83,7 +83,7 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
         }
     }
     let (vip, home, target) = prepare(&status, options)?;
-    // From now on, the drill has to undo what it has changed. That takes some seconds.
+    // Ignore signals from here on: the drill has to undo its changes, which takes a few seconds.
     let _ignored = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
     let mut drill = Drill::start(&target).await.with_context(|| format!("vip {name} was not moved"))?;
 
@@ -95,7 +95,7 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
     };
     let moves = moves.await;
     if moves.is_err() {
-        // The VIP may have moved nevertheless, and would stay there.
+        // The VIP may have moved despite the error, so move it back to its original owner.
         let query = MoveQuery { vip: name.clone(), node: Some(home.to_owned()) };
         drop(command(daemon, "/v1/vip/move", &query).await);
     }
@@ -110,7 +110,7 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
     Ok(Report { vip: name.clone(), server: target.server, moves: moves? })
 }
 
-/// Ends the moves of the drill, and keeps that of an operator.
+/// Clears the drill's move from the cluster document, or restores an operator's earlier `lvsd vip move`.
 async fn restore(daemon: &Daemon, before: &Vip) -> anyhow::Result<()> {
     let vip = before.name.clone();
     match before.moved_to.clone() {
@@ -167,7 +167,7 @@ fn addresses(vip: &Vip) -> impl Iterator<Item = IpAddr> {
     vip.addresses.iter().filter_map(|it| it.parse::<IpNet>().ok()).map(|net| net.addr())
 }
 
-/// Why clients would lose connections. Prints the findings that say so.
+/// Returns why a move would lose connections, or `None` if no loss is expected. Prints the findings that predict a loss.
 async fn predict_loss(
     daemon: &Daemon,
     mut diagnosis: Diagnosis,
@@ -202,7 +202,7 @@ async fn predict_loss(
     Ok(forecast::obstacle(&config, &Cib::read(document.text.as_bytes())?, &options.vip))
 }
 
-/// Returns the new owner, and what the move has cost.
+/// Moves the VIP, and returns the new owner and the measured losses.
 async fn move_vip(
     daemon: &Daemon,
     drill: &mut Drill,

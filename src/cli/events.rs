@@ -45,7 +45,7 @@ pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
     })
 }
 
-/// Formats an event. It may contain text from a realserver.
+/// Formats an event for the terminal. The event is sanitised, since it may contain text from a realserver.
 fn line(event: &Event) -> String {
     let Event { at, kind, object, what, cause, .. } = event;
     let what: Vec<_> = what.lines().map(printable).collect();

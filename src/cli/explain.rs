@@ -42,7 +42,7 @@ pub(super) fn explain(socket: &Path, Options { kind, name }: Options) -> anyhow:
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the placement of VIPs, and who advertises routed ones.
+/// Prints the placement of failover VIPs, and which directors advertise routed VIPs.
 pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions) -> anyhow::Result<ExitCode> {
     let status: Status = converse(socket, async |daemon| daemon.get("/v1/status", &()).await)?;
     let is_wanted = |routed: &RoutedVip| match &vip {
@@ -53,7 +53,7 @@ pub(super) fn vips(socket: &Path, VipOptions { vip, without, json }: VipOptions)
     if let (Some(vip), Some(_), false) = (&vip, &without, routed.is_empty()) {
         bail!("vip {vip} is routed and does not move when a node fails: leave --without out");
     }
-    // Only a cluster places VIPs, and a file can have only routed ones.
+    // Skip the placement query if it cannot apply: it needs a cluster and a failover VIP.
     let has_placed = status.cluster.is_some() && !status.vips.is_empty();
     let only_routed = !routed.is_empty() && (vip.is_some() || !has_placed);
     let placed: Vec<Explanation> = if only_routed {

@@ -30,7 +30,7 @@ pub(super) struct Options {
     )]
     compare: Option<PathBuf>,
     /// A director of the cluster, and its addresses for heartbeats. Repeat it for each one, in the order of the files.
-    // The global option of this name has text, so this one must have it, too.
+    // The global `--node` is a `String`, so this option of the same name must have that value type too.
     #[arg(long, value_name = "NAME=ADDRESS[,ADDRESS]")]
     node: Vec<String>,
     /// A node that only votes. Two directors need one.
@@ -55,7 +55,7 @@ fn host(text: &str) -> Result<(String, IpAddr), String> {
     Ok((name.to_owned(), address.parse().map_err(|_| format!("{address:?} is not an address"))?))
 }
 
-/// Prints the file for lvsd, and on standard error what is not in it.
+/// Prints the converted `lvsd.toml`, and lists on standard error what could not be converted.
 pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
     let Options { format, files, compare, node, witness, ping, host } = options;
     let format = match (format, compare) {
@@ -80,6 +80,6 @@ pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
 
 fn print(notes: &[Note]) {
     let mut stderr = BufWriter::new(io::stderr().lock());
-    // Nobody reads an error if standard error is closed.
+    // Ignore write errors: standard error may be closed.
     let _ = notes.iter().try_for_each(|note| writeln!(stderr, "{note}"));
 }

@@ -1,4 +1,4 @@
-//! `lvsd ipvs`, which replaces ipvsadm. lvsd does the same when it is called as `ipvsadm`.
+//! `lvsd ipvs`, a replacement for ipvsadm. It also runs when lvsd is invoked under the name `ipvsadm`.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -105,12 +105,12 @@ impl<'a, 'b> Session<'a, 'b> {
             Command::StopDaemon(role) => self.connection.stop_daemon(role).map_err(CommandError::Write),
             Command::Save { numeric } => self.save(numeric),
             Command::List(list) => self.list(list),
-            // `perform` handles these without the kernel.
+            // The free function `perform` handles these commands before it opens a session.
             Command::Help | Command::Version | Command::Restore => Ok(()),
         }
     }
 
-    /// Runs the commands of a file in their order. Continues after a refused one.
+    /// Runs the commands of `ipvsadm --restore` in order, continuing after a command that the kernel refuses.
     fn restore(&mut self, commands: Vec<(usize, Command)>) -> Result<u8, CommandError> {
         let mut status = 0;
         let mut batch = Batch::default();
@@ -190,7 +190,7 @@ impl<'a, 'b> Session<'a, 'b> {
         write!(self.output, "{text}").map_err(CommandError::Output)
     }
 
-    /// Reads and writes line by line, because there may be many connections.
+    /// Prints the IPVS connection table, line by line because it may be large.
     fn connections(&mut self, list: List) -> Result<(), CommandError> {
         let engines = list.columns == ipvsadm::Columns::PersistentConn;
         let names = names(self.names, list.numeric);
@@ -215,7 +215,7 @@ impl<'a, 'b> Session<'a, 'b> {
     }
 }
 
-/// Changes that are sent together, and their line numbers.
+/// IPVS changes that are sent to the kernel together, and their line numbers in the input.
 #[derive(Default)]
 struct Batch {
     lines: Vec<usize>,
@@ -292,7 +292,7 @@ impl CommandError {
     }
 }
 
-/// The message of ipvsadm if it has one, otherwise that of lvsd with its causes.
+/// Formats an error in ipvsadm's words where possible, and otherwise as lvsd's message with its causes.
 fn explain(error: &Error) -> String {
     match error {
         Error::Refused { refusal, .. } => ipvsadm::refusal_message(refusal, None),

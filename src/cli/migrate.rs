@@ -25,7 +25,8 @@ const LVSD: &str = "lvsd";
 /// How long a killed program may take to disappear.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longer than the stop of lvsd and the start of a program, for which systemd waits 90 s each by default.
+/// The lifetime of the temporary VIP copies on `lo`. It covers stopping lvsd and starting the other program, for which systemd waits 90 s
+/// each by default.
 const HANDOVER_SECONDS: u32 = 180;
 
 /// How long a started program may take to add its addresses. keepalived needs almost four seconds by default, and more on a busy
@@ -57,7 +58,7 @@ fn replace(config: &Path, unit: &str) -> anyhow::Result<()> {
     if is_running(LVSD) {
         bail!("lvsd runs already; stop it first with `systemctl stop lvsd`");
     }
-    // lvsd would start, and wait for it without the VIP.
+    // With a missing interface, lvsd would start successfully but could not add the VIP.
     let links = Addresses::open()?.links()?;
     if let Some(why) = config.vips.iter().find_map(|vip| missing_interface(vip, &links)) {
         bail!(why);
@@ -85,7 +86,7 @@ fn end(unit: &str) -> anyhow::Result<()> {
     systemctl(&["disable", unit])?;
     let suffix = if unit.contains('.') { "" } else { ".service" };
     let drop_ins = PathBuf::from(format!("/run/systemd/system/{unit}{suffix}.d"));
-    // The last one in the order of names has priority.
+    // systemd applies drop-ins in lexical order, and the last setting wins.
     let no_restart = drop_ins.join("zz-lvsd-migrate.conf");
     fs::create_dir_all(&drop_ins)
         .and_then(|()| fs::write(&no_restart, "[Service]\nRestart=no\n"))
@@ -97,7 +98,7 @@ fn end(unit: &str) -> anyhow::Result<()> {
 }
 
 fn kill(unit: &str) -> anyhow::Result<()> {
-    // A stopped process cannot react to the end of its parent.
+    // Send SIGSTOP first, so that no child process can react to the death of its parent.
     for signal in ["SIGSTOP", "SIGKILL"] {
         if is_running(unit) {
             systemctl(&["kill", "--signal", signal, unit])?;
@@ -114,7 +115,7 @@ fn kill(unit: &str) -> anyhow::Result<()> {
 }
 
 fn start_lvsd() -> anyhow::Result<()> {
-    // It stays set until the next boot: if lvsd restarts, other directors may still run the other program.
+    // The variable stays set until the next boot: if lvsd restarts, other directors may still run the other program.
     systemctl(&["set-environment", &format!("{}=1", run::ADOPT_VARIABLE)])?;
     systemctl(&["enable", "--now", LVSD]).context("lvsd does not start; `journalctl -u lvsd` has the reason")
 }
@@ -136,7 +137,7 @@ fn restore(socket: &Path, unit: &str) -> anyhow::Result<()> {
         let status: Status = client::converse(socket, async |daemon| daemon.get("/v1/status", &()).await)?;
         for vip in status.vips.into_iter().filter(|vip| vip.mine) {
             addresses.extend(vip.addresses);
-            // Otherwise another director would acquire it.
+            // Unmanage the VIP, or another director would take it over when lvsd stops.
             if status.cluster.is_some()
                 && operator::vip(socket, VipCommand::Unmanage { vip: vip.name })? != ExitCode::SUCCESS
             {
@@ -168,7 +169,7 @@ fn local_copies(
         let net = address.parse::<IpNet>()?.addr().into();
         copies.push(InterfaceAddress { interface: interface.clone(), net });
     }
-    // What the administrator has added stays.
+    // Leave addresses alone that the administrator has already added to `lo`.
     copies.retain(|copy| !copy.is_in(present));
     Ok(copies)
 }
@@ -181,7 +182,7 @@ fn add_for(kernel: &mut Addresses, copies: &[InterfaceAddress], seconds: u32) {
     }
 }
 
-/// Whether a unit has processes. It can be active without any, if it was made from an init script.
+/// Whether a systemd unit has processes. A unit generated from an init script can be active without processes.
 fn is_running(unit: &str) -> bool {
     let output = Command::new("systemctl").args(["show", "--property=SubState", "--value", unit]).output();
     output.is_ok_and(|output| !matches!(output.stdout.trim_ascii(), b"" | b"dead" | b"exited" | b"failed"))

@@ -123,7 +123,8 @@ pub(super) fn reload(socket: &Path, now: bool) -> anyhow::Result<ExitCode> {
     let query = ReloadQuery { now };
     let mut reply: Reply =
         converse(socket, async |daemon| daemon.post("/v1/reload", &query, Vec::new()).await)?;
-    // A refusal has excerpts of the file, and systemd logs the output. It sets `MAINPID` for `ExecReload=`, wherever the log goes.
+    // A refusal quotes the configuration file, and must stay out of the log. systemd sets `MAINPID` for `ExecReload=`, which also detects a
+    // unit that does not log to the journal.
     if !reply.done && (log::is_journal() || env::var_os("MAINPID").is_some()) {
         reply.message = "the daemon has refused the reload; its log and `lvsd plan` have the reason".into();
     }

@@ -82,7 +82,7 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
     Ok(plan.preview(&nat_changes(&plan.kernel.rules)?))
 }
 
-/// The changes of NAT rules. In a cluster, the VIPs whose rules are installed are those of this node.
+/// The changes to the NAT rules. In a cluster, this node is assumed to own the VIPs whose rules are installed.
 fn nat_changes(rule_set: &RuleSet) -> anyhow::Result<Vec<Change>> {
     let installed = match nft::installed_rules() {
         Err(nft::Error::NotInstalled) if rule_set.is_empty() => Vec::new(),

@@ -100,7 +100,7 @@ pub(super) fn run(socket: &Path, command: Command) -> anyhow::Result<ExitCode> {
     Ok(print(&converse(socket, async |daemon| daemon.post_as(&user(), "/v1/realserver", &query).await)?))
 }
 
-/// Who runs this command, also through sudo.
+/// The name of the invoking user (`SUDO_USER` under sudo), or else the numeric uid.
 fn user() -> String {
     let uid = Uid::current();
     let name = env::var("SUDO_USER").ok().or_else(|| Some(User::from_uid(uid).ok()??.name));

@@ -25,10 +25,10 @@ use crate::daemon;
 use crate::kernel::nat::nft;
 use redact::Secrets;
 
-/// The time for one command or one request to the daemon.
+/// The timeout for each command and each request to the daemon.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Requests to the daemon.
+/// The archive's files that hold responses of the daemon, with their API paths.
 const REQUESTS: [(&str, &str); 3] =
     [("status.json", "/v1/status"), ("events.json", "/v1/events"), ("alerts.txt", "/v1/alerts")];
 
@@ -44,7 +44,7 @@ const COMMANDS: [(&str, &[&str]); 15] = [
             "systemctl --version",
         ],
     ),
-    // Later commands may load modules.
+    // Run lsmod early, because later commands may load modules.
     ("modules.txt", &["lsmod"]),
     ("check.txt", &["lvsd check FILE"]),
     ("plan.txt", &["lvsd plan FILE"]),
@@ -101,7 +101,7 @@ pub(super) struct Options {
 struct Entry {
     name: &'static str,
     text: String,
-    /// Whether a part of the data is missing. The text has the reason.
+    /// False if some data is missing, in which case `text` gives the reason.
     is_complete: bool,
 }
 
@@ -188,12 +188,12 @@ fn configuration(path: &Path) -> (Entry, Secrets) {
     (Entry { name: "lvsd.toml", text, is_complete }, secrets)
 }
 
-/// Runs a command, and returns its output and whether there is any. `lvsd` are the arguments for lvsd itself.
+/// Runs a command, and returns its output and whether it produced a result. `lvsd` holds the global options for lvsd's own commands.
 async fn run(line: &str, lvsd: &[&OsStr], config: &Path) -> (String, bool) {
     let mut words = line.split(' ');
     let mut command = match words.next().unwrap_or_default() {
         "lvsd" => {
-            // Also works if the program was replaced by another version.
+            // /proc/self/exe works even if an upgrade has replaced the binary.
             let mut command = Command::new("/proc/self/exe");
             command.arg0("lvsd").args(lvsd);
             command
@@ -219,7 +219,7 @@ async fn run(line: &str, lvsd: &[&OsStr], config: &Path) -> (String, bool) {
     if !output.status.success() {
         let _ = writeln!(text, "({})", output.status);
     }
-    // Some commands report with their exit status what they have found.
+    // Some commands, such as `lvsd plan`, report a valid result with a non-zero exit status.
     let is_complete = output.status.success() || !output.stdout.is_empty();
     (text, is_complete)
 }

@@ -66,7 +66,7 @@ pub(super) fn route(command: RouteCommand, node: Option<&str>) -> anyhow::Result
     Ok(ExitCode::SUCCESS)
 }
 
-/// Checks that each address has a neighbour that gets its route.
+/// Checks that each address of a routed VIP has a BGP neighbour of the same address family.
 fn check_neighbors(vips: &[RoutedVip], neighbors: &[Neighbor]) -> anyhow::Result<()> {
     for (vip, address) in vips.iter().flat_map(|vip| vip.addresses.iter().map(move |address| (vip, address)))
     {
@@ -102,7 +102,7 @@ fn router_id(config: &Config, neighbors: &[Neighbor], node: Option<&str>) -> any
     source(neighbor).with_context(|| format!("find the address from which {neighbor} is reached; {HELP}"))
 }
 
-/// Returns the address from which this machine reaches another. Sends nothing.
+/// Returns the source address that the kernel selects for `destination`. Sends no packet.
 fn source(destination: Ipv4Addr) -> io::Result<Ipv4Addr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     socket.connect((destination, 179))?;

@@ -50,7 +50,7 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
             true
         }
     };
-    // The next start releases the VIPs that are left.
+    // `NO_CONFIG` stops systemd from restarting the daemon, so avoid it while the next start still has VIPs to release.
     if is_missing && !vips_are_left {
         log::print_error(&format!("{error:#}\n\n{}", first_steps(config)));
         return Ok(ExitCode::from(NO_CONFIG));

@@ -40,7 +40,7 @@ pub(super) fn status(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
                     Health::Degraded | Health::Critical => ExitCode::from(2),
                 });
             }
-            // The daemon may come back.
+            // Keep watching after an error, since the daemon may come back.
             Err(error) if options.watch && !options.json => format!("{error:#}\n"),
             Err(error) => return Err(error),
         };

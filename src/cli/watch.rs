@@ -27,13 +27,13 @@ use screen::Screen;
 
 /// The interval of `lvsd status --watch`, also without a terminal.
 pub(super) const REFRESH: Duration = Duration::from_secs(1);
-/// How soon a new status is shown.
+/// The timeout for polling the keyboard, which bounds the delay until a new status is drawn.
 const TICK: Duration = Duration::from_millis(100);
 
 /// What the daemon answered.
 struct Answer {
     status: Status,
-    /// Newest first.
+    /// Recent events, newest first.
     events: Vec<Event>,
 }
 
@@ -56,7 +56,7 @@ fn wait_for_sigterm(is_terminated: &AtomicBool) {
     is_terminated.store(signal.is_ok(), Ordering::Relaxed);
 }
 
-/// Asks the daemon in a thread, since it may take long to answer.
+/// Polls the daemon from a separate thread, so that a slow response does not block the keyboard.
 fn poll(socket: PathBuf) -> Receiver<anyhow::Result<Answer>> {
     let (sender, answers) = sync_channel(1);
     thread::spawn(move || {

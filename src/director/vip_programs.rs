@@ -1,4 +1,4 @@
-//! Runs the programs of VIPs when this director has acquired or released them.
+//! Runs a VIP's `on_acquire` or `on_release` program when this director has acquired or released the VIP.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -25,9 +25,9 @@ pub(super) struct VipPrograms {
 }
 
 struct VipState {
-    /// As last configured. A VIP that was removed from the file is still released.
+    /// The VIP's last configuration, kept so that `on_release` still runs after a reload has removed the VIP.
     vip: Vip,
-    /// What the last program was for; `None` after a start.
+    /// The ownership that was last acted on. `None`, as at start-up, makes the next update run a program in either case.
     is_owned: Option<bool>,
     is_running: bool,
     /// Why the last program failed.
@@ -39,8 +39,8 @@ impl VipPrograms {
         Self { vips: BTreeMap::new(), running: JoinSet::new(), events }
     }
 
-    /// Starts programs for the VIPs that this director has acquired or released, and after a start for all. A program waits for the
-    /// previous one of the same VIP. One that failed runs again after a change of the configuration.
+    /// Starts the programs of VIPs whose ownership has changed, and of all VIPs at start-up. Each VIP runs one program at a time. A failed
+    /// program is retried when the VIP's configuration changes.
     pub(super) fn update(&mut self, configured: &[Vip], owned: &[VipId]) {
         for vip in configured {
             let state = self.vips.entry(vip.name.clone()).or_insert_with(|| VipState {

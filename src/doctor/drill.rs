@@ -1,7 +1,10 @@
-//! A client of a VIP that runs on a director, and measures what a move costs.
+//! A test client that runs on a director, and measures the outage and the lost connections while a VIP moves.
 //!
-//! The sockets of a director do not take the way of clients: its own IPVS would send their packets straight to a realserver. So this
-//! client has a small TCP of its own, and sends its frames to whoever has last announced the VIP.
+//! An ordinary socket would not take the clients' path: the director's own IPVS would send its packets straight to a realserver. So the
+//! drill has a minimal TCP implementation, and sends raw frames to the MAC address that last announced the VIP.
+//!
+//! `Drill` drives the TCP state in `client` and the packet sockets in `wire` from a timer, on the calling thread, and returns `Losses`.
+//! `forecast` predicts losses from the configuration before the VIP is moved.
 
 mod client;
 pub(crate) mod forecast;
@@ -24,7 +27,7 @@ pub(crate) use client::Losses;
 
 /// The time between two packets on open connections, and so the resolution of a gap.
 const TICK: Duration = Duration::from_millis(2);
-/// How long the client goes on after a move, at least.
+/// The minimum time for which the measurement continues after a move.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
 /// What the client connects to.
@@ -34,7 +37,7 @@ pub(crate) struct Target {
     pub(crate) interface: Interface,
     /// Whether this director owns the VIP at the start.
     pub(crate) is_owner: bool,
-    /// The addresses of all VIPs. None is suitable as the client's.
+    /// The addresses of all VIPs, which the client must not use as its source address.
     pub(crate) vips: Vec<IpAddr>,
 }
 
@@ -45,7 +48,7 @@ pub(crate) struct Drill {
 }
 
 impl Drill {
-    /// Fails unless all connections of a first round succeed.
+    /// Starts the client and measures a baseline. Fails if any connection is lost even without a move.
     pub(crate) async fn start(target: &Target) -> anyhow::Result<Self> {
         let sequence = u32::from_ne_bytes(random().context("read random numbers")?);
         let (wire, server) = (Wire::open(target, sequence)?, target.server);
@@ -83,14 +86,14 @@ impl Drill {
         Ok((result, self.settle().await?))
     }
 
-    /// Returns the losses since the last call.
+    /// Runs the client until each connection has answered or is lost, and returns the losses since the last call.
     async fn settle(&mut self) -> anyhow::Result<Losses> {
         self.client.verify_from(Instant::now() + AFTERMATH);
         loop {
             self.ticks.tick().await;
             self.step()?;
             if let Some(losses) = self.client.take_losses(Instant::now()) {
-                // Before the next gap begins.
+                // Send the queued resets now, before the next move interrupts traffic.
                 return self.flush().map(|()| losses);
             }
         }
@@ -116,7 +119,7 @@ impl Drill {
 impl Drop for Drill {
     fn drop(&mut self) {
         self.client.close_all();
-        // The servers close what is left after their timeouts.
+        // If the resets cannot be sent, the servers time the connections out.
         drop(self.flush());
     }
 }

@@ -15,7 +15,7 @@ use crate::support::events::{Event, Subkind};
 
 type Test = fn(&Status, &[Event]) -> Vec<Finding>;
 
-/// By the name of the process, which the kernel cuts after 15 bytes.
+/// The test for each program, by process name (`comm`), which the kernel truncates to 15 bytes.
 const MANAGERS: [(&str, Test); 7] = [
     ("keepalived", |_, _| vec![balancer("keepalived")]),
     ("ldirectord", |_, _| vec![balancer("ldirectord")]),
@@ -28,7 +28,7 @@ const MANAGERS: [(&str, Test); 7] = [
     ("dockerd", |status, _| docker(status).into_iter().collect()),
 ];
 
-/// Asks the programs that run in this network namespace, and reads their files.
+/// Finds programs in this network namespace that interfere with lvsd, by querying them and reading their files.
 #[must_use]
 pub fn findings(status: &Status, events: &[Event]) -> Vec<Finding> {
     let mut nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
@@ -66,7 +66,7 @@ fn balancer(name: &str) -> Finding {
 }
 
 fn kube_proxy() -> Option<Finding> {
-    // It has this interface only in that mode.
+    // kube-proxy creates this interface only in IPVS mode.
     if_nametoindex("kube-ipvs0").ok()?;
     let what = "in its mode ipvs, it deletes the services of others; change the mode, or add the vips to excludeCIDRs";
     Some(Code::OtherBalancer.finding(
@@ -76,7 +76,7 @@ fn kube_proxy() -> Option<Finding> {
     ))
 }
 
-/// Source: systemd.network(5), `KeepConfiguration=`.
+/// Reports an interface from which systemd-networkd would remove the VIPs. Source: systemd.network(5), `KeepConfiguration=`.
 fn networkd(interface: &str) -> Option<Finding> {
     let link =
         fs::read_to_string(format!("/run/systemd/netif/links/{}", if_nametoindex(interface).ok()?)).ok()?;
@@ -106,7 +106,7 @@ fn networkd(interface: &str) -> Option<Finding> {
     Some(Code::NetworkdRemovesVips.finding(format!("interface {interface}"), what, command))
 }
 
-/// It usually leaves addresses of others alone, so only one that was removed counts.
+/// `NetworkManager` usually leaves foreign addresses alone, so it is reported only if lvsd had to restore an address on the interface.
 fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
     let device =
         fs::read_to_string(format!("/run/NetworkManager/devices/{}", if_nametoindex(interface).ok()?))
@@ -124,7 +124,7 @@ fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
     Some(Code::NetworkManagerRemovesVips.finding(format!("interface {interface}"), what, command))
 }
 
-/// Rich rules and zones with sources can open a port, too. Then nothing is reported.
+/// Finds service ports that firewalld blocks. Reports nothing if rich rules or source-based zones might open the ports.
 fn firewalld(status: &Status) -> Vec<Finding> {
     let ask = |arguments: &[&str]| output("firewall-cmd", arguments);
     if ask(&["--get-active-zones"]).is_none_or(|zones| value(&zones, "sources:").is_some()) {
@@ -168,7 +168,7 @@ fn firewalld(status: &Status) -> Vec<Finding> {
     findings
 }
 
-/// `ports` is like `80/tcp` or `5060-5080/udp`.
+/// Whether a firewalld port specification, such as `80/tcp` or `5060-5080/udp`, covers the port.
 fn includes(ports: &str, port: u16, protocol: &str) -> Option<bool> {
     let range = ports.strip_suffix(protocol)?.strip_suffix('/')?;
     let (first, last) = range.split_once('-').unwrap_or((range, range));
@@ -181,7 +181,7 @@ fn docker(status: &Status) -> Option<Finding> {
         realservers.filter_map(|it| it.address.parse::<SocketAddr>().ok()).filter(SocketAddr::is_ipv4);
     let addresses: BTreeSet<String> = addresses.map(|it| it.ip().to_string()).collect();
     let rules = addresses.first().and_then(|_| output("iptables", &["-S"]))?;
-    // The rules of Docker itself name its bridges.
+    // Look for an ACCEPT rule other than Docker's own rules, which name its bridges.
     let is_exception = |rule: &str| {
         (rule.starts_with("-A FORWARD ") || rule.starts_with("-A DOCKER-USER "))
             && rule.ends_with("-j ACCEPT")

@@ -1,4 +1,4 @@
-//! Networks that lose large packets silently.
+//! Detects path MTU black holes: networks that silently drop large packets.
 
 use std::net::IpAddr;
 
@@ -8,19 +8,19 @@ use super::DoctorRun;
 use crate::config::text::shell_word;
 use crate::kernel::host::next_hop;
 
-/// Common MTUs, down to the smallest one of IPv6.
+/// Common MTUs to try, down to the IPv6 minimum.
 const MTUS: [u32; 3] = [1450, 1400, 1280];
 
-/// A host answers small packets, but no large ones.
+/// A host that answers small pings but not large pings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BlackHole {
     address: IpAddr,
-    /// With which it answers, if there is a usable one.
+    /// The largest of `MTUS` at which the host answers, if any.
     mtu: Option<u32>,
 }
 
 impl BlackHole {
-    /// Tests packets of `size` bytes.
+    /// Pings `address`, and returns a black hole if small packets get through but packets of `size` bytes do not.
     pub(super) async fn find(address: IpAddr, size: u32) -> Option<Self> {
         if !answers_ping(address, 0).await || answers_ping(address, size).await {
             return None;
@@ -35,7 +35,7 @@ impl BlackHole {
 }
 
 impl DoctorRun {
-    /// The command that limits the packets to this host alone. A smaller MTU of the interface would drop those of clients.
+    /// The command that lowers the MTU of the route to the affected host. Lowering the interface's MTU would drop clients' packets.
     pub(super) fn limit_packets(&self, BlackHole { address, mtu }: BlackHole) -> String {
         let route = mtu.zip(next_hop(address, None)).and_then(|(mtu, hop)| {
             let via = hop.gateway.map(|gateway| format!(" via {gateway}")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Other hosts in the networks of this director.
+//! Finds address conflicts, and clients that NAT realservers answer directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use crate::status::findings::{Code, edit};
 use crate::status::{Diagnosis, Finding};
 
 impl DoctorRun {
-    /// Asks who else has the addresses that this director serves.
+    /// Probes for other hosts that use the addresses that this director serves.
     pub(super) fn examine_addresses(&self, diagnosis: &mut Diagnosis) {
         let endpoints = self.services().flat_map(VirtualService::endpoints);
         let mut served: BTreeSet<IpAddr> = endpoints.map(Endpoint::address).collect();
@@ -26,7 +26,7 @@ impl DoctorRun {
         for own in self.kernel.addresses.iter().filter(|own| served.contains(&own.net.addr())) {
             interfaces.entry(&own.interface).or_default().insert(own.net.addr());
         }
-        // All directors have the routed VIPs.
+        // Skip routed VIPs, which all directors have at the same time.
         interfaces.retain(|name, _| name.as_str() != ADVERTISED_INTERFACE);
         for (interface, addresses) in interfaces {
             match self.conflicts(interface, &addresses) {
@@ -80,7 +80,7 @@ impl DoctorRun {
         Ok(claims.iter().map(finding).collect())
     }
 
-    /// Finds connections by NAT that got no answer, and whose client is a neighbour of the realserver.
+    /// Finds half-open NAT connections whose client is in the realserver's subnet, so that replies bypass the director.
     pub(super) fn local_clients(&self) -> Vec<Finding> {
         let mut by_nat = BTreeMap::new();
         for service in self.services().filter(|service| !service.source_nat) {
@@ -96,7 +96,7 @@ impl DoctorRun {
         let waiting = connections(|entry| {
             let (client, realserver) = (entry.source.address(), entry.destination.address());
             let service = by_nat.get(&(entry.virtual_, entry.destination))?;
-            // The kernel keeps it for 60 s. With an answer, it leaves this state at once.
+            // IPVS keeps a connection in SYN_RECV for 60 s. A successful handshake leaves that state at once.
             let is_waiting = entry.state == "SYN_RECV" && entry.expires < 59;
             let mut networks = self.kernel.addresses.iter().map(|own| own.net);
             let is_client = || !self.kernel.is_local(client) && !NAT_SOURCES.contains(&client);

@@ -21,7 +21,7 @@ use crate::status::findings::{Code, edit, file};
 use crate::status::{Diagnosis, Finding, RealserverState};
 use probe::{Probe, Shared, Verdict};
 
-/// That of Ethernet. Clients with larger packets are rare.
+/// The MTU assumed for clients: Ethernet's, since larger packets are rare.
 const CLIENT_MTU: u32 = 1500;
 
 /// One address of a service, and a realserver behind it.
@@ -42,7 +42,7 @@ impl Path<'_> {
         self.realserver.endpoint.address()
     }
 
-    /// The bytes that its tunnel adds to each packet, if it has one.
+    /// The encapsulation overhead per packet in bytes, or `None` if the path has no tunnel.
     fn overhead(&self) -> Option<u32> {
         let Forward::Tunnel(encapsulation) = self.realserver.destination.forward else { return None };
         let header = match encapsulation {
@@ -55,7 +55,7 @@ impl Path<'_> {
         Some(header + if self.address().is_ipv4() { 20 } else { 40 })
     }
 
-    /// Whether the largest segments that the realserver accepts do not fit into its tunnel.
+    /// Reports a realserver whose announced MSS, `segment`, is too large for its tunnel.
     fn segment_finding(&self, segment: u32) -> Option<Finding> {
         let (family, headers) = if self.vip.is_ipv4() { ("ip", 40) } else { ("ip6", 60) };
         let room = self.mtu.saturating_sub(self.overhead()?);
@@ -176,13 +176,13 @@ impl DoctorRun {
         }
     }
 
-    /// The answers of a realserver arrive at the interface, but not at the socket.
+    /// The finding for a realserver whose replies reach the director's interface but not the probe's socket.
     fn dropped(&self, path: &Path<'_>) -> Finding {
         let Path { interface, vip, .. } = path;
         let is_there =
             self.kernel.addresses.iter().any(|it| it.interface == **interface && it.net.addr() == vip.ip());
         if path.realserver.destination.forward == Forward::Masquerade {
-            // Without this sysctl, a stateful firewall does not know the connections of IPVS.
+            // Without `net.ipv4.vs.conntrack`, a stateful firewall does not know the connections of IPVS.
             let is_tracked = self.host.sysctl("ipv4/vs/conntrack") != Some(0);
             let command = if is_tracked { "nft list ruleset" } else { "sysctl -w net.ipv4.vs.conntrack=1" };
             let what =
@@ -249,7 +249,7 @@ impl DoctorRun {
         Some(code.finding(path.object(), what, command))
     }
 
-    /// The option with this director's own address, unless a VIP is in the network of the realserver.
+    /// The `--gateway` option for `lvsd realserver setup`, with this director's address. `None` if a VIP is in the realserver's subnet.
     fn gateway(&self, realserver: IpAddr) -> Option<String> {
         let mut networks = self.config.vips.iter().flat_map(|vip| &vip.addresses);
         let (_, source) =

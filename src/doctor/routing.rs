@@ -13,11 +13,12 @@ use crate::status::Finding;
 use crate::status::findings::host::rp_filter;
 use crate::status::findings::{Code, edit};
 
-/// Stands for all clients: only the default route leads to it (RFC 5737).
+/// A documentation address (RFC 5737) that stands for remote clients, since only the default route leads to it.
 const REMOTE_CLIENT: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 
 impl DoctorRun {
-    /// Interfaces with VIPs of services that drop the packets of remote clients. As long as nothing was dropped, there may be none.
+    /// Finds VIP interfaces whose strict `rp_filter` drops the packets of remote clients. Reports nothing until the kernel has counted a
+    /// drop, since there may be no remote clients.
     pub(super) fn asymmetric_routes(&self) -> Vec<Finding> {
         let Some(drops @ 1..) = reverse_path_drops() else { return Vec::new() };
         let strict = self
@@ -45,7 +46,7 @@ impl DoctorRun {
         let examined = self.routing_problems.iter().filter(|it| self.examined.contains(&it.service));
         examined.filter_map(|problem @ RoutingProblem { service, address, why }| {
             let (code, command) = match why {
-                // Each director would add it.
+                // Do not suggest `ip address add` in a cluster, where every director would end up with the address.
                 RoutingProblemKind::NotLocal if self.config.cluster.is_some() => {
                     (Code::AddressMissing, edit(&self.config))
                 }
@@ -57,7 +58,7 @@ impl DoctorRun {
                 RoutingProblemKind::SourceIsVip(_) => {
                     (Code::ChecksFromVip, format!("ip route get {address}"))
                 }
-                // The router may be the realserver itself. Only its path tells.
+                // The next hop may be the realserver itself, which only the path probe can tell.
                 RoutingProblemKind::Router(_) => return None,
             };
             Some(code.finding(format!("service {service}"), problem.to_string(), command))

@@ -1,4 +1,11 @@
-//! Builds the [`Status`] from a [`Snapshot`] of the director, without I/O. [`status`](crate::status) has its forms of output.
+//! Builds the [`Status`] from a [`Snapshot`] of the director, on the director thread and without I/O.
+//!
+//! 1. `services`, `vips`, `routed_vip` and `cluster` convert the components' state to the types of [`status`](crate::status).
+//! 2. The summaries of the other directors contribute their traffic and connection counts.
+//! 3. `problems` finds what an operator has to resolve. The most severe problem determines the health.
+//! 4. `status::findings` adds the passive findings of `lvsd doctor`.
+//!
+//! `ProblemStarts` is the only state carried from one build to the next. It remembers when problems were first detected.
 
 mod cluster;
 mod problems;
@@ -14,7 +21,7 @@ pub(crate) use cluster::ClusterSnapshot;
 pub(crate) use problems::{ProblemStarts, SHOW_LOG};
 pub(crate) use snapshot::Snapshot;
 
-/// Returns the status, and the `starts` for the next one.
+/// Returns the status, and the problems' start times to pass to the next call.
 pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status, ProblemStarts) {
     let (mut services, vips) = (snapshot.services(), snapshot.vips());
     let summaries = snapshot.cluster.iter().flat_map(|cluster| cluster.summaries.values().cloned());

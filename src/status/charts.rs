@@ -1,6 +1,6 @@
-//! The charts on the pages of services, nodes and realservers: a row for each.
+//! Defines the charts on the pages of services, nodes and realservers.
 //!
-//! The history records their values every 10 seconds. A new row needs its file, too: see `history/file.rs`.
+//! The history records their values every 10 seconds. Adding a chart also affects the file format: see `history::file`.
 
 use super::Realserver;
 use super::summary::Traffic;
@@ -24,7 +24,7 @@ enum Unit {
 /// A chart: its metric, and the function that reads its value.
 pub(super) type Chart<T> = (Metric, fn(&T) -> f64);
 
-/// Of services and nodes.
+/// The charts of services and nodes.
 pub(super) const TRAFFIC: [Chart<Traffic>; 3] = [
     (Metric { title: "new connections", unit: Unit::PerSecond }, |traffic| traffic.connections_per_second),
     (Metric { title: "from clients", unit: Unit::BytesPerSecond }, |traffic| traffic.bytes_in_per_second),
@@ -39,7 +39,7 @@ pub(super) const REALSERVER: [Chart<Realserver>; 2] = [
     }),
 ];
 
-/// The metrics of an object by its name. Only realservers have a `/` in theirs.
+/// The metrics of the object with this name. Only the names of realservers contain a `/`.
 #[must_use]
 pub fn metrics(name: &str) -> Vec<Metric> {
     if name.contains('/') {

@@ -21,11 +21,11 @@ pub struct Cluster {
     pub since: Timestamp,
     /// The designated coordinator. Null without one.
     pub dc: Option<String>,
-    /// Increases with each election.
+    /// The election term, which increases with each election of a DC.
     pub term: u64,
     /// `no_quorum_policy`: stop, freeze or ignore.
     pub policy: String,
-    /// What decides between two halves: ping.
+    /// The tie-breaker for an evenly split cluster: ping. Null if none is configured.
     pub tie_break: Option<String>,
     /// Settings that allow two directors to own a VIP at the same time.
     pub risks: Vec<String>,
@@ -35,7 +35,7 @@ pub struct Cluster {
     pub votes_needed: usize,
     /// The cluster document that this node uses.
     pub cib: Cib,
-    /// In the order of the file.
+    /// The cluster's nodes, in configuration order.
     #[serde(serialize_with = "former_names::serialize")]
     pub nodes: Vec<Node>,
     /// Rejected datagrams, by reason.
@@ -49,7 +49,7 @@ pub struct Cluster {
     /// Why this director does not synchronise its connections.
     #[serde(default)]
     pub sync_error: Option<String>,
-    /// The age of this data.
+    /// The age of the cluster state shown here.
     pub age_seconds: f64,
 }
 
@@ -60,48 +60,48 @@ pub struct Node {
     /// director or witness.
     pub role: String,
     pub state: NodeState,
-    /// When this state began.
+    /// When the node entered its state.
     pub since: Timestamp,
-    /// Null before its first heartbeat.
+    /// The time since the node's last heartbeat. Null before its first heartbeat.
     pub last_heard_seconds: Option<f64>,
-    /// Silences longer than `warntime`.
+    /// How often the node was silent for longer than `warntime`.
     pub late: u64,
-    /// Whether its file is the same as this node's. Null until it has reported this.
+    /// Whether the node's configuration file matches the local file. Null until the node has reported its digest.
     pub config_match: Option<bool>,
-    /// Whether its file and the realservers that it has found by host name or in files are the same as this director's.
+    /// Whether the node has the same configuration file and the same discovered realservers (DNS and files) as this director.
     #[serde(default)]
     pub realservers_match: Option<bool>,
-    /// The cluster document that it has on disk.
+    /// The cluster document that the node has on disk.
     pub cib: Option<Cib>,
-    /// Whether its document is the same as this node's.
+    /// Whether the node's cluster document matches the local document.
     pub cib_match: Option<bool>,
-    /// Whether its `deadtime` is the same as this node's.
+    /// Whether the node's `deadtime` matches the local setting.
     pub deadtime_match: Option<bool>,
-    /// Why it is not ready to take over VIPs.
+    /// Why the node is not ready to take over VIPs.
     pub not_ready: Option<String>,
-    /// Until when it gets no VIP of a director that works, because it has failed repeatedly.
+    /// The end of flap damping after repeated failures. Until then, the node takes no VIP from a working director.
     #[serde(default)]
     pub distrusted_until: Option<Timestamp>,
-    /// The nodes that it hears, including itself.
+    /// The nodes whose heartbeats the node receives, and the node itself.
     pub peers_heard: Vec<String>,
     pub connectivity: Connectivity,
-    /// Why it cannot own a VIP, by VIP.
+    /// Why the node cannot own a VIP, by VIP name.
     pub faults: BTreeMap<String, String>,
-    /// The links from this node to it. Empty for this node.
+    /// The heartbeat links to the node. Empty for the local node.
     pub links: Vec<Link>,
-    /// Null for this node and for witnesses, and if connections are not synchronised.
+    /// Connection synchronisation with the node. Null for the local node and for witnesses, and if synchronisation is off.
     #[serde(default)]
     pub sync: Option<Sync>,
-    /// The traffic of all its services.
+    /// The traffic of all services at the node.
     #[serde(default)]
     pub traffic: Traffic,
-    /// What it reports as problems. Empty for this node and for witnesses, and if it cannot be reached.
+    /// The problems that the node reports. Empty for the local node, witnesses and unreachable nodes.
     #[serde(default)]
     pub problems: Vec<Problem>,
-    /// The version of lvsd there: empty if it is too old to tell. Null whenever `problems` is not known.
+    /// The node's version of lvsd; empty if that version is too old to report it. Null whenever `problems` is not known.
     #[serde(default)]
     pub version: Option<String>,
-    /// How far its clock is ahead of this one.
+    /// How far the node's clock is ahead of the local clock.
     #[serde(default)]
     pub clock_offset_seconds: Option<f64>,
 }
@@ -109,22 +109,22 @@ pub struct Node {
 /// The synchronisation of connections with another director.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Sync {
-    /// The connections of this director's VIPs, at the other one.
+    /// The synchronisation of this director's connections to the peer.
     pub sent: SyncDirection,
-    /// The connections of the other director's VIPs, at this one.
+    /// The synchronisation of the peer's connections to this director.
     pub received: SyncDirection,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct SyncDirection {
     pub state: SyncState,
-    /// Why it has failed.
+    /// Why the synchronisation has failed.
     pub reason: Option<String>,
-    /// When this state began.
+    /// When the synchronisation entered its state.
     pub since: Timestamp,
     /// The connections that would continue if the VIPs moved now.
     pub connections: u64,
-    /// All connections.
+    /// The number of connections, whether synchronised or not.
     pub connections_total: u64,
     /// The time since the last message from the other director.
     pub last_message_seconds: Option<f64>,
@@ -151,11 +151,11 @@ pub enum SyncState {
 pub struct Cib {
     /// `admin_epoch.epoch.num_updates`.
     pub version: String,
-    /// The term of the DC that proposed it.
+    /// The term of the DC that proposed the document.
     pub term: u64,
-    /// The start of the SHA-256 of its text.
+    /// A prefix of the SHA-256 digest of the document's text.
     pub digest: String,
-    /// Whether a majority is known to have it.
+    /// Whether a majority of the nodes is known to have the document.
     pub committed: bool,
 }
 
@@ -164,7 +164,7 @@ pub struct Link {
     /// The node's address on this link.
     pub address: String,
     pub state: LinkState,
-    /// When this state began.
+    /// When the link entered its state.
     pub since: Timestamp,
     /// Heartbeats that arrived.
     pub received: u64,
@@ -187,31 +187,31 @@ pub enum LinkState {
 pub enum LeaseState {
     #[default]
     None,
-    /// No majority has granted it yet.
+    /// The lease is requested, but no majority has granted it yet.
     Requested,
     Held,
-    /// The addresses are being removed.
+    /// The VIP's addresses are being removed.
     Releasing,
 }
 
 /// The announcements of a VIP, and their effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Announced {
-    /// Number of announcements since its addresses were added.
+    /// The number of announcements since the VIP's addresses were added.
     pub times: u64,
-    /// The neighbours that were asked for an answer to the VIP.
+    /// The neighbours that were probed to confirm that they send the VIP's packets to this director.
     pub asked: Vec<String>,
-    /// Those that answered.
+    /// The neighbours that answered the probe.
     pub confirmed: Vec<String>,
 }
 
 /// Another host that uses an address of a VIP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Conflict {
-    /// That of the VIP.
+    /// The VIP address that the other host uses.
     pub address: String,
-    /// That of the other host.
+    /// The MAC address of the other host.
     pub mac: String,
-    /// When it last announced the address.
+    /// When the other host last announced the address.
     pub at: Timestamp,
 }

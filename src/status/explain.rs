@@ -30,7 +30,7 @@ pub enum ObjectKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Object {
     pub kind: ObjectKind,
-    /// That of a realserver is `SERVICE/REALSERVER`.
+    /// The object's name; for a realserver, `SERVICE/REALSERVER`.
     pub name: String,
 }
 
@@ -42,7 +42,7 @@ impl Object {
         Some(Self { kind: kind.parse().ok()?, name: name.to_owned() })
     }
 
-    /// The command that explains it.
+    /// The `lvsd explain` command for this object.
     #[must_use]
     pub fn command(&self) -> String {
         format!("lvsd explain {} {}", self.kind.into_str(), shell_word(&self.name))
@@ -58,7 +58,7 @@ impl Object {
                 let rest = known.unwrap_or(object).strip_prefix(name);
                 rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', ' ']))
             }
-            // Events have no prefix.
+            // Problems name a realserver with this prefix, events without.
             ObjectKind::Realserver => object.strip_prefix("realserver ").unwrap_or(object) == name,
             ObjectKind::Vip => object.strip_prefix("vip ") == Some(name),
             ObjectKind::Node => {
@@ -82,10 +82,10 @@ pub struct Explanation<'a> {
     pub state: String,
     pub since: Timestamp,
     pub reason: String,
-    /// Names and values.
+    /// Details of the object, as pairs of label and value.
     pub facts: Vec<(&'a str, String)>,
     pub problems: Vec<&'a Problem>,
-    /// The service, whose realservers belong to the explanation.
+    /// Set if the object is a service, so that its realservers can be listed.
     pub service: Option<&'a Service>,
 }
 
@@ -122,7 +122,7 @@ impl Status {
         Some(Explanation { problems: problems.collect(), ..explanation })
     }
 
-    /// Says that an object does not exist, and which ones do.
+    /// The error message for an unknown object, which lists the existing objects of that kind.
     #[must_use]
     pub fn missing(&self, Object { kind, name }: &Object) -> String {
         let services = self.services.iter();

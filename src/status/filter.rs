@@ -1,6 +1,6 @@
 //! The filter of the status page and of `lvsd status --watch`.
 
-/// Matches what contains all of its words, in upper or lower case.
+/// A case-insensitive filter that matches texts containing all of its words.
 pub(crate) struct Filter(Vec<String>);
 
 impl Filter {
@@ -8,7 +8,7 @@ impl Filter {
         Self(words.split_whitespace().map(str::to_lowercase).collect())
     }
 
-    /// Whether it matches everything.
+    /// Whether the filter has no words, and so matches everything.
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 /// A setting or a fault by which clients get worse service than the operator expects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
-    /// Names the kind of fault, in all releases.
+    /// The kind of fault. Codes are stable across releases.
     pub code: String,
-    /// What has it: `realserver http/web1`, `interface eth0`.
+    /// The affected object: `realserver http/web1`, `interface eth0`.
     pub object: String,
     /// What is wrong.
     pub what: String,
     /// What clients notice.
     pub effect: String,
-    /// A line for the shell of root on this director that corrects it, or else shows the cause.
+    /// A shell command that corrects the fault, or else shows its cause. Run it as root on this director.
     pub command: String,
 }
 

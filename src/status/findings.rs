@@ -1,4 +1,12 @@
 //! The findings that need no packets. The status shows them, and `lvsd doctor` adds the results of its probes.
+//!
+//! The tests are functions of the configuration, the status and a snapshot of the kernel's settings (`Host`). They run whenever the
+//! director builds a status. `Code` lists all kinds of findings, including the results of probes.
+//!
+//! - `host` checks sysctls, and how full the conntrack and neighbour tables are.
+//! - `services` checks schedulers, and whether failed checks through VIPs can be trusted.
+//! - `peers` compares the nodes' versions and clocks.
+//! - `limits` reports the limits that health checks have reached.
 
 pub(crate) mod code;
 pub(crate) mod host;
@@ -15,7 +23,7 @@ pub(crate) use code::Code;
 pub(crate) use limits::reached_limits;
 pub(crate) use services::doubts_paths;
 
-/// What the configuration, the status and the settings of the kernel show. The problems of the status are not among them.
+/// Derives findings from the configuration, the status and the kernel's settings. Does not repeat the problems of the status.
 #[must_use]
 pub(crate) fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Finding> {
     let mut findings = host::findings(config, host);
@@ -25,7 +33,7 @@ pub(crate) fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Fin
     findings
 }
 
-/// The path of the configuration, for the shell.
+/// The path of the configuration file, quoted for the shell.
 pub(crate) fn file(config: &Config) -> String {
     shell_word(&config.path.to_string_lossy()).into_owned()
 }

@@ -5,7 +5,7 @@ use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
-/// A field, its former name, and its values with their former names if some had another one.
+/// A field's current name, its former name, and the current and former names of its values if any value was renamed.
 type FormerName = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
 const FORMER_NAMES: [FormerName; 9] = [
@@ -44,7 +44,7 @@ fn add_former(object: &mut Map<String, Value>) {
     }
 }
 
-/// Adds the former names to the description of an object.
+/// Adds the former names to an object's JSON schema, marked as deprecated.
 pub(super) fn describe(schema: &mut Schema) {
     let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) else { return };
     for (name, former, values) in FORMER_NAMES {

@@ -95,13 +95,13 @@ pub fn realserver_name(service: &str, realserver: &str) -> String {
     [service, "/", realserver].concat()
 }
 
-/// The name of a node in the history. Services have no spaces in theirs.
+/// The name of a node in the history. It cannot collide with a service name, which has no spaces.
 #[must_use]
 pub fn node_name(node: &str) -> String {
     format!("node {node}")
 }
 
-/// The upper half of an `f32`, which has 8 significant bits. Not a number if there is no value.
+/// A bfloat16: the upper half of an `f32`, with 8 significant bits. NaN marks a missing value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Value(u16);
 
@@ -123,13 +123,13 @@ impl Value {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Row {
-    /// The start of its step, in seconds since 1970.
+    /// The start of the row's time step, in seconds since the Unix epoch.
     start: i64,
-    /// Successive rows share equal values.
+    /// One value per column. Consecutive rows with equal values share the allocation.
     values: Arc<[Value]>,
 }
 
-/// The values of a status.
+/// The charted values of one status.
 #[derive(Clone, Debug)]
 pub struct Sample(Arc<[Value]>);
 
@@ -145,7 +145,7 @@ pub struct Annotation {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Series {
     pub metric: Metric,
-    /// Oldest first. `None` is a gap.
+    /// One value per step, oldest first. `None` is a gap.
     pub values: Vec<Option<f32>>,
 }
 
@@ -155,13 +155,13 @@ pub struct History {
     columns: FxHashMap<CompactString, usize>,
     /// The number of columns.
     width: usize,
-    /// By [`Range`], oldest row first.
+    /// One table per [`Range`], oldest row first.
     tables: [VecDeque<Row>; Range::VARIANTS.len()],
     annotations: VecDeque<Annotation>,
 }
 
 impl History {
-    /// Adds the values of a status. Within one step, they replace each other.
+    /// Records the values of a status, replacing any earlier sample in the same time step.
     pub fn record(&mut self, status: &Status) -> Sample {
         let mut columns = Vec::with_capacity(self.columns.len());
         let mut values = Vec::with_capacity(self.width);
@@ -205,7 +205,7 @@ impl History {
                 None => table.insert(place, Row { start, values }),
             }
             if table.len() > range.rows().into() {
-                // A later row exists if the clock was wrong, or is wrong now.
+                // Evict a row from the future before the oldest row. Such a row exists if the clock was wrong, or is wrong now.
                 table.remove(if place + 1 < table.len() { place + 1 } else { 0 });
             }
             finer = Some(&*table);
@@ -223,7 +223,7 @@ impl History {
         self.annotations.drain(..self.annotations.len().saturating_sub(MAX_ANNOTATIONS));
     }
 
-    /// Keeps the values of names that remain.
+    /// Changes the column layout of all rows, keeping the values of objects that still exist.
     fn set_columns(&mut self, columns: FxHashMap<CompactString, usize>, width: usize) {
         let moved: Vec<(usize, usize, usize)> = columns
             .iter()
@@ -272,7 +272,7 @@ impl History {
     }
 }
 
-/// Returns `last` if it has these values. Otherwise replaces it.
+/// Deduplicates rows: reuses the allocation of `last` if it equals `values`, and otherwise stores `values` in `last`.
 fn share(values: Vec<Value>, last: &mut Arc<[Value]>) -> Arc<[Value]> {
     if **last != values {
         *last = values.into();

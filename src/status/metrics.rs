@@ -100,7 +100,7 @@ const CLUSTER: [Metric<Cluster>; 8] = [
     ),
 ];
 
-/// With the label `node`.
+/// Metrics of each cluster node, labelled with `node`.
 const NODE: [Metric<Node>; 6] = [
     (Gauge, "lvsd_node_state", "State of a node: 1 for the current one", |out, node, _| {
         out.state(node.state)
@@ -130,7 +130,7 @@ const NODE: [Metric<Node>; 6] = [
     }),
 ];
 
-/// With the label `node`.
+/// Metrics of the connection synchronisation to each peer, labelled with `node`.
 const SYNC: [Metric<Sync>; 4] = [
     (
         Gauge,
@@ -161,7 +161,7 @@ const SYNC: [Metric<Sync>; 4] = [
     }),
 ];
 
-/// With the labels `node` and `address`.
+/// Metrics of each heartbeat link, labelled with `node` and `address`.
 const LINK: [Metric<Link>; 3] = [
     (Gauge, "lvsd_link_up", "Whether a node is heard at an address", |out, link, _| {
         out.add(&[], u32::from(link.state == LinkState::Up))
@@ -174,7 +174,7 @@ const LINK: [Metric<Link>; 3] = [
     }),
 ];
 
-/// With the label `vip`.
+/// Metrics of each failover VIP, labelled with `vip`.
 const VIP: [Metric<Vip>; 2] = [
     (Gauge, "lvsd_vip_owned", "Whether this director owns the VIP", |out, vip, _| {
         out.add(&[], u32::from(vip.mine))
@@ -187,7 +187,7 @@ const VIP: [Metric<Vip>; 2] = [
     ),
 ];
 
-/// With the label `vip`. A standalone director does not have these.
+/// Metrics of each failover VIP that exist only in a cluster, labelled with `vip`.
 const CLUSTER_VIP: [Metric<Vip>; 8] = [
     (Gauge, "lvsd_vip_owner", "Whether a node owns the VIP", |out, vip, status| {
         let mut nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| &node.name);
@@ -236,7 +236,7 @@ const CLUSTER_VIP: [Metric<Vip>; 8] = [
     }),
 ];
 
-/// With the label `vip`.
+/// Metrics of each routed VIP, labelled with `vip`.
 const ROUTED_VIP: [Metric<RoutedVip>; 2] = [
     (Gauge, "lvsd_routed_vip_advertised", "Whether this director advertises the VIP", |out, vip, _| {
         out.add(&[], u32::from(vip.state == RouteState::Advertised))
@@ -267,7 +267,7 @@ const CHECKS: [Metric<Status>; 4] = [
     }),
 ];
 
-/// With the label `service`.
+/// Metrics of each virtual service, labelled with `service`.
 const SERVICE: [Metric<Service>; 10] = [
     (Gauge, "lvsd_service_info", "Virtual service", |out, service, _| {
         let labels = [
@@ -328,7 +328,7 @@ const SERVICE: [Metric<Service>; 10] = [
     }),
 ];
 
-/// With the labels `service` and `realserver`.
+/// Metrics of each realserver, labelled with `service` and `realserver`.
 const REALSERVER: [Metric<Realserver>; 6] = [
     (Gauge, "lvsd_realserver_state", "State of a realserver: 1 for the current one", |out, realserver, _| {
         out.state(realserver.state)
@@ -363,7 +363,7 @@ const REALSERVER: [Metric<Realserver>; 6] = [
     }),
 ];
 
-/// `events` are the numbers of events since the daemon started.
+/// Renders all metrics in the Prometheus text format. `events` counts the events of each kind since the daemon started.
 pub(crate) fn render(status: &Status, events: &BTreeMap<Kind, u64>) -> Result<String, fmt::Error> {
     let vips = || status.vips.iter().map(|vip| ([("vip", vip.name.as_str())], vip));
     let services = || status.services.iter().map(|service| ([("service", service.name.as_str())], service));
@@ -468,7 +468,7 @@ impl Samples<'_> {
     }
 }
 
-/// The value of a label.
+/// Displays a label value with Prometheus' escaping.
 struct Escaped<'a>(&'a str);
 
 impl Display for Escaped<'_> {

@@ -1,4 +1,11 @@
-//! The status page. The server renders it completely, and later sends what changes (`page.js`).
+//! Renders the status page as HTML, from Askama templates.
+//!
+//! A `View` selects the overview or the page of one object. `content` renders the part that changes, and `document` wraps it with the style
+//! sheet and the script. The page is complete without scripts; `page.js` applies the changes that `api::pages` sends later. The API calls
+//! both functions on blocking threads.
+//!
+//! Long lists are cut down to their worst entries (`Limited`) to bound the size of a page. `plot` draws the charts, and `traffic` collects
+//! the data for the traffic diagram.
 
 mod plot;
 mod traffic;
@@ -26,16 +33,16 @@ use traffic::VipPath;
 
 // With these limits a page stays under 300 KB.
 const MAX_PROBLEMS: usize = 50;
-/// Of the realservers of one service. The problem of the service comes first.
+/// The maximum number of realserver problems shown per service. The service's own problem comes first.
 const MAX_REALSERVER_PROBLEMS: usize = 3;
 const MAX_VIPS: usize = 100;
 const MAX_SERVICES: usize = 100;
-/// Of all services together.
+/// The maximum number of realservers on a page, across all services.
 const MAX_REALSERVERS: usize = 200;
 const MAX_EVENTS: usize = 50;
-/// In characters.
+/// The maximum length of a short text, in characters.
 const MAX_TEXT: usize = 120;
-/// Of an explanation.
+/// The maximum length of an explanatory text, in characters.
 const MAX_LONG_TEXT: usize = 500;
 const MAX_AGE: SignedDuration = SignedDuration::from_secs(10);
 /// Services are expanded as long as all of them together have at most this many realservers.
@@ -47,7 +54,7 @@ const SCRIPT: &str = include_str!("page/page.js");
 /// What a page shows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum View {
-    /// Everything, or what contains all words of `filter`.
+    /// The overview, restricted to entries that contain all words of `filter`.
     Overview {
         filter: String,
     },
@@ -60,7 +67,7 @@ pub(crate) enum View {
 /// The variable part of a page.
 pub(crate) struct Content {
     pub(crate) title: String,
-    /// HTML.
+    /// The rendered HTML.
     pub(crate) body: String,
     /// Whether the object of the page exists.
     pub(crate) is_found: bool,
@@ -83,7 +90,7 @@ pub(crate) fn document(Content { title, body, .. }: &Content) -> askama::Result<
     Document { title, version: version(), style: STYLE, script: SCRIPT, content: body }.render()
 }
 
-/// Renders the variable part. `events` are the recent ones, newest first.
+/// Renders the variable part of a page. `events` are the recent events, newest first.
 pub(crate) fn content(
     status: &Status,
     history: &History,
@@ -128,7 +135,7 @@ pub(crate) fn content(
             (title, body, is_found)
         }
     };
-    // The templates have no control characters except line breaks.
+    // Sanitising the whole body affects only inserted data: the templates have no control characters except line breaks.
     Ok(Content { title, body: printable(&body), is_found })
 }
 
@@ -167,7 +174,7 @@ struct ObjectPage<'a> {
     range: Range,
     charts: Charts,
     title: &'a str,
-    /// `None` if there is no such object.
+    /// The explanation of the object's state. `None` if the object does not exist.
     explanation: Option<Explanation<'a>>,
     problems: Limited<&'a Problem>,
     realservers: Limited<&'a Realserver>,
@@ -175,7 +182,7 @@ struct ObjectPage<'a> {
     now: Timestamp,
 }
 
-/// A part of a list.
+/// A list that was truncated for display.
 struct Limited<T> {
     list: Vec<T>,
     /// The number of elements left out.
@@ -245,7 +252,7 @@ fn select_problems<'a>(all: impl Iterator<Item = &'a Problem>) -> Limited<&'a Pr
     Limited { more: count - list.len(), list }
 }
 
-/// The services that match, or have realservers that match together with them.
+/// The services that match the filter or have a matching realserver. A realserver also matches by its service's name and address.
 fn groups<'a>(status: &'a Status, filter: &Filter) -> Limited<Group<'a>> {
     let select = |service: &'a Service| -> Option<Vec<&'a Realserver>> {
         let Service { name, address, .. } = service;
@@ -260,7 +267,7 @@ fn groups<'a>(status: &'a Status, filter: &Filter) -> Limited<Group<'a>> {
     let selected = status.services.iter().filter_map(|service| Some((service, select(service)?)));
     let Limited { list, more } = worst(selected, MAX_SERVICES, |(service, _)| service.state.level());
     let total: usize = list.iter().map(|(_, realservers)| realservers.len()).sum();
-    // Services with problems show their realservers first.
+    // The services in the worst state get the first share of `MAX_REALSERVERS`.
     let mut by_state: Vec<_> = list.into_iter().enumerate().collect();
     by_state.sort_by_key(|(_, (service, _))| Reverse(service.state));
     let mut room = MAX_REALSERVERS;
@@ -275,7 +282,7 @@ fn groups<'a>(status: &'a Status, filter: &Filter) -> Limited<Group<'a>> {
     Limited { list: groups.into_iter().map(|(_, group)| group).collect(), more }
 }
 
-/// Each problem with the number of earlier ones of the same object.
+/// Pairs each problem with its index among the problems of the same object.
 fn numbered<'a>(problems: &'a [&'a Problem]) -> Vec<(usize, &'a Problem)> {
     let earlier = |index: usize, it: &Problem| {
         problems.iter().take(index).filter(|problem| problem.object == it.object).count()
@@ -283,12 +290,12 @@ fn numbered<'a>(problems: &'a [&'a Problem]) -> Vec<(usize, &'a Problem)> {
     problems.iter().enumerate().map(|(index, it)| (earlier(index, it), *it)).collect()
 }
 
-/// Whether the director has not answered for long. A snapshot is normally less than a second old.
+/// Whether the status is stale because the director does not respond. A snapshot is normally less than a second old.
 fn is_outdated(status: &Status, now: Timestamp) -> bool {
     now.duration_since(status.generated_at) > MAX_AGE
 }
 
-/// Changes with the style and the script, so that open pages notice a new version of lvsd.
+/// A hash of the style sheet and the script, by which open pages notice a new version of lvsd.
 fn version() -> &'static str {
     static VERSION: LazyLock<String> =
         LazyLock::new(|| BASE64_STANDARD.encode(Sha256::digest([STYLE, SCRIPT].concat())));

@@ -11,15 +11,15 @@ use super::wording::Level;
 pub struct RoutedVip {
     pub name: String,
     pub addresses: Vec<String>,
-    /// Of this director.
+    /// Whether this director advertises the VIP.
     pub state: RouteState,
-    /// When this state began.
+    /// When the route entered its state.
     pub since: Timestamp,
-    /// Why this director does or does not advertise it.
+    /// Why this director does or does not advertise the VIP.
     pub reason: String,
-    /// The number of services on it.
+    /// The number of services on the VIP.
     pub services: usize,
-    /// In the order of the file, this one included.
+    /// The VIP's state at each director, including the local director, in configuration order.
     pub directors: Vec<RoutedVipDirector>,
 }
 
@@ -44,34 +44,34 @@ impl RouteState {
     }
 }
 
-/// A routed VIP at one director, as far as this one knows.
+/// The state of a routed VIP at one director, as known to the local director.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RoutedVipDirector {
     pub node: String,
-    /// Null if the director is not heard, or does not report the VIP.
+    /// Whether the director advertises the VIP. Null if the director is not heard, or does not report the VIP.
     pub advertised: Option<bool>,
-    /// The number of services with a realserver or a fallback there. Null until its first checks have finished.
+    /// The number of services with a realserver or a fallback at the director. Null until its first checks have finished.
     pub serving: Option<u8>,
-    /// Whether it selects the same realservers for clients as this one. Null if it is unknown.
+    /// Whether the director selects the same realservers for clients as the local director. Null if unknown.
     pub selection_match: Option<bool>,
-    /// Why it does or does not advertise the VIP.
+    /// Why the director does or does not advertise the VIP.
     pub reason: String,
 }
 
 impl RoutedVip {
-    /// The directors that advertise it.
+    /// The directors that advertise the VIP.
     pub fn advertisers(&self) -> impl Iterator<Item = &str> {
         let advertisers = self.directors.iter().filter(|director| director.advertised == Some(true));
         advertisers.map(|director| director.node.as_str())
     }
 
-    /// How many directors advertise it.
+    /// How many directors advertise the VIP, such as "2 of 3 directors".
     #[must_use]
     pub fn share(&self) -> String {
         format!("{} of {} directors", self.advertisers().count(), self.directors.len())
     }
 
-    /// The reason for its state, and what is special at the directors.
+    /// The reason for the VIP's state, followed by the directors that do not advertise it or select other realservers.
     #[must_use]
     pub fn remark(&self) -> String {
         let others =

@@ -91,7 +91,7 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
     writer.text
 }
 
-/// Explains the state of an object. `events` are the recent ones, newest first. Fails if the object does not exist.
+/// Explains the state of an object. `events` are the recent events, newest first. Fails if the object does not exist.
 pub fn explain(status: &Status, object: &Object, events: &[Event], now: Timestamp) -> Result<String, String> {
     let explanation = status.explain(object, now).ok_or_else(|| status.missing(object) + "\n")?;
     let Explanation { level, state, since, reason, facts, problems, service } = explanation;
@@ -170,7 +170,7 @@ fn summary(status: &Status, now: Timestamp) -> [Cell; 4] {
     ]
 }
 
-/// Writes a problem and its command, unless that would only explain `explained`.
+/// Writes a problem and its suggested command. Omits the command if it is just `lvsd explain` for the object being `explained`.
 fn write_problem(writer: &mut StyledWriter, problem: &Problem, explained: Option<&Object>, now: Timestamp) {
     writer.line(&[
         Cell::new(""),
@@ -188,7 +188,7 @@ fn write_problem(writer: &mut StyledWriter, problem: &Problem, explained: Option
 /// The output of `lvsd doctor`.
 #[must_use]
 pub fn diagnosis(Diagnosis { findings, skipped }: &Diagnosis, colour: bool) -> String {
-    // A command that is cut off could do harm.
+    // Set no width: a suggested command that is cut off could do harm.
     let mut writer = StyledWriter { style: Style { colour, width: None }, text: String::new() };
     writer.line(&[match findings.len() {
         0 => Cell::coloured(Level::Good, "no findings"),
@@ -327,7 +327,7 @@ enum Align {
 }
 
 struct Cell {
-    /// Without control characters, whatever other hosts sent.
+    /// The cell's text, free of control characters even if it came from another host.
     text: String,
     level: Option<Level>,
     align: Align,

@@ -90,7 +90,7 @@ impl Status {
         self.problems.iter().filter(|problem| problem.severity == severity).count()
     }
 
-    /// The problems that only other directors report, by their names.
+    /// The problems that only other directors report, grouped by director.
     pub fn problems_elsewhere(&self) -> impl Iterator<Item = (&str, Vec<&Problem>)> {
         let nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
         let is_known = |it: &&Problem| self.problems.iter().any(|known| known.object == it.object);
@@ -198,7 +198,7 @@ impl SyncDirection {
 }
 
 impl Node {
-    /// When it was last heard.
+    /// Describes when the node's last heartbeat arrived.
     #[must_use]
     pub fn heard(&self) -> String {
         match self.last_heard_seconds {
@@ -222,7 +222,7 @@ impl Vip {
         }
     }
 
-    /// The reason for its location, and remarks.
+    /// The reason for the VIP's placement, followed by remarks on moves, announcements, NAT rules and conflicts.
     #[must_use]
     pub fn remark(&self) -> String {
         let mut remarks = vec![self.reason.clone()];
@@ -260,7 +260,7 @@ impl Vip {
         remarks.join("; ")
     }
 
-    /// The remaining time of its lease, if it has one.
+    /// The remaining time of this director's lease on the VIP, or an empty string.
     #[must_use]
     pub fn lease(&self) -> String {
         self.lease_remaining_seconds.map(|seconds| format!("lease {seconds:.2}s")).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! What `lvsd check` finds about host names, SRV records and files with realservers.
+//! Validates the discovery sources for `lvsd check`: host names, SRV records and realserver files.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::config::{Config, Source};
 use crate::realservers::discovery::{Error, Found, Lookup, list};
 
-/// A source that is wrong is an error. A source that is absent is a warning, since the director may have it.
+/// Problems of discovery sources. An invalid source is an error; a missing source is a warning, since it may exist on the director.
 #[derive(Default)]
 pub(super) struct Remarks {
     pub(super) warnings: Vec<String>,

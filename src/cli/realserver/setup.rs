@@ -1,4 +1,11 @@
 //! `lvsd realserver setup`: prints what a realserver needs, or changes this machine accordingly.
+//!
+//! `servers` selects realservers from the configuration and derives their `Needs`: the kernel modules, tunnel devices, sysctls, VIPs and
+//! default route that the forwarding method requires. The needs are then met in one of three ways, none of which involves the daemon:
+//!
+//! - `commands` renders a shell script, whose effect lasts until the next boot.
+//! - `permanent` renders a script that writes the configuration files of a network manager.
+//! - `apply` runs the commands and records the changes for `--undo`, after `machine` has checked that this host is not a director.
 
 mod apply;
 mod commands;

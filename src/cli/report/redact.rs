@@ -1,4 +1,4 @@
-//! Removes what may be a secret. What is not known to be harmless is removed.
+//! Redacts possible secrets from a bug report. A configuration value is kept only if its key is on an allowlist.
 
 #[cfg(test)]
 mod tests;
@@ -15,8 +15,8 @@ use toml::de::{DeTable, DeValue};
 /// [`REDACTED`] as a string of TOML, and in place of quoted words.
 const QUOTED_REDACTED: &str = "\"REDACTED\"";
 
-/// The keys of `lvsd.toml` whose values contain no secrets. A value is kept if this applies to all keys on the way to it, so a misspelt
-/// or new key is safe.
+/// The keys of `lvsd.toml` whose values contain no secrets. A value is kept only if every key on its path is listed, so the value of a
+/// misspelt or new key is redacted.
 const HARMLESS: &str = "\
     address addresses after alert always_up append_every append_host ca certificate checksum cluster compare count dampen deadtime \
     depends destination down_interval downtime drain_timeout enabled engine every expect failure_timeout fall \
@@ -28,18 +28,18 @@ const HARMLESS: &str = "\
     conn_reuse_mode expire_after expire_nodest_conn expire_quiesced_after prepare_realserver tcp_fin_timeout tcp_timeout udp_timeout \
     timeout to tunnel type up_after upper_threshold verify version vip warntime weight withdraw_delay within";
 
-/// The keys of tables whose own keys are names.
+/// Tables whose keys are names chosen by the user, and so cannot be listed in `HARMLESS`.
 const WITH_NAMES: [&str; 1] = ["prefer"];
 
-/// Shorter values are not searched in other texts, because they occur everywhere.
+/// The minimum length of a secret that is also redacted from other texts. Shorter values would match everywhere.
 const MIN_SEARCHED: usize = 8;
 
 /// The values that were removed from the configuration. They are removed from other texts, too.
 #[derive(Debug, Default)]
 pub(super) struct Secrets(BTreeSet<String>);
 
-/// Replaces the values in a configuration file that may be secrets, and empties its comments, since they may contain former settings.
-/// Returns `None` if the file is not valid TOML: it is unknown then what is a value.
+/// Redacts possible secrets in a configuration file, and empties its comments, which may contain former settings. Returns `None` for
+/// invalid TOML, in which values cannot be identified.
 pub(super) fn config(text: &str) -> Option<(String, Secrets)> {
     let file = DeTable::parse(text).ok()?;
     let mut values = Values::default();
@@ -111,7 +111,7 @@ impl Secrets {
     /// Removes secrets from the output of a command: those of the configuration, URLs, variables of units, and what messages about an
     /// invalid configuration quote.
     pub(super) fn redact(&self, text: &str) -> String {
-        // The strings of JSON have to be decoded first.
+        // Decode JSON first, or escape sequences could hide a secret.
         match serde_json::from_str(text) {
             Ok(value @ (Value::Object(_) | Value::Array(_))) => format!("{:#}\n", self.redact_json(value)),
             _ => self.redact_text(text),
@@ -131,12 +131,12 @@ impl Secrets {
 
     fn redact_text(&self, text: &str) -> String {
         static URL: LazyLock<Regex> = LazyLock::new(|| regex(r#"([A-Za-z][A-Za-z0-9+.-]*://)[^\s"'`]+"#));
-        // Also those in comments. A backslash continues the line after the next comments.
+        // Also matches commented-out unit settings. A trailing backslash continues a line, skipping any comment lines in between.
         static VARIABLES: LazyLock<Regex> = LazyLock::new(|| {
             regex(r"(?m)^([#; \t]*(?:Environment|SetCredential\w*)[ \t]*=)(?:.*\\\n(?:[#;].*\n)*)*.*$")
         });
         let mut text = without_quotations(text);
-        // A secret can contain another one.
+        // Replace the longest secrets first, since one secret can contain another.
         let mut secrets: Vec<&String> = self.0.iter().collect();
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         for secret in secrets {
@@ -164,7 +164,7 @@ fn without_quotations(text: &str) -> String {
         let (_, message) = line.split_at(prefix);
         let words = message.trim_start();
         let is_problem = PLACE.is_match(line);
-        // The journal may start within a report.
+        // The journal excerpt may start in the middle of a configuration error report.
         follows_problem |= is_problem || prefix > 0;
         let is_indented = follows_problem && message.len() - words.len() >= 4;
         if is_problem || is_indented && words.starts_with("help: ") {

@@ -19,11 +19,11 @@ pub(super) struct DaemonConfig<'a> {
     pub(super) router_id: Ipv4Addr,
     pub(super) local_as: u32,
     pub(super) neighbors: &'a [Neighbor],
-    /// In milliseconds.
+    /// The BFD interval in milliseconds.
     pub(super) bfd_interval: u16,
 }
 
-/// A router that gets the routes.
+/// A BGP neighbour to which the routed VIPs are advertised.
 #[derive(Clone, Copy)]
 pub(super) struct Neighbor {
     pub(super) address: IpAddr,
@@ -31,7 +31,7 @@ pub(super) struct Neighbor {
 }
 
 impl Neighbor {
-    /// The length of the routes that it gets.
+    /// The prefix length of a host route in the neighbour's address family.
     const fn host_length(&self) -> u8 {
         if self.address.is_ipv4() { 32 } else { 128 }
     }

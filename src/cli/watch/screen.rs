@@ -24,7 +24,7 @@ use crate::status::{Problem, Status, text};
 use crate::support::events::Event;
 use crate::support::format::{age, instant, rate, short_age, truncated};
 
-/// From empty to full.
+/// The characters of a sparkline, from empty to full.
 const BARS: [char; 9] =
     [' ', '\u{2581}', '\u{2582}', '\u{2583}', '\u{2584}', '\u{2585}', '\u{2586}', '\u{2587}', '\u{2588}'];
 /// The number of values in a chart.
@@ -33,9 +33,9 @@ const MAX_PROBLEMS: usize = 5;
 const MAX_EVENTS: usize = 4;
 /// How far Page Up and Page Down go.
 const PAGE: usize = 10;
-/// In characters.
+/// The maximum length of a displayed text, in characters.
 const MAX_TEXT: usize = 300;
-/// A status is normally less than two seconds old.
+/// The age above which the status is marked as stale. It is normally less than two seconds old.
 const MAX_AGE: SignedDuration = SignedDuration::from_secs(5);
 const KEYS: &str = "q quit   \u{2191}\u{2193} select   Enter explain   / filter";
 const EXPLANATION_KEYS: &str = "q quit   \u{2191}\u{2193} scroll   Esc back";
@@ -43,13 +43,13 @@ const EXPLANATION_KEYS: &str = "q quit   \u{2191}\u{2193} scroll   Esc back";
 #[derive(Default)]
 pub(super) struct Screen {
     status: Option<Status>,
-    /// Newest first.
+    /// Recent events, newest first.
     events: Vec<Event>,
     /// Why the last request failed.
     error: Option<String>,
     /// All objects, in the order of their rows.
     entries: Vec<Entry>,
-    /// Those that match the filter.
+    /// The objects that match the filter.
     objects: Vec<Object>,
     /// The last loads of each object, oldest first.
     charts: BTreeMap<Object, VecDeque<f64>>,
@@ -171,7 +171,7 @@ impl Screen {
         match &self.explanation {
             Some((object, first)) => {
                 let lines = self.explain(object);
-                // There may be fewer lines than before.
+                // The explanation may have become shorter since the user scrolled.
                 let first = lines.len().saturating_sub(1).min(*first);
                 let lines: Vec<Line<'_>> = lines.into_iter().skip(first).map(Line::from).collect();
                 frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }), body);
@@ -221,7 +221,7 @@ impl Screen {
         let [top, middle, bottom] = Layout::vertical(parts).areas(area);
         frame.render_widget(Paragraph::new(problems), top);
         frame.render_widget(self.table(status, middle, now), middle);
-        // An empty line separates them from the table.
+        // An empty line separates the events from the table.
         let [_, bottom] = Layout::vertical([Constraint::Length(1), Constraint::Fill(1)]).areas(bottom);
         frame.render_widget(Paragraph::new(events), bottom);
     }
@@ -306,7 +306,7 @@ fn entries(status: &Status) -> Vec<Entry> {
     entries
 }
 
-/// The problems that this director reports, and then those that only others report.
+/// The problems that this director reports, followed by the problems that only other directors report.
 fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
     let elsewhere = status.problems_elsewhere();
     let elsewhere =
@@ -342,7 +342,7 @@ fn sparkline(values: &VecDeque<f64>, width: usize) -> String {
     values.iter().skip(values.len().saturating_sub(width)).map(bar).collect()
 }
 
-/// One line without control characters, whatever other hosts sent.
+/// Reduces a text, which may come from another host, to one bounded line without control characters.
 fn plain(text: &str) -> String {
     truncated(text, MAX_TEXT)
 }

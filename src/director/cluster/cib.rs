@@ -17,13 +17,13 @@ use crate::support::events::{Events, Kind};
 /// How long [`CibSession::replace`] waits for a conflicting document, to show what it changed.
 const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Reads and replaces the document.
+/// A handle with which an API request reads and replaces the cluster document.
 pub struct CibSession {
-    /// The document and the state of the cluster when this was created.
+    /// The document and the state of the cluster when the session was opened.
     pub state: ClusterState,
     /// The names of nodes and VIPs.
     pub names: Names,
-    /// Timeouts of the configuration that do not fit together.
+    /// Warnings about inconsistent cluster timers in the configuration.
     pub timing: Vec<TimingWarning>,
     pub(crate) proposer: Proposer,
     pub(crate) report: watch::Receiver<Arc<Report>>,
@@ -31,7 +31,7 @@ pub struct CibSession {
 }
 
 impl ClusterMember {
-    /// `config` is the active configuration.
+    /// Opens a session on the cluster document. `config` is the active configuration.
     pub(in crate::director) fn cib_session(&self, config: &Config) -> CibSession {
         CibSession {
             state: self.cluster_state(),
@@ -50,7 +50,8 @@ impl ClusterMember {
 }
 
 impl ClusterMember {
-    /// The latest report, with the nodes that the DC distrusts: it decides, and this node may have been restarted since.
+    /// The latest cluster report, with the DC's flap damping state in place of the local state. The DC decides which nodes are distrusted,
+    /// and this node may have restarted since their failures.
     pub(in crate::director) fn report(&self) -> Arc<Report> {
         let mut report = Arc::clone(&self.handle.report.borrow());
         let dc = report.view.leader.filter(|dc| Some(*dc) != self.me);
@@ -66,7 +67,7 @@ impl ClusterMember {
 }
 
 impl CibSession {
-    /// Proposes a document, which replaces the committed one only if it was derived from that.
+    /// Proposes a new document. Fails with a conflict unless it is based on the currently committed version.
     pub async fn replace(mut self, replacement: &Replacement) -> Result<Version, ReplaceError> {
         let document = Document::write(&replacement.cib).map_err(ReadError::Toml)?;
         let text = format!("changes from {} to {}", replacement.base, document.version());
@@ -79,7 +80,7 @@ impl CibSession {
         }
     }
 
-    /// Waits for the conflicting document, and compares it with the one that was read.
+    /// Waits for the conflicting document, and reports how it differs from the document that this session read.
     async fn conflict(&mut self, version: Version) -> ReplaceError {
         let newer = self.report.wait_for(|report| report.view.document.version() >= version);
         drop(tokio::time::timeout(DOCUMENT_TIMEOUT, newer).await);

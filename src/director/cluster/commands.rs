@@ -1,4 +1,4 @@
-//! The commands of operators for nodes and VIPs. Each changes the document, and waits until the cluster has carried that out.
+//! Operator commands for nodes and VIPs. Each command edits the cluster document, and waits for the edit to take effect.
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,7 @@ use crate::cluster::{Proposer, Report, sync};
 
 /// How long a command waits for its effect.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it then waits for the number of connections that have moved with the VIP.
+/// How long a command waits, after a VIP has moved, for the number of transferred connections.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 const RESET: &str = "its fail count is reset, and the node is trusted again";
@@ -47,12 +47,12 @@ pub(in crate::director) struct PendingCommand {
     sync: watch::Receiver<Arc<sync::Report>>,
     /// The number of configured ping hosts.
     ping_hosts: u32,
-    /// How long to wait for the effect.
+    /// How long the command waits for its effect.
     timeout: Duration,
 }
 
 impl ClusterMember {
-    /// Prepares to keep a VIP where it is while the daemon there is stopped, or to end that.
+    /// Prepares `lvsd vip unmanage` or `lvsd vip manage`, and records `text` as an event.
     pub(in crate::director) fn maintain(&self, vip: &str, text: &str) -> Result<Maintenance, RequestError> {
         let vip = self.vip_name(vip)?;
         self.events.record(Kind::OperatorCommand, format!("vip {vip}"), text, Cause::Operator);
@@ -65,7 +65,7 @@ impl ClusterMember {
         })
     }
 
-    /// Puts a node into standby or ends that. `None` is this node.
+    /// Prepares a command that puts a node into standby or brings it online. `None` means this node.
     pub(in crate::director) fn set_standby(
         &self,
         node: Option<&str>,
@@ -119,7 +119,7 @@ impl ClusterMember {
         Ok(self.prepare(Box::new(change), effect, &text))
     }
 
-    /// Removes the failures of a VIP on one node, or on all.
+    /// Prepares a command that resets a VIP's fail count on one node, or on all nodes.
     pub(in crate::director) fn clean_up(
         &self,
         vip: &str,
@@ -129,7 +129,7 @@ impl ClusterMember {
         let node = node.map(|node| self.node_id(node)).transpose()?;
         let node = node.map(|node| self.handle.names.node(node));
         let effect = ExpectedEffect::CleanUp { vip: vip.clone() };
-        // A fail count of 0 also tells the cluster to trust the node again. The DC then removes it.
+        // A fail count of 0 also resets the node's flap damping. The DC then removes the entry.
         let change = move |cib: &mut Cib| {
             let nodes = cib.declaration.nodes.iter().map(|(known, _)| known);
             let nodes = nodes.filter(|known| node.as_ref().is_none_or(|node| node == *known));
@@ -138,7 +138,7 @@ impl ClusterMember {
         Ok(self.prepare(Box::new(change), effect, RESET))
     }
 
-    /// Also records the command as an event, with `text`.
+    /// Builds a pending command, and records `text` as an operator event.
     fn prepare(&self, change: Change, effect: ExpectedEffect, text: &str) -> PendingCommand {
         let names = self.handle.names.clone();
         self.events.record(Kind::OperatorCommand, effect.object(&names), text, Cause::Operator);
@@ -155,7 +155,7 @@ impl ClusterMember {
         }
     }
 
-    /// The name of a configured VIP with one owner.
+    /// Checks that `name` is a configured failover VIP, not a routed VIP, and returns the name.
     fn vip_name(&self, name: &str) -> Result<String, RequestError> {
         if self.handle.names.routed_vips().any(|known| known == name) {
             return Err(RequestError::Routed { vip: name.to_owned() });
@@ -178,14 +178,14 @@ impl ClusterMember {
 }
 
 impl PendingCommand {
-    /// Returns a sentence about the result, or [`RequestError::Pending`] if the effect is not reached in time.
+    /// Runs the command and describes the result. Returns [`RequestError::Pending`] if the command does not take effect in time.
     pub(in crate::director) async fn run(mut self) -> Result<String, RequestError> {
         let start = Instant::now();
         let moving = self.effect.moving(&self.report.borrow().view);
         if let ExpectedEffect::Move { to: Some(node), .. } = self.effect
             && !moving.is_empty()
         {
-            // Clients lose less if the next owner has the connections. It may never get them.
+            // Clients lose less if the next owner has synchronised the connections. That may never finish, so limit the wait.
             let is_ready = |report: &Arc<Report>| {
                 let node = report.view.node(node);
                 node.is_none_or(|node| node.status.not_ready != Some(NotReady::Checks))
@@ -221,8 +221,8 @@ impl PendingCommand {
     }
 }
 
-/// What happened to the connections of a VIP that moves. `None` if this node is not told: if connections are not synchronised, or if it
-/// is a witness.
+/// Describes what happened to the connections of a moved VIP. `None` if this node gets no report, as on a witness or without connection
+/// synchronisation.
 async fn moved_connections(
     sync: &mut watch::Receiver<Arc<sync::Report>>,
     vip: VipId,
@@ -239,7 +239,7 @@ async fn moved_connections(
 }
 
 impl ExpectedEffect {
-    /// The VIPs that leave their owners, with these.
+    /// The VIPs that the command moves, each with its current owner.
     fn moving(&self, view: &View) -> Vec<(VipId, NodeId)> {
         let leaves = |vip: VipId, owner: NodeId| match self {
             Self::Move { vip: name, to } => vip == VipId::of(name) && *to != Some(owner),
@@ -322,7 +322,7 @@ impl ExpectedEffect {
         }
     }
 
-    /// Why the effect is not reached.
+    /// Explains why the command has not taken effect.
     fn obstacle(&self, names: &Names, state: &ClusterState, me: Option<NodeId>) -> String {
         let view = state.view();
         let quorum = || (!view.quorate).then(|| "no majority of nodes with a DC is heard".to_owned());
@@ -342,7 +342,7 @@ impl ExpectedEffect {
     }
 }
 
-/// Whether this node receives no heartbeats of another one.
+/// Whether `node` is a peer from which this node receives no heartbeats.
 fn is_silent(view: &View, node: NodeId, me: Option<NodeId>) -> bool {
     let heard =
         !matches!(state(view, node), Some(NodeState::Dead | NodeState::Left | NodeState::Unknown) | None);

@@ -1,13 +1,13 @@
-//! Keeps a VIP at its owner even while the daemon there is stopped, and ends that.
+//! `lvsd vip unmanage` keeps a VIP on its owner even while the daemon there is stopped. `lvsd vip manage` returns it to the cluster.
 //!
-//! Both need two changes of the document, so that no other node gets the VIP while it can still be at the owner:
+//! Each command changes the cluster document twice, so that no other node gets the VIP while the owner may still answer for it:
 //!
-//! | command    | change                      | then wait until                                               |
-//! |------------|-----------------------------|---------------------------------------------------------------|
-//! | `unmanage` | reserve it for the owner    | all leases have ended that were granted to other nodes before |
-//! |            | its lease does not end      | the owner has that document                                   |
-//! | `manage`   | its lease ends again        | the owner has that document                                   |
-//! |            | remove the reservation      |                                                               |
+//! | command    | change                        | then wait until                                   |
+//! |------------|-------------------------------|---------------------------------------------------|
+//! | `unmanage` | reserve the VIP for its owner | all earlier leases of other nodes have expired    |
+//! |            | make the lease indefinite     | the owner has committed the new document          |
+//! | `manage`   | let the lease expire again    | the owner has committed the new document          |
+//! |            | remove the reservation        |                                                   |
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use super::{Names, RequestError};
 use crate::cluster::{Proposer, Report};
 
-/// How long the owner may take to get a document.
+/// How long to wait for a node to commit a new version of the document.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(in crate::director) struct Maintenance {
@@ -47,7 +47,7 @@ impl Maintenance {
         let unmanaged = Reservation { unmanaged: true, ..reserved.clone() };
         if before.as_ref() != Some(&unmanaged) {
             self.replace(before, Some(reserved.clone())).await?;
-            // A tenth more than the longest lease, since clocks differ.
+            // Wait for the longest lease to expire, plus a tenth for clock drift.
             sleep(self.deadtime + self.deadtime / 10).await;
             let version = self.replace(Some(reserved), Some(unmanaged)).await?;
             self.wait_for(owner, version).await?;
@@ -58,7 +58,7 @@ impl Maintenance {
         ))
     }
 
-    /// With `force`, the operator confirms that the owner's host is down, so this does not wait for it.
+    /// Returns an unmanaged VIP to the cluster's control. `force` confirms that the owner's host is down, and skips waiting for it.
     pub(in crate::director) async fn manage(mut self, force: bool) -> Result<String, RequestError> {
         let Some(mut before) = self.reservation() else {
             return Ok(format!("vip {}: the cluster places it", self.vip));
@@ -99,7 +99,7 @@ impl Maintenance {
             }
         };
         let version = self.proposer.edit(change).await?;
-        // The DC can know that it is committed before this node does.
+        // The DC can know that the edit is committed before this node does.
         let is_known = |report: &Arc<Report>| report.view.document.version() >= version;
         if !matches!(timeout(TIMEOUT, self.report.wait_for(is_known)).await, Ok(Ok(_))) {
             return Err(self.pending("this node"));

@@ -1,4 +1,8 @@
-//! What this director has got since it returned to the cluster: the connections of other directors, and results of checks.
+//! Tracks how far this director has caught up since it rejoined the cluster.
+//!
+//! The failover core notes since when this node and each peer hear each other, and since when this node hears a majority. `RecoveryTracker`
+//! compares the time for each peer with the last message on its connection synchronisation stream, and has all health checks repeated.
+//! Until both are up to date, for a minute at most, heartbeats report this node as not ready.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,13 +18,13 @@ type Synced = Option<BTreeMap<NodeId, BootTime>>;
 
 #[derive(Default)]
 pub(in crate::director) struct RecoveryTracker {
-    /// As [`Recovery::synced`](failover::core::Recovery::synced).
+    /// The directors whose connections are fully synchronised to this node; see [`Recovery::synced`](failover::core::Recovery::synced).
     pub(super) synced: Synced,
-    /// As [`Recovery::checked`](failover::core::Recovery::checked).
+    /// The last rejoin after which all health checks were repeated; see [`Recovery::checked`](failover::core::Recovery::checked).
     pub(super) checked: BootTime,
-    /// When this director returned, and the end of the checks that have to be repeated since.
+    /// When this director rejoined, and a task that finishes once all health checks have been repeated since then.
     renewal: Option<(BootTime, JoinHandle<Option<()>>)>,
-    /// As in the last report that [`update`](Self::update) has seen.
+    /// When this director rejoined, according to the last report that [`update`](Self::update) has seen.
     pub(super) returned: Option<BootTime>,
 }
 
@@ -36,7 +40,7 @@ impl RecoveryTracker {
         }
     }
 
-    /// Waits until the checks are renewed.
+    /// Waits until all health checks have been repeated. Never completes if no repetition is in progress.
     pub(super) async fn renewed(&mut self) {
         if let Some((_, renewed)) = &mut self.renewal {
             if let Ok(Some(())) = renewed.await {
@@ -48,7 +52,7 @@ impl RecoveryTracker {
         std::future::pending().await
     }
 
-    /// The results of the checks have been handled.
+    /// Marks the health checks as repeated. Call this after their results have been processed.
     pub(super) fn finish_renewal(&mut self) {
         if let Some((returned, _)) = self.renewal.take() {
             self.checked = returned;
@@ -56,7 +60,7 @@ impl RecoveryTracker {
     }
 }
 
-/// Waits until this director gets or loses all connections of another one, or has to repeat its checks.
+/// Waits until the set of fully synchronised peers changes, or the time at which this director rejoined the cluster.
 pub(super) async fn change(
     mut report: watch::Receiver<Arc<Report>>,
     mut sync: watch::Receiver<Arc<sync::Report>>,
@@ -74,7 +78,7 @@ pub(super) async fn change(
     }
 }
 
-/// For each director with all its connections here: since when it and this one hear each other.
+/// The directors whose connections are fully synchronised to this node, each with the time since which heartbeats pass both ways.
 fn synced(report: &Report, sync: &sync::Report) -> Synced {
     let nodes = report.view.nodes();
     let synced = nodes.filter_map(|(id, node)| {

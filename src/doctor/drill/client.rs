@@ -11,15 +11,15 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-/// How many connections stay open. From 10 on, sshd refuses other clients.
+/// The number of long-lived connections. At 10 unauthenticated connections, sshd starts to refuse other clients.
 const OPEN: usize = 8;
 /// The time between two new connections.
 const NEW_INTERVAL: Duration = Duration::from_millis(20);
-/// The time until a new connection repeats a packet.
+/// The retransmission timeout of a new connection.
 const REPEAT: Duration = Duration::from_millis(200);
-/// A connection is lost if others are answered for so long. A new owner sends no resets for 3 s.
+/// A connection is lost after this long without a reply while other connections get replies. A new owner sends no resets for 3 s.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// All are lost if none is answered for so long.
+/// All connections are lost after this long without a reply on any connection.
 const OUTAGE: Duration = Duration::from_secs(5);
 
 /// What a connection counts as in [`Losses`].
@@ -35,31 +35,31 @@ pub(super) enum Flag {
     Ack,
     Fin,
     Reset,
-    /// One byte that the server has acknowledged before. Without a byte, Linux answers only twice a second.
+    /// A keep-alive probe with one already acknowledged byte. Linux answers empty probes only twice a second.
     KeepAlive,
 }
 
 /// A TCP segment in either direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
-    /// That of the client.
+    /// The client's port.
     pub(super) port: u16,
     pub(super) flag: Flag,
     pub(super) sequence: u32,
     pub(super) acknowledgment: u32,
-    /// The bytes of data that the server sends.
+    /// The payload length of a segment from the server, in bytes.
     pub(super) length: u32,
 }
 
-/// What a move has cost.
+/// The outage and the lost connections during one move of a VIP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Losses {
     /// The longest time without any answer.
     pub(crate) gap_seconds: f64,
-    /// The connections from before, without those that the server has closed.
+    /// The number of connections established before the move, except those that the server has closed.
     pub(crate) open: usize,
     pub(crate) open_lost: usize,
-    /// The connections that began meanwhile.
+    /// The number of connections started during the measurement.
     pub(crate) new: usize,
     pub(crate) new_lost: usize,
 }
@@ -71,28 +71,28 @@ impl Losses {
 }
 
 struct Connection {
-    /// `None` if it began too late to count.
+    /// How the connection counts in `Losses`. `None` if it started too late to count.
     kind: Option<Kind>,
-    /// Otherwise it is closed after its first keep-alive.
+    /// Whether the connection is long-lived. Other connections are closed after their first keep-alive.
     stays: bool,
-    /// The next byte of the server. `None` until it has answered.
+    /// The next sequence number expected from the server. `None` before the SYN-ACK.
     expected: Option<u32>,
-    /// When it began or was last answered.
+    /// When the connection started or last got a reply.
     heard: Instant,
     sent: Instant,
 }
 
 pub(super) struct Client {
-    /// The first byte of each connection.
+    /// The sequence number that follows the SYN, which is the same for all connections.
     sequence: u32,
-    /// By port.
+    /// The current connections, by client port.
     connections: BTreeMap<u16, Connection>,
     next_new: Instant,
     /// When any connection was last answered.
     heard: Instant,
-    /// The end of the last long gap, which counts against no connection.
+    /// When the last long outage ended. Connection timeouts restart at that time.
     resumed: Instant,
-    /// From then on, new connections do not count, and all others have to answer once more.
+    /// The end of the measurement. Later connections do not count, and earlier connections need one more reply after this time.
     end: Option<Instant>,
     losses: Losses,
     /// The ports that were closed during this measurement.
@@ -147,7 +147,7 @@ impl Client {
                 if sequence == expected {
                     connection.expected = Some(expected.wrapping_add(length));
                 }
-                // Servers close idle connections.
+                // A FIN is not a loss, since servers close idle connections.
                 if flag == Flag::Fin || !connection.stays {
                     self.losses.open -= usize::from(connection.kind == Some(Kind::Open));
                     self.close(port);
@@ -157,7 +157,7 @@ impl Client {
         self.record_gap(now);
     }
 
-    /// Tests one open connection, repeats packets, and gives up on connections.
+    /// Expires silent connections, retransmits, and sends a keep-alive on one long-lived connection.
     pub(super) fn tick(&mut self, now: Instant) {
         let is_outage = now - self.heard > OUTAGE;
         let is_lost = |it: &Connection| {
@@ -186,7 +186,7 @@ impl Client {
         }
         self.record_gap(now);
         self.end = None;
-        // A reset that fell into the gap has left its connection open on the server.
+        // Repeat the resets: a reset lost during the outage has left its connection open on the server.
         for port in std::mem::take(&mut self.closed) {
             self.push(port, Flag::Reset);
         }
@@ -234,7 +234,7 @@ impl Client {
         self.closed.push(port);
     }
 
-    /// Sends what the server has to answer.
+    /// Queues a SYN, or a keep-alive if the connection is established.
     fn send(&mut self, now: Instant, port: u16) {
         let Some(connection) = self.connections.get_mut(&port) else { return };
         connection.sent = now;

@@ -1,4 +1,4 @@
-//! Finds settings by which a move of a VIP breaks connections, although nothing is wrong until then.
+//! Finds settings that work in normal operation but break connections when a VIP moves.
 
 #[cfg(test)]
 mod tests;

@@ -22,11 +22,11 @@ use crate::kernel::{Injector, InterfaceAddress, probe_frame, random};
 
 type Mac = [u8; 6];
 
-/// Below those that the kernel chooses. No port is used twice, because IPVS remembers it.
+/// The client's source ports, below the kernel's ephemeral range. No port is reused, because IPVS remembers its connection.
 const PORTS: RangeInclusive<u16> = 16_384..=32_767;
 /// How many frames are read at once, so that a flood does not stop the drill.
 const BATCH: usize = 4096;
-/// Longer than an answer takes in a local network.
+/// How long replies from a former owner may still be in flight: longer than a round trip on a LAN.
 const IN_FLIGHT: Duration = Duration::from_millis(100);
 const HOP_LIMIT: u8 = 64;
 const WINDOW: u16 = u16::MAX;
@@ -40,24 +40,24 @@ pub(super) struct Wire {
     source: IpAddr,
     index: u32,
     mac: Mac,
-    /// Who has last announced the VIP.
+    /// The MAC address that last announced the VIP.
     owner: Option<Mac>,
-    /// The owner before, and when it was replaced.
+    /// The MAC address of the previous owner, and when the owner changed.
     former: Option<(Mac, Instant)>,
-    /// Asks for the owner.
+    /// The ARP request or neighbour solicitation for the VIP, sent while the owner is unknown.
     probe_frame: Vec<u8>,
     sender: PacketSocket,
     injector: Injector,
     announcements: PacketListener,
     segments: PacketListener,
     unused_ports: Box<dyn Iterator<Item = u16>>,
-    /// They keep the kernel from resetting the connections of their ports.
+    /// A listening socket that drops all packets for each port in use. Without it, the kernel would reset the port's connection.
     ports: BTreeMap<u16, Socket>,
     _accept_local: Option<AcceptLocal>,
 }
 
 impl Wire {
-    /// `sequence` is what all answers acknowledge.
+    /// Opens the packet sockets. Replies are recognised by their acknowledgement number, `sequence`.
     pub(super) fn open(target: &Target, sequence: u32) -> anyhow::Result<Self> {
         let Target { server, ref interface, is_owner, ref vips } = *target;
         let kernel = Addresses::open()?.read()?;
@@ -107,7 +107,7 @@ impl Wire {
         self.source
     }
 
-    /// The port is free again after a reset is sent from it.
+    /// Reserves an unused source port until a reset is sent from that port.
     pub(super) fn reserve_port(&mut self) -> anyhow::Result<u16> {
         let socket =
             Socket::new(Domain::for_address(self.server), Type::STREAM, None).context("open a socket")?;
@@ -121,7 +121,7 @@ impl Wire {
     }
 
     pub(super) fn send(&mut self, segment: Segment) -> anyhow::Result<()> {
-        // A full queue loses the frame, as in any network.
+        // Ignore errors of the packet socket: a full queue drops the frame, as in any network.
         match self.owner {
             Some(owner) if owner == self.mac => {
                 self.injector.inject(&self.frame(owner, segment)?).context("send a frame to this machine")?
@@ -154,7 +154,7 @@ impl Wire {
         Ok(frame)
     }
 
-    /// Returns the segments that have arrived, and follows announcements.
+    /// Returns the received segments, and updates the VIP's owner from ARP and neighbour advertisements.
     pub(super) fn receive(&mut self, now: Instant) -> anyhow::Result<Vec<Segment>> {
         let claims = read(&self.announcements, claim)?.into_iter();
         if let Some((_, owner)) = claims.rev().find(|(address, _)| *address == self.server.ip())
@@ -163,11 +163,12 @@ impl Wire {
             self.former = Some((former, now));
         }
         let is_owner = self.owner == Some(self.mac);
-        // A former owner that is a realserver takes the last frames of this client for forwarded ones, since they come from the owner.
+        // A former owner that is also a realserver mistakes the client's last frames for forwarded packets, since they come from the new
+        // owner. Ignore the resulting SYN-ACKs and resets.
         let misled =
             self.former.filter(|(_, since)| is_owner && now < *since + IN_FLIGHT).map(|(mac, _)| mac);
         let counts = |(mac, source, segment): &(Mac, IpAddr, Segment)| {
-            // With NAT, a neighbour answers from its own address, and the owner sees answers before it translates them.
+            // With NAT, an on-link realserver replies from its own address, and the owner sees replies before it translates them.
             let is_for_client = is_owner || *source == self.server.ip() || self.network.contains(source);
             is_for_client && !(misled == Some(*mac) && matches!(segment.flag, Flag::Syn | Flag::Reset))
         };
@@ -184,7 +185,7 @@ fn read<T>(listener: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> anyhow::
     Ok(parsed)
 }
 
-/// The address that a host announces, or uses for ARP.
+/// Parses the IP and MAC address that an ARP packet or a neighbour advertisement claims.
 fn claim(frame: &[u8]) -> Option<(IpAddr, Mac)> {
     match SlicedPacket::from_ethernet(frame).ok().and_then(|packet| packet.transport) {
         Some(TransportSlice::Icmpv6(icmp)) => {
@@ -194,7 +195,7 @@ fn claim(frame: &[u8]) -> Option<(IpAddr, Mac)> {
     }
 }
 
-/// Also returns its sender.
+/// Parses a frame into its source MAC address, source IP address and TCP segment.
 fn segment(frame: &[u8]) -> Option<(Mac, IpAddr, Segment)> {
     let packet = SlicedPacket::from_ethernet(frame).ok()?;
     let TransportSlice::Tcp(tcp) = packet.transport? else { return None };
@@ -214,11 +215,11 @@ fn segment(frame: &[u8]) -> Option<(Mac, IpAddr, Segment)> {
     Some((*frame.get(6..)?.first_chunk()?, source, segment))
 }
 
-/// Makes the kernel accept the client's frames, which have an address of this machine as their source.
+/// Enables `accept_local` until dropped, so that the kernel accepts the client's frames despite their local source address.
 struct AcceptLocal(Sysctl);
 
 impl AcceptLocal {
-    /// `None` if it is set already.
+    /// Enables `accept_local` on the interface. Returns `None` if the sysctl was already enabled.
     fn set(interface: &Interface) -> anyhow::Result<Option<Self>> {
         let sysctl = Sysctl::AcceptLocal(interface.clone());
         let before = Sysctls::default().write(&sysctl, &true.into())?;

@@ -1,4 +1,4 @@
-//! The packets that test one path.
+//! Probes one path from a VIP to a realserver.
 
 use std::iter;
 use std::net::{IpAddr, SocketAddr};
@@ -10,29 +10,29 @@ use tokio::sync::{Semaphore, mpsc};
 
 use crate::doctor::mtu::BlackHole;
 
-/// TCP sends its first packet again after a second.
+/// The timeout of a probe. It allows for one SYN retransmission, which happens after a second.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 const MAX_PROBES: usize = 256;
-/// Each one slows down all packets of its interface.
+/// The maximum number of concurrent packet sockets. Each socket slows down all traffic on its interface.
 const MAX_LISTENERS: usize = 8;
-/// Other checks of the realserver can get answers at the same time.
+/// How many captured frames are searched for the MSS. Replies to other checks of the realserver can be among them.
 const MAX_FRAMES: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// For a tunnel, with the maximum segment size that the realserver announces.
+    /// The path works. For a tunnel, `segment` is the MSS that the realserver announces.
     Works { segment: Option<u32> },
-    /// It works only for small packets.
+    /// The path works only for small packets.
     LosesLargePackets(BlackHole),
-    /// The realserver answers, and this machine drops that.
+    /// The realserver replies, but this director drops the replies.
     Dropped,
-    /// The realserver is there, but does not answer on the path.
+    /// The realserver responds at its own address, but not through the VIP.
     Silent,
-    /// It refuses connections only on the path.
+    /// The realserver accepts connections at its own address, but refuses them through the VIP.
     Refused,
-    /// It serves at no address.
+    /// The realserver serves neither through the VIP nor at its own address.
     Down,
-    /// It ignores TCP, which its service does not use.
+    /// Inconclusive: the realserver ignores the TCP probe, but its service does not use TCP.
     Unknown,
 }
 
@@ -61,16 +61,16 @@ impl Shared {
 }
 
 pub(super) struct Probe {
-    /// Of the realserver.
+    /// The realserver's own address.
     pub(super) address: SocketAddr,
-    /// It has a path.
+    /// A monitor that connects through the VIP.
     pub(super) monitor: Monitor,
     /// Whether the monitor uses the protocol of the service. Otherwise, a refusal is as good as an answer.
     pub(super) has_protocol: bool,
     pub(super) answers_from: IpAddr,
     /// The index of the interface that leads to the realserver.
     pub(super) interface: u32,
-    /// That of its tunnel, if it has one.
+    /// The size of the largest encapsulated packet, or `None` if the path has no tunnel.
     pub(super) largest_packet: Option<u32>,
 }
 
@@ -79,7 +79,7 @@ impl Probe {
         let _permit = shared.probes.acquire().await;
         let mut answer = self.ask(shared, &self.monitor.origin).await;
         if answer != Answer::Given {
-            // Refusals take no time.
+            // A refused probe finishes at once, so it can afford to wait for a packet socket.
             let permit = match answer {
                 Answer::Refused => shared.listeners.acquire().await.ok(),
                 _ => shared.listeners.try_acquire().ok(),
@@ -119,12 +119,13 @@ impl Probe {
         PacketListener::answers(self.interface, self.answers_from, slot.range()).ok()
     }
 
-    /// The socket does not tell it: IPVS lowers its size to that of the tunnel, which it cannot do for clients.
+    /// Captures the MSS in the realserver's SYN-ACK. The socket's MSS would mislead: IPVS lowers it to fit the tunnel, which it cannot do
+    /// for remote clients.
     async fn segment_size(&self, shared: &Shared) -> Option<u32> {
         let _permit = shared.listeners.acquire().await;
         let listener = self.listen()?;
         self.ask(shared, &self.monitor.origin).await;
-        // After the headers of Ethernet and IP.
+        // The TCP header follows the Ethernet and IP headers.
         let start = if self.answers_from.is_ipv4() { 14 + 20 } else { 14 + 40 };
         let mut frame = [0; 128];
         let sizes = iter::from_fn(|| {
@@ -134,7 +135,7 @@ impl Probe {
         sizes.take(MAX_FRAMES).flatten().next().map(u32::from)
     }
 
-    /// Any answer counts: the monitors tell whether it is the right one.
+    /// Sends one probe. Any response counts; validating its content is left to the monitors.
     async fn ask(&self, shared: &Shared, origin: &Origin) -> Answer {
         let check = if self.monitor.check.uses_udp() { self.monitor.check.clone() } else { Check::Tcp };
         let monitor = Monitor { check, origin: origin.clone(), timeout: TIMEOUT, ..self.monitor.clone() };
@@ -148,7 +149,7 @@ impl Probe {
     }
 }
 
-/// The option "maximum segment size" of a TCP header with the flag SYN (RFC 9293, 3.2).
+/// Parses the MSS option from the header of a TCP SYN segment (RFC 9293, 3.2).
 fn announced_size(header: &[u8]) -> Option<u16> {
     const SYN: u8 = 2;
     let &[.., offset, flags] = header.first_chunk::<14>()?;

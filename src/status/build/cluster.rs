@@ -23,7 +23,7 @@ use crate::status::cluster::{
 use crate::status::summary::{Summary, Traffic};
 use crate::status::{Awaited, Vip};
 
-/// How long the status shows that another host used an address.
+/// How long an address conflict stays in the status.
 const CONFLICT: SignedDuration = SignedDuration::from_mins(10);
 
 pub(crate) struct ClusterSnapshot<'a> {
@@ -31,7 +31,7 @@ pub(crate) struct ClusterSnapshot<'a> {
     pub(crate) me: NodeId,
     pub(crate) report: Arc<Report>,
     pub(crate) sync: Arc<sync::Report>,
-    /// What the other directors tell about themselves.
+    /// The status summaries received from the other directors.
     pub(crate) summaries: BTreeMap<NodeId, Arc<Summary>>,
     pub(crate) history: &'a History,
     /// The placement of each VIP if its owner fails.
@@ -44,7 +44,7 @@ pub(crate) struct ClusterSnapshot<'a> {
 }
 
 impl ClusterSnapshot<'_> {
-    /// `traffic` is that of this director.
+    /// Builds the cluster's status. `traffic` is this director's own traffic.
     pub(super) fn cluster(&self, cluster: &config::Cluster, traffic: Traffic) -> Cluster {
         let view = &self.report.view;
         let nodes = view.nodes().zip(&cluster.nodes);

@@ -22,7 +22,7 @@ use routed_vips::RoutedVipContext;
 
 pub(crate) const SHOW_LOG: &str = "journalctl -u lvsd";
 
-/// A problem whose start no component records. With its object, this identifies it while its text changes.
+/// The kind of a problem whose start time no component records. Kind and object identify the problem even if its text changes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Kind {
     Hung,
@@ -34,7 +34,7 @@ enum Kind {
     OtherDocument,
     OtherDeadtime,
     NotReady,
-    /// With its reason, but without the VIPs that it affects.
+    /// A fault that keeps a node from owning VIPs, identified by its reason and not by the affected VIPs.
     Fault(String),
     Unmanaged,
     Reserved,
@@ -50,14 +50,14 @@ enum Kind {
 #[derive(Debug, Default)]
 pub(crate) struct ProblemStarts(FxHashMap<(Kind, String), Timestamp>);
 
-/// Returns the problems, the worst first, and their starts. Those that are not in `before` start now.
+/// Returns the problems, most severe first, and their start times. A problem that is not in `before` starts now.
 pub(super) fn find(
     snapshot: &Snapshot<'_>,
     status: &Status,
     before: &ProblemStarts,
 ) -> (Vec<Problem>, ProblemStarts) {
     let mut list = List::new(before, snapshot.now);
-    // Those of the cluster are often the reason for the others.
+    // List cluster problems first, since they often cause the other problems.
     match &status.cluster {
         Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),
         None => list.standalone_vips(&status.vips, snapshot.kernel),
@@ -107,7 +107,7 @@ impl<'a> List<'a> {
         self.problems.push(Problem { severity, object, what, command: command.into(), since });
     }
 
-    /// Adds a problem that began when it was first detected.
+    /// Adds a problem, using the time of its first detection as its start time.
     fn discover(
         &mut self,
         kind: Kind,

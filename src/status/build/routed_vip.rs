@@ -10,7 +10,7 @@ use crate::cluster::Names;
 use crate::config;
 use crate::status::{RouteState, RoutedVip, RoutedVipDirector};
 
-/// The route of this director to a VIP.
+/// This director's advertisement of a routed VIP.
 #[derive(Clone, Debug)]
 pub(super) struct Route {
     pub(super) state: RouteState,
@@ -18,7 +18,7 @@ pub(super) struct Route {
     /// The number of services with a server. `None` before the first checks.
     pub(super) serving: Option<u8>,
     pub(super) standby: bool,
-    /// Why the kernel does not have it although it should.
+    /// Why the VIP is not advertised although it should be.
     pub(super) error: Option<String>,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct ClusterView<'a> {
     pub(super) view: &'a View,
 }
 
-/// A VIP at one director.
+/// A director that could advertise a routed VIP.
 struct Candidate {
     node: String,
     state: NodeState,
@@ -81,7 +81,7 @@ pub(super) fn routed_vip(
     }
 }
 
-/// What this director reports, or is about to report.
+/// This director's heartbeat entry for a routed VIP, including changes that are not sent yet.
 fn own_report(vip: VipId, route: &Route, cluster: Option<ClusterView<'_>>) -> cluster::RoutedVip {
     let node = cluster.and_then(|cluster| cluster.view.node(cluster.me));
     let reported = node.and_then(|node| node.status.routed_vips.iter().find(|known| known.vip == vip));
@@ -129,7 +129,7 @@ fn reason(candidate: &Candidate, all: &[Candidate], services: usize) -> String {
     };
     let others = all.iter().filter(|other| other.node != candidate.node);
     let others = others.filter_map(|other| Some((&other.node, other.report?)));
-    // The first one in the file if several are equally good.
+    // Among equally good directors, choose the first in the configuration.
     let best = others.filter(|(_, other)| other.advertised).min_by_key(|(_, other)| Reverse(other.serving));
     match (report.advertised, candidate.state, best) {
         (true, ..) if services == 0 => "no service uses it".to_owned(),

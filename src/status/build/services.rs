@@ -17,7 +17,7 @@ use crate::status::summary::Traffic;
 use crate::status::{self, Check, CheckCounters, Histogram, RealserverState, ServiceState};
 use crate::support::format::span;
 
-/// A realserver that left the configuration still has this entry. With the rest of its drain, or `None` if it serves.
+/// An IPVS service that still has a removed realserver, and the remaining drain time, or `None` if the realserver still serves.
 type LeavingEntry = (ServiceId, Option<Duration>);
 
 impl Snapshot<'_> {
@@ -71,7 +71,7 @@ impl Snapshot<'_> {
         }
     }
 
-    /// A service without realservers.
+    /// Builds a service's status with its addresses and counters, leaving its state and realservers to the caller.
     fn traffic(&self, name: &str, ids: &[ServiceId], definition: &Service) -> status::Service {
         let sum = |count: fn(&Statistics) -> u64| -> u64 {
             ids.iter().filter_map(|id| self.counters.get(id)).map(|it| count(&it.statistics)).sum()
@@ -136,7 +136,7 @@ impl Snapshot<'_> {
                 services.extend(self.deleted_service(name, realserver));
                 continue;
             };
-            // At a former address of the service, it can be one of the file's as well.
+            // A realserver that drains at a former address of the service may also still be configured, so make its name unique.
             let is_former = |address: &String| service.address.split(", ").all(|known| known != address);
             let former = entries.iter().map(|(id, _)| address(id)).find(is_former);
             if let Some(former) = former {
@@ -151,7 +151,7 @@ impl Snapshot<'_> {
         let table = &self.kernel.table;
         let destination = entries.iter().find_map(|(id, _)| table.get(id)?.destinations.get(&endpoint))?;
         let seen = || entries.iter().filter_map(|(id, _)| self.destination(*id, endpoint));
-        // At one address of the service, it can still serve while it drains at another one.
+        // The realserver can still serve at one address of the service while it drains at another address.
         let left = entries.iter().map(|(_, left)| *left).collect::<Option<Vec<_>>>();
         let (state, reason) = match left.and_then(|left| left.into_iter().max()) {
             None => (RealserverState::Up, "deleted from the file; serves until enough others do".into()),
@@ -167,7 +167,7 @@ impl Snapshot<'_> {
             ServiceId::Mark { .. } => endpoint.port() == 0,
         });
         Some(status::Realserver {
-            // The name that a realserver without one has in the file.
+            // Use the default name that the configuration gives an unnamed realserver.
             name: if is_default_port {
                 endpoint.address().to_compact_string()
             } else {
@@ -234,7 +234,7 @@ impl Snapshot<'_> {
         let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
         let unreached = path.as_ref().filter(|path| is_up && !path.works);
         let unreached = unreached.map(|it| format_compact!("but {} {}", it.check.code, it.check.detail));
-        // These say more than that there is an override.
+        // Omit the generic reason for an override, since `set_by` and `advice` are more specific.
         let reason = member.is_none_or(|member| member.reason != Reason::Overridden).then_some(reason);
         let reason = reason.into_iter().chain(unreached).chain(set_by).chain(advice).join_compact("; ");
         status::Realserver {

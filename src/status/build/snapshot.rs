@@ -38,27 +38,27 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) health: &'a HealthTracker,
     pub(crate) targets: BTreeMap<Key, TargetHealth>,
     pub(crate) checks: Counters,
-    /// Why services cause no alerts.
+    /// Why a service's alerts are suppressed, by service name.
     pub(crate) suppressed_alerts: BTreeMap<Name, String>,
 
     pub(crate) kernel: &'a KernelState,
     pub(crate) host: kernel::Host,
     pub(crate) kernel_error: Option<&'a (Timestamp, String)>,
-    /// Since when and why the disk does not take a file of the state.
+    /// Since when and why a state file cannot be written.
     pub(crate) storage_error: Option<(Timestamp, String)>,
     pub(crate) counters: &'a kernel::Counters,
     pub(crate) owned: &'a State,
-    /// The realservers that left the configuration, with the rest of their drain, or `None` if they serve.
+    /// The realservers removed from the configuration, with their remaining drain time, or `None` if they still serve.
     pub(crate) leaving: Vec<(ServiceId, Endpoint, Option<Duration>)>,
     pub(crate) conflicts: &'a Conflicts,
     pub(crate) routing_problems: &'a [RoutingProblem],
 
-    /// For each VIP of `config`: its rules, and whether the kernel has them.
+    /// For each VIP of `config`: its source NAT rules, and whether they are installed.
     pub(crate) nat_rules: Vec<(Vec<String>, bool)>,
     pub(crate) nat_error: Option<(Timestamp, String)>,
     pub(crate) failed_programs: Vec<Problem>,
     pub(crate) routes: &'a RoutedVips,
-    /// For each routed VIP of `config`.
+    /// For each routed VIP of `config`: the inputs that decide whether it is advertised.
     pub(crate) situations: Vec<RouteInputs>,
     pub(crate) standby: bool,
     /// Whether this director is a realserver, too.

@@ -61,7 +61,7 @@ impl Snapshot<'_> {
         vips.collect()
     }
 
-    /// The route of this director to a VIP.
+    /// The state of this director's advertisement of a routed VIP, verified against the kernel.
     fn route(&self, vip: &config::RoutedVip, RouteInputs { serving, standby, .. }: RouteInputs) -> Route {
         let route = self.routes.get(&vip.name);
         let state = match route.map(|route| route.state) {

@@ -4,7 +4,7 @@ use strum::{EnumMessage, EnumString, IntoStaticStr, VariantArray};
 
 use crate::status::Finding;
 
-/// The message is what clients notice.
+/// The kind of a finding. Each variant's `message` describes the effect on clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumMessage, EnumString, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum Code {
@@ -85,7 +85,7 @@ pub(crate) enum Code {
 }
 
 impl Code {
-    /// Whether connections that work now also do after a move of their VIP, and new ones succeed.
+    /// Whether a VIP can move despite this finding, without breaking established or new connections.
     pub(crate) const fn is_harmless_in_move(self) -> bool {
         matches!(
             self,

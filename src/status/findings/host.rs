@@ -18,7 +18,7 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
     }
     let mut findings = arp_ignore(config, host);
     let ids = || config.services.iter().flat_map(|service| &service.ids);
-    // lvsd resets it if it synchronises connections.
+    // lvsd resets `backup_only` itself if it synchronises connections.
     if host.sysctl("ipv4/vs/backup_only") == Some(1) && ids().next().is_some() && !config.syncs_connections()
     {
         let command = "sysctl -w net.ipv4.vs.backup_only=0";
@@ -60,7 +60,7 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
     findings
 }
 
-/// A `limit` of 0 is none.
+/// Reports a kernel table that is nearly full. A `limit` of 0 means unlimited.
 fn nearly_full(code: Code, table: &str, entries: u32, limit: u32, sysctl: &str) -> Option<Finding> {
     (limit > 0 && u64::from(entries) * 100 >= u64::from(limit) * NEARLY_FULL).then(|| {
         let what = format!("the {table} table has {entries} of {limit} entries");
@@ -68,7 +68,7 @@ fn nearly_full(code: Code, table: &str, entries: u32, limit: u32, sysctl: &str) 
     })
 }
 
-/// With 8, the kernel answers nobody. With 2, it answers only hosts in the network of the address (`ip-sysctl.rst`).
+/// Finds interfaces whose `arp_ignore` silences a VIP: 8 answers nobody, and 2 only hosts in the address's subnet (`ip-sysctl.rst`).
 fn arp_ignore(config: &Config, host: &Host) -> Vec<Finding> {
     let silent = config.vips.iter().filter_map(|vip| {
         let value = host.of_interface(&vip.interface, "arp_ignore")?;
@@ -86,12 +86,12 @@ fn arp_ignore(config: &Config, host: &Host) -> Vec<Finding> {
     silent.collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
 }
 
-/// An argument of sysctl(8).
+/// Formats a per-interface IPv4 setting as an argument of sysctl(8).
 fn setting(interface: &Interface, assignment: &str) -> String {
     format!("net.ipv4.conf.{}.{assignment}", shell_word(&interface.as_str().replace('.', "/")))
 }
 
-/// `packets` are those that a strict `rp_filter` drops.
+/// The finding for a strict `rp_filter`. `packets` describes the traffic that the filter drops.
 pub(crate) fn rp_filter(interface: &Interface, packets: &str) -> Finding {
     let what = format!("rp_filter is strict, and {packets}");
     Code::RpFilter.finding(

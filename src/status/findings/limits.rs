@@ -6,7 +6,7 @@ use super::{Code, edit};
 use crate::config::Config;
 use crate::status::Finding;
 
-/// `paths` are the warnings about checks through VIPs that have no slot.
+/// Reports the limits that health checks have reached. `paths` are the warnings about via-VIP checks that got no firewall mark.
 pub(crate) fn reached_limits(
     config: &Config,
     paths: &[String],

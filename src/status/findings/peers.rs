@@ -1,18 +1,18 @@
-//! The other nodes of the cluster.
+//! Findings about the versions and clocks of the other cluster nodes.
 
 use super::Code;
 use crate::status::cluster::{LinkState, Node};
 use crate::status::{Finding, Status};
 use crate::support::format::truncated;
 
-/// In seconds. A summary can wait for one before it is sent.
+/// The tolerated clock offset of a peer, in seconds. The summary that carries the peer's time can wait a second before it is sent.
 const MAX_CLOCK_OFFSET: f64 = 5.0;
 pub(crate) fn heard(status: &Status) -> impl Iterator<Item = &Node> {
     let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
     nodes.filter(|node| node.state.is_heard() && !node.links.is_empty())
 }
 
-/// The start of a command that runs on a node.
+/// The `ssh` prefix for running a command on a node.
 pub(crate) fn ssh(node: &Node) -> String {
     let link = node.links.iter().find(|link| link.state == LinkState::Up);
     format!("ssh root@{}", link.map_or(&node.name, |link| &link.address))

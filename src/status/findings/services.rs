@@ -23,7 +23,7 @@ pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Fin
     Some(Code::SchedulerUsesOneRealserver.finding(format!("service {}", service.name), what, edit(config)))
 }
 
-/// Whether this director may be the reason why realservers do not answer through VIPs: none does, and it filters packets.
+/// Whether this director may be dropping the replies to via-VIP checks: no such check passes, and conntrack or `rp_filter` is in use.
 #[must_use]
 pub(crate) fn doubts_paths(config: &Config, status: &Status, host: &Host) -> bool {
     // A strict `rp_filter` accepts the answers on the interface of their VIP.
@@ -34,7 +34,7 @@ pub(crate) fn doubts_paths(config: &Config, status: &Status, host: &Host) -> boo
     is_filtering && !status.services.iter().any(Service::has_working_path)
 }
 
-/// Replaces the problems of realservers that are up but do not answer through a VIP, while those are in doubt.
+/// A single finding that replaces the realservers' broken-path problems while this director may be dropping their replies.
 pub(crate) fn unverified_paths(config: &Config, status: &Status, host: &Host) -> Option<Finding> {
     let mut realservers = status.services.iter().flat_map(|service| &service.realservers);
     realservers.find(|it| it.state == RealserverState::Up && it.broken_path().is_some())?;

@@ -1,8 +1,7 @@
-//! The format of the file: a JSON head with its length before it, the values of all rows, and a checksum.
+//! The format of the history file: a length-prefixed JSON header, the values of all rows, and a checksum.
 //!
-//! Later releases can add fields to the head, kinds of annotations, and metrics after the known ones of an object, if they also read files
-//! without these metrics. The daemon replaces a file that it cannot read, so any other format needs another file name. Then a downgrade
-//! does not delete it.
+//! A release can add header fields and kinds of annotations. It can append metrics to an object if it still reads files without them. Any
+//! other format needs a new file name: the daemon replaces a file that it cannot read, so a downgrade would destroy the history.
 
 use std::sync::Arc;
 
@@ -45,7 +44,7 @@ impl History {
         bytes
     }
 
-    /// Returns `None` if the file is damaged.
+    /// Parses a history file. Returns `None` if the file is damaged.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (content, checksum) = bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM_BYTES)?)?;

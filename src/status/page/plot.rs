@@ -8,19 +8,19 @@ use crate::status::Status;
 use crate::status::explain::{Object, ObjectKind};
 use crate::status::history::{History, Range, Series, node_name};
 
-/// The size of a large chart, in its own units. Browsers scale it.
+/// The size of a large chart, in SVG user units. Browsers scale the chart.
 const SIZE: (usize, usize) = (900, 140);
-/// The size of a chart in a row.
+/// The size of a sparkline in a table row.
 const SMALL: (usize, usize) = (60, 14);
-/// The values of a row's chart: each is the mean of several.
+/// The number of points in a sparkline. Each point is the mean of several samples.
 const SMALL_VALUES: usize = 30;
 
-/// The charts of an object. All have the same times.
+/// The charts of an object, which share one time axis.
 pub(super) struct Charts {
     pub(super) list: Vec<Chart>,
-    /// Position, time and text.
+    /// The x coordinate, time and text of each event marker.
     pub(super) annotations: Vec<(usize, Timestamp, String)>,
-    /// Positions and texts of round times, in UTC.
+    /// The x coordinate and UTC label of each tick on the time axis.
     pub(super) ticks: Vec<(usize, String)>,
     /// The time of the first value.
     pub(super) start: Timestamp,
@@ -98,7 +98,7 @@ impl Chart {
     }
 }
 
-/// What the charts of an object show: the sum of these services or realservers, and the events of these objects.
+/// Returns the names of the series that an object's charts add up, and the objects whose events annotate the charts.
 fn subject(status: &Status, object: &Object) -> (Vec<String>, Vec<Object>) {
     let vip = |name: &String| Object { kind: ObjectKind::Vip, name: name.clone() };
     let name = Some(&object.name);
@@ -144,7 +144,7 @@ pub(super) fn small(history: &History, name: &str, now: Timestamp) -> String {
     if means.iter().flatten().all(|value| *value == 0.0) { String::new() } else { line(&means, SMALL) }
 }
 
-/// The path of a line through all values, interrupted by gaps.
+/// The SVG path of a line through all values, interrupted by gaps.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_precision_loss,
@@ -153,7 +153,7 @@ pub(super) fn small(history: &History, name: &str, now: Timestamp) -> String {
 )]
 fn line(values: &[Option<f32>], (width, height): (usize, usize)) -> String {
     let highest = values.iter().flatten().copied().fold(f32::MIN_POSITIVE, f32::max);
-    // Half of the line would be outside of the picture.
+    // Leave a margin, or half of the stroke would be clipped at the top and bottom.
     let room = (height - 2) as f32;
     let mut path = String::new();
     let mut is_connected = false;
@@ -161,7 +161,7 @@ fn line(values: &[Option<f32>], (width, height): (usize, usize)) -> String {
         if let Some(value) = value {
             let x = index * width / values.len();
             let y = height - 1 - (value / highest * room) as usize;
-            // A line without a length is a dot. Writing to a string does not fail.
+            // A zero-length line draws an isolated value as a dot. Writing to a string does not fail.
             let _ = if is_connected { write!(path, " {x} {y}") } else { write!(path, "M{x} {y}L{x} {y}") };
         }
         is_connected = value.is_some();

@@ -1,4 +1,4 @@
-//! The way of the clients' packets, for the diagram.
+//! The data of the traffic diagram: the path from clients through VIPs and directors to realservers.
 
 use super::{Limited, worst};
 use crate::status::cluster::{Cluster, Node, NodeState};
@@ -6,14 +6,14 @@ use crate::status::wording::Level;
 use crate::status::{Realserver, Service, Status, Vip};
 
 const MAX_PATHS: usize = 8;
-/// Of each VIP.
+/// The maximum number of services shown per VIP.
 const MAX_SERVICES: usize = 6;
-/// Of each service.
+/// The maximum number of realservers shown per service.
 const MAX_REALSERVERS: usize = 8;
 
-/// From the clients to the realservers of a VIP.
+/// The path from the clients to the realservers of one VIP.
 pub(super) struct VipPath<'a> {
-    /// `None` for services with other addresses.
+    /// The VIP of the path. `None` groups the services that have no configured VIP.
     pub(super) vip: Option<VipBox<'a>>,
     pub(super) directors: Vec<DirectorBox<'a>>,
     pub(super) services: Limited<ServiceBox<'a>>,
@@ -29,7 +29,7 @@ pub(super) struct DirectorBox<'a> {
     pub(super) name: &'a str,
     pub(super) level: Level,
     pub(super) role: &'static str,
-    /// Whether it gets the packets.
+    /// Whether the director receives the VIP's traffic.
     pub(super) serves: bool,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct ServiceBox<'a> {
 }
 
 impl VipPath<'_> {
-    /// Whether a director gets the packets.
+    /// Whether any director receives the VIP's traffic.
     pub(super) fn is_served(&self) -> bool {
         self.directors.iter().any(|director| director.serves)
     }
@@ -50,7 +50,7 @@ impl VipPath<'_> {
     }
 }
 
-/// The VIPs with the worst states.
+/// The paths to draw. If there are too many, the paths in the worst state are kept.
 pub(super) fn paths(status: &Status) -> Limited<VipPath<'_>> {
     let services = |vip: Option<&str>| {
         let services = status.services.iter().filter(|service| service.vip.as_deref() == vip);
@@ -91,7 +91,7 @@ pub(super) fn paths(status: &Status) -> Limited<VipPath<'_>> {
     worst(paths, MAX_PATHS, VipPath::level)
 }
 
-/// The director of this page, without a cluster.
+/// The box of the local director, for addresses that no cluster manages.
 fn this_director(status: &Status, serves: bool) -> DirectorBox<'_> {
     let (level, role) =
         if serves { (Level::Good, "this director") } else { (Level::Bad, "lacks its addresses") };

@@ -17,10 +17,10 @@ use crate::reconcile::state::write_atomically;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// What `ip route show` prints, but `ip route replace` refuses.
+/// Route flags that `ip route show` prints but `ip route replace` rejects.
 const ROUTE_STATES: [&str; 5] = ["linkdown", "dead", "offload", "rt_offload", "rt_trap"];
 
-/// The locked record of this machine.
+/// The record of what `--apply` has changed on this machine, held under an exclusive lock.
 pub(super) struct Record {
     path: PathBuf,
     content: Content,
@@ -30,16 +30,16 @@ pub(super) struct Record {
 #[serde_as]
 #[derive(Default, Serialize, Deserialize)]
 struct Content {
-    /// No change survives a reboot.
+    /// The kernel's boot ID. A record from an earlier boot is discarded, since no change survives a reboot.
     boot: String,
     services: BTreeMap<String, Needs>,
-    /// The needs that were not met already, with the values that they have replaced.
+    /// The needs that required a change, each with the value that the change overwrote.
     #[serde_as(as = "Seq<(_, _)>")]
     changes: BTreeMap<Need, Option<String>>,
 }
 
 impl Record {
-    /// Waits until no other command has the record.
+    /// Locks and reads the record, blocking while another command holds the lock.
     pub(super) fn open(directory: &Path) -> anyhow::Result<Self> {
         let lock = fs::create_dir_all(directory)
             .and_then(|()| File::open(directory))
@@ -80,7 +80,7 @@ impl Record {
 
     pub(super) fn undo(mut self, service: &str) -> anyhow::Result<()> {
         let was_applied = self.content.services.contains_key(service);
-        // Also continues an earlier attempt that failed.
+        // Run even if the service is not recorded, to finish an earlier `--undo` that failed.
         if let Err(error) = self.set_needs(service, None) {
             bail!("{error:#}; correct this, and repeat --undo");
         }
@@ -93,7 +93,7 @@ impl Record {
         Ok(())
     }
 
-    /// Undoes the changes that no service needs any more, and meets the needs of this one.
+    /// Undoes the changes that no service needs any more, and meets the needs of `service`.
     fn set_needs(&mut self, service: &str, needs: Option<Needs>) -> anyhow::Result<()> {
         match &needs {
             Some(needs) => self.content.services.insert(service.to_owned(), needs.clone()),
@@ -121,7 +121,7 @@ impl Record {
         }
         let current = current_value(&commands)?;
         let former = self.content.changes.entry(need).or_default();
-        // If somebody has deleted the route of an earlier run, the one before that is still to be restored.
+        // If somebody has deleted the route that an earlier run added, still remember the original route for `--undo`.
         *former = current.or_else(|| former.take());
         self.save()?;
         change(&commands.change)
@@ -143,7 +143,7 @@ fn restore(commands: &Commands, former: Option<&str>) -> anyhow::Result<()> {
     let is_met = is_met(commands)?;
     match (commands.replaces.as_ref().zip(former), &commands.remove) {
         (Some((replaced, former)), remove) => {
-            // A route can be missing altogether. A sysctl is missing only with its device.
+            // Also restore a route that has been deleted. A missing sysctl cannot be restored, because its device is gone.
             let is_missing = || anyhow::Ok(remove.is_some() && current_value(commands)?.is_none());
             if is_met || is_missing()? { change(&format!("{}{former}", replaced.write)) } else { Ok(()) }
         }
@@ -152,7 +152,7 @@ fn restore(commands: &Commands, former: Option<&str>) -> anyhow::Result<()> {
     }
 }
 
-/// A test fails if its device or module is missing. The need is not met then.
+/// Whether a need is met. A test command that fails, as it does without its device or module, counts as not met.
 fn is_met(commands: &Commands) -> anyhow::Result<bool> {
     let stdout = output(&commands.test)?.stdout;
     let is_expected = |line: &str| commands.expected.as_ref().map_or(!line.is_empty(), |it| it == line);
@@ -167,7 +167,7 @@ fn current_value(commands: &Commands) -> anyhow::Result<Option<String>> {
     Ok(text.lines().next().map(writable))
 }
 
-/// Leaves out what `ip route replace` refuses. A route with `nhid` is shown with the next hops of that object.
+/// Strips what `ip route replace` rejects from a listed route: state flags, and the expanded next hops of a route with `nhid`.
 fn writable(value: &str) -> String {
     let has_object = value.contains(" nhid ");
     let mut words = value.split_whitespace().filter(|word| !ROUTE_STATES.contains(word));
@@ -191,7 +191,7 @@ fn change(command: &str) -> anyhow::Result<()> {
 fn succeed(command: &str) -> anyhow::Result<String> {
     let Output { status, stdout, stderr } = output(command)?;
     let message = String::from_utf8_lossy(&stderr);
-    // Some versions of sysctl only print a message if they may not write.
+    // Some versions of sysctl print an error but exit with 0 when a write is denied.
     let was_ignored = command.starts_with("sysctl") && !message.is_empty();
     ensure!(status.success() && !was_ignored, "`{command}` failed: {}", message.trim());
     Ok(String::from_utf8_lossy(&stdout).into_owned())
@@ -206,7 +206,7 @@ fn output(command: &str) -> anyhow::Result<Output> {
         .with_context(|| format!("run {program}, which must be in PATH"))
 }
 
-/// A closed pipe or terminal must not stop the changes halfway.
+/// Prints a line and ignores errors: a closed pipe or terminal must not stop the changes halfway.
 fn say(line: &str) {
     let _ = writeln!(io::stdout(), "{line}");
 }

@@ -1,6 +1,6 @@
-//! The commands that test, meet and undo each need. Scripts, files and `--apply` use the same ones.
+//! The commands that test, meet and undo each need, shared by the printed script, `--permanent` and `--apply`.
 //!
-//! A command is a line of words that mean nothing to a shell, so it can also run without one.
+//! Commands contain no shell metacharacters, so they can also be split at spaces and run without a shell.
 
 use std::net::IpAddr;
 
@@ -12,23 +12,23 @@ use super::needs::{Need, Needs};
 pub(super) const WAIT_FOR_UDEV: &str = "udevadm settle --timeout=5";
 
 pub(super) struct Commands {
-    /// The comment in scripts.
+    /// Why the change is needed, printed as a comment in scripts.
     pub(super) reason: &'static str,
-    /// Prints something if the need is met.
+    /// A command that produces output if the need is met.
     pub(super) test: String,
-    /// The line that `test` must print, if not any line will do.
+    /// The line that `test` must print. With `None`, any non-empty line will do.
     pub(super) expected: Option<String>,
     pub(super) change: String,
-    /// Reverses `change` if it has replaced nothing.
+    /// The command that reverses `change` if no value was overwritten.
     pub(super) remove: Option<String>,
     pub(super) replaces: Option<Replaced>,
 }
 
 /// A value that a change overwrites.
 pub(super) struct Replaced {
-    /// Prints the value, if there is one.
+    /// The command that prints the current value, if any.
     pub(super) read: String,
-    /// Sets the value that is appended to it.
+    /// The command that restores a value, to be completed by appending the value.
     pub(super) write: String,
 }
 
@@ -45,7 +45,7 @@ impl Commands {
 }
 
 impl Need {
-    /// The name and the value, if this is a sysctl.
+    /// The name and value of the sysctl that this need sets, if any.
     pub(super) fn sysctl(&self) -> Option<(String, u8)> {
         let (device, key, value) = match self {
             Self::ArpIgnore => ("all", "arp_ignore", 1),
@@ -59,7 +59,7 @@ impl Need {
     pub(super) fn commands(&self) -> Commands {
         let sysctl = |reason| Commands::sysctl(reason, self.sysctl().expect("the need is a sysctl"));
         match self {
-            // It stays loaded: to unload it would delete the tunnels of all network namespaces.
+            // The module is never unloaded: that would delete the tunnels of all network namespaces.
             Self::Module(name) => Commands::new(
                 "Load the drivers of the tunnel.",
                 format!("ls -d /sys/module/{name}"),
@@ -110,10 +110,10 @@ impl Need {
         }
     }
 
-    /// A line for the shell that meets the need, and can run again.
+    /// An idempotent shell line that meets the need.
     pub(super) fn shell(&self) -> String {
         match self.commands() {
-            // The status of sysctl does not tell: some versions succeed although they may not write.
+            // Read the value back, because some versions of sysctl exit with 0 when a write is denied.
             Commands { test, expected: Some(value), change, replaces: Some(_), .. } => {
                 format!("{change} || true; {test} | grep -qx {value}")
             }
@@ -125,9 +125,9 @@ impl Need {
     }
 }
 
-/// The route has the best metric, so those from DHCP and router advertisements can usually stay.
+/// The commands for a default route. It has the lowest metric, so routes from DHCP and router advertisements can usually stay.
 fn default_route(gateway: IpAddr) -> Commands {
-    // For IPv6, 0 stands for 1024.
+    // IPv6 treats metric 0 as 1024, so its lowest metric is 1.
     let (route, metric) = if gateway.is_ipv4() { ("ip -4 route", 0) } else { ("ip -6 route", 1) };
     let ours = format!("default via {gateway} metric {metric}");
     let commands = Commands::new(
@@ -136,7 +136,7 @@ fn default_route(gateway: IpAddr) -> Commands {
         format!("{route} replace {ours}"),
         Some(format!("{route} delete {ours}")),
     );
-    // `show` leaves out what it selects by.
+    // `ip route show` omits the metric when filtering by it, so `write` has to supply the metric.
     let read = format!("{route} show default metric {metric}");
     Commands {
         replaces: Some(Replaced { read, write: format!("{route} replace metric {metric} ") }),

@@ -13,14 +13,14 @@ use crate::reconcile::state::{self, Found};
 
 pub(super) struct Machine {
     pub(super) addresses: Vec<Address>,
-    /// Whether a daemon has objects in the kernel. They stay while it is stopped.
+    /// Whether lvsd's state file lists kernel objects, which persist while the daemon is stopped.
     pub(super) has_director_state: bool,
 }
 
 pub(super) struct Address {
     pub(super) ip: IpAddr,
     pub(super) interface: String,
-    /// Whether other hosts find it by ARP or neighbour discovery.
+    /// Whether the address is on an interface that uses ARP or neighbour discovery.
     pub(super) is_announced: bool,
 }
 
@@ -48,7 +48,8 @@ impl Machine {
         self.addresses.iter().any(|address| address.ip == ip)
     }
 
-    /// The daemon prepares a director for direct routing. A default route to a VIP would cut it off from its clients.
+    /// Fails if this machine is a director. The daemon itself prepares a director for direct routing, and a default route through a VIP
+    /// would cut the director off from its clients.
     pub(super) fn check_is_no_director(&self, config: &Config, needs: &Needs) -> anyhow::Result<()> {
         const REMEDY: &str = "run --apply only on realservers that are not directors: the daemon prepares these for forward = \"dr\"";
         if needs.is_empty() {

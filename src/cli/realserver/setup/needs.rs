@@ -7,7 +7,7 @@ use ipvs::{Encapsulation, GreChecksum};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// Sorted in the order in which they must be met. Above all, the ARP sysctls come before the VIP.
+/// A set of needs, sorted in the order in which they must be met. Above all, the ARP sysctls come before the VIP.
 pub(super) type Needs = BTreeSet<Need>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -20,11 +20,11 @@ pub(super) enum Need {
         kind: String,
         options: Option<String>,
     },
-    /// The machine does not answer ARP requests for addresses of other interfaces.
+    /// `arp_ignore=1`: do not answer ARP requests for addresses of other interfaces.
     ArpIgnore,
-    /// Its own ARP requests do not have these addresses as their sender.
+    /// `arp_announce=2`: avoid addresses of other interfaces, such as the VIP, as the sender of ARP requests.
     ArpAnnounce,
-    /// The device has the loose reverse path filter. The larger value of `all` and the device applies, so `all` can stay strict.
+    /// `rp_filter=2` (loose mode) on the device. The kernel uses the maximum of `all` and the device, so `all` can stay strict.
     LooseFilter {
         device: String,
     },
@@ -57,7 +57,7 @@ impl Need {
             (Self::Gateway(gateway), Self::Vip { address, .. }) | (Self::Vip { address, .. }, Self::Gateway(gateway)) if gateway == address => {
                 Some(format!("{gateway} cannot be both the gateway of a machine and its VIP; use one forwarding method for it"))
             }
-            // The kernel does not select the device by the checksum, and the device drops packets of the other kind.
+            // The kernel ignores the checksum flag when it selects a GRE device, and the device drops packets whose flag does not match.
             (Self::Device { kind, options, .. }, Self::Device { kind: other, options: others, .. })
                 if kind == other && kind.ends_with("gre") && options.is_some() != others.is_some() =>
             {
@@ -84,7 +84,7 @@ pub(super) fn tunnel(encapsulation: Encapsulation, address: IpAddr, vip: IpAddr)
         (Ipip | Gue { .. }, V4(_), V6(_)) => ("sit", "sit", "sit0"),
         (Ipip | Gue { .. }, V6(_), _) => ("ip6_tunnel", "ip6tnl", "ip6tnl0"),
     };
-    // The default device of the module drops these packets. A second device must differ from it in an address.
+    // The module's fallback device drops GRE with checksums and IPv4 in IPv6. A second device must differ from it in an address.
     let options = match (encapsulation, address, vip) {
         (Gre { checksum: GreChecksum::Full }, ..) => Some(format!("local {address} icsum")),
         (Ipip | Gue { .. }, V6(_), V4(_)) => Some(format!("local {address} mode any")),
@@ -106,13 +106,14 @@ pub(super) fn tunnel(encapsulation: Encapsulation, address: IpAddr, vip: IpAddr)
     needs
 }
 
-/// Linux answers neighbour solicitations only for addresses of the interface that received them, so IPv6 needs no sysctls.
+/// The needs for holding a VIP without answering ARP for it. IPv6 needs no sysctls, since Linux answers neighbour solicitations only for
+/// addresses of the receiving interface.
 fn silent_vip(device: &str, address: IpAddr) -> Vec<Need> {
     let vip = Need::Vip { device: device.to_owned(), address };
     if address.is_ipv4() { vec![Need::ArpIgnore, Need::ArpAnnounce, vip] } else { vec![vip] }
 }
 
-/// Names a device after its settings, so that services share it exactly if they need the same. A name has at most 15 bytes.
+/// Names a device after a hash of its settings, so that services with equal settings share the device. A name has at most 15 bytes.
 pub(super) fn device_name(settings: &str) -> String {
     let [a, b, c, d, ..]: [u8; 32] = Sha256::digest(settings).into();
     format!("lvsd-{:08x}", u32::from_be_bytes([a, b, c, d]))

@@ -15,7 +15,7 @@ pub(super) enum Manager {
     Networkmanager,
 }
 
-/// The lines of each path.
+/// The files to write: their lines, by path.
 #[derive(Default)]
 struct Files(BTreeMap<String, Vec<String>>);
 
@@ -47,7 +47,7 @@ RemainAfterExit=yes";
 pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
     // ifupdown can be set to skip files with a dot in their name. No two services may get the same name.
     let name = format!("lvsd-{}", service.replace('_', "__").replace('.', "_-"));
-    // The package has lvsd-witness.service.
+    // Without the suffix, a service named "witness" would collide with the packaged lvsd-witness.service.
     let unit = format!("/etc/systemd/system/{name}-tunnel.service");
     let mut files = Files::default();
     let mut networkd_vips = BTreeMap::<_, Vec<_>>::new();
@@ -66,7 +66,7 @@ pub(super) fn script(service: &str, needs: &Needs, manager: Manager) -> String {
                 files.add(format!("/etc/modules-load.d/{name}.conf"), "", [module.clone()])
             }
             (Need::Gateway(gateway), _) => edits.push(gateway_edit(manager, *gateway)),
-            // With the sysctls: without systemd, nothing sets them for a new device.
+            // ifupdown also gets the sysctls: without systemd, nothing applies sysctl.d to a new device.
             (_, Manager::Ifupdown) => {
                 files.add(
                     format!("/etc/network/interfaces.d/{name}"),
@@ -144,7 +144,7 @@ fn networkd_address(address: IpAddr) -> Vec<String> {
     lines
 }
 
-/// `lo` can have only one profile, and none before version 1.42. So each VIP gets a dummy device.
+/// Adds a `NetworkManager` profile with a dummy device for a VIP, because `lo` can have only one profile, and none before version 1.42.
 fn dummy_profile(files: &mut Files, address: IpAddr) {
     let (device, host) = (device_name(&address.to_string()), IpNet::from(address));
     let (used, unused) = if address.is_ipv4() { ("ipv4", "ipv6") } else { ("ipv6", "ipv4") };

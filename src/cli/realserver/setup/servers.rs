@@ -17,7 +17,7 @@ pub(super) struct Servers<'a> {
     config: &'a Config,
     service: &'a VirtualService,
     options: &'a Options,
-    /// The service as errors name it.
+    /// The service and its configuration file, as named in error messages.
     place: String,
 }
 
@@ -67,7 +67,7 @@ impl<'a> Servers<'a> {
         let first = all.first();
         let first = first.with_context(|| format!("{place} has no realservers; `lvsd check` tells why"))?;
         for server in &all {
-            // A machine with both families is listed once for each.
+            // A dual-stack machine is listed once per address family, so compare servers within a family.
             let peer = all.iter().find(|peer| peer.address.is_ipv4() == server.address.is_ipv4());
             let peer = peer.filter(|_| discriminant(&first.forward) == discriminant(&server.forward));
             let peer = peer.unwrap_or(first);
@@ -103,7 +103,7 @@ impl<'a> Servers<'a> {
         Ok(servers)
     }
 
-    /// Returns the needs of a machine that is all of these servers.
+    /// Returns the combined needs of `servers`, which all run on one machine. Fails if the needs conflict.
     pub(super) fn needs(&self, servers: &[Server<'_>]) -> anyhow::Result<Needs> {
         let mut needs = Needs::new();
         for server in servers {
@@ -169,7 +169,7 @@ impl<'a> Servers<'a> {
         Ok(vips)
     }
 
-    /// The gateway is the given one, or a VIP in the server's network. The addresses in `links` do not move with the service.
+    /// The gateway of a NAT realserver: `--gateway`, or else a VIP in its subnet. Addresses in `links` would not fail over.
     fn gateways(&self, server: &Server<'_>) -> anyhow::Result<Needs> {
         let Server { name, address, .. } = *server;
         let given = self.options.gateways.iter().filter(|gateway| gateway.is_ipv4() == address.is_ipv4());
@@ -179,7 +179,7 @@ impl<'a> Servers<'a> {
         }
         let in_network = |vip: &'a Vip| Some((vip, vip.addresses.iter().find(|net| net.contains(&address))?));
         let candidates: Vec<_> = self.config.vips.iter().filter_map(in_network).collect();
-        // A single director owns all VIPs. With the first one, all its services have the same gateway.
+        // A standalone director owns all VIPs. Choosing the first candidate gives all its services the same gateway.
         let moves_with_service = |vip: &Vip| {
             self.config.cluster.is_none()
                 || candidates.len() == 1

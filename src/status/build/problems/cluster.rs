@@ -14,7 +14,7 @@ fn show_daemon(node: &str) -> String {
 }
 
 impl List<'_> {
-    /// `file` is the path of the configuration.
+    /// Adds the problems of the cluster, its nodes and its VIPs. `file` is the path of the configuration.
     pub(super) fn cluster(&mut self, cluster: &Cluster, vips: &[Vip], is_witness: bool, file: &str) {
         self.membership(cluster, !is_witness && !vips.is_empty());
         for node in &cluster.nodes {
@@ -25,7 +25,7 @@ impl List<'_> {
         }
     }
 
-    /// What keeps this node from taking part.
+    /// Adds the problems that impair this node's part in the cluster, such as a lost quorum.
     fn membership(&mut self, cluster: &Cluster, has_vips: bool) {
         let Cluster { votes, votes_needed, .. } = *cluster;
         if cluster.age_seconds > SILENT {
@@ -62,7 +62,7 @@ impl List<'_> {
     fn node(&mut self, node: &Node, file: &str) {
         let object = || format!("node {}", node.name);
         let file = shell_word(file);
-        // The shell of the other node reads the path a second time.
+        // Quote the path twice, because the remote shell parses it again.
         let compare_files = || format!("ssh {} cat {} | diff {file} -", node.name, shell_word(&file));
         let silence = match node.state {
             NodeState::Dead => Some("dead: silent on all links"),

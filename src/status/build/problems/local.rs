@@ -38,7 +38,7 @@ impl List<'_> {
     }
 
     pub(super) fn routing_problems(&mut self, routing_problems: &[RoutingProblem]) {
-        // The router may be the realserver itself.
+        // A route through a gateway is not reported, since the gateway may be the realserver itself.
         for obstacle in
             routing_problems.iter().filter(|obstacle| !matches!(obstacle.why, RoutingProblemKind::Router(_)))
         {

@@ -12,7 +12,7 @@ use crate::kernel::InterfaceAddress;
 use crate::status::cluster::{Cluster, Node, NodeState};
 use crate::status::{Health, RouteState, RoutedVip};
 
-/// Directors notice a failure of a realserver at different times, which is no problem.
+/// How long directors may select different realservers before that is a problem. They detect a failure at different times.
 const MAX_MISMATCH: Duration = Duration::from_secs(10);
 
 pub(super) struct RoutedVipContext<'a> {
@@ -23,7 +23,7 @@ pub(super) struct RoutedVipContext<'a> {
     pub(super) cluster: Option<&'a Cluster>,
     /// The addresses of this machine.
     pub(super) addresses: &'a BTreeSet<InterfaceAddress>,
-    /// Since when a node selects other realservers for a VIP than this one, by their names.
+    /// Given a VIP name and a node name, returns since when that node's realserver selection differs from this director's.
     pub(super) mismatch: &'a dyn Fn(&str, &str) -> Option<Timestamp>,
 }
 
@@ -74,7 +74,7 @@ impl List<'_> {
         let limit = SignedDuration::try_from(MAX_MISMATCH).unwrap_or_default();
         for director in vip.directors.iter().filter(|director| director.selection_match == Some(false)) {
             let node = &director.node;
-            // A different file is a problem of its own.
+            // A differing configuration file is reported as a separate problem.
             let has_same_file = context.node(node).is_some_and(|it| it.config_match == Some(true));
             let since = (context.mismatch)(&vip.name, node);
             if let Some(since) = since.filter(|since| self.now.duration_since(*since) >= limit)
@@ -93,7 +93,7 @@ impl List<'_> {
         }
     }
 
-    /// Hosts in the network of an address look for it there, instead of sending to a router.
+    /// Reports routed VIPs in a connected subnet, whose hosts would use ARP or neighbour discovery instead of a router.
     fn networks(&mut self, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
         for address in vip.addresses.iter().filter_map(|address| address.parse::<IpAddr>().ok()) {
             let contains = |other: &&InterfaceAddress| {
