@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 use ipvs::wire::{self, Content, Request};
 use ipvs::{
     Connection, Destination, Endpoint, Forward, Op, Protocol, Scheduler, Service, ServiceEntry, ServiceId,
-    Table, plan,
+    Table, diff,
 };
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
@@ -56,7 +56,7 @@ fn main() -> Outcome<()> {
     let directory = std::env::temp_dir().join("lvsd-bench");
     fs::create_dir_all(&directory)?;
     let table = table();
-    let ops = plan(&Table::new(), &table);
+    let ops = diff(&Table::new(), &table);
     println!(
         "{SERVICES} services of {REALSERVERS} realservers: {} objects, median of {ROUNDS} rounds\n",
         ops.len()

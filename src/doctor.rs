@@ -57,7 +57,7 @@ pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     is_concerned && !code.is_harmless_in_move()
 }
 
-/// A snapshot of the director to examine. The kernel already has the via-VIP check paths for the services in [`Config::examined`].
+/// A snapshot of the director to examine. The kernel already has the via-VIP check paths for the services in `examined`.
 pub struct DoctorRun {
     pub config: Config,
     pub status: Arc<Status>,

@@ -216,7 +216,7 @@ pub struct Vip {
     pub unmanaged_at: Option<String>,
     /// Why a node cannot take over the VIP, by node name.
     pub obstacles: BTreeMap<String, String>,
-    /// The director that will own it, if it does not yet.
+    /// The director that will take over the VIP once it is ready or `preempt_delay` has passed.
     #[serde(default)]
     pub awaits: Option<Awaited>,
     /// The announcements of the VIP to its neighbours. Null if this director does not own the VIP, or is standalone.

@@ -6,7 +6,7 @@
 //! These parts do no I/O:
 //!
 //! - [`model`] describes an IPVS table as a value, `Table`. A `Listing` adds the kernel's counters.
-//! - [`plan()`] computes the operations (`Op`) that turn one table into another.
+//! - [`diff()`] computes the operations (`Op`) that turn one table into another.
 //! - [`Maglev`] predicts which destination the scheduler `mh` selects for a client.
 //! - [`sync`] reads and writes the messages of the kernel's connection synchronisation daemons.
 //!
@@ -23,13 +23,13 @@ pub mod arbitrary;
 #[cfg(feature = "io")]
 mod connection;
 mod connection_entry;
+mod diff;
 mod listing;
 mod maglev;
 pub mod model;
 mod op;
 #[cfg(feature = "io")]
 pub mod pending;
-mod plan;
 mod refusal;
 mod settings;
 pub mod sync;
@@ -39,6 +39,7 @@ pub mod wire;
 #[cfg(feature = "io")]
 pub use connection::{Connection, Error, Failure};
 pub use connection_entry::ConnectionEntry;
+pub use diff::{apply, diff};
 pub use listing::{DestinationListing, Listing, ServiceListing, Statistics, Unknown};
 pub use maglev::Maglev;
 pub use model::{
@@ -47,6 +48,5 @@ pub use model::{
     Table, Thresholds, Weight,
 };
 pub use op::Op;
-pub use plan::{apply, plan};
 pub use refusal::Refusal;
 pub use settings::{Group, Info, Interface, Role, SyncDaemon, Timeouts};

@@ -65,7 +65,7 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
 
     let kernel = kernel::Handle::new(Linux::open()?);
     let observed = Observed::new(&kernel, &config, BTreeSet::new(), &state)?;
-    // A start removes these first, or continues their leases.
+    // At start-up, the daemon first removes the cluster's leftover VIP addresses or resumes their leases.
     let leaving: Vec<_> = state.of_cluster(&observed.kernel.addresses).cloned().collect();
     state.addresses.extend(leaving);
     let routed_vips = RoutedVips::default();

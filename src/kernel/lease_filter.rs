@@ -33,7 +33,7 @@ use local_node::{NO_LEASE, NOBODY};
 use program::{Maps, RESETS};
 use tc::{Hook, Tc};
 
-pub use local_node::{FOR_OWN_SERVER, Served};
+pub use local_node::{FOR_LOCAL_NODE, Served};
 
 /// The number of slots in the lease map. Each lease has two: its expiry time and, [`RESETS`] slots later, the end of reset suppression.
 const SLOTS: u32 = 1024;

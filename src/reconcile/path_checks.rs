@@ -31,7 +31,7 @@ use crate::realservers::health::{Key, PathMonitors, monitors};
 const QUARANTINE: Duration = Duration::from_secs(15 * 60);
 
 /// The timing of advisory checks. Their regular intervals are never shorter than those of the realserver's first monitor.
-const ADVISORY_PACE: CheckTiming = CheckTiming {
+const ADVISORY_TIMING: CheckTiming = CheckTiming {
     interval: Duration::from_secs(10),
     fast_interval: Duration::from_secs(1),
     down_interval: Duration::from_secs(5),
@@ -106,7 +106,7 @@ fn advisory(service: &VirtualService, realserver: &Realserver, is_examined: bool
         None if is_examined || *protocol == Protocol::Tcp => Check::Tcp,
         None => return None,
     };
-    let (mut pace, mut timeout) = (ADVISORY_PACE, ADVISORY_TIMEOUT);
+    let (mut pace, mut timeout) = (ADVISORY_TIMING, ADVISORY_TIMEOUT);
     if let Some(first) = monitors.first() {
         pace.interval = pace.interval.max(first.pace.interval);
         pace.down_interval = pace.down_interval.max(first.pace.down_interval);

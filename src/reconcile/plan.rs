@@ -17,9 +17,7 @@ use std::time::Duration;
 use std::{iter, mem};
 
 use failover::BootTime;
-use ipvs::{
-    Destination, Endpoint, Forward, Op, ServiceEntry, ServiceId, Table, Weight, plan as table_difference,
-};
+use ipvs::{Destination, Endpoint, Forward, Op, ServiceEntry, ServiceId, Table, Weight, diff};
 
 use super::desired::{Desired, ServiceInfo, members};
 use super::paths::Paths;
@@ -353,8 +351,8 @@ fn table_changes(
     is_owned: impl Fn(&ServiceId) -> bool,
 ) -> Vec<KernelChange> {
     let is_deletion = |op: &Op| matches!(op, Op::DeleteService(_) | Op::DeleteDestination { .. });
-    let mut rest = table_difference(present, target);
-    // `table_difference` puts deletions last.
+    let mut rest = diff(present, target);
+    // `diff` puts deletions last.
     let mut deletions = rest.split_off(rest.iter().position(is_deletion).unwrap_or(rest.len()));
     deletions.retain(|op| target.contains_key(&op.service()) || is_owned(&op.service()));
     let changes = [rest, deletions].into_iter().filter(|ops| !ops.is_empty());

@@ -15,7 +15,7 @@ use std::process::Command;
 
 use ipvs::{
     Connection, Destination, Encapsulation, Endpoint, EngineName, Error, Family, Forward, GueChecksum, Op,
-    Persistence, PersistenceTimeout, Protocol, Role, Scheduler, Service, ServiceId, Table, plan,
+    Persistence, PersistenceTimeout, Protocol, Role, Scheduler, Service, ServiceId, Table, diff,
 };
 use nix::sched::{CloneFlags, unshare};
 
@@ -82,7 +82,7 @@ fn add(service: ServiceId, endpoint: Endpoint, forward: Forward) -> Op {
 /// Changes the kernel's table to `wanted` and checks the result.
 fn converge(connection: &mut Connection, wanted: &Table) {
     let actual = connection.list().unwrap().table();
-    assert_eq!(connection.apply(&plan(&actual, wanted)).unwrap(), []);
+    assert_eq!(connection.apply(&diff(&actual, wanted)).unwrap(), []);
     let listing = connection.list().unwrap();
     assert_eq!(listing.unknown, []);
     assert_eq!(&listing.table(), wanted);

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use ipvs::{
     Destination, Encapsulation, Endpoint, Family, Flags, Forward, GreChecksum, GueChecksum, Netmask, Op,
     PersistenceTimeout, Protocol, Refusal, Scheduler, Service, ServiceEntry, Table, Thresholds, Weight,
-    arbitrary, plan,
+    arbitrary, diff,
 };
 use proptest::test_runner::{Config, TestRunner};
 
@@ -190,7 +190,7 @@ fn plans_change_any_table_into_any_other() {
         converge(&mut connection, &first);
         let writes = connection.writes();
         converge(&mut connection, &second);
-        assert_eq!(connection.writes() - writes, plan(&first, &second).len() as u64);
+        assert_eq!(connection.writes() - writes, diff(&first, &second).len() as u64);
         Ok(())
     });
     result.unwrap();

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use ipvs::{
-    Connection, Destination, Error, Forward, Op, Protocol, Refusal, ServiceEntry, ServiceId, Table, plan,
+    Connection, Destination, Error, Forward, Op, Protocol, Refusal, ServiceEntry, ServiceId, Table, diff,
 };
 use nix::sys::socket::{setsockopt, sockopt};
 
@@ -72,7 +72,7 @@ fn an_overrun_does_not_affect_later_requests() {
 
     // The kernel uses its minimum: room for two or three answers.
     setsockopt(&connection, sockopt::RcvBuf, &1).unwrap();
-    let exists = plan(&Table::new(), &wanted);
+    let exists = diff(&Table::new(), &wanted);
     for _ in 0..3 {
         assert!(matches!(connection.apply(&exists), Err(Error::Overrun)));
         assert_eq!(connection.list().unwrap().table(), wanted);
@@ -146,7 +146,7 @@ fn deletions_in_another_namespace_do_not_affect_listings() {
     converge(&mut connection, &wanted);
     let neighbour = thread::spawn(|| {
         let mut connection = connect();
-        let ops = plan(&Table::new(), &table(3000, 0));
+        let ops = diff(&Table::new(), &table(3000, 0));
         for _ in 0..10 {
             assert_eq!(connection.apply(&ops).unwrap(), []);
             connection.flush().unwrap();

@@ -95,13 +95,13 @@ impl PredictedPlacement {
 
     /// Why no other node would get the VIP.
     pub(super) fn because(&self) -> String {
-        let routing_problems = || {
+        let obstacles = || {
             let each = self.candidates.iter();
             let each = each.filter_map(|it| Some(format!("{}: {}", it.name, it.obstacle.as_ref()?)));
             each.collect::<Vec<_>>().join("; ")
         };
         let Some(best) = self.then.and_then(|node| self.candidate(node)) else {
-            return format!("because no node can own it ({})", routing_problems());
+            return format!("because no node can own it ({})", obstacles());
         };
         if self.unconnected {
             return "because no node has connectivity, so it does not move".to_owned();
@@ -112,7 +112,7 @@ impl PredictedPlacement {
         let others = self.candidates.iter().filter(|it| it.obstacle.is_none() && it.name != best.name);
         match others.max_by_key(|it| it.priority) {
             None if self.candidates.len() == 1 => "because there is no other node".to_owned(),
-            None => format!("because no other node can own it ({})", routing_problems()),
+            None => format!("because no other node can own it ({})", obstacles()),
             Some(other) => format!("because {}", advantage(best, other)),
         }
     }

@@ -1,6 +1,6 @@
 //! The lease filter's exceptions for VIP addresses of which this machine is also a realserver (a local node).
 //!
-//! Without a lease, the filter lets their packets leave, and gives those that arrive the priority [`FOR_OWN_SERVER`]. ARP and neighbour
+//! Without a lease, the filter lets their packets leave, and gives those that arrive the priority [`FOR_LOCAL_NODE`]. ARP and neighbour
 //! discovery are dropped as for all addresses.
 //!
 //! After a lease has ended, neighbours still send packets to this machine, whose server would reset the connections of all other
@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use super::{Error, LeaseFilter, SLOTS, key};
 
 /// The priority of packets that IPVS must not schedule. In contrast to firewall marks, nobody else sets it for arriving packets.
-pub const FOR_OWN_SERVER: i32 = i32::from_be_bytes(*b"lvsd");
+pub const FOR_LOCAL_NODE: i32 = i32::from_be_bytes(*b"lvsd");
 
 /// Sentinel values for the MAC address of the host that may forward packets to the local node.
 pub(super) const ANYONE: i32 = 0;

@@ -17,7 +17,7 @@ use std::os::fd::BorrowedFd;
 
 use healthcheck::ProbeMark;
 
-use super::local_node::{ANYONE, FOR_OWN_SERVER};
+use super::local_node::{ANYONE, FOR_LOCAL_NODE};
 use crate::kernel::bpf::assembly::{
     Instruction, Line, add, and, assemble, call, copy, exit, jump, jump_if_different, jump_if_equal,
     jump_if_less, jump_if_same, jump_unless_equal, load_map, load_u8, load_u32, load_u64, set, store_u32,
@@ -227,7 +227,7 @@ fn forwarded() -> Lines {
             set(1, i32::from(ProbeMark::HOP_LIMIT) - 1), // IPVS counts as a hop.
             jump_if_less(0, 1, To::Drop),
             Line::Label(To::Serve),
-            set(0, FOR_OWN_SERVER),
+            set(0, FOR_LOCAL_NODE),
             store_u32(6, PRIORITY, 0),
             jump(To::Pass),
         ],

@@ -124,7 +124,7 @@ impl Match {
                     && flow.protocol == IpProtocol::Udp.number()
             }
             // Flows to services are excluded by `StaleFlows::local`, and flows do not show firewall marks.
-            Self::Service(_) | Self::CheckMarks | Self::ForOwnServer(_) | Self::OwnClient(..) => false,
+            Self::Service(_) | Self::CheckMarks | Self::ForLocalNode(_) | Self::OwnClient(..) => false,
             Self::Traffic(family, traffic) => {
                 let Traffic { out, source: from, destination: to, protocol, ports } = traffic;
                 *family == destination.into()

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 
 use super::chain::Chain;
 use crate::config::{Config, Traffic, Vip, VirtualService, port_text};
-use crate::kernel::lease_filter::FOR_OWN_SERVER;
+use crate::kernel::lease_filter::FOR_LOCAL_NODE;
 
 /// A rule. The first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum Match {
     /// All arriving packets with a firewall mark of checks through VIPs. IPVS would take them for checks.
     CheckMarks,
     /// Packets that are tagged for the local node, optionally only with the given firewall mark.
-    ForOwnServer(Option<NonZeroU32>),
+    ForLocalNode(Option<NonZeroU32>),
     /// All packets of this machine to a service whose VIP is also their source. No other realserver could answer them.
     OwnClient(Protocol, Endpoint),
 }
@@ -56,7 +56,7 @@ pub enum Action {
     /// Clears the firewall mark.
     ClearMark,
     /// Sets the priority that tags the packet as [for the local node](Match::ForOwnServer).
-    ToOwnServer,
+    ToLocalNode,
     /// Inverts the first 32 bits of a destination address of this family, which hides the packet from IPVS or restores it.
     Invert(Family),
 }
@@ -92,8 +92,8 @@ impl fmt::Display for Rule {
             Match::Service(id) => write!(f, "clients of {id}")?,
             Match::Heartbeat(to, port) => write!(f, "heartbeats to {to} port {port}")?,
             Match::CheckMarks => f.write_str("arriving packets with the mark of a check")?,
-            Match::ForOwnServer(None) => f.write_str("packets for this realserver")?,
-            Match::ForOwnServer(Some(mark)) => write!(f, "packets for this realserver with the mark {mark}")?,
+            Match::ForLocalNode(None) => f.write_str("packets for this realserver")?,
+            Match::ForLocalNode(Some(mark)) => write!(f, "packets for this realserver with the mark {mark}")?,
             Match::OwnClient(protocol, endpoint) => {
                 write!(f, "clients of {} {endpoint} on this machine", protocol.name())?
             }
@@ -103,7 +103,7 @@ impl fmt::Display for Rule {
             Action::Masquerade => f.write_str(", masqueraded"),
             Action::Accept => f.write_str(", source unchanged"),
             Action::ClearMark => f.write_str(", mark cleared"),
-            Action::ToOwnServer => f.write_str(", for this realserver"),
+            Action::ToLocalNode => f.write_str(", for this realserver"),
             Action::Invert(Family::V4) => f.write_str(", past IPVS (IPv4)"),
             Action::Invert(Family::V6) => f.write_str(", past IPVS (IPv6)"),
         }
@@ -133,10 +133,10 @@ impl Match {
                 format!("meta mark {:#x}-{:#x}", ProbeMark::MARKS.start(), ProbeMark::MARKS.end())
             }
             // ICMP is left out: IPVS finds the connection of an ICMP message by its payload.
-            Self::ForOwnServer(None) => {
+            Self::ForLocalNode(None) => {
                 format!("meta priority {} meta l4proto {{ tcp, udp, sctp }}", priority())
             }
-            Self::ForOwnServer(Some(mark)) => format!("meta priority {} meta mark {mark}", priority()),
+            Self::ForLocalNode(Some(mark)) => format!("meta priority {} meta mark {mark}", priority()),
             Self::OwnClient(protocol, endpoint) => {
                 let (ip, vip, protocol) =
                     (ip_keyword(endpoint.family()), endpoint.address(), protocol.name());
@@ -173,7 +173,7 @@ impl Action {
             Self::Masquerade => "masquerade".to_owned(),
             Self::Accept => "accept".to_owned(),
             Self::ClearMark => "meta mark set 0".to_owned(),
-            Self::ToOwnServer => format!("meta priority set {}", priority()),
+            Self::ToLocalNode => format!("meta priority set {}", priority()),
             Self::Invert(Family::V4) => "ip daddr set ip daddr ^ 255.255.255.255".to_owned(),
             Self::Invert(Family::V6) => "ip6 daddr set ip6 daddr ^ ffff:ffff::".to_owned(),
         }
@@ -181,7 +181,7 @@ impl Action {
 }
 
 fn priority() -> String {
-    format!("{:x}:{:x}", FOR_OWN_SERVER >> 16, FOR_OWN_SERVER & 0xffff)
+    format!("{:x}:{:x}", FOR_LOCAL_NODE >> 16, FOR_LOCAL_NODE & 0xffff)
 }
 
 /// The family to which the addresses or the protocol restrict the traffic.

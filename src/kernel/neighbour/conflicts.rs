@@ -45,7 +45,7 @@ pub(in crate::kernel) struct ConflictDetector {
 
 #[derive(Debug)]
 struct Watched {
-    next_question: Instant,
+    next_probe: Instant,
     /// The MAC address of the conflicting host, and when any other host last claimed the address.
     other: Option<(Mac, Instant)>,
 }
@@ -143,7 +143,7 @@ impl ConflictDetector {
         for vip in self.vips.iter().filter(|vip| state.has_address(vip)) {
             if let Some(link) = state.links.get(&vip.interface).filter(|link| link.mac.is_some()) {
                 let key = (vip.interface.clone(), vip.net.addr());
-                let new = || Watched { next_question: now, other: None };
+                let new = || Watched { next_probe: now, other: None };
                 self.watched.insert(key.clone(), before.remove(&key).unwrap_or_else(new));
                 ports.insert(&vip.interface, link.index);
             }
@@ -169,9 +169,9 @@ impl ConflictDetector {
     fn ask(&mut self, now: Instant, state: &KernelState, packets: &PacketSocket) {
         let count = self.watched.len().try_into().unwrap_or(u32::MAX);
         let interval = INTERVAL.max(SPACING.saturating_mul(count));
-        let due = self.watched.iter_mut().filter(|(_, it)| it.next_question <= now).take(BURST);
+        let due = self.watched.iter_mut().filter(|(_, it)| it.next_probe <= now).take(BURST);
         for ((interface, address), it) in due {
-            it.next_question = now + interval;
+            it.next_probe = now + interval;
             it.other = it.other.filter(|(_, heard)| now.duration_since(*heard) < interval * MAX_LOST);
             if let Some(link) = state.links.get(interface)
                 && let Some(frame) = probe_frame(*address, interface, link, state)

@@ -1,4 +1,4 @@
-//! The rules that let packets for the local node bypass IPVS. The lease filter tags forwarded packets with the priority `FOR_OWN_SERVER`.
+//! The rules that let packets for the local node bypass IPVS. The lease filter tags forwarded packets with the priority `FOR_LOCAL_NODE`.
 //!
 //! netfilter cannot skip a hook, and IPVS follows its synchronised connections, which can be outdated. So the packets have another
 //! destination address while they traverse the IPVS hook: a rule before the hook inverts some bits, and a rule after it restores them.
@@ -14,19 +14,19 @@ use crate::kernel::nat::chain::Chain;
 pub(super) fn rules(services: &BTreeSet<ServiceId>) -> Vec<Rule> {
     let rule = |chain: Chain, matches, action| Rule { owner: chain.owner().to_owned(), matches, action };
     let invert = |chain| {
-        [Family::V4, Family::V6].map(|family| rule(chain, Match::ForOwnServer(None), Action::Invert(family)))
+        [Family::V4, Family::V6].map(|family| rule(chain, Match::ForLocalNode(None), Action::Invert(family)))
     };
     let (mut marks, mut own_clients) = (Vec::new(), Vec::new());
     for id in services {
         match *id {
             ServiceId::Mark { mark, .. } => {
-                marks.push(rule(Chain::InputBeforeIpvs, Match::ForOwnServer(Some(mark)), Action::ClearMark));
+                marks.push(rule(Chain::InputBeforeIpvs, Match::ForLocalNode(Some(mark)), Action::ClearMark));
             }
             ServiceId::Address { protocol, endpoint } => {
                 own_clients.push(rule(
                     Chain::OutputBeforeIpvs,
                     Match::OwnClient(protocol, endpoint),
-                    Action::ToOwnServer,
+                    Action::ToLocalNode,
                 ));
             }
         }

@@ -17,7 +17,7 @@ use crate::{Destination, Endpoint, Op, Refusal, ServiceEntry, ServiceId, Table, 
 /// New destinations are in the order of their addresses. Some schedulers (`mh`) depend on the order, and it should be
 /// the same on all directors.
 #[must_use]
-pub fn plan(actual: &Table, wanted: &Table) -> Vec<Op> {
+pub fn diff(actual: &Table, wanted: &Table) -> Vec<Op> {
     let mut raised = Vec::new();
     let mut lowered = Vec::new();
     for (&id, entry) in wanted {

@@ -3,7 +3,7 @@ use std::num::NonZeroU32;
 
 use proptest::prelude::*;
 
-use super::{Op, apply, plan};
+use super::{Op, apply, diff};
 use crate::{
     Destination, Encapsulation, Endpoint, Family, Forward, Netmask, Protocol, Refusal, Scheduler, Service,
     ServiceEntry, ServiceId, Table, Weight, arbitrary,
@@ -77,7 +77,7 @@ fn plans_are_minimal_and_in_a_safe_order() {
         ),
     ];
     for (name, actual, wanted, expected) in cases {
-        let ops: Vec<_> = plan(actual, wanted).iter().map(ToString::to_string).collect();
+        let ops: Vec<_> = diff(actual, wanted).iter().map(ToString::to_string).collect();
         assert_eq!(ops, expected, "{name}");
     }
 }
@@ -167,7 +167,7 @@ proptest! {
     ) {
         let (first, last) = (families(&actual), families(&wanted));
         let mut table = actual.clone();
-        for op in plan(&actual, &wanted) {
+        for op in diff(&actual, &wanted) {
             let before = objects(&table);
             prop_assert_eq!(apply(&mut table, &op), Ok(()), "{}", op);
 
@@ -190,7 +190,7 @@ proptest! {
             }
         }
         prop_assert_eq!(&table, &wanted);
-        prop_assert!(plan(&wanted, &wanted).is_empty());
+        prop_assert!(diff(&wanted, &wanted).is_empty());
     }
 }
 
@@ -199,6 +199,6 @@ fn marks_of_both_families_are_two_services() {
     let mark = |family| ServiceId::Mark { mark: NonZeroU32::MIN, family };
     let service = ServiceEntry::new(scheduled("rr"));
     let wanted: Table = [(mark(Family::V4), service.clone()), (mark(Family::V6), service)].into();
-    let ops: Vec<_> = plan(&Table::new(), &wanted).iter().map(ToString::to_string).collect();
+    let ops: Vec<_> = diff(&Table::new(), &wanted).iter().map(ToString::to_string).collect();
     assert_eq!(ops, ["add service fwmark 1 (rr)", "add service fwmark 1 ipv6 (rr)"]);
 }
