@@ -210,9 +210,12 @@ pub fn diagnosis(Diagnosis { findings, skipped }: &Diagnosis, colour: bool) -> S
 
 fn write_finding(writer: &mut StyledWriter, Finding { code, object, what, effect, command }: &Finding) {
     writer.line(&[Cell::new(""), Cell::coloured(Level::Warn, code), Cell::new(object)]);
-    for line in [what.clone(), format!("clients: {effect}"), format!("# {command}")] {
+    for line in [what.clone(), format!("clients: {effect}")] {
         writer.line(&[Cell::new(""), Cell::new(""), Cell::new(line)]);
     }
+    // A command can list all realservers, and must not end after `Cell::MAX` characters.
+    let command = Cell { text: truncated(&format!("# {command}"), usize::MAX), ..Cell::new("") };
+    writer.line(&[Cell::new(""), Cell::new(""), command]);
 }
 
 fn write_cluster(writer: &mut StyledWriter, cluster: &Cluster, now: Timestamp) {
