@@ -23,7 +23,9 @@ impl<'a> Settings<'a> {
         let mut sets: Vec<_> =
             sets.filter(|set| !set.children().any(|child| child.has_tag_name("rule"))).collect();
         sets.sort_by_key(|set| {
-            Reverse(set.attribute("score").map_or(0, |score| score.parse().unwrap_or(i32::MAX)))
+            let score = set.attribute("score").unwrap_or("0");
+            let infinity = if score.starts_with('-') { i32::MIN } else { i32::MAX };
+            Reverse(score.parse().unwrap_or(infinity))
         });
         let pairs = sets.into_iter().flat_map(|set| set.descendants()).filter(|it| it.has_tag_name("nvpair"));
         let pairs =
@@ -80,5 +82,18 @@ impl<'a> Settings<'a> {
             Some((name, ..)) => Err(fault(element, format!("{name} is not supported in <{}>", tag(element)))),
             None => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_set_with_the_score_minus_infinity_comes_last() {
+        let set = |score| {
+            format!("<meta_attributes score='{score}'><nvpair name='a' value='{score}'/></meta_attributes>")
+        };
+        let text = format!("<primitive>{}{}</primitive>", set("-INFINITY"), set("1"));
+        let document = roxmltree::Document::parse(&text).unwrap();
+        assert_eq!(super::Settings::of(document.root_element()).values["a"].0, "1");
     }
 }
