@@ -69,6 +69,8 @@ compile_release() (
     # Other profiles or other dependencies of tests would make cargo compile most libraries again.
     { sed '/^\[dev-dependencies\]/,/^$/d; /^\[profile/,$d' Cargo.toml &&
         sed -n '/^\[dev-dependencies\]/,/^$/p; /^\[profile/,$p' "$here/Cargo.toml"; } >manifest && mv manifest Cargo.toml || exit 1
+    # So would the features that neli needs in common libraries. Earlier releases lack neli.
+    sed -i '/^\[dev-dependencies\]/a neli = { version = "0.7", default-features = false }\nlog = { version = "0.4", features = ["max_level_debug"] }' Cargo.toml
     # Without assertions, the crates of the release do not replace today's in the shared directory.
     CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$here/target CARGO_TARGET_DIR=target \
         cargo build "${OTHER_COMMIT[@]}" --config profile.dev.debug-assertions=false &&
