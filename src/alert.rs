@@ -1,4 +1,15 @@
 //! Notifies people of outages and events, by mail, by webhooks, and by programs that are called like alerts of mon.
+//!
+//! The director's thread owns `Alerts` and passes it a `ServiceSample` of every service once a second. The `alerts` thread delivers the
+//! resulting messages and the `downtime` thread writes the downtime log, so a slow recipient or disk does not block the director.
+//!
+//! 1. `outage` tracks the outages of each service, `policy` decides when a message is due, and `event_filter` selects events.
+//!    `open_incidents` adds the repetitions and missing resolutions that receivers such as Alertmanager need.
+//! 2. In a cluster, every director derives the same messages from its own checks and events. `shared` leaves the sending to the first
+//!    director that is not cut off (see `cut_off`).
+//! 3. `send` tries each recipient. After a failure it asks the other directors for one attempt each, through `cluster::peers::calls`. The
+//!    original director remains responsible for ordering and retries.
+//! 4. On the other director, `callee` makes the attempt only if the local configuration could have produced the message (see `relay`).
 
 mod attempt;
 mod callee;
@@ -64,12 +75,12 @@ pub struct Alerts {
     downtime_log: Option<DowntimeLog>,
     sender: Option<Sender>,
     calls: Calls,
-    /// `None` without alerts and downtime log.
+    /// When the next samples are due. `None` if neither alerts nor a downtime log are configured.
     next_check: Option<Instant>,
 }
 
 impl Alerts {
-    /// Has no alerts until the first call of [`reload`](Self::reload).
+    /// Creates an instance with no alerts until the first call of [`reload`](Self::reload).
     #[must_use]
     pub fn new(node: &str, events: Events) -> Self {
         Self {
@@ -88,7 +99,7 @@ impl Alerts {
         }
     }
 
-    /// Lets the other directors deliver what this one cannot, and the reverse.
+    /// Enables relaying: the directors deliver each other's messages when a direct attempt fails.
     #[must_use]
     pub fn with_calls(self, calls: Calls) -> Self {
         Self { calls, ..self }
@@ -138,7 +149,7 @@ impl Alerts {
         self.incidents.retain(self.configured.iter().map(|(alert, _)| alert));
     }
 
-    /// Sends a test message to each recipient. Returns a line about each: as an error, unless all have accepted the message.
+    /// Sends a test message to each recipient. Returns one line per recipient, as `Err` if any delivery failed.
     pub fn test(&self) -> impl Future<Output = Result<String, String>> + use<> {
         let task = match &self.sender {
             _ if self.configured.is_empty() => {
@@ -209,7 +220,7 @@ impl Alerts {
                 let outages = self.outages.get(&sample.service)?;
                 let state = states.entry(sample.service.clone()).or_default();
                 let due = state.update(alert, outages, sample.suppressed_by.as_deref(), now);
-                // An outage is more important than the start.
+                // An outage message takes precedence over the startup message.
                 let mut occasions = due.into_iter().chain(startup.then_some(Occasion::Startup));
                 let occasion = occasions.find(|occasion| is_selected(alert, *occasion))?;
                 Some(Message::outage(occasion, sample, outages, now))

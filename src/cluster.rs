@@ -1,8 +1,25 @@
-//! The cluster thread. It runs the failover core and exchanges heartbeats with the other nodes. A second thread, in `takeover`,
-//! adds and removes the addresses of VIPs.
+//! Connects the failover core, which does no I/O, to the network, the disk and the kernel.
 //!
-//! The rest of the daemon reaches it only through queues, so that no health check, API request or log message can
-//! delay a heartbeat.
+//! The director builds `ClusterSettings` and controls the cluster through a `Handle`: it sends `Command`s, and receives `Report`s and
+//! `ClusterEvent`s. These travel through queues, so that no health check, API request or log message can delay a heartbeat. A `Proposer`
+//! changes the replicated document (the CIB), and `cib` validates documents and predicts their effects.
+//!
+//! # Threads
+//!
+//! - `cluster` (module `driver`) runs the core and exchanges heartbeats, with real-time priority.
+//! - `takeover` adds, announces and removes the addresses of VIPs. A witness does not have this thread.
+//! - `sync` exchanges IPVS connections, status summaries and alerts with the other directors, on the TCP streams of `peers`.
+//! - One thread per file in `storage` writes the Raft vote and the documents.
+//!
+//! # Heartbeats and failover
+//!
+//! 1. `links` reads a datagram, `failover::channel` verifies its signature, sender and sequence number, and `driver` passes it to the core.
+//! 2. The heartbeats of a VIP's owner request a lease. Once a majority has granted it, `leases` writes the new expiry time into memory that
+//!    the eBPF filter of `kernel::lease_filter` reads.
+//! 3. If the owner falls silent, the designated coordinator (DC) places the VIP on another node. While that node waits for its lease,
+//!    `takeover` probes by ARP whether a host still answers for the addresses. It then adds and announces them.
+//!
+//! In a planned move, `handovers` delays the release of the VIP until the next owner has its connections.
 
 pub mod cib;
 mod driver;
@@ -49,25 +66,25 @@ use driver::Driver;
 use os::Waker;
 use sync::SyncThread;
 
-/// The thread empties this queue whenever it wakes, so a full queue means that it hangs or has ended.
+/// The capacity of the command queue. The cluster thread empties it whenever it wakes, so a full queue means that it hangs or has ended.
 const COMMAND_QUEUE: usize = 64;
-/// Further events are dropped and counted.
+/// The capacity of the event queue. Further events are dropped and counted.
 const EVENT_QUEUE: usize = 1024;
 
 /// Controls the cluster thread. Dropping it ends the thread, which first removes the addresses of all VIPs.
 pub struct Handle {
-    /// `None` only while the handle is dropped, and in tests.
+    /// The command queue. `None` only while the handle is dropped, and in tests.
     commands: Option<Arc<SyncSender<Command>>>,
     waker: Waker,
     /// Events for the log. Closed when the thread ends.
     pub events: async_mpsc::Receiver<ClusterEvent>,
-    /// The latest report. New times and counters of heartbeats alone wake no receiver.
+    /// The latest report. Receivers are not woken if only heartbeat timestamps and counters have changed.
     pub report: watch::Receiver<Arc<Report>>,
     /// The names of nodes and VIPs.
     pub names: Names,
     /// Whether this node only votes, and never owns VIPs.
     pub witness: bool,
-    /// Ends after `thread`, which hands VIPs over until its end.
+    /// The sync thread. It must outlive the cluster thread, which hands VIPs over until it exits.
     pub sync: SyncThread,
     sync_settings: Option<peers::Settings>,
     /// The mutex is never locked. It makes the handle `Sync`, which [`Driver`] is not.
@@ -80,8 +97,8 @@ enum Thread {
 }
 
 impl Handle {
-    /// Prepares the thread. Removes the addresses of VIPs from this machine, except where a lease of the last run is valid, and except
-    /// those that it takes over from another program.
+    /// Prepares the cluster thread without starting it. Removes the addresses of VIPs from this machine, unless a lease of the previous
+    /// process is still valid or the VIP is adopted from another program.
     pub fn prepare(
         plan: ClusterSettings,
         names: Names,
@@ -143,7 +160,6 @@ impl Handle {
         }
     }
 
-    /// Returns a [`Proposer`] for this cluster.
     #[must_use]
     pub fn proposer(&self) -> Proposer {
         Proposer {

@@ -1,4 +1,11 @@
-//! What all components use: events, the log, the watchdog, threads for slow disks, and formatting.
+//! Infrastructure that all components of the daemon share.
+//!
+//! - `events` records what changed and why. `Events` logs each event and keeps the latest events in memory.
+//! - `log` sends `tracing` output to the systemd journal, or to standard error through the `log` thread.
+//! - `watchdog` detects hung components. They report progress to `Liveness`, and the `watchdog` thread feeds systemd's watchdog.
+//! - `background` runs work that can block on a disk or a name service in dedicated threads.
+//! - `heap` returns free memory to the kernel.
+//! - `format` formats times and rates, and makes untrusted text safe to display.
 
 pub(crate) mod background;
 pub mod events;

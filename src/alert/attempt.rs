@@ -5,9 +5,9 @@ use std::time::Duration;
 use healthcheck::tls;
 use serde::{Deserialize, Serialize};
 
-/// The time for one attempt. Many mail servers delay their answers on purpose.
+/// The timeout of one delivery attempt. Many mail servers delay their answers on purpose.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a connection may take. Then another director gets its turn.
+/// The timeout for connecting to a recipient, after which another director can try.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Why an attempt has failed.
@@ -17,15 +17,15 @@ pub(super) struct Undelivered {
     pub(super) retry: Retry,
 }
 
-/// Whether another attempt can succeed. If directors get different answers, the greatest one counts.
+/// Whether another attempt can succeed. If directors get different answers, the variant declared last wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Retry {
     Never,
-    /// Only if the refusal was an accident.
+    /// Retry only a few times, in case a failure that looks permanent was transient.
     Briefly,
     Later,
-    /// The recipient wants no message from any director for so long.
+    /// The recipient asks all directors to back off for this long (HTTP 429 or `Retry-After`).
     After(Duration),
 }
 

@@ -28,7 +28,7 @@ impl Configured {
         Origin { node, cluster: self.cluster.as_ref().map(Name::as_str) }
     }
 
-    /// The recipient of a waiting message.
+    /// Looks up the recipient of a queued message in this configuration. `None` if a reload has removed the recipient.
     pub(super) fn current(&self, former: &Recipient) -> Option<Recipient> {
         former.successor(&self.recipients).cloned()
     }

@@ -1,20 +1,21 @@
-//! Finds the directors whose checks do not tell what clients experience, because they reach less than another one.
+//! Finds the directors that are cut off: they have worse connectivity than another director, so their checks do not reflect what clients
+//! experience.
 //!
-//! All directors decide this from the same heartbeats. Where they differ, a message is sent twice instead of not at all.
+//! All directors decide this from the same heartbeats. If they disagree, a message is sent twice rather than not at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use failover::{Connectivity, NodeId};
 
-/// For how long a director can reach less than another one only because it has noticed a failure first.
+/// How long a director may have worse connectivity than another before it counts as cut off. It may just have noticed a failure first.
 const GRACE: Duration = Duration::from_secs(10);
-/// A director gives up later than the others take over.
+/// The grace period that a director applies to itself. It exceeds `GRACE`, so another director starts sending before this director stops.
 const OWN_GRACE: Duration = Duration::from_secs(13);
-/// For how long it stays cut off afterwards, while its checks notice the return.
+/// How long a director still counts as cut off after its connectivity returns, while its checks catch up.
 const RECOVERY: Duration = Duration::from_secs(10);
 
-/// What a director reaches. The greater value is the better one.
+/// The connectivity of a director. Greater is better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reach {
     /// Whether the interfaces of all VIPs have a carrier.
@@ -24,9 +25,9 @@ pub struct Reach {
 
 #[derive(Debug, Default)]
 struct Director {
-    /// Since when another one reaches more.
+    /// Since when this director has had worse connectivity than another, or has been isolated.
     behind_since: Option<Instant>,
-    /// What it reached when it was cut off. It stays so until it reaches more, also if the others lose as much.
+    /// The director's connectivity when it was cut off. It stays cut off until that improves, even if the other directors lose as much.
     cut_off_with: Option<Reach>,
     cut_off_until: Option<Instant>,
 }
@@ -37,7 +38,7 @@ pub(super) struct CutOff {
 }
 
 impl CutOff {
-    /// Returns those of the directors that are cut off. `me` also counts as behind if it `is_isolated`, and the only one.
+    /// Returns the online directors that are cut off. `me` also counts as behind if it `is_isolated` and sees no other director online.
     pub(super) fn update(
         &mut self,
         online: &BTreeMap<NodeId, Reach>,
@@ -62,19 +63,19 @@ impl CutOff {
             }
         }
         let is_cut_off = |it: &Director| it.cut_off_until.is_some_and(|until| now < until);
-        // One must remain.
+        // If all directors are cut off, exclude only the ones that are still behind, so that a sender remains.
         let are_all = self.directors.values().all(is_cut_off);
         let cut_off =
             self.directors.iter().filter(|(_, it)| is_cut_off(it) && (!are_all || it.behind_since.is_some()));
         cut_off.map(|(id, _)| *id).collect()
     }
 
-    /// Whether a director reaches less than another one.
+    /// Whether a director has worse connectivity than another, or is isolated.
     pub(super) fn is_behind(&self, id: NodeId) -> bool {
         self.directors.get(&id).is_some_and(|it| it.behind_since.is_some())
     }
 
-    /// Forgets what a director that has just come online cannot know.
+    /// Forgets the connectivity at which each director was cut off, since a director that has just come online cannot know it.
     pub(super) fn forget_history(&mut self) {
         self.directors.values_mut().for_each(|it| it.cut_off_with = None);
     }

@@ -7,10 +7,10 @@ use std::thread;
 use super::outage::Downtime;
 use crate::support::events::{Events, Kind};
 
-/// How many seconds with ended outages may wait.
+/// The capacity of the writer's queue, in batches. Each batch has the outages that ended in one second.
 const MAX_WAITING: usize = 3600;
 
-/// Dropping it ends the thread after its last line.
+/// A handle to the writer thread. When the handle is dropped, the thread writes the queued lines and exits.
 pub(super) struct DowntimeLog {
     pub(super) path: PathBuf,
     lines: SyncSender<Vec<Downtime>>,

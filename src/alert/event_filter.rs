@@ -18,7 +18,7 @@ const REPETITIVE: [Kind; 7] = [
     Kind::LookupFailed,
 ];
 
-/// The minimum time between two of [`REPETITIVE`] with the same text.
+/// The minimum time between two notifications of a [`REPETITIVE`] event with the same object and text.
 const REPETITION_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
@@ -37,7 +37,8 @@ impl EventFilter {
         self.last_id = events.latest(1).first().map_or(0, |event| event.id);
     }
 
-    /// Returns the new events, and whether each is selected. Repetitions are not, nor the ends of problems whose starts are not known.
+    /// Returns the new events, each with whether it deserves a notification. Repeated events do not, nor does the end of a problem whose
+    /// start was not seen.
     pub(super) fn select(&mut self, events: &Events, now: Instant) -> Vec<(bool, Event)> {
         self.selected.retain(|_, at| now.saturating_duration_since(*at) < REPETITION_INTERVAL);
         let new = events.since(self.last_id);

@@ -1,4 +1,4 @@
-//! The name of this machine with its domain.
+//! Looks up the fully qualified domain name (FQDN) of this machine.
 
 use std::sync::{Mutex, PoisonError};
 use std::thread;
@@ -10,12 +10,12 @@ use crate::config::names;
 
 /// How long a caller waits for the name service.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a lookup without a result counts.
+/// How long a failed lookup is cached.
 const RETRY: Duration = Duration::from_secs(60);
 
 type Lookup = (Instant, watch::Receiver<Option<String>>);
 
-/// `None` if it has no domain, or as long as the name service does not answer.
+/// Returns the FQDN, or `None` if the host name has no domain, or as long as the name service does not answer.
 pub(crate) async fn qualified() -> Option<String> {
     let mut name = latest();
     tokio::time::timeout(TIMEOUT, name.wait_for(Option::is_some)).await.ok()?.ok()?.clone()

@@ -26,10 +26,11 @@ const fn events(start: Kind, end: Kind, always_ends: bool) -> (Occasion, Occasio
     (Occasion::Event(start), Occasion::Event(end), always_ends)
 }
 
-/// Has neither a time nor a counter, because each director must derive the same value from the start and from the end.
+/// Identifies an incident. The key has neither a time nor a counter, because each director must derive the same value from the start and
+/// from the end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Incident {
-    /// The occasion of the start.
+    /// The occasion that opens the incident.
     pub(super) problem: Occasion,
     /// The service, or the object of the event.
     pub(super) object: String,
@@ -52,13 +53,13 @@ impl Incident {
         PAIRS.iter().find(|(start, ..)| has_end && *start == self.problem).map(|(_, end, _)| *end)
     }
 
-    /// Whether lvsd will notice the end. Other incidents must not be repeated, since that might never stop.
+    /// Whether lvsd always notices the end of this incident. If not, the incident must not be repeated, or it might stay open for ever.
     pub(super) fn always_ends(&self) -> bool {
         self.end().is_some_and(|end| PAIRS.contains(&(self.problem, end, true)))
     }
 }
 
-/// The start that belongs to an end. Any other occasion is returned unchanged.
+/// Maps the occasion that ends a problem to the occasion that starts it. Any other occasion is returned unchanged.
 fn problem(occasion: Occasion) -> Occasion {
     PAIRS.iter().find(|(_, end, _)| *end == occasion).map_or(occasion, |(start, ..)| *start)
 }

@@ -27,7 +27,7 @@ use super::message::Message;
 use super::reason::publishable;
 use crate::config::Mail;
 
-/// Sends the mail to the address at this position of its list.
+/// Sends a message to the address at index `mailbox` of `mail.to`.
 pub(super) async fn send(
     mail: &Mail,
     mailbox: usize,
@@ -72,7 +72,7 @@ async fn transfer(
     };
     let envelope = Envelope::new(Some(from.email.clone()), vec![to.clone()])?;
     let subject = message.subject();
-    // The same for all attempts, so that recipients can recognise a repetition.
+    // The Message-ID is the same for all attempts, so that recipients can recognise duplicates.
     let id = format!("<{}.{:x}@{node}>", message.at.as_nanosecond(), FxBuildHasher.hash_one(&subject));
     let mut letter = lettre::Message::builder()
         .message_id(Some(id))
@@ -89,7 +89,8 @@ async fn transfer(
     Ok(())
 }
 
-/// Connects to the mail server that a URL of [`lettre::AsyncSmtpTransport::from_url`] describes. That function has its own rules for certificates.
+/// Connects to the mail server that a URL of [`lettre::AsyncSmtpTransport::from_url`] describes. That function is not used, since it
+/// has its own rules for certificates.
 async fn connect(
     mail: &Mail,
     own_name: Option<String>,
@@ -136,12 +137,13 @@ async fn connect(
     Ok(connection)
 }
 
-/// The resolver does not take the brackets of an IPv6 address.
+/// The host of a URL, without the brackets of an IPv6 address, which the resolver does not accept.
 fn host(url: &Url) -> &str {
     url.host_str().unwrap_or_default().trim_matches(['[', ']'])
 }
 
-/// Servers refuse a sender without a full domain (RFC 5321, section 2.3.5). Only that of this machine completes it.
+/// The sender address if `from` is not set. Mail servers refuse a sender without a fully qualified domain (RFC 5321, section 2.3.5); only a
+/// mail server on this machine completes a bare host name.
 pub(super) fn default_sender(
     node: &str,
     own_name: Option<&str>,

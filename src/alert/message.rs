@@ -38,18 +38,18 @@ pub(super) struct Message {
     pub(super) group: String,
     /// The number of services; 0 for an event. In a digest, the number of services or events.
     pub(super) services: usize,
-    /// Empty in a digest, and for an event.
+    /// The names of the service's realservers. Empty in a digest, and for an event.
     pub(super) realservers: Vec<String>,
     /// The realservers that fail now; empty in a digest.
     pub(super) failing: Vec<Failing>,
-    /// The failure; after an outage, the last one.
+    /// The description of the failure. A recovery message describes the last failure.
     pub(super) text: FailureText,
     pub(super) at: Timestamp,
     pub(super) history: History,
     /// Whether the message only keeps an incident open.
     #[serde(default)]
     pub(super) is_repetition: bool,
-    /// Marks an end that the occasion may not show: `vip_fault` is the kind of a fault and of its end.
+    /// Whether the message ends a problem. The occasion may not show this: `vip_fault` is the kind of both a fault and its end.
     #[serde(default)]
     pub(super) ends_problem: bool,
 }
@@ -151,7 +151,7 @@ impl Message {
         }
     }
 
-    /// Whether it says that a problem has ended.
+    /// Whether the message says that a problem has ended.
     pub(super) fn is_recovery(&self) -> bool {
         match self.occasion {
             Occasion::Up => true,

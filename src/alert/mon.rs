@@ -7,11 +7,10 @@ use jiff::Timestamp;
 use super::message::Message;
 use crate::config::{Alert, Occasion};
 
-/// The maximum size of an argument or variable, in bytes. The kernel starts no program with one of 128 KiB or more
-/// (`MAX_ARG_STRLEN`).
+/// The maximum size of an argument or environment variable, in bytes. `execve` fails from 128 KiB on (`MAX_ARG_STRLEN`).
 const MAX_SIZE: usize = 64 * 1024;
 
-/// The arguments of the program: those of mon, followed by those of the configuration.
+/// The arguments of the alert program: mon's standard options, followed by the configured arguments.
 pub(super) fn arguments(alert: &Alert, message: &Message, configured: &[String]) -> Vec<String> {
     let realservers = message.realservers.join(" ");
     let at = message.at.as_second().to_string();

@@ -16,7 +16,7 @@ use super::shared::is_common;
 use crate::config::{Alert, Name, Occasion};
 use crate::support::events::Kind;
 
-/// The interval of Prometheus for the same purpose.
+/// How often an open incident is sent again. Prometheus resends its alerts at the same interval.
 const REPETITION_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -43,7 +43,8 @@ impl OpenIncidents {
         self.open = kept.collect();
     }
 
-    /// Notes the messages that are due, removes needless ends, and adds repetitions and missing ends.
+    /// Records the incidents that the `due` messages open or resolve. Drops needless resolutions, and adds repetitions and missing
+    /// resolutions.
     pub(super) fn update(&mut self, due: &mut Vec<Delivery>, samples: &[ServiceSample], now: &Moment) {
         due.retain(|delivery| !delivery.alert.action.has_incidents() || self.note(delivery, now.instant));
         if self.open.is_empty() {
@@ -72,7 +73,7 @@ impl OpenIncidents {
         });
     }
 
-    /// Returns whether the message is needed.
+    /// Records that a message opens or resolves an incident. Returns whether the message must be sent.
     fn note(&mut self, delivery: &Delivery, now: Instant) -> bool {
         let (incident, occasion) = (Incident::of(&delivery.message), delivery.message.occasion);
         let Some(recipient) = Recipient::all(&delivery.alert).next().filter(|_| incident.always_ends())

@@ -16,12 +16,12 @@ use crate::config::{After, Name};
 /// The first line of a downtime log.
 const LOG_HEADER: &str = "# timeup group service firstfail downtime interval summary\n";
 
-/// A time on both clocks.
+/// A point in time on both the monotonic clock and the wall clock.
 #[derive(Clone, Debug)]
 pub struct Moment {
-    /// For durations, since the wall clock can be set.
+    /// The monotonic time, used for durations because the wall clock can jump.
     pub instant: Instant,
-    /// For people, in local time.
+    /// The local wall-clock time, used for timestamps and alert periods.
     pub wall: Zoned,
 }
 
@@ -44,9 +44,9 @@ pub struct ServiceSample {
     pub realservers: Vec<Name>,
     /// The realservers whose checks fail.
     pub failing: BTreeMap<Name, Failure>,
-    /// The names of all realservers that are down. Unlike `failing`, this has those that are drained or disabled.
+    /// The names of all realservers that are down. Unlike `failing`, this includes realservers that are drained or disabled.
     pub down: BTreeSet<String>,
-    /// The number of consecutive failed checks of the realserver with the most.
+    /// The highest number of consecutive failed checks among the realservers.
     pub failures: u32,
     /// The time between two checks.
     pub interval: Duration,
@@ -94,11 +94,11 @@ pub(super) struct History {
 /// A time during which at least one realserver of a service fails.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
-    /// Counts the outages of the service.
+    /// The sequence number of this outage within its service.
     pub(super) number: u64,
     pub(super) start: Moment,
     pub(super) end: Option<Moment>,
-    /// In the last sample with a failure.
+    /// The failing realservers in the last sample that had any.
     pub(super) failing: BTreeMap<Name, Failure>,
     pub(super) text: FailureText,
 }
@@ -188,7 +188,7 @@ pub(super) struct Downtime {
     pub(super) group: Name,
     pub(super) service: Name,
     pub(super) start: Timestamp,
-    /// On the monotonic clock.
+    /// The length of the outage, measured on the monotonic clock.
     pub(super) duration: Duration,
     /// The time between two checks.
     pub(super) interval: Duration,
@@ -208,7 +208,7 @@ impl Downtime {
         }
     }
 
-    /// Appends the line to a file, and creates it if necessary.
+    /// Appends the line to a file, and creates the file if necessary.
     pub(super) fn append_to(&self, log: &Path) -> io::Result<()> {
         let mut file = OpenOptions::new().append(true).create(true).open(log)?;
         let header = if file.metadata()?.len() == 0 { LOG_HEADER } else { "" };

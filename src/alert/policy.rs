@@ -13,7 +13,7 @@ pub(super) enum Suppressed {
     By(String),
     OutsidePeriod,
     Limit(u32),
-    /// It has sent a message about the same failure, and repeats it after this time, if at all.
+    /// The alert has already reported this failure. Contains the time until the message is repeated, if ever.
     Sent(Option<Duration>),
     /// See [`Alert::after`].
     TooEarly,
@@ -40,7 +40,7 @@ pub(super) struct AlertState {
     /// The number of messages about the current outage.
     sent: u32,
     last_sent: Option<(Instant, FailureText)>,
-    /// `None` without an outage.
+    /// Why the current outage causes no message now. `None` without an outage.
     pub(super) suppressed: Option<Suppressed>,
 }
 
@@ -75,7 +75,7 @@ impl AlertState {
         Some(Occasion::Down)
     }
 
-    /// The first reason that applies, in the order of mon.
+    /// Returns the first reason to suppress the alert, testing the conditions in the same order as mon.
     fn suppression(
         &self,
         alert: &Alert,

@@ -11,9 +11,9 @@ use crate::config::Alert;
 
 /// How many messages can wait for one recipient.
 pub(super) const MAX_WAITING: usize = 1000;
-/// The same for a receiver of incidents, which gets no digests.
+/// How many messages can wait for a receiver of incidents, which gets no digests.
 const MAX_WAITING_INCIDENTS: usize = 20_000;
-/// How many messages for one recipient are under way at a time. A recipient that is slow or refuses them delays no other one.
+/// How many messages for one recipient are under way at a time. A recipient that is slow or refuses them delays no other recipient.
 pub(super) const MAX_PER_RECIPIENT: usize = 2;
 
 /// A message of an alert.
@@ -44,11 +44,11 @@ impl Delivery {
 pub(super) struct Envelope {
     pub(super) recipient: Recipient,
     pub(super) message: Arc<Message>,
-    /// Since when it is due.
+    /// When the message was queued.
     pub(super) since: Instant,
 }
 
-/// Messages with the same recipient and service keep their order, such as those about the start and the end of an outage.
+/// The ordering key. Messages with the same recipient and service keep their order, such as those about the start and the end of an outage.
 pub(super) type Key = (RecipientId, String);
 
 impl Envelope {
@@ -81,7 +81,8 @@ impl Lane {
 }
 
 impl Queue {
-    /// Adds a message, unless the same repetition still waits. Removes and returns the oldest one of its recipient if too many wait.
+    /// Queues a message, unless it duplicates a queued repetition. If the recipient's queue overflows, removes and returns its oldest
+    /// message.
     pub(super) fn push(&mut self, envelope: Envelope) -> Option<Envelope> {
         let Envelope { recipient, message, .. } = &envelope;
         let limit = if recipient.alert.action.has_incidents() { MAX_WAITING_INCIDENTS } else { MAX_WAITING };

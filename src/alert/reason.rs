@@ -1,10 +1,10 @@
-//! Makes the answer of a receiver fit for an event, which everybody can read.
+//! Redacts and shortens a recipient's response for the event log, which everybody can read.
 
 use healthcheck::redact;
 
 use crate::support::format::truncated;
 
-/// In characters.
+/// The length at which a response is truncated, in characters.
 const MAX_LENGTH: usize = 300;
 
 /// Returns one short and printable line without the words of the secrets.

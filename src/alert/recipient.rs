@@ -19,7 +19,7 @@ use super::mon::{arguments, environment, input};
 use super::{mail, webhook};
 use crate::config::{Action, Alert, Webhook, WebhookFormat};
 
-/// A SHA-256, which is the same on all directors that have the recipient.
+/// A SHA-256 digest that identifies a recipient. It is the same on all directors.
 pub(super) type RecipientId = [u8; 32];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,12 +27,12 @@ pub(super) struct Recipient {
     id: RecipientId,
     identity: RecipientId,
     pub(super) alert: Arc<Alert>,
-    /// The position of the address in the list of a mail.
+    /// For mail, the index of this recipient's address in `to`.
     mailbox: usize,
 }
 
 impl Recipient {
-    /// Each address of a mail is a recipient of its own, since a server can refuse or defer each.
+    /// The recipients of an alert. Each mail address is a recipient of its own, since a server can refuse or defer each.
     pub(super) fn all(alert: &Arc<Alert>) -> impl Iterator<Item = Self> + use<> {
         let names = match &alert.action {
             Action::Program(program) => {
@@ -63,12 +63,12 @@ impl Recipient {
         &self.id
     }
 
-    /// Also depends on the user of a program, and on the mail server.
+    /// A stricter identifier than `id`: it also covers the user that runs a program, and the mail server.
     pub(super) const fn identity(&self) -> &RecipientId {
         &self.identity
     }
 
-    /// Whether both are the same program with different users.
+    /// Whether both recipients are the same program with different users.
     pub(super) fn differs_in_user(&self, other: &Self) -> bool {
         matches!(self.alert.action, Action::Program(_))
             && self.id == other.id
@@ -104,7 +104,7 @@ impl Recipient {
                 // Each caller limits the number of programs already.
                 let run = child::run(program, ATTEMPT_TIMEOUT, &Semaphore::new(1)).await;
                 let result = run.into_result().map_err(|why| redact_arguments(&why, own_arguments));
-                // It may have notified somebody before it failed.
+                // Never retry a program: it may have notified somebody before it failed.
                 return result.map_err(|why| Undelivered { why, retry: Retry::Never });
             }
             Action::Webhook(webhook) => {
@@ -123,7 +123,7 @@ impl Recipient {
     }
 }
 
-/// Without secrets.
+/// Names the recipient without revealing secrets.
 impl fmt::Display for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.alert.action {

@@ -15,10 +15,10 @@ use crate::cluster::peers::Pseudonyms;
 use crate::config::{Action, Alert, Name, Occasion};
 use crate::support::events::Kind;
 
-/// In bytes. The longest objects of events are paths.
+/// The maximum length of a name in a request, in bytes. The longest objects of events are paths.
 const MAX_NAME: usize = 4096;
 
-/// Asks for one attempt. The answer is a `Result<(), Undelivered>`. Readers ignore unknown fields.
+/// Asks another director for one delivery attempt. The answer is a `Result<(), Undelivered>`. Readers ignore unknown fields.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Request {
     /// [`Recipient::id`], or zeros if an earlier release must not find the recipient.
@@ -30,7 +30,7 @@ pub(super) struct Request {
     pub(super) message: Message,
 }
 
-/// The texts quote nothing from the request.
+/// Why a relay request is refused. The error texts quote nothing from the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("the request cannot be read")]
@@ -110,12 +110,12 @@ impl Request {
     }
 }
 
-/// A program may act on the director that an event is about.
+/// Whether a message may be relayed. Events of a single director are not relayed to programs, which may act on the machine they run on.
 pub(super) fn is_allowed(alert: &Alert, occasion: Occasion) -> bool {
     !matches!(alert.action, Action::Program(_)) || is_common(occasion)
 }
 
-/// Leaves out the conditions that depend on the checks of the caller, such as `after`.
+/// Whether a local alert could have sent this message. Ignores the conditions that depend on the checks of the caller, such as `after`.
 fn would_send(alert: &Alert, message: &Message, configured: &Configured) -> bool {
     let is_in_period = |at: Timestamp| alert.period.contains(TimeZone::system().to_datetime(at));
     let is_follow_up = is_follow_up(alert, message);

@@ -1,4 +1,4 @@
-//! The thread that delivers messages. What this director cannot deliver, the others try for it.
+//! The thread that delivers messages. If a delivery fails, it asks the other directors to relay the message.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use crate::support::events::{Events, Kind};
 
 /// The seconds between the attempts. The last value repeats.
 const PAUSES: [u64; 6] = [1, 5, 15, 30, 60, 120];
-/// So many attempts also follow a refusal that looks permanent. After them, there is an event.
+/// The number of attempts for a failure that looks permanent. For transient failures, an event is recorded after this many attempts.
 const BRIEF_ATTEMPTS: usize = 3;
-/// An older message gets no further attempt.
+/// The age after which a message is no longer retried.
 const MAX_AGE: Duration = Duration::from_secs(3600);
 /// How long another director may take for an attempt.
 const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(Duration::from_secs(5));
 
-/// Dropping it ends the thread, with all messages that it has.
+/// A handle to the `alerts` thread. Dropping the handle ends the thread and discards all undelivered messages.
 pub(super) struct Sender {
     deliveries: mpsc::UnboundedSender<Delivery>,
     configured: watch::Sender<Arc<Configured>>,
@@ -36,7 +36,7 @@ pub(super) struct Sender {
 
 impl Sender {
     pub(super) fn start(node: &str, events: Events, calls: Calls) -> io::Result<Self> {
-        // The thread moves messages to its bounded queue at once.
+        // An unbounded channel is safe, because the thread moves messages to its bounded queue at once.
         let (deliveries, inbox) = mpsc::unbounded_channel();
         let (configured, current) = watch::channel(Arc::default());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -45,7 +45,7 @@ impl Sender {
         let handle = runtime.handle().clone();
         thread::Builder::new().name("alerts".into()).spawn(move || {
             runtime.block_on(transport.run(inbox));
-            // Its threads may wait for the resolver.
+            // Do not wait for the runtime's blocking threads, which may be stuck in the resolver.
             runtime.shutdown_background();
         })?;
         Ok(Self { deliveries, configured, runtime: handle })
@@ -61,7 +61,7 @@ impl Sender {
     }
 
     pub(super) fn send(&self, delivery: Delivery) {
-        // The thread runs as long as this exists.
+        // The thread runs as long as this `Sender` exists.
         let _ = self.deliveries.send(delivery);
     }
 }
@@ -104,7 +104,7 @@ impl Transport {
         }
     }
 
-    /// Returns the reason if it gives up.
+    /// Delivers a message, with retries. Returns the last error on giving up.
     async fn deliver(&self, mut envelope: Envelope) -> Result<(), String> {
         let mut attempts = 0;
         loop {
@@ -126,7 +126,7 @@ impl Transport {
         }
     }
 
-    /// Tries it here, and then at each other director.
+    /// Attempts a delivery from this director, then through each other director until one succeeds.
     async fn attempt(&self, envelope: &Envelope, configured: &Configured) -> Result<(), Undelivered> {
         let Envelope { recipient, message, .. } = envelope;
         let Err(mut failure) = recipient.notify(configured.origin(&self.node), message).await else {
@@ -169,7 +169,7 @@ impl Transport {
     }
 }
 
-/// The time until the next attempt for a message of this age, if there is one.
+/// The back-off before the next attempt for a message of this age, or `None` to give up.
 pub(super) fn pause(retry: Retry, attempts: usize, age: Duration) -> Option<Duration> {
     let usual = Duration::from_secs(*PAUSES.iter().take(attempts).next_back()?);
     let pause = match retry {

@@ -39,10 +39,10 @@ const OF_CLUSTER: [Kind; 11] = [
     Kind::CibChanged,
 ];
 
-/// How long a director must have been online before it sends for the others. When it has just started, old events are new to it.
+/// How long a director must have been online before it sends for the cluster. When it has just started, old events are new to it.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// Whether all directors of a cluster would send a message about this.
+/// Whether all directors of a cluster would send a message on this occasion.
 pub(super) fn is_common(occasion: Occasion) -> bool {
     is_of_checks(occasion) || matches!(occasion, Occasion::Event(kind) if OF_CLUSTER.contains(&kind))
 }
@@ -62,7 +62,7 @@ pub struct Directors {
     pub states: Vec<DirectorState>,
     /// The silence after which a director counts as dead.
     pub deadtime: Duration,
-    /// Whether this one hears no majority, and so gets no clients.
+    /// Whether this director hears no majority, and so gets no clients.
     pub is_isolated: bool,
 }
 
@@ -70,7 +70,7 @@ pub struct Directors {
 pub struct DirectorState {
     pub id: NodeId,
     pub state: NodeState,
-    /// How often it has restarted without being dead in between.
+    /// How often the director has restarted without being declared dead in between.
     pub restarts: u32,
     pub reach: Reach,
 }
@@ -87,7 +87,7 @@ impl Directors {
 /// The messages that wait until it is known who sends them, and whether that director survives.
 #[derive(Debug, Default)]
 pub(super) struct SharedMessages {
-    /// By the id and the number of restarts.
+    /// When each director came online, keyed by its ID and restart count.
     online_since: BTreeMap<(NodeId, u32), Instant>,
     cut_off: CutOff,
     /// The outages and other incidents that this director has reported.
@@ -98,9 +98,10 @@ pub(super) struct SharedMessages {
 #[derive(Debug)]
 struct Waiting {
     delivery: Delivery,
-    /// The director that sends it, and since when this is known.
+    /// The director chosen to send the message, and when it was chosen.
     sender: Option<(NodeId, Instant)>,
-    /// Whether it ends or repeats what this director has reported. The others may never have seen that.
+    /// Whether the message resolves or repeats an incident that this director reported. The other directors may never have seen the
+    /// incident.
     follows_own_report: bool,
 }
 
@@ -146,7 +147,7 @@ impl SharedMessages {
             let can_send = |id: &NodeId| !(is_excluded(id) || is_of_checks && self.cut_off.is_behind(*id));
             let sender =
                 settled.iter().find(|id| !is_excluded(id)).filter(|id| can_send(id)).map(|id| (*id, now));
-            // A director that has left or fallen behind may not have sent it.
+            // A director that has left or fallen behind may not have sent the message.
             let earlier =
                 earlier.filter(|(id, _)| can_send(id) && online.iter().any(|(other, _)| other == id));
             // A director that has restarted finds an outage again, but not an event of the cluster.

@@ -13,7 +13,7 @@ use super::message::Message;
 /// Limits the attempts of all tests together, since each attempt can start a program.
 static SLOTS: Semaphore = Semaphore::const_new(16);
 
-/// Returns a line for each recipient: as an error, unless all have accepted the message.
+/// Sends a test message to each recipient. Returns one line per recipient, as `Err` if any delivery failed.
 pub(super) async fn run(node: String, configured: Arc<Configured>) -> Result<String, String> {
     let (mut seen, mut attempts) = (HashSet::new(), JoinSet::new());
     let now = Timestamp::now();

@@ -21,14 +21,14 @@ use crate::config::{Webhook, WebhookFormat};
 
 pub(super) use body::body;
 
-/// The time for the connection and the answer.
+/// The timeout of the whole HTTP request, including the connection and the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How many bytes of a refusal are read.
+/// How many bytes of an error response's body are read.
 const MAX_ANSWER: usize = 4096;
 
 pub(super) async fn post(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> Result<(), Undelivered> {
     let response = request(webhook, body, trusted).await.map_err(|error| {
-        // A slow receiver may have the message, and would get it again for an hour.
+        // After a timeout the receiver may already have the message, and normal retries would send it duplicates for an hour.
         let is_slow =
             error.downcast_ref().is_some_and(|it: &reqwest::Error| it.is_timeout() && !it.is_connect());
         Undelivered::new(&error, if is_slow { Retry::Briefly } else { Retry::Later })
@@ -59,7 +59,7 @@ fn secrets(Webhook { url, format, headers }: &Webhook) -> Vec<String> {
     let url = url.expose();
     let mut secrets = vec![url.path().to_owned()];
     let parameters = url.query().unwrap_or_default().split('&');
-    // Base64 without a name can also end with `=`.
+    // Strip trailing `=` first: a parameter may be a bare Base64 token with padding rather than `name=value`.
     secrets.extend(
         parameters
             .map(|it| it.trim_end_matches('=').split_once('=').map_or(it, |(_, value)| value).to_owned()),
@@ -93,7 +93,7 @@ async fn request(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> any
     Ok(request.json(body).send().await.map_err(reqwest::Error::without_url)?)
 }
 
-/// `Retry-After` has seconds or a date: RFC 9110, section 10.2.3.
+/// Chooses the retry policy for an HTTP error. `Retry-After` has seconds or a date: RFC 9110, section 10.2.3.
 pub(super) fn retry(status: StatusCode, retry_after: Option<&str>, now: Timestamp) -> Retry {
     let pause = retry_after.and_then(|text| {
         let until = || DateTimeParser::new().parse_timestamp(text).ok();

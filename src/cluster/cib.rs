@@ -1,4 +1,11 @@
-//! Checks documents, and predicts their effects. Nothing here has side effects.
+//! Validates versions of the cluster's replicated document (the CIB, in Pacemaker's terms) and predicts their effects.
+//!
+//! Nothing here has side effects or a thread of its own. Predictions start from `ClusterState`, a snapshot of this director's view.
+//!
+//! - `lint` finds errors and probable mistakes in a document, and `diff` lists the differences between two documents.
+//! - `simulate` runs the DC's placement algorithm and returns a `PredictedPlacement` for each VIP.
+//! - `reasons` turns a prediction into an `Explanation` for the operator.
+//! - `replace` combines these steps to check a `Replacement` for the committed document.
 
 mod cluster_state;
 pub mod diff;

@@ -35,14 +35,14 @@ use crate::support::watchdog::{Component, Liveness};
 
 /// The shortest time between two reports if nothing happens.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a report then waits for the thread to wake for another reason, such as a heartbeat.
+/// How long a report that is due waits for the thread to wake for another reason, such as a heartbeat.
 const REPORT_DELAY: Duration = Duration::from_millis(800);
 /// After this fraction of `keepalive`, the answers to heartbeats are usually there. Reading them together saves wake-ups.
 const ANSWER_TIME_DIVISOR: u32 = 20;
 /// During a flood, reading pauses for at most this fraction of `keepalive`, so that heartbeats are still read in time.
 const MAX_PAUSE_DIVISOR: u32 = 10;
 
-/// After a planned move, half-open connections can arrive this much later than the VIP.
+/// How long outgoing TCP resets are dropped after a planned move, because half-open connections are synchronised later than the VIP moves.
 const DROP_RESETS: Duration = Duration::from_secs(3);
 
 type ProposalReply = oneshot::Sender<Result<Version, ProposalError>>;
@@ -65,13 +65,13 @@ pub(super) struct Driver {
     rejected_files: Vec<String>,
 
     plan: ClusterSettings,
-    /// The nodes on which another program may still manage the VIPs: those that were never heard since this one was replaced here.
+    /// The nodes on which another program may still manage the VIPs: with `adopt`, every peer that has not been heard yet.
     foreign: BTreeSet<NodeId>,
     liveness: Liveness,
     director_status: LocalStatus,
-    /// The status that the core has.
+    /// The local status last passed to the core, kept to detect changes.
     reported_status: Option<LocalStatus>,
-    /// Who waits for a proposal, by its ticket.
+    /// The reply channels of pending proposals, by ticket.
     proposals: BTreeMap<u64, ProposalReply>,
     last_ticket: u64,
     /// Results of proposals. They are sent after the next report, in which the proposer finds its document.
@@ -205,7 +205,7 @@ impl Driver {
         result
     }
 
-    /// Returns whether to continue.
+    /// Runs one iteration of the event loop. Returns whether to continue.
     fn run_once(&mut self) -> anyhow::Result<bool> {
         // Datagrams come before the timeout: if this thread could not run for a while, heartbeats are waiting, and
         // their senders must not be declared dead.
@@ -267,7 +267,7 @@ impl Driver {
         self.process_outputs();
     }
 
-    /// Returns whether there was nothing to do but to send messages.
+    /// Executes the outputs of the core. Returns whether all of them were message transmissions.
     fn process_outputs(&mut self) -> bool {
         let mut only_messages = true;
         while let Some(output) = self.core.poll_output() {
@@ -306,7 +306,7 @@ impl Driver {
                     let enforced = &mut self.takeover_status.enforced;
                     if let Some(index) = enforced.iter().position(|other| *other == vip) {
                         enforced.remove(index);
-                        // The kernel drops its traffic from now on, so another node need not wait until the addresses are gone.
+                        // The kernel drops the VIP's traffic from now on, so another node need not wait until the addresses are gone.
                         self.on_stopped(vip);
                     }
                 }
@@ -325,7 +325,7 @@ impl Driver {
         }
     }
 
-    /// This node does not serve a VIP any more.
+    /// Handles a VIP that this node has stopped serving: starts the handover if the VIP has a successor, and otherwise releases it.
     fn on_stopped(&mut self, vip: VipId) {
         match self.core.successor(vip) {
             Some(to) => self.handovers.begin(vip, to, now(), self.plan.settings.deadtime),
@@ -361,7 +361,7 @@ impl Driver {
             self.send_to_takeover(takeover::Command::Configure(config));
         }
         match notice {
-            // Other hosts were possibly cut off together with that node, and missed where the VIPs moved.
+            // Other hosts may have been partitioned together with the returning node, and so have missed the announcements of VIPs.
             Notice::NodeUp(_) | Notice::NodeRestarted(_) | Notice::LinkUp(..) => {
                 self.send_to_takeover(takeover::Command::AnnounceAll);
             }
@@ -391,7 +391,7 @@ impl Driver {
         more
     }
 
-    /// Returns `false` once the director has dropped its end.
+    /// Handles all queued commands. Returns `false` once the director has closed the command queue.
     fn process_commands(&mut self) -> bool {
         loop {
             match self.commands.try_recv() {
@@ -445,7 +445,7 @@ impl Driver {
         while let Some(reply) = self.takeover.as_mut().map_or(Ok(None), TakeoverThread::poll)? {
             match reply {
                 Reply::Outcome(Outcome::Released(vip), _) => {
-                    // It may have been acquired again since.
+                    // The VIP may have been acquired again since.
                     if self.core.lease(vip).is_none() {
                         self.leases.remove(vip);
                     }
@@ -471,7 +471,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Never blocks: events that do not fit into the queue are counted.
+    /// Sends an event to the director without blocking. Events that do not fit into the queue are dropped and counted.
     fn send_event(&mut self, event: ClusterEvent) {
         if self.lost_events > 0 && self.events.try_send(ClusterEvent::EventsLost(self.lost_events)).is_ok() {
             self.lost_events = 0;

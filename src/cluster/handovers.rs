@@ -1,5 +1,10 @@
-//! VIPs that move as planned. Other nodes may own such a VIP only when the next owner has its connections, or when the time for that is
-//! up.
+//! Delays the release of a VIP in a planned move until the next owner has its connections, or a timeout expires.
+//!
+//! 1. The DC places the VIP on another node. The owner ends its lease, and its kernel drops the VIP's traffic.
+//! 2. `Handovers` asks the sync thread to transfer the connections. Meanwhile the other nodes still consider the VIP owned.
+//! 3. `sync::sender` sends the last messages of the kernel's master daemon. The next owner's `sync::receiver` delivers them to its kernel
+//!    and acknowledges them.
+//! 4. The former owner's heartbeats stop requesting the VIP, and the next owner gets the lease.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -10,13 +15,13 @@ use failover::{BootTime, NodeId, VipId};
 use super::os::Waker;
 use super::sync::Vips;
 
-/// Nobody serves the VIP for at most this time, and at most half the deadtime.
+/// The upper bound of the handover timeout, which is otherwise half the deadtime. Nobody serves the VIP during a handover.
 const MAX_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Handovers {
     vips: Vips,
     waker: Waker,
-    /// Each with its number and its time limit.
+    /// The handovers in progress, each with its sequence number and deadline.
     pending: BTreeMap<VipId, (u64, BootTime)>,
     count: u64,
     sender: Sender<(VipId, u64)>,
@@ -29,18 +34,18 @@ impl Handovers {
         Self { vips, waker, pending: BTreeMap::new(), count: 0, sender, transferred }
     }
 
-    /// This node acquires a VIP.
+    /// Tells the sync thread that this node owns a VIP, and cancels any pending handover of the VIP.
     pub(super) fn acquired(&mut self, vip: VipId) {
         self.pending.remove(&vip);
         self.vips.set_owned(vip, true);
     }
 
-    /// Other nodes may own a VIP from now on.
+    /// Tells the sync thread that this node no longer owns a VIP.
     pub(super) fn released(&self, vip: VipId) {
         self.vips.set_owned(vip, false);
     }
 
-    /// Transfers the connections of a VIP that this node does not serve any more, unless that has begun before.
+    /// Transfers the connections of a VIP that this node does not serve any more, unless the transfer is already in progress.
     pub(super) fn begin(&mut self, vip: VipId, to: NodeId, now: BootTime, deadtime: Duration) {
         if self.pending.contains_key(&vip) {
             return;

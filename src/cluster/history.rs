@@ -40,7 +40,7 @@ struct Changes {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Conflicts {
     pub(crate) count: u64,
-    /// The host in the last report.
+    /// The MAC address of the host in the latest conflict.
     pub(crate) mac: [u8; 6],
     pub(crate) last: Timestamp,
 }
@@ -97,7 +97,7 @@ impl History {
         self.changes.get(&subject).map_or(self.start, |changes| changes.last)
     }
 
-    /// The number of changes.
+    /// How often a part of the cluster has changed.
     pub(crate) fn changes(&self, subject: Subject) -> u64 {
         self.changes.get(&subject).map_or(0, |changes| changes.count)
     }

@@ -12,7 +12,7 @@ use crate::kernel::lease_filter::{Lease, Leases};
 /// addresses of shorter leases before they are renewed.
 pub(super) const MIN_LIFETIME_DEADTIME: Duration = Duration::from_secs(5);
 
-/// Only the cluster thread changes leases.
+/// The leases that this node holds. Only the cluster thread changes them.
 #[derive(Debug)]
 pub(super) struct HeldLeases {
     all: Leases,
@@ -32,10 +32,10 @@ impl HeldLeases {
         self.held.iter().map(|(vip, lease)| (*vip, *lease))
     }
 
-    /// Begins a lease that ends then, unless [`renew`](Self::renew) changes that. Returns `None` if there are too many.
+    /// Begins a lease that expires at `end`, unless [`renew`](Self::renew) changes that. Returns `None` if no lease slot is free.
     pub(super) fn begin(&mut self, vip: VipId, end: BootTime) -> Option<Lease> {
         let is_free = |lease: &Lease| !self.held.values().any(|held| held == lease);
-        // The kernel still drops the packets of a released VIP for a moment, and knows it by its lease. So none is used again soon.
+        // Allocate slots round-robin to delay reuse: the kernel drops a released VIP's packets for a moment longer, based on its old slot.
         let all = self.all.iter();
         let mut next = all.clone().chain(all).skip(self.begun % self.all.iter().count());
         let lease = self.held.get(&vip).copied().or_else(|| next.find(is_free))?;
@@ -45,7 +45,7 @@ impl HeldLeases {
         Some(lease)
     }
 
-    /// Changes the end of each lease to that which the core knows now.
+    /// Copies the current expiry time of each lease from the core.
     pub(super) fn renew(&self, core: &Core) {
         for (vip, lease) in &self.held {
             lease.set_end(core.lease(*vip).unwrap_or_default());

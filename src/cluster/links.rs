@@ -15,7 +15,7 @@ use nix::sys::socket::{MsgFlags, MultiHeaders, getsockopt, recvmmsg, setsockopt}
 use nix::{getsockopt_impl, libc};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 
-/// Longer datagrams are truncated, and then rejected. No node sends any.
+/// The maximum datagram size in bytes. No node sends longer datagrams; they would be truncated and then rejected.
 const MAX_DATAGRAM: usize = 2048;
 /// The number of datagrams to read from a socket at once.
 const BATCH: usize = 16;
@@ -26,7 +26,7 @@ const NETWORK_CONTROL: u32 = 0xc0;
 const RECEIVE_BUFFER: usize = 1 << 20;
 /// A BPF program that accepts 0 bytes of each datagram: `BPF_RET | BPF_K` of `linux/bpf_common.h`.
 const DROP_ALL: [SockFilter; 1] = [SockFilter::new(0x06, 0, 0, 0)];
-/// The time between two attempts to open a socket, and between two reads of the kernel's counters. These have 32 bits.
+/// The time between two attempts to open a socket, and between two reads of the kernel's drop counters, which wrap at 32 bits.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -41,9 +41,9 @@ pub(super) struct Links {
 /// The number of datagrams that the kernel has dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Dropped {
-    /// From the addresses of peers, since the queue was full or the checksum wrong.
+    /// Datagrams from peers, dropped because the queue was full or the checksum wrong.
     pub(super) overrun: u64,
-    /// From all other addresses.
+    /// Datagrams from addresses that belong to no peer.
     pub(super) unknown_senders: u64,
 }
 
@@ -51,7 +51,7 @@ pub(super) struct Dropped {
 struct Link {
     /// This node's address.
     own: IpAddr,
-    /// Receives what no peer has sent.
+    /// The catch-all socket, which drops and counts datagrams that are not from a peer.
     other_senders: Option<CountingSocket>,
     peers: Vec<Peer>,
 }
@@ -126,7 +126,7 @@ impl Links {
         let peers = self.all.get(usize::from(link.0)).map(|link| &link.peers[..]).unwrap_or_default();
         let socket = peers.iter().find(|peer| peer.node == to).and_then(|peer| peer.socket.as_ref());
         if let Some(CountingSocket { socket, .. }) = socket {
-            // The error can be from an ICMP message about an earlier datagram, and then this one was not sent.
+            // Retry once: a pending ICMP error about an earlier datagram makes `send` fail without sending.
             if socket.send(datagram).is_err() {
                 drop(socket.send(datagram));
             }
@@ -144,7 +144,7 @@ impl Links {
         more
     }
 
-    /// Readable when datagrams from peers have arrived.
+    /// The peer sockets, to poll for incoming datagrams.
     pub(super) fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
         peer_sockets(&self.all).map(|socket| socket as &dyn AsFd)
     }
@@ -227,7 +227,7 @@ getsockopt_impl!(
 
 /// Reads a batch of datagrams, and returns their number.
 fn read(socket: &Socket, buffer: &mut [u8], handle: &mut impl FnMut(&[u8])) -> usize {
-    // The error can be from an ICMP message about a datagram that was sent. Reading again returns what has arrived.
+    // Retry once: a pending ICMP error about a sent datagram makes the first read fail.
     let received = read_once(socket, buffer, handle).or_else(|_| read_once(socket, buffer, handle));
     received.unwrap_or_default()
 }

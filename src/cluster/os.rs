@@ -23,7 +23,7 @@ pub fn now() -> BootTime {
     BootTime::now()
 }
 
-/// Becomes readable at a given [`BootTime`].
+/// A timerfd that becomes readable at a given [`BootTime`].
 pub(super) struct Timer {
     timer: TimerFd,
     at: Option<BootTime>,
@@ -69,7 +69,7 @@ impl Waker {
         let _ = self.0.write(1);
     }
 
-    /// Makes it unreadable again. The thread must read its queues after this, or it can miss a wake-up.
+    /// Clears the eventfd. The thread must read its queues after this, or it can miss a wake-up.
     pub(super) fn reset(&self) {
         let _ = self.0.read();
     }
@@ -81,7 +81,7 @@ impl AsFd for Waker {
     }
 }
 
-/// Waits until at least one file descriptor is readable. Returns for each whether it is.
+/// Waits until at least one file descriptor is readable. Returns the readiness of each descriptor.
 pub(super) fn poll(fds: &[&dyn AsFd]) -> io::Result<Vec<bool>> {
     let mut fds: Vec<PollFd<'_>> = fds.iter().map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN)).collect();
     match nix::poll::poll(&mut fds, PollTimeout::NONE) {

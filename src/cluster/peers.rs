@@ -1,4 +1,11 @@
 //! Signed TCP streams between the directors of a cluster.
+//!
+//! The streams are authenticated but not encrypted. `listener` accepts them on the `sync` thread, `stream` sends and receives, and
+//! `message` defines the wire format. `Settings` has the addresses and keys. The first message of a stream selects its purpose:
+//!
+//! - `Subscribe` requests the director's IPVS connections (see `cluster::sync`).
+//! - `SubscribeSummaries` requests summaries of its status (see `Summaries`).
+//! - `Call` starts one request with one response, which is how alerts are relayed (see `Calls`).
 
 pub(super) mod calls;
 pub(super) mod listener;
@@ -43,7 +50,7 @@ pub struct Settings {
 pub struct Peer {
     pub id: NodeId,
     pub name: String,
-    /// Its address on each link.
+    /// The peer's address on each link.
     pub links: Vec<IpAddr>,
 }
 

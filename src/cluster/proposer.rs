@@ -13,7 +13,7 @@ use super::report::{Command, Report};
 
 /// How often [`Proposer::edit`] tries if other changes are committed first.
 const ATTEMPTS: usize = 8;
-/// How long it waits for the conflicting document before it tries again.
+/// How long `Proposer::edit` waits for the conflicting document before it tries again.
 const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why [`Proposer::edit`] failed.

@@ -85,7 +85,7 @@ pub struct Report {
     pub unknown_senders: u64,
     /// The VIPs of this node whose leases the kernel enforces.
     pub enforced: Vec<VipId>,
-    /// Why it does not enforce others, and what it does instead.
+    /// Why the kernel does not enforce the other leases, and what it does instead.
     pub enforcement_error: Option<String>,
     /// The file that cannot be written, and the error.
     pub storage_error: Option<String>,
@@ -94,7 +94,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Without the times and counters that each heartbeat changes.
+    /// Clears the timestamps and counters that every heartbeat changes, so that reports can be compared.
     pub(super) fn steady(mut self) -> Self {
         self.at = BootTime::default();
         for node in &mut self.view.nodes {

@@ -30,7 +30,7 @@ pub struct ClusterSettings {
     pub ping_hosts: Vec<IpAddr>,
     pub(super) realservers: BTreeSet<IpAddr>,
     pub(super) config_digest: u64,
-    /// `None` for a witness.
+    /// The settings of the sync thread. `None` on a witness.
     pub(super) sync: Option<peers::Settings>,
     /// Whether this node takes over VIPs from another program when it starts.
     pub adopt: bool,
@@ -55,7 +55,6 @@ pub enum SettingsError {
     Keys {
         /// The key file.
         path: String,
-        /// The error.
         cause: keys::ReadError,
     },
     /// A reload changes a setting that must be the same on all running directors.
@@ -102,7 +101,7 @@ impl Names {
         &self.nodes
     }
 
-    /// The VIPs with one owner.
+    /// The names of the failover VIPs, which have one owner at a time, unlike routed VIPs.
     pub fn vips(&self) -> impl Iterator<Item = &str> {
         self.vips.iter().map(|(_, name)| name.as_str())
     }
@@ -141,8 +140,8 @@ impl Names {
 #[derive(Clone, Debug)]
 pub(super) struct TakeoverConfig {
     pub(super) vips: Vec<(VipId, Vec<InterfaceAddress>)>,
-    /// The addresses of the other nodes on all links. One that still has a VIP without a lease does not prevent its takeover, unlike
-    /// any other host.
+    /// The addresses of the other nodes on all links. A node that still has a VIP without a lease does not prevent its takeover, unlike any
+    /// other host.
     pub(super) peers: BTreeSet<Ipv4Addr>,
     pub(super) realservers: BTreeSet<IpAddr>,
     pub(super) ping_hosts: Vec<IpAddr>,
@@ -151,7 +150,7 @@ pub(super) struct TakeoverConfig {
 }
 
 impl ClusterSettings {
-    /// The plan for `node`, or `None` if no cluster is configured.
+    /// The settings for `node`, or `None` if no cluster is configured.
     pub fn new(config: &Config, node: &str) -> Result<Option<Self>, SettingsError> {
         let Some(cluster) = &config.cluster else { return Ok(None) };
         let names = Names::of(config);
@@ -243,7 +242,7 @@ impl ClusterSettings {
         &self.node
     }
 
-    /// `foreign` are nodes where another program may still manage the VIPs.
+    /// The settings of the takeover thread. `foreign` are nodes where another program may still manage the VIPs.
     pub(super) fn takeover_config(&self, foreign: &BTreeSet<NodeId>) -> TakeoverConfig {
         let peers = self.peers.iter().filter(|(node, _)| !foreign.contains(node));
         let links = peers.flat_map(|(_, links)| links);
@@ -287,7 +286,8 @@ fn config_digest(config: &Config) -> u64 {
     if config.discovered.is_empty() {
         return file;
     }
-    // The paths of the files can differ between directors. Without SRV records, the text is the same in all releases.
+    // Hash the discovered realservers but not the paths of their files, which can differ between directors. Without SRV records, the hashed
+    // text is the same in all releases.
     let endpoints =
         |servers: &Vec<Server>| servers.iter().map(|it| (it.address, it.port)).collect::<Vec<_>>();
     let mut realservers = format!("{:?}", config.discovered.values().map(endpoints).collect::<Vec<_>>());

@@ -35,7 +35,7 @@ const HARD_STATE: &str = "vote.json";
 const ACCEPTED: &str = "cib-accepted.toml";
 const COMMITTED: &str = "cib-committed.toml";
 
-/// The header of a stored document is never longer.
+/// The maximum length of a stored document's header.
 const MAX_HEADER_BYTES: u64 = 4096;
 
 /// The committed document in a state directory, without locking it. Empty if it cannot be read.
@@ -72,7 +72,7 @@ pub(super) enum Written {
 /// What the previous run stored.
 #[derive(Debug, Default)]
 pub(super) struct Recovered {
-    /// `None` if the file is missing, damaged or of another node.
+    /// The Raft hard state. `None` if its file is missing, damaged or of another node.
     pub(super) hard_state: Option<HardState>,
     pub(super) documents: StoredDocuments,
     /// The unusable documents, which were renamed, and why each is unusable.
@@ -106,7 +106,7 @@ impl Storage {
         Ok((Self { hard_state, accepted, committed, errors: BTreeMap::new() }, recovered))
     }
 
-    /// Returns the next result, if there is one.
+    /// Returns the result of the next completed write, without blocking.
     pub(super) fn poll(&mut self) -> Option<Written> {
         if let Ok(result) = self.hard_state.written.try_recv() {
             return Some(self.check("vote", HARD_STATE, result, Written::HardState));
@@ -152,7 +152,7 @@ pub(super) struct Writer<T> {
 }
 
 impl<T: Clone + Send + 'static> Writer<T> {
-    /// `open` runs in the thread, and returns the function that writes.
+    /// Starts a writer thread. `open` runs in that thread, and returns the function that writes.
     fn start<W: FnMut(&T) -> io::Result<()>>(
         name: &str,
         waker: &Waker,
@@ -161,7 +161,7 @@ impl<T: Clone + Send + 'static> Writer<T> {
         let (results, written) = mpsc::channel();
         let waker = waker.clone();
         let thread = background::Writer::start(name, move || {
-            // The cluster waits for these writes. If this is not permitted, the cluster thread reports it for itself.
+            // Use real-time priority, since the cluster waits for these writes. The cluster thread already reports a lack of permission.
             let _ = os::raise_priority();
             let (mut write, mut has_failed) = (open(), false);
             move |value: &T| {

@@ -9,12 +9,15 @@
 //!  kernel: connections ---->+
 //! ```
 //!
-//! The kernel's daemons use an interface that leads nowhere. Each director requests the connections of all others. It first gets a
-//! copy of the whole table, and from then on the messages of the master daemon. If any are lost, the table is copied again.
+//! The kernel's daemons use a dummy interface. Each director requests the connections of its peers. It first gets a copy of the whole
+//! table, and from then on the messages of the master daemon. If any are lost, the table is copied again.
 //!
-//! When a VIP moves as planned, its owner stops to serve it, and makes the master daemon send what it keeps back. As soon as the next
-//! owner has that, it serves the VIP. The master daemon omits connections whose handshake has not finished. These follow a little
-//! later, and until then the new owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)).
+//! When a VIP moves as planned, its owner stops serving it and flushes the master daemon's buffer. As soon as the next owner has these
+//! records, it serves the VIP. The master daemon omits connections whose handshake has not finished. These follow a little later, and until
+//! then the new owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)).
+//!
+//! `SyncThread` controls the `sync` thread, which runs a `sender` and a `receiver` task for each peer and publishes a `Report`. The cluster
+//! thread passes changes of ownership and handovers through `Vips`.
 
 mod connections;
 mod daemons;
@@ -52,13 +55,13 @@ use report::Reporter;
 const RETRY: Duration = Duration::from_secs(2);
 /// How long the kernel may take to stop its daemons.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// A peer answers each second. Nobody serves a VIP while its connections are transferred, so this does not wait for one that is silent
-/// for longer.
+/// The handover to a peer that has been silent for this long is skipped, since nobody serves a VIP during the transfer. A working peer
+/// answers every second.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A peer that lags behind by more updates gets a copy of the whole table instead.
+/// The capacity of the update queue. A peer that lags further behind gets a copy of the whole table instead.
 const MAX_UPDATES: usize = 1024;
 
-/// A planned move of a VIP. This node does not serve it any more. Dropping this lets the new owner acquire it.
+/// A planned move of a VIP that this node no longer serves. Dropping the `Handover` lets the new owner acquire the VIP.
 pub struct Handover {
     vip: VipId,
     to: NodeId,
@@ -86,7 +89,7 @@ enum Request {
     HandOver(Handover),
 }
 
-/// Tells the thread which VIPs this node owns. It never blocks.
+/// Tells the sync thread which VIPs this node owns. It never blocks.
 #[derive(Clone, Debug)]
 pub struct Vips(mpsc::UnboundedSender<Request>);
 
@@ -98,27 +101,27 @@ impl Vips {
         (Self(requests), inbox)
     }
 
-    /// This node owns a VIP from now on, or does not own it any more.
+    /// Tells the sync thread whether this node owns a VIP.
     pub fn set_owned(&self, vip: VipId, is_owned: bool) {
         drop(self.0.send(Request::SetOwned(vip, is_owned)));
     }
 
-    /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as
-    /// soon as that turns out to be impossible. If the thread hangs, it calls it late or never.
+    /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as soon as
+    /// that turns out to be impossible. If the sync thread hangs, `done` is called late or never.
     pub fn hand_over(&self, vip: VipId, to: NodeId, done: impl FnOnce() + Send + 'static) {
         drop(self.0.send(Request::HandOver(Handover { vip, to, done: Some(Box::new(done)) })));
     }
 }
 
-/// Ends the thread when it is dropped. The kernel's daemons continue for the next start.
+/// A handle that ends the sync thread when dropped. The kernel's sync daemons keep running for the next lvsd process.
 pub struct SyncThread {
-    /// `None` only while this is dropped.
+    /// Sends new settings to the thread. `None` only during `drop`.
     settings: Option<watch::Sender<Mode>>,
     pub vips: Vips,
     pub report: watch::Receiver<Arc<Report>>,
     pub summaries: Summaries,
     pub calls: Calls,
-    /// The destinations for which this director wants no flows of UDP.
+    /// The IPVS destinations whose UDP flows this director does not accept from its peers.
     pub expired: watch::Sender<Arc<Destinations>>,
     reporter: Reporter,
     thread: Option<JoinHandle<()>>,
@@ -165,8 +168,8 @@ impl SyncThread {
         })
     }
 
-    /// Starts to exchange data with the other directors, changes how, or ends it (`None`). Without the synchronisation of connections,
-    /// removes the kernel's daemons.
+    /// Starts, reconfigures or (with `None`) stops the exchange with the other directors. Removes the kernel's sync daemons unless
+    /// connections are synchronised.
     pub fn configure(&self, settings: Option<Settings>) {
         let mode = settings.map_or(Mode::Disabled, |settings| Mode::Enabled(Arc::new(settings)));
         if let Some(current) = &self.settings {
@@ -221,7 +224,7 @@ struct Worker {
     summaries: Summaries,
     calls: Calls,
     expired: watch::Receiver<Arc<Destinations>>,
-    /// `None` while connections are not synchronised.
+    /// The shared state of the sync tasks. `None` while connections are not synchronised.
     connections: watch::Sender<Option<Arc<Context>>>,
 }
 
@@ -232,7 +235,7 @@ struct Context {
     expired: watch::Receiver<Arc<Destinations>>,
     updates: broadcast::Sender<Update>,
     backup: AsyncMutex<BackupSocket>,
-    /// The last port that [`BackupSocket::flush`] has used and the master daemon has sent.
+    /// The port of the latest dummy connection of [`BackupSocket::flush`] that the master daemon has sent.
     flushed: watch::Sender<u16>,
     listings: Listings,
     /// The latest stream to each peer.
@@ -255,12 +258,12 @@ impl Stream {
     }
 }
 
-/// What every peer gets.
+/// An update that is broadcast to the sender tasks of all peers.
 #[derive(Clone, Debug)]
 enum Update {
     /// Connections of this director's VIPs that have changed.
     Records(Arc<[u8]>),
-    /// The kernel dropped so many messages of the master daemon.
+    /// The kernel dropped this many messages of the master daemon.
     Lost(u64),
     Moved(Moved),
 }
@@ -269,7 +272,7 @@ impl Worker {
     /// Runs until the settings' sender is dropped.
     async fn run(mut self) {
         let mut mode = Mode::Starting;
-        // These continue when the kernel's daemons fail.
+        // The listener and summary tasks keep running when the kernel's daemons fail.
         let mut streams = JoinSet::new();
         loop {
             let current = self.settings.borrow_and_update().clone();
@@ -356,7 +359,7 @@ impl Worker {
             settings,
         });
         let master = MasterSocket::open(daemons.interface())?;
-        // Dropping it ends all tasks.
+        // Dropping the `JoinSet` aborts all tasks.
         let mut tasks = JoinSet::new();
         tasks.spawn(relay(Arc::clone(&context), master));
         tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
@@ -433,7 +436,7 @@ impl Context {
         drop(self.updates.send(Update::Moved(moved)));
     }
 
-    /// Lists the flows of services with `source_nat` at these VIPs.
+    /// Lists the conntrack entries of services with `source_nat` at these VIPs.
     async fn service_flows(&self, vips: &BTreeSet<VipId>) -> Vec<ServiceFlow> {
         if !self.settings.has_source_nat {
             return Vec::new();
@@ -446,7 +449,7 @@ impl Context {
         })
     }
 
-    /// Adds flows of another director to the kernel.
+    /// Adds conntrack entries of another director to the kernel.
     async fn add_service_flows(&self, flows: Vec<ServiceFlow>) -> Result<(), PeerError> {
         let vips = self.settings.vips.iter().flat_map(|vip| vip.addresses.iter().copied()).collect();
         if !flows.iter().all(|flow| flow.is_valid(&vips)) {

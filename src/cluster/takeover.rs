@@ -1,5 +1,13 @@
 //! Takes over VIPs: probes whether another host has the addresses, waits for the SNAT rules, adds the addresses,
 //! announces them, and checks that neighbours have learnt the new location.
+//!
+//! `Takeover` runs these steps on the `takeover` thread, since the kernel can delay address changes for seconds. The cluster thread sends
+//! `Command`s and polls for each `Reply` through `TakeoverThread`.
+//!
+//! - `addresses` keeps the addresses on their interfaces while this node has the lease, and sends the announcements.
+//! - `neighbours` uses ARP for probes, confirmations, conflict detection and testing links that have regained their carrier.
+//! - `interfaces` wraps the kernel in a trait that tests replace.
+//! - `stale` and `adopt` run outside the thread. They handle addresses left by an earlier lvsd process or by another program.
 
 pub(super) mod addresses;
 pub(super) mod adopt;
@@ -33,7 +41,7 @@ pub(super) use thread::{Command, Reply, Status, TakeoverThread};
 
 /// How long a VIP with an address that an unknown host uses is reported as faulty, before this node may try again.
 const ADDRESS_IN_USE_HOLD: Duration = Duration::from_secs(30);
-/// The bounds of the time for a probe, which is 1/15 of the deadtime.
+/// The bounds of the ARP probe timeout, which is 1/15 of the deadtime.
 const PROBE_TIMEOUT: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 /// How long the result of a probe is valid.
 const PROBE_VALID: Duration = Duration::from_secs(1);
@@ -62,7 +70,7 @@ pub(super) struct Takeover<I = Linux> {
 /// The probe that precedes a takeover.
 #[derive(Clone, Copy, Debug)]
 enum ProbeState {
-    /// Sent early, since the owner of the VIP is silent.
+    /// A probe started before the lease is granted, because the VIP's owner is silent.
     Early,
     /// An early probe has ended.
     Finished(BootTime, ProbeResult),
@@ -72,7 +80,7 @@ enum ProbeState {
 
 #[derive(Clone, Copy, Debug)]
 struct Addition {
-    /// `None` during a probe.
+    /// When to probe the added addresses again. `None` during a probe.
     next_probe: Option<BootTime>,
     last_result: ProbeResult,
 }
@@ -165,7 +173,7 @@ impl<I: Interfaces> Takeover<I> {
         }
     }
 
-    /// Releases a VIP, or ends its takeover.
+    /// Releases a VIP, or aborts its takeover.
     fn release(&mut self, vip: VipId, now: BootTime) {
         self.probes.remove(&vip);
         self.additions.remove(&vip);
@@ -182,7 +190,7 @@ impl<I: Interfaces> Takeover<I> {
         self.neighbours.retain_addresses(&present);
     }
 
-    /// Does what is due.
+    /// Handles ARP frames, completed SNAT rules, interface changes and expired timers.
     fn update(&mut self, now: BootTime) -> Result<(), Error> {
         self.in_use.retain(|_, until| now < *until);
         for event in self.neighbours.receive(now) {
@@ -223,7 +231,7 @@ impl<I: Interfaces> Takeover<I> {
             Some(ProbeState::Finished(..)) | None => return,
         };
         match result {
-            // It may be a realserver whose MAC address is not known yet.
+            // The host that answered may be a realserver whose MAC address is not known yet.
             ProbeResult::Unknown(..) if !last => {
                 self.neighbours.resolve_realservers(now);
                 self.repeat_probe(vip, now);
@@ -232,7 +240,7 @@ impl<I: Interfaces> Takeover<I> {
                 self.events.push(ClusterEvent::AddressInUse(vip, address, mac));
                 self.in_use.insert(vip, now + ADDRESS_IN_USE_HOLD);
             }
-            // Its lease has expired, so it should have released the address. If it still has not by the next probe, its
+            // The other director's lease has expired, so it should have released the address. If it still has not by the next probe, its
             // daemon probably hangs. The VIP is acquired then, since waiting longer would not help the clients.
             ProbeResult::Director(address, mac) if !last => {
                 self.events.push(ClusterEvent::StaleOwner(vip, address, mac));
@@ -274,7 +282,7 @@ impl<I: Interfaces> Takeover<I> {
         addition.next_probe = Some(now + ADDITION_RETRY);
         let is_new = std::mem::replace(&mut addition.last_result, result) != result;
         if matches!(result, ProbeResult::Unknown(..)) {
-            // The next probe can tell whether it is a realserver.
+            // The next probe can tell whether the unknown host is a realserver.
             self.neighbours.resolve_realservers(now);
         }
         match result {
@@ -349,7 +357,7 @@ impl<I: Interfaces> Takeover<I> {
         }
     }
 
-    /// Other nodes own these VIPs.
+    /// Records which VIPs other nodes own.
     fn set_elsewhere(&mut self, vips: BTreeSet<VipId>) {
         self.addresses.set_elsewhere(vips);
     }
@@ -385,14 +393,14 @@ impl<I: Interfaces> Takeover<I> {
         timeouts.into_iter().flatten().min()
     }
 
-    /// Readable when [`update`](Self::update) must be called.
+    /// The file descriptors that become readable when [`update`](Self::update) must be called.
     fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
         let addresses: &dyn AsFd = self.addresses.notifier();
         let rules: &dyn AsFd = &self.rules;
         self.neighbours.fds().chain([addresses, rules])
     }
 
-    /// Removes all addresses and then the SNAT rules, since the daemon ends. Those of unmanaged VIPs stay.
+    /// Removes all addresses and then the SNAT rules, since the daemon ends. Unmanaged VIPs keep both.
     fn clear(&mut self) {
         let unmanaged = self.addresses.clear();
         self.rules.retain_vips(&unmanaged);

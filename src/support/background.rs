@@ -1,4 +1,4 @@
-//! Work that can wait for a disk or for a name service. It runs in threads of its own, for which nobody waits without a limit.
+//! Runs work that can block on a disk or a name service in dedicated threads, so that no caller waits without a timeout.
 
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::Duration;
@@ -11,7 +11,7 @@ pub(crate) const RETRY: Duration = Duration::from_secs(1);
 
 /// Runs a function in a new thread. Returns `None` if there is no result within `limit`; the thread then ends whenever it can.
 ///
-/// The pool of a runtime would run out of threads while a disk hangs.
+/// Tokio's blocking pool would run out of threads while a disk hangs.
 pub(crate) async fn run<T: Send + 'static>(
     name: &str,
     limit: Duration,
@@ -22,13 +22,13 @@ pub(crate) async fn run<T: Send + 'static>(
     tokio::time::timeout(limit, result).await.ok()?.ok()
 }
 
-/// A thread that stores values of which each replaces the one before, so that it writes only the latest in its queue.
+/// A writer thread that coalesces writes: each value supersedes the previous value, so only the latest in the queue is written.
 #[derive(Debug)]
 pub(crate) struct Writer<T>(Sender<T>);
 
 impl<T: Send + 'static> Writer<T> {
-    /// `open` runs in the thread. The function that it returns stores a value, and tells whether it has succeeded. A failure is repeated
-    /// until the writer is dropped.
+    /// Starts the thread and runs `open` in it. `open` returns the function that stores a value and tells whether it succeeded. A failed
+    /// write is retried until a newer value arrives or the writer is dropped.
     pub(crate) fn start<W: FnMut(&T) -> bool>(
         name: &str,
         open: impl FnOnce() -> W + Send + 'static,

@@ -31,14 +31,14 @@ pub enum Cause {
     Release,
     /// The health of a realserver changed.
     Check,
-    /// A host name or a file has other realservers.
+    /// The realservers discovered through DNS or a file have changed.
     Discovery,
     Operator,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Event {
-    /// Increases from 1 after each start of the daemon.
+    /// The sequence number of the event. Increases from 1 after each start of the daemon.
     pub id: u64,
     pub at: Timestamp,
     pub kind: Kind,
@@ -49,7 +49,7 @@ pub struct Event {
     pub object: String,
     /// The change.
     pub what: String,
-    /// What led to it: start, reload, drift, drain, retry, release, announcement, check, discovery, operator, cluster, rules, sync,
+    /// What led to the event: start, reload, drift, drain, retry, release, announcement, check, discovery, operator, cluster, rules, sync,
     /// history.
     pub cause: String,
     /// Distinguishes events of the same kind. Most events do not have this field.
@@ -64,7 +64,7 @@ pub enum Subkind {
     FaultEnded,
     /// With `drift_repaired`: another program had removed an address.
     AddressRestored,
-    /// A value of a later version.
+    /// A subkind that only a later release knows.
     #[serde(other)]
     #[schemars(skip)]
     Other,
@@ -121,7 +121,7 @@ impl Events {
         self.last_id.send_replace(id);
     }
 
-    /// Records an event for each of the first [`MAX_EVENTS`] items, and one for the others. `describe` returns object and text.
+    /// Records an event for each of the first [`MAX_EVENTS`] items, and one summary event for the rest. `describe` returns object and text.
     pub fn record_all<T>(
         &self,
         kind: Kind,

@@ -10,13 +10,13 @@ fn is_control(c: char) -> bool {
             '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Such as `1,204 of 1,204 connections`.
+/// Formats a share of connections, such as `1,204 of 1,204 connections`.
 #[must_use]
 pub fn connections(synced: u64, total: u64) -> String {
     format!("{} of {}", grouped(synced.min(total)), connection_count(total))
 }
 
-/// Such as `1,204 connections`.
+/// Formats a connection count, such as `1,204 connections`.
 #[must_use]
 pub fn connection_count(total: u64) -> String {
     format!("{} connection{}", grouped(total), if total == 1 { "" } else { "s" })
@@ -43,7 +43,7 @@ pub fn printable(text: &str) -> String {
 /// Escapes control characters in JSON.
 #[must_use]
 pub fn printable_json(json: &str) -> String {
-    // JSON has them only in strings.
+    // JSON has these control characters only inside strings, where `\u` escapes are valid.
     let escaped = |mut text: String, c: char| {
         if is_control(c) {
             text + &format!("\\u{:04x}", u32::from(c))
@@ -55,7 +55,7 @@ pub fn printable_json(json: &str) -> String {
     json.chars().fold(String::with_capacity(json.len()), escaped)
 }
 
-/// One printable line of at most `max` characters.
+/// Makes a text one printable line, and replaces anything beyond `max` characters with an ellipsis.
 #[must_use]
 pub fn truncated(text: &str, max: usize) -> String {
     let line = printable(text).replace('\n', " ");

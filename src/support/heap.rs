@@ -7,24 +7,25 @@ use nix::sys::mman::{MmapAdvise, madvise};
 use nix::sys::prctl;
 use nix::unistd::{SysconfVar, sysconf};
 
-/// In pages. Smaller gaps stay, and so does one page of each block.
+/// The size in pages of the blocks that fill gaps in the heap. Smaller gaps stay resident, and so does one page of each block.
 const BLOCK: usize = 16;
-/// So many more resident pages are worth a search for gaps.
+/// The growth in resident pages that triggers a search for gaps in the heap.
 const GROWTH: usize = 128;
-/// Freeing memory also leaves gaps, but nothing shows it. So there is a search in at least one of so many calls.
+/// The maximum number of `trim` calls between two searches. Freeing memory also leaves gaps, without changing the resident size.
 const MAX_CALLS: u8 = 10;
 
-/// The allocator returns only the end of its heap, but a reload or a large answer leaves gaps of megabytes.
+/// Returns free gaps inside the heap to the kernel. The allocator returns only the end of its heap, but a reload or a large answer leaves
+/// gaps of megabytes.
 #[derive(Debug, Default)]
 pub struct Trimmer {
     /// The resident pages after the last search.
     resident: usize,
-    /// The calls since then.
+    /// The number of `trim` calls since the last search.
     calls: u8,
 }
 
 impl Trimmer {
-    /// Returns the gaps if the process has grown, and from time to time. Memory that a cluster has locked stays.
+    /// Returns the heap's gaps to the kernel if the process has grown, and from time to time. Memory locked by the cluster thread stays.
     pub fn trim(&mut self) {
         self.calls += 1;
         if self.calls == MAX_CALLS
@@ -36,7 +37,8 @@ impl Trimmer {
     }
 }
 
-/// With transparent huge pages, the kernel would fill the gaps again, and also the stacks of threads. Programs inherit this setting.
+/// Disables transparent huge pages, with which the kernel would refill the heap's gaps and fill thread stacks. Child processes inherit this
+/// setting.
 pub fn use_small_pages() {
     // A failure costs only memory.
     let _ = prctl::set_thp_disable(true);
@@ -45,7 +47,7 @@ pub fn use_small_pages() {
 /// The size of this process, see `proc_pid_statm(5)`.
 struct Pages {
     mapped: usize,
-    /// Without those of files.
+    /// The resident pages, excluding file-backed pages.
     resident: usize,
 }
 
@@ -62,7 +64,8 @@ fn discard_gaps() -> Option<()> {
     let page = usize::try_from(sysconf(SysconfVar::PAGE_SIZE).ok()??).ok()?;
     let Pages { mapped, resident } = Pages::read()?;
     let mut blocks = Vec::with_capacity(resident / BLOCK);
-    // The heap grows when no gap is left. That leaves another gap, so only the first limit keeps it from growing with each call.
+    // The heap grows when no gap is left. That leaves another gap, so only the limit on the number of blocks keeps the heap from growing
+    // with each call.
     while blocks.len() < resident / BLOCK && Pages::read()?.mapped <= mapped {
         let mut block = Box::new_uninit_slice(BLOCK * page);
         discard(&mut block, page)?;

@@ -1,4 +1,4 @@
-//! The log of the daemon, and which lines it contains.
+//! Sets up the daemon's log output and its level filter.
 
 mod journal;
 mod stderr;
@@ -25,7 +25,7 @@ const VARIABLE: &str = "LVSD_LOG";
 /// The filter of this process. There is one log, as `tracing` has one global subscriber.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
-/// Not set if the journal gets the log.
+/// The queue of the thread that writes to standard error. Not set if the journal gets the log.
 static QUEUE: OnceLock<Queue> = OnceLock::new();
 
 /// Starts the log: in the journal with fields if standard error is connected to it, otherwise as text on standard error.

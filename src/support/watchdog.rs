@@ -1,4 +1,4 @@
-//! Detects components that make no progress, and reports to systemd's watchdog unless a restart can help.
+//! Detects components that make no progress. Feeds systemd's watchdog, and stops doing so when a restart can cure a hang.
 
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
@@ -7,11 +7,11 @@ use std::{fs, io, thread};
 
 /// How often a component reports if it has nothing else to do.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The same for a component that also reports when it wakes, so that its work still has the whole [`TIMEOUT`].
+/// The idle report interval of a component that also reports when it wakes, so that its work still has the whole [`TIMEOUT`].
 pub(crate) const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(7);
-/// The time between two checks.
+/// How often the watchdog thread looks for hung components.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A component that has not reported for so long hangs. The kernel may need 5 s for an answer.
+/// A component that has not reported for this long counts as hung. The kernel may need 5 s for an answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A part of the daemon with a loop of its own.
@@ -58,14 +58,14 @@ impl Liveness {
         Ok(liveness)
     }
 
-    /// Tells that a component makes progress. Before its first report, it is not expected to.
+    /// Records that a component has made progress. A component is watched only after its first report.
     pub fn report(&self, component: Component) {
         if let Some(reports) = self.0.reports.get(component as usize) {
             reports.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Tells that a component has ended, and is not expected to make progress any more.
+    /// Stops watching a component that has ended.
     pub fn end(&self, component: Component) {
         if let Some(reports) = self.0.reports.get(component as usize) {
             reports.store(0, Ordering::Relaxed);
@@ -102,8 +102,9 @@ fn watch(shared: &Weak<Shared>) {
     }
 }
 
-/// A process cannot end while a thread waits for a disk, and the next one would need that disk. Meanwhile, the heartbeats of this one
-/// keep the VIPs of the whole cluster alive.
+/// Whether systemd should restart the daemon: always if the cluster thread hangs, and for other hangs unless a thread waits for a disk. A
+/// process cannot exit during that wait, and its successor would need the same disk. Meanwhile, the heartbeats of this process keep the
+/// VIPs of the whole cluster alive.
 fn needs_restart(hung: u8, waits_for_disk: impl FnOnce() -> bool) -> bool {
     hung & 1 << Component::Cluster as u8 != 0 || hung != 0 && !waits_for_disk()
 }
@@ -115,8 +116,8 @@ fn waits_for_disk() -> bool {
     states.any(|status| status.contains("\nState:\tD"))
 }
 
-/// For how many checks each component has not reported. Counting checks instead of time makes no mistakes after the whole process
-/// was stopped.
+/// For how many checks each component has not reported. Counting checks instead of time avoids false alarms after the whole process was
+/// stopped.
 #[derive(Debug, Default)]
 struct Silences([(u32, u32); Component::ALL.len()]);
 

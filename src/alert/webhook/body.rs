@@ -49,8 +49,8 @@ fn lvsd(node: &str, message: &Message) -> Value {
     })
 }
 
-/// The text can come from a realserver. Mattermost interprets Markdown and mentions except in a code block, and Slack interprets
-/// `&`, `<` and `>` everywhere.
+/// The body for Slack and Mattermost, escaped because the text can come from a realserver. Mattermost interprets Markdown and mentions
+/// except in a code block, and Slack interprets `&`, `<` and `>` everywhere.
 fn slack(origin: Origin<'_>, message: &Message) -> Value {
     let lines = [vec![message.subject()], details(message)].concat().join("\n").replace('`', "'");
     let text = format!("```\n{lines}\n```\n{}", signature(origin, message));
@@ -78,9 +78,9 @@ fn teams(origin: Origin<'_>, message: &Message) -> Value {
     })
 }
 
-/// Events API v2.
+/// The request body for `PagerDuty`'s Events API v2.
 fn pagerduty(routing_key: &str, origin: Origin<'_>, message: &Message) -> Value {
-    // The key has at most 255 characters. It must stay the same in later releases, which resolve the incidents of this one.
+    // `dedup_key` is limited to 255 characters. It must not change between releases, or incidents opened before an upgrade would stay open.
     let key = format!("lvsd-{}", hex(&Sha256::digest(json!(identity(origin, message)).to_string())));
     if is_end(message) {
         return json!({ "routing_key": routing_key, "dedup_key": key, "event_action": "resolve" });
@@ -103,7 +103,7 @@ fn pagerduty(routing_key: &str, origin: Origin<'_>, message: &Message) -> Value 
     })
 }
 
-/// API v2. Alertmanager keeps the earliest start of an open alert.
+/// The request body for Alertmanager's API v2. Alertmanager keeps the earliest start of an open alert.
 fn alertmanager(origin: Origin<'_>, message: &Message, now: Timestamp) -> Value {
     let mut labels = identity(origin, message);
     labels.insert("severity", severity(message).to_owned());
@@ -120,7 +120,7 @@ fn alertmanager(origin: Origin<'_>, message: &Message, now: Timestamp) -> Value 
     }])
 }
 
-/// What distinguishes the incident from all others at the receiver. The node is left out if any director can send the end.
+/// The labels that identify the incident at the receiver. The node is left out if any director can send the end.
 fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, String> {
     let Incident { problem, object } = Incident::of(message);
     let is_of_node = origin.cluster.is_none() || !is_common(problem);
@@ -129,7 +129,7 @@ fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, Str
         ("cluster", origin.cluster.map(str::to_owned)),
         ("node", is_of_node.then(|| origin.node.to_owned())),
         (if matches!(problem, Occasion::Event(_)) { "object" } else { "service" }, Some(object)),
-        // A test must also notify while the previous one is open.
+        // The timestamp makes each test a new incident, so that it notifies even while the previous test is open.
         ("at", (problem == Occasion::Test).then(|| message.at.to_string())),
     ];
     labels.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()

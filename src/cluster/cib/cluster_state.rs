@@ -41,7 +41,7 @@ impl ClusterState {
         (heard.count(), self.view().needed)
     }
 
-    /// The state of a node as the DC sees it, without standby: that is up to the document.
+    /// The state of a node as the DC sees it, but with standby mapped to online: the document being evaluated decides on standby.
     fn state(&self, id: NodeId, node: &NodeView) -> NodeState {
         let hears_dc = self.view().leader.is_none_or(|dc| dc == id || node.status.peers_heard.contains(dc));
         match node.state {

@@ -17,7 +17,7 @@ pub struct Explanation {
     /// The node that counts as dead.
     pub without: Option<String>,
     pub sentence: String,
-    /// In the order of the file.
+    /// The scores of each node, in the order of the configuration file.
     pub nodes: Vec<CandidateScores>,
 }
 

@@ -28,7 +28,7 @@ pub fn lint(cib: &Cib, ping_hosts: Option<u32>) -> Vec<Finding> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Such a document is never committed.
+    /// A document with an error is never committed.
     Error,
     Warning,
 }
@@ -112,11 +112,11 @@ struct Edge<'a> {
     place: String,
     from: &'a str,
     to: &'a str,
-    /// Whether it only separates the VIPs. A circle of such constraints still has a solution.
+    /// Whether this is an anti-colocation, which only keeps the VIPs apart. A cycle of such constraints still has a solution.
     apart: bool,
 }
 
-/// Constraints that depend on each other.
+/// Finds dependency cycles among colocation and order constraints.
 fn circles(cib: &Cib) -> Vec<Finding> {
     let colocations = cib.colocations().map(|(id, it)| Edge {
         place: format!("colocation {id}"),
@@ -195,7 +195,7 @@ fn standby(cib: &Cib) -> Option<Finding> {
 /// The most ping hosts that a file can have.
 const MAX_PING_HOSTS: u32 = 16;
 
-/// Computes scores to find those without an effect.
+/// Computes scores to find constraints without an effect.
 struct Scores<'a> {
     cib: &'a Cib,
     constraints: Constraints,
@@ -283,7 +283,7 @@ impl Scores<'_> {
         Some(Finding::new(Warning, "nowhere", place, what, "allow at least one director"))
     }
 
-    /// A VIP with rules about connectivity that stays with a director without any.
+    /// Finds a VIP whose `pingd` rules are outweighed, so that it would stay on a director that reaches no ping host.
     fn outweighed(&self, vip: usize) -> Option<Finding> {
         if !self.constraints.uses_pingd(vip) {
             return None;

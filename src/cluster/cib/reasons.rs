@@ -156,7 +156,7 @@ fn sum(candidate: &Candidate) -> String {
     }
 }
 
-/// A score as in the document.
+/// Formats a score in the document's syntax.
 fn text(score: Score) -> String {
     match score {
         Score::INFINITY => "always".to_owned(),

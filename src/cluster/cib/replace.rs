@@ -49,10 +49,10 @@ pub fn read(bytes: &[u8], source: Source, xml: Xml) -> Result<Imported, ReadErro
 /// Why a document cannot replace the committed one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplaceError {
-    /// It cannot be read.
+    /// The document cannot be parsed.
     #[error(transparent)]
     Unreadable(#[from] ReadError),
-    /// It is a part only.
+    /// The input is a fragment rather than a complete document.
     #[error(
         "this is only a part of a document, but `replace` needs a complete <cib>; query the document and insert the part"
     )]
@@ -65,13 +65,13 @@ pub enum ReplaceError {
         /// The expected version.
         wanted: Version,
     },
-    /// The committed version is later.
+    /// The document is based on an older version than the committed document.
     #[error("this document is based on version {says}, but the committed version is {is}; query it again")]
     Earlier { is: Version, says: Version },
-    /// It changes what only `lvsd.toml` can change.
+    /// The document changes what only `lvsd.toml` can change.
     #[error("{} declared in lvsd.toml: change the file on every director and reload it\n{}", plural(.0.len()), lines(.0))]
     Declared(Vec<String>),
-    /// It changes which VIPs are unmanaged.
+    /// The document changes which VIPs are unmanaged.
     #[error("only `lvsd vip unmanage` and `lvsd vip manage` can change reservations\n{}", lines(.0))]
     Reserved(Vec<String>),
     /// The lint found errors.
@@ -87,7 +87,7 @@ pub enum ReplaceError {
     Conflict {
         /// The committed version.
         version: Version,
-        /// What it changed.
+        /// What the other document changed.
         changes: String,
     },
     /// This node does not belong to a majority with a DC.
@@ -111,9 +111,9 @@ fn lines(of: &[String]) -> String {
 /// A document that can replace the committed one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
-    /// With its new version.
+    /// The new document, with its new version.
     pub cib: Cib,
-    /// The version that it replaces.
+    /// The version that the new document replaces.
     pub base: Version,
     pub notes: Vec<String>,
     /// Differences from the committed document.
@@ -125,7 +125,7 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Whether it does not differ from the committed document.
+    /// Whether the replacement is identical to the committed document.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.cib.version == self.base
@@ -150,7 +150,7 @@ impl ClusterState {
         if !whole {
             return Err(ReplaceError::Part);
         }
-        // Only other commands change them.
+        // Keep the committed extensions: only other commands change them.
         cib.extensions.clone_from(&committed.extensions);
         if source == Source::Xml {
             told.extend(match_declaration(&mut cib, committed)?);
@@ -210,7 +210,7 @@ impl ClusterState {
     }
 }
 
-/// A reservation protects a VIP that can be on the interface of a node whose daemon is stopped.
+/// Refuses changes of reservations. A reservation protects a VIP that can be on the interface of a node whose daemon is stopped.
 fn refuse_reservations(committed: &Cib, cib: &Cib) -> Result<(), ReplaceError> {
     let reserved = |cib: &Cib| Cib { reservations: cib.reservations.clone(), ..Cib::default() };
     let changes = diff(&reserved(committed), &reserved(cib));
@@ -253,7 +253,7 @@ pub fn match_declaration(cib: &mut Cib, committed: &Cib) -> Result<Vec<String>, 
         notes.push(format!("{from} is imported as vip {to}, which has the same addresses"));
     }
     rename(cib, |vip| names.iter().find(|(from, _)| *from == vip).map_or(vip, |(_, to)| to.clone()));
-    // Heartbeat has the counts of failures in its status.
+    // Keep the committed fail counts: Heartbeat stores fail counts in its status section.
     cib.failures.clone_from(&committed.failures);
     cib.declaration = Declaration { policy: theirs.policy, ..ours.clone() };
     let mut ignored = Vec::new();
@@ -278,7 +278,7 @@ pub fn match_declaration(cib: &mut Cib, committed: &Cib) -> Result<Vec<String>, 
     Ok(notes)
 }
 
-/// VIPs are the same if these are.
+/// The addresses of a VIP without prefix lengths, by which imported VIPs are matched with declared VIPs.
 fn addresses(vip: &Resource) -> BTreeSet<String> {
     let bare =
         |text: &String| text.parse::<IpNet>().map_or_else(|_| text.clone(), |net| net.addr().to_string());

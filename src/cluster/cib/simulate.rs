@@ -20,22 +20,22 @@ pub struct PredictedPlacement {
     pub vip: String,
     pub now: Option<NodeId>,
     pub then: Option<NodeId>,
-    /// As [`Allocation::unconnected`].
+    /// Whether the VIP stays on its owner because no node has connectivity; see [`Allocation::unconnected`].
     pub unconnected: bool,
-    /// By node id.
+    /// All nodes, indexed by node ID.
     pub candidates: Vec<Candidate>,
 }
 
-/// How a node compares with others.
+/// How a node ranks as a possible owner of a VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub name: String,
     pub priority: Priority,
-    /// When it gets VIPs of owners that work again, after it has failed repeatedly.
+    /// The remaining flap damping of a node that has failed repeatedly. Until it ends, the node gets no VIP from a working owner.
     pub trusted_in: Option<Duration>,
     /// The terms of the score.
     pub terms: Vec<(String, Score)>,
-    /// Why it cannot own the VIP.
+    /// Why the node cannot own the VIP.
     pub obstacle: Option<String>,
     /// Why an operator cannot move the VIP there: an obstacle, or the node could not serve clients.
     pub move_error: Option<MoveError>,
@@ -45,7 +45,7 @@ pub struct Candidate {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveError {
     pub why: String,
-    /// What an operator can do about it.
+    /// What an operator can do to allow the move.
     pub help: Vec<String>,
 }
 

@@ -1,5 +1,4 @@
-//! Lets a director ask another one to do something, and wait for the result. Each call has a stream of its own, on a link that works at
-//! this moment.
+//! Remote procedure calls between directors. Each call opens its own stream, on a link that currently works.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +13,10 @@ use super::{Peer, PeerError, Settings};
 
 /// How long a caller may pause while it sends its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many calls of other directors may be read or wait. Further ones fail.
+/// How many incoming calls may be being read or queued. Further calls fail.
 const MAX_WAITING: usize = 64;
 
-/// A request of another director, and the way for the answer.
+/// A request from another director, with the channel for the response.
 pub struct Call {
     /// The name of the director that has authenticated itself.
     pub caller: String,
@@ -26,7 +25,8 @@ pub struct Call {
     pub reply: oneshot::Sender<Vec<u8>>,
 }
 
-/// Lets a caller name a secret that both directors have. With a plain hash, whoever reads the stream could test guessed passwords.
+/// Keyed hashes by which a caller names a secret that both directors have. With a plain hash, whoever reads the stream could test guessed
+/// passwords.
 pub struct Pseudonyms {
     signer: Mac,
     accepted: Vec<Mac>,
@@ -52,7 +52,7 @@ impl Pseudonyms {
     }
 }
 
-/// Clones are the same. The default has no other directors.
+/// Makes and accepts calls. Clones share their state. The default value has no peers.
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
     settings: watch::Sender<Option<Arc<Settings>>>,
@@ -73,7 +73,7 @@ impl Calls {
         peers
     }
 
-    /// For the calls of this director; `None` without a cluster.
+    /// The pseudonym keys for the outgoing calls of this director; `None` without a cluster.
     #[must_use]
     pub fn pseudonyms(&self) -> Option<Pseudonyms> {
         self.settings.borrow().as_ref().map(|it| Pseudonyms::new(&it.keys, &it.cluster, it.me))
@@ -102,7 +102,7 @@ impl Calls {
         calls
     }
 
-    /// Ends the stream without an answer if nobody here takes the call.
+    /// Serves an incoming call. Closes the stream without a response if no handler is registered or its queue is full.
     pub(in crate::cluster) async fn answer(
         &self,
         peer: NodeId,

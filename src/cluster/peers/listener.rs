@@ -13,9 +13,9 @@ use super::Settings;
 use super::message::Message;
 use super::stream::{self, Reader, Writer};
 
-/// How long to wait if the address of a link is missing.
+/// The delay after a failure to listen or accept, for example because the address of a link is missing.
 const RETRY: Duration = Duration::from_secs(1);
-/// How many directors can connect at the same time before they have authenticated themselves.
+/// The maximum number of connections per link that are not authenticated yet.
 const MAX_UNKNOWN: usize = 16;
 
 /// Accepts streams on one link, and serves each according to its first message.

@@ -25,12 +25,12 @@ const SLOTS: u64 = 2;
 pub(super) struct HardStateFile {
     path: PathBuf,
     identity: Identity,
-    /// Open once both slots have space on the disk.
+    /// The file, opened once disk space for both slots is allocated.
     file: Option<File>,
 }
 
 /// The JSON of a slot. Fields of later releases are ignored, since a node that loses its vote could vote twice. The first releases refuse
-/// them, so nothing may be added as long as a downgrade to these is possible.
+/// unknown fields, so none may be added as long as a downgrade to these releases is possible.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     cluster: String,
@@ -41,18 +41,18 @@ struct Stored {
 }
 
 impl HardStateFile {
-    /// Also returns the latest state, unless the file is missing, damaged or of another node.
+    /// Reads the file and returns the latest state, unless the file is missing, damaged or of another node.
     pub(super) fn open(path: PathBuf, identity: Identity) -> (Self, Option<HardState>) {
         let slots = File::open(&path).ok().into_iter().flat_map(|file| {
             let slot = |slot| read(&file, slot, &identity);
             (0..SLOTS).filter_map(slot).collect::<Vec<_>>()
         });
-        // The states of a node only change in this order.
+        // Term, vote and lease only ever increase in this sort order, so the greatest slot is the latest.
         let latest = slots.max_by_key(|state| (state.term, state.vote.is_some(), state.lease));
         (Self { path, identity, file: None }, latest)
     }
 
-    /// Takes the space on the disk before that is full. [`Self::write`] returns the error if it persists.
+    /// Preallocates the file before the disk can fill up. [`Self::write`] returns the error if it persists.
     pub(super) fn reserve(&mut self) {
         self.file = self.allocate().ok();
     }
@@ -83,7 +83,7 @@ impl HardStateFile {
         Ok(())
     }
 
-    /// Opens the file and reserves space for both slots. What is there stays.
+    /// Opens the file and reserves space for both slots. Existing content is kept.
     fn allocate(&self) -> io::Result<File> {
         let mut file = OpenOptions::new().read(true).append(true).create(true).open(&self.path)?;
         let missing = (SLOTS * SLOT as u64).saturating_sub(file.metadata()?.len());
@@ -92,7 +92,7 @@ impl HardStateFile {
             file.sync_all()?;
             self.path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
         }
-        // Linux appends even what is written at an offset to a file that was opened for appending.
+        // Reopen without `O_APPEND`, with which Linux's `pwrite` ignores the offset and appends.
         OpenOptions::new().write(true).open(&self.path)
     }
 }

@@ -19,12 +19,12 @@ use super::{Context, RETRY, schedule};
 use crate::kernel::is_path_check;
 
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
-/// How many bytes of records a message has at most. One more record fits into it.
+/// The size in bytes at which a batch of sync records is sent. A message still has room for the record that crosses this limit.
 const MAX_RECORDS: usize = MAX_BODY / 2;
-/// How many messages of a copy wait until they are sent.
+/// How many messages of a table copy may be queued for sending.
 const MAX_WAITING: usize = 4;
 
-/// The listing is read each second, but for at most 1/100 of the time.
+/// The IPVS table is listed every second, but less often if listing would take more than 1/100 of the time.
 const INTERVAL_DIVISOR: u32 = 100;
 
 /// The kernel's services with the numbers of their connections.
@@ -51,7 +51,7 @@ impl Listings {
         Ok(listing)
     }
 
-    /// The last listing.
+    /// The cached result of the last `read`.
     pub(super) fn latest(&self) -> Arc<Listing> {
         self.latest.borrow().clone()
     }
@@ -74,8 +74,8 @@ pub(super) struct OwnConnections {
 }
 
 impl OwnConnections {
-    /// Whether a connection or template belongs to the VIPs. The template of a service with a firewall mark does not tell to which VIP
-    /// it belongs, so it belongs to all.
+    /// Whether a connection or persistence template belongs to the VIPs. The template of a fwmark service names no VIP, so it counts for
+    /// all.
     fn contains(&self, address: IpAddr, is_mark_template: bool) -> bool {
         self.addresses.contains(&address) || is_mark_template && !self.addresses.is_empty()
     }
@@ -85,7 +85,7 @@ impl OwnConnections {
     pub(super) fn select(&self, messages: &[Vec<u8>], mut on_flush: impl FnMut(u16)) -> Vec<u8> {
         let mut selected = Vec::new();
         let records = messages.iter().filter_map(|message| message_records(message).ok()).flatten();
-        // Another director uses the mark and the port of a check for another realserver.
+        // Skip the connections of health checks: another director uses the same mark and port for a different realserver.
         for record in records.flatten().filter(|record| !ProbeMark::MARKS.contains(&record.mark())) {
             if self.contains(record.virtual_address(), record.is_mark_template()) {
                 append(&mut selected, record);
@@ -99,7 +99,7 @@ impl OwnConnections {
     /// The number of connections that can continue after a move.
     pub(super) fn count(&self, listing: &Listing) -> u64 {
         let count = |service: &ServiceListing| {
-            // The kernel counts established and half-open connections as active, which UDP does not have.
+            // IPVS counts established and half-open connections as active. UDP has neither state, so its flows count as inactive.
             let counts_inactive = match service.id {
                 ServiceId::Address { endpoint, .. } if !self.addresses.contains(&endpoint.address()) => {
                     return 0;
@@ -135,8 +135,8 @@ impl OwnConnections {
         receiver
     }
 
-    /// Returns `false` if connections can be missing: since Linux 7.1, the listing has gaps while the kernel moves them to a table of
-    /// another size (`conn_resize_work_handler` in its `ip_vs_conn.c`).
+    /// Reads the connection table once. Returns `false` if connections can be missing: since Linux 7.1, the listing has gaps while the
+    /// kernel moves them to a table of another size (`conn_resize_work_handler` in its `ip_vs_conn.c`).
     fn read_all(
         &self,
         services: &Services,
@@ -179,10 +179,10 @@ impl OwnConnections {
     }
 }
 
-/// What the listing of connections lacks: how packets are forwarded, and firewall marks.
+/// What `/proc/net/ip_vs_conn` does not show: forwarding methods and firewall marks.
 struct Services {
     addresses: HashMap<(Protocol, Endpoint), HashMap<Endpoint, Forward>>,
-    /// By destination. If several services have the same one, any of them.
+    /// The forwarding method and mark of each destination of a fwmark service. If services share a destination, an arbitrary service wins.
     marks: HashMap<Endpoint, (Forward, u32)>,
 }
 
@@ -204,7 +204,8 @@ impl Services {
         services
     }
 
-    /// Returns NAT for a destination that the table does not have any more. The other director uses its own table if it can.
+    /// The forwarding method and firewall mark of a connection. Assumes NAT for a destination that the table does not have any more. The
+    /// other director uses its own table if it can.
     fn forward_and_mark(&self, entry: &ConnectionEntry<'_>) -> (Forward, u32) {
         let (virtual_, destination) = (entry.virtual_endpoint(), entry.destination());
         let by_address = entry.protocol().and_then(|protocol| {

@@ -37,23 +37,24 @@ const SYNC_ID: u8 = 1;
 /// fewer than four are lost if it cannot send the last one.
 const MASTER_LENGTH: u16 = 8 + 4 * 36;
 
-/// In bytes. The messages wait there while this thread is busy.
+/// The size of the socket receive buffers in bytes. Sync messages wait there while the sync thread is busy.
 const RECEIVE_BUFFER: usize = 8 << 20;
-/// The master daemon sends its messages as soon as it has eight, and otherwise after 20 ms.
+/// The number of dummy connections per flush, which fill eight messages. The master daemon sends at once when it has eight messages, and
+/// otherwise after 20 ms.
 const FLUSH_RECORDS: u16 = 8 * 4;
-/// The ports of these connections. Servers seldom use them, and clients only with other settings of the kernel.
+/// The ports of a flush's dummy connections. Servers seldom use them, and they lie above the default ephemeral port range.
 const FLUSH_PORTS: Range<u16> = 61_000..65_000;
-/// Their addresses.
+/// The addresses of a flush's dummy connections.
 pub(super) const FLUSH_ADDRESSES: [IpAddr; 2] = [IpAddr::V4(ADDRESS), IpAddr::V6(Ipv6Addr::LOCALHOST)];
-/// How long that may take.
+/// How long a flush waits for the master daemon to send a dummy connection.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
-/// The local connections that cause these records expire after this time, in seconds.
+/// The timeout of a flush's dummy connections, in seconds.
 const FLUSH_EXPIRY: u32 = 1;
 
-/// How many messages are delivered before the daemon has to process them. More would not fit into its receive buffer, whose default
+/// How many messages are delivered before the backup daemon has to process them. More would not fit into its receive buffer, whose default
 /// size is 208 KiB.
 const MAX_QUEUED: usize = 32;
-/// How long the daemon may take for that.
+/// How long the backup daemon may take to empty its receive queue.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -82,7 +83,7 @@ fn daemon(role: Role) -> SyncDaemon {
 }
 
 impl Daemons {
-    /// Starts the daemons, unless an earlier process has left them.
+    /// Starts the daemons, unless an earlier process has left them running.
     pub(super) fn start() -> anyhow::Result<Self> {
         let (mut ipvs, mut addresses) = (Connection::open()?, Addresses::open()?);
         let name = interface();
@@ -206,7 +207,7 @@ fn payload(frame: &[u8]) -> Option<&[u8]> {
 /// Sends messages to the backup daemon.
 pub(super) struct BackupSocket {
     socket: UdpSocket,
-    /// Receives the same messages as the daemon.
+    /// Receives the same multicast messages as the backup daemon, which shows when they have reached the daemon's queue.
     observer: UdpSocket,
     /// The number of messages that the daemon may not have processed yet.
     queued: usize,
@@ -221,9 +222,9 @@ impl BackupSocket {
         socket.bind(&SocketAddr::from((ADDRESS, 0)).into())?;
         socket.set_multicast_if_v4(&ADDRESS)?;
         socket.set_multicast_loop_v4(true)?;
-        // The messages do not leave this machine, and the packet socket does not see them.
+        // With TTL 0, the messages do not leave this machine, and the packet socket does not see them.
         socket.set_multicast_ttl_v4(0)?;
-        // The daemon shares its port in the same way.
+        // The backup daemon also binds this port with `SO_REUSEADDR`.
         observer.set_reuse_address(true)?;
         observer.bind_device(Some(INTERFACE.as_bytes()))?;
         observer.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT)).into())?;
@@ -244,11 +245,11 @@ impl BackupSocket {
         Ok(())
     }
 
-    /// Makes the master daemon send all connections that it keeps back. Returns when `last` has the port of a connection that came after
-    /// them, or `false` when the time is up.
+    /// Makes the master daemon send all buffered connections. Returns `true` when `last` has the port of a later, dummy connection, or
+    /// `false` on timeout.
     ///
-    /// The daemon sends a message only when the next one begins. So this makes more connections: it tells the backup daemon of UDP
-    /// connections of this machine to itself, and sends a datagram on each.
+    /// The master daemon sends a message only when the next message begins. So this function creates dummy connections: it tells the backup
+    /// daemon of UDP connections from this machine to itself, and sends a datagram on each.
     pub(super) async fn flush(
         &mut self,
         services: &Listing,
@@ -269,12 +270,12 @@ impl BackupSocket {
         self.deliver(all()).await?;
         self.drain().await?;
         for port in ports.clone() {
-            // Usually nobody receives it.
+            // The datagram only has to pass through IPVS. Usually nothing listens on the port.
             let _ = socket.send_to(&[], (address, port)).await;
         }
         let arrived = last.wait_for(|port| ports.contains(port));
         let is_flushed = timeout(FLUSH_TIMEOUT, arrived).await.is_ok();
-        // The datagrams have extended the time until the connections expire.
+        // The datagrams have extended the timeouts of the dummy connections, so deliver the records again to shorten them.
         self.deliver(all()).await?;
         Ok(is_flushed)
     }
@@ -287,7 +288,7 @@ impl BackupSocket {
 
     async fn until_received(&mut self) -> io::Result<()> {
         let own = self.socket.local_addr()?;
-        // On a busy machine, they arrive in the daemon's queue some time after they were sent.
+        // On a busy machine, messages arrive in the backup daemon's queue some time after they were sent.
         while self.queued > 0 {
             let (_, sender) = self.observer.recv_from(&mut []).await?;
             self.queued -= usize::from(sender == own);
@@ -299,7 +300,7 @@ impl BackupSocket {
     }
 }
 
-/// The kernel passes packets to IPVS only if a service has the same address family.
+/// Chooses the address for a flush's dummy connections. The kernel passes packets to IPVS only if a service has the same address family.
 fn flush_address(services: &Listing) -> IpAddr {
     let [v4, v6] = FLUSH_ADDRESSES;
     match services.services.iter().map(|service| service.id.family()).min() {

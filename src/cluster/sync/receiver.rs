@@ -21,7 +21,7 @@ use crate::kernel::Destinations;
 
 /// The time between two attempts to connect.
 const RETRY: Duration = Duration::from_millis(500);
-/// The other director sends at least one message each second.
+/// The silence after which a stream counts as dead. The other director sends at least one message each second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Requests the connections of a director, and again whenever the stream ends.
@@ -38,7 +38,7 @@ pub(super) async fn run(context: Arc<Context>, peer: Peer) -> anyhow::Result<()>
         }
         let why = reason(&context, &error);
         context.reporter.receiving(peer.id, |direction| direction.set_state(State::Failed(why)));
-        // A link on which connecting works can nevertheless lose other packets.
+        // Start with the next link: a link that accepts connections can still lose other packets.
         first_link += 1;
         sleep(RETRY).await;
     }
@@ -103,7 +103,7 @@ async fn receive(
                 let moved = Moved { vip, to, at: Instant::now(), synced, total };
                 context.reporter.moved(&context.settings, moved);
             }
-            // Only a later release sends others to a receiver.
+            // Only a later release sends other kinds of messages to a receiver.
             _ => {}
         }
     }
@@ -119,8 +119,9 @@ async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Res
     context.backup.lock().await.deliver(others).await.map_err(PeerError::Backup)
 }
 
-/// Whether it is a flow of UDP whose realserver this director has given up before the sender. The kernel would neither end such a
-/// copy, nor replace it when the flow moves (`ip_vs_proc_conn`). After a takeover, it would lead to the dead realserver for ever.
+/// Whether a record is a UDP flow to a realserver that this director has expired before the sender did. The kernel would neither expire the
+/// synchronised entry, nor replace it when the flow moves (`ip_vs_proc_conn`). After a takeover, the entry would lead to the dead
+/// realserver for ever.
 fn is_expired(record: Record<'_>, expired: &Destinations) -> bool {
     let Some((service, realserver)) = record.flow() else { return false };
     let all_ports = match service {

@@ -1,4 +1,4 @@
-//! How far the connections of each director have got to the others.
+//! The progress of connection synchronisation with each peer.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,14 +13,14 @@ use crate::support::events::{Events, Kind};
 use crate::support::format::connections;
 
 const CAUSE: &str = "sync";
-/// The time between two reports, which are sent each second, if the network has not kept them back.
+/// The expected gap between two reports of a peer, which are sent every second. Any other gap means that a report was delayed.
 const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(1500);
 
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// Why connections are not synchronised at all.
     pub error: Option<String>,
-    /// Whether the kernel's daemons may run.
+    /// Whether the kernel's daemons may be running.
     pub has_daemons: bool,
     /// The other directors.
     pub peers: BTreeMap<NodeId, PeerProgress>,
@@ -31,9 +31,9 @@ pub struct Report {
 #[derive(Clone, Debug)]
 pub struct PeerProgress {
     name: String,
-    /// The connections of this director at the other one.
+    /// The synchronisation of this director's connections to the peer.
     pub sending: Direction,
-    /// The connections of the other director at this one.
+    /// The synchronisation of the peer's connections to this director.
     pub receiving: Direction,
 }
 
@@ -44,11 +44,11 @@ pub struct Direction {
     pub since: Instant,
     /// How many connections the receiver has.
     pub synced: u64,
-    /// How many the sender has.
+    /// How many connections the sender has.
     pub total: u64,
-    /// The last message from the other director.
+    /// When the peer last reported its connection count.
     pub last_message: Option<Instant>,
-    /// The last one that was [`PUNCTUAL`].
+    /// When a report last arrived after a [`PUNCTUAL`] gap.
     last_punctual: Option<Instant>,
     /// The number of updates that were lost. After each loss, all connections are sent again.
     pub lost: u64,
@@ -70,13 +70,13 @@ pub struct Moved {
     pub vip: VipId,
     pub to: NodeId,
     pub at: Instant,
-    /// How many continue at the new owner.
+    /// How many connections continue at the new owner.
     pub synced: u64,
     pub total: u64,
 }
 
 impl Moved {
-    /// Such as `1,204 of 1,204 connections survived`.
+    /// Describes the result, such as `1,204 of 1,204 connections survived`.
     #[must_use]
     pub fn text(&self) -> String {
         format!("{} survived", connections(self.synced, self.total))
@@ -100,7 +100,7 @@ impl Direction {
     /// Whether the receiver has all connections, and has heard from the sender within this time. The messages keep their order, so it then
     /// also has what was sent before.
     ///
-    /// The messages that TCP repeats after an interruption do not count. More of them follow, and the sender has no answer yet, so it
+    /// The messages that TCP retransmits after an interruption do not count. More of them follow, and the sender has no answer yet, so it
     /// would release a VIP without a handover.
     #[must_use]
     pub fn is_complete_within(&self, time: Duration) -> bool {
@@ -142,7 +142,7 @@ impl Reporter {
         self.report.send_modify(|report| change(Arc::make_mut(report)));
     }
 
-    /// Begins with new settings; `None` if nothing is synchronised.
+    /// Resets the report for new settings. `peers` is `None` if connections are not synchronised.
     pub(super) fn reset(&self, peers: Option<&[Peer]>) {
         let report = |peer: &Peer| {
             let (name, sending, receiving) = (peer.name.clone(), Direction::new(), Direction::new());
@@ -170,7 +170,7 @@ impl Reporter {
         self.modify(|report| report.error = None);
     }
 
-    /// Wakes nobody, since only the status shows this direction.
+    /// Updates the progress of sending to a peer. Wakes no subscriber, since only the status shows this direction.
     pub(super) fn sending(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
         self.report.send_if_modified(|report| {
             if let Some(peer) = Arc::make_mut(report).peers.get_mut(&peer) {
@@ -204,7 +204,7 @@ impl Reporter {
         }
     }
 
-    /// A VIP moved before its next owner has confirmed that it has the connections.
+    /// Records that a VIP moved before its next owner confirmed that it has the connections.
     pub(super) fn unconfirmed(&self, settings: &Settings, vip: VipId, to: NodeId, error: &str) {
         let vip = settings.vips.iter().find(|known| known.id == vip);
         let peer = settings.peers.iter().find(|peer| peer.id == to);
@@ -217,7 +217,7 @@ impl Reporter {
     pub(super) fn moved(&self, settings: &Settings, moved: Moved) {
         let vip = settings.vips.iter().find(|vip| vip.id == moved.vip);
         let peer = settings.peers.iter().find(|peer| peer.id == moved.to);
-        // The new owner hears of the move from the former one.
+        // A new owner that is not among the peers is this director, which hears of the move from the former owner.
         let to = peer.map_or_else(|| "this director".to_owned(), |peer| peer.name.clone());
         if let Some(vip) = vip {
             let what = format!("{} at {to}", moved.text());

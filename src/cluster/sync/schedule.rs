@@ -1,7 +1,7 @@
-//! When the tasks do their work of each second.
+//! Aligns the work that the sync tasks do once a second.
 //!
-//! A wake-up costs more than that work, so all tasks, and all directors, use the same moments of the calendar clock. If the clocks of
-//! directors differ or jump, they only wake more often.
+//! A wake-up costs more than that work, so all tasks, and all directors, use the same moments of the wall clock. If the clocks of directors
+//! differ or jump, they only wake more often.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -16,13 +16,13 @@ use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::{MAX_FLOWS, Message};
 use crate::cluster::peers::stream::{Reader, Writer};
 
-/// The receiver answers each second, but only when it has processed everything before.
+/// The silence after which a stream counts as dead. The receiver answers every second, but only after processing all earlier messages.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time between two copies of the table. Reading it takes a long time on kernels before 6.14.
+/// The minimum time between two copies of the connection table. Reading it takes a long time on kernels before 6.14.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
 /// The receiver may lack this many connections, or 1 %, because some begin and end all the time.
 const TOLERANCE: u64 = 64;
-/// After so many successive reports with more missing connections, the table is copied again.
+/// The table is copied again after this many consecutive reports in which the peer lacks more connections than tolerated.
 const MAX_INCOMPLETE: u32 = 5;
 
 /// Sends the connections of this director to another one, until the stream ends.
@@ -62,13 +62,13 @@ struct Sender<'a> {
     peer: NodeId,
     writer: Writer,
     updates: broadcast::Receiver<Update>,
-    /// As registered in the context.
+    /// The handover channel registered in `Context::streams`, which identifies this stream there.
     handovers: mpsc::Sender<Handover>,
-    /// The VIPs whose connections the peer does not have completely.
+    /// The handovers that the peer has not acknowledged yet.
     pending: BTreeMap<VipId, Handover>,
     /// The records of a copy of the whole table that is being read.
     copy: Option<mpsc::Receiver<Vec<u8>>>,
-    /// The connections of VIPs that have moved, as far as the master daemon has not sent them, while they are being read.
+    /// A running table scan for those connections of moved VIPs that the master daemon has not sent.
     remaining: Option<mpsc::Receiver<Vec<u8>>>,
     /// When the last copy began.
     last_copy: Instant,
@@ -81,15 +81,15 @@ struct Sender<'a> {
 /// Decides whether the peer lacks so many connections that a copy of the table can help.
 #[derive(Default)]
 struct Missing {
-    /// The number of successive reports with too many.
+    /// The number of successive reports with too many missing connections.
     reports: u32,
-    /// How many were missing before the last copy, unless that has halved their number. For example, the kernel counts half-open
-    /// connections as active, but does not synchronise them.
+    /// The shortfall that copying does not fix: the connections missing before the last copy, lowered once their number has halved. For
+    /// example, the kernel counts half-open connections as active, but does not synchronise them.
     persistent: u64,
 }
 
 impl Missing {
-    /// Returns whether to copy the table.
+    /// Records the peer's connection count. Returns whether to copy the table again.
     fn report(&mut self, synced: u64, total: u64) -> bool {
         let missing = total.saturating_sub(synced);
         if missing < self.persistent / 2 {
@@ -139,7 +139,7 @@ impl Sender<'_> {
         self.context.reporter.sending(self.peer, |direction| direction.set_state(State::Copying));
     }
 
-    /// `None` is the end of the copy.
+    /// Sends the next records of a table copy, or completes the copy if `records` is `None`.
     async fn on_copied(&mut self, records: Option<Vec<u8>>) -> Result<(), PeerError> {
         if let Some(records) = records {
             return self.writer.send(&Message::Records(records)).await;
@@ -163,7 +163,7 @@ impl Sender<'_> {
         stream.handovers.same_channel(&self.handovers)
     }
 
-    /// Returns whether no later stream to the same peer has replaced this one.
+    /// Removes this stream from the context. Returns `false` if a later stream to the same peer has already replaced it.
     fn deregister(&self) -> bool {
         let mut streams = self.context.streams();
         let is_current = streams.get(&self.peer).is_some_and(|stream| self.is_same(stream));
@@ -184,7 +184,7 @@ impl Sender<'_> {
                 self.context.reporter.sending(self.peer, |direction| direction.lost += count);
                 Ok(())
             }
-            // The context has a sender, so this does not happen.
+            // Unreachable: the context keeps the broadcast channel open.
             Err(RecvError::Closed) => Err(PeerError::Malformed),
         }
     }
@@ -199,19 +199,19 @@ impl Sender<'_> {
                 self.context
                     .reporter
                     .sending(self.peer, |direction| direction.set_counts(synced, total, now));
-                // Until the end of a copy, the number says nothing.
+                // The peer's connection count is meaningless while a copy is in progress.
                 self.needs_copy |= self.copy.is_none() && self.missing.report(synced, total);
             }
             Message::HandedOver(vip) => drop(self.pending.remove(&vip)),
             Message::Received { vip, connections: synced } => {
-                // This node does not serve the VIP, so the number has not changed since the move.
+                // This node does not serve the VIP, so its connection count has not changed since the move.
                 let listing =
                     self.context.listings.read().await.unwrap_or_else(|_| self.context.listings.latest());
                 let total = self.context.own_connections(&BTreeSet::from([vip])).count(&listing);
                 let synced = synced.min(total);
                 self.context.report_moved(Moved { vip, to: self.peer, at: Instant::now(), synced, total });
             }
-            // Only a later release sends others to a sender.
+            // Only a later release sends other kinds of messages to a sender.
             _ => {}
         }
         Ok(())
@@ -259,15 +259,15 @@ impl Sender<'_> {
             self.writer.send(&Message::HandOver(handover.vip)).await?;
             self.pending.insert(handover.vip, handover);
         }
-        // The master daemon has not sent these: half-open connections, and others if it was too slow. Reading them can take longer than
-        // nobody may serve the VIP.
+        // The master daemon has not sent half-open connections, and may have left out more if the flush timed out. Send them after the
+        // handover, since scanning the table can take longer than the VIP may go unserved.
         let connections = self.context.own_connections(&vips);
         self.remaining = Some(connections.copy(self.context.listings.latest(), is_flushed));
         Ok(())
     }
 }
 
-/// Waits forever without a copy.
+/// Returns the next records of a table copy. Never completes if no copy is in progress.
 async fn next_records(copy: &mut Option<mpsc::Receiver<Vec<u8>>>) -> Option<Vec<u8>> {
     match copy {
         Some(copy) => copy.recv().await,

@@ -1,4 +1,11 @@
 //! Keeps the addresses of VIPs on their interfaces while this node owns the VIPs, and at no other time.
+//!
+//! `VipAddresses` runs on the `takeover` thread. It follows netlink notifications, undoes changes by other programs, and retries failed
+//! operations. It reports `Outcome::Released` only once the kernel no longer lists any address of the VIP.
+//!
+//! - `lease_enforcement` ties each address to its lease in the kernel's filter.
+//! - `announcements` tells the neighbours where the addresses are.
+//! - `local_node` configures the filter on a director that is also a realserver.
 
 mod announcements;
 mod lease_enforcement;
@@ -28,10 +35,10 @@ use local_node::LocalNode;
 
 /// How soon the removal of an address is retried. It is short because another node may be waiting for it.
 const REMOVE_RETRY: Duration = Duration::from_millis(20);
-/// How long neighbours may send packets for a VIP to the former owner. If that forwarded them, they could go round in circles: the next
-/// owner forwards them as well until it has the address.
+/// How long the former owner drops the packets that neighbours still send it for a released VIP. Forwarding them could cause a routing
+/// loop, since the next owner also forwards them until it has the address.
 const DROP_AFTER_RELEASE: Duration = Duration::from_secs(1);
-/// How soon all other operations are retried.
+/// How soon failed operations other than removals are retried.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// The result of [`VipAddresses::acquire`] or [`VipAddresses::release`], for the failover core.
@@ -69,8 +76,8 @@ pub(in crate::cluster) struct VipAddresses<I> {
     failures: BTreeMap<InterfaceAddress, String>,
     /// The addresses whose leases the kernel does not enforce, each with the reason.
     unenforced: BTreeMap<IpAddr, String>,
-    /// How often the lifetimes of addresses are renewed. `None` if they have none, since the kernel enforces leases or
-    /// they are too short.
+    /// How often the lifetimes of addresses are renewed. `None` if they have none, since the kernel enforces leases or the leases are too
+    /// short.
     renewal_interval: Option<Duration>,
     next_renewal: BootTime,
     local_node: LocalNode,
@@ -279,7 +286,7 @@ impl<I: Interfaces> VipAddresses<I> {
     fn start_release(&mut self, id: VipId, now: BootTime, failed: bool) {
         let Some(vip) = self.vips.get_mut(&id) else { return self.outcomes.push(Outcome::Released(id)) };
         vip.state = VipState::Releasing { failed };
-        // Also those that could not be added: the kernel may have them nevertheless.
+        // Also remove the addresses that could not be added: the kernel may have them nevertheless.
         for address in &vip.addresses {
             self.held.entry(address.clone()).or_insert(id);
         }
@@ -356,7 +363,7 @@ impl<I: Interfaces> VipAddresses<I> {
         if is_due || changes.filters || read_links {
             self.repair_enforcement();
         }
-        // Only now, since the caller does not learn of new links if anything above fails.
+        // Clear the flag last, since the caller does not learn of new links if anything above fails.
         self.links_outdated &= !read_links;
         Ok(read_links)
     }
@@ -396,7 +403,7 @@ impl<I: Interfaces> VipAddresses<I> {
         Ok(())
     }
 
-    /// Adds addresses again that the kernel prefers to this machine's own.
+    /// Removes and re-adds VIP addresses where a VIP has become the primary address of its subnet, which the kernel uses as the source.
     fn repair_order(&mut self, kernel: &KernelState, now: BootTime) {
         let is_movable = |(address, id): &(&InterfaceAddress, &VipId)| {
             self.is_needed(**id, address) && self.valid_lease(**id).is_some()
@@ -405,7 +412,7 @@ impl<I: Interfaces> VipAddresses<I> {
             self.held.iter().filter(is_movable).map(|(address, id)| (address.clone(), *id)).collect();
         for address in kernel.misplaced(&held.keys().cloned().collect()) {
             let mut moved = self.interfaces.remove(&address);
-            // The kernel may have taken long. Without a lease, the address is lost, and comes back with the next one.
+            // Check the lease again, since the removal may have been slow. Without a lease, the address stays off until the next lease.
             let lease = held.get(&address).and_then(|id| self.valid_lease(*id));
             if let (Ok(()), Some(lease)) = (&moved, lease) {
                 moved = self.add(&address, lease);
@@ -435,7 +442,7 @@ impl<I: Interfaces> VipAddresses<I> {
         self.next_check = Some(self.next_check.map_or(at, |next| next.min(at)));
     }
 
-    /// Returns whether an address was added or removed. Reports the error otherwise, unless it is the same as before.
+    /// Returns whether adding or removing an address succeeded. Reports an error unless it repeats the last error for the address.
     fn check_result(&mut self, address: &InterfaceAddress, result: Result<(), Error>) -> bool {
         let Err(error) = result else {
             self.failures.remove(address);
@@ -508,7 +515,7 @@ impl<I: Interfaces> VipAddresses<I> {
         timeouts.into_iter().flatten().min()
     }
 
-    /// Readable when addresses or links have changed.
+    /// A file descriptor that becomes readable when addresses or links have changed.
     pub(in crate::cluster) const fn notifier(&self) -> &impl AsFd {
         &self.interfaces
     }
@@ -522,7 +529,7 @@ impl<I: Interfaces> VipAddresses<I> {
         }
     }
 
-    /// Removes all addresses, since the daemon ends. Those of unmanaged VIPs stay. Returns these VIPs.
+    /// Removes the addresses of all managed VIPs at shutdown. Returns the unmanaged VIPs, whose addresses stay.
     pub(in crate::cluster) fn clear(&mut self) -> BTreeSet<VipId> {
         let is_unmanaged = |vip: &Vip| vip.lease.is_some_and(|lease| lease.end() == BootTime::MAX);
         let unmanaged: BTreeSet<VipId> =

@@ -8,8 +8,8 @@ use crate::kernel::InterfaceAddress;
 use crate::kernel::address::Addresses;
 use crate::kernel::lease_filter::{Lease, LeaseFilter};
 
-/// Gives this node a lease on each VIP of which it has all addresses, as if an earlier process had it. So the addresses stay until
-/// the cluster has placed the VIP, or until that time.
+/// Gives this node a lease on each VIP of which it has all addresses, as if an earlier process had it. So the addresses stay until the
+/// cluster has placed the VIP, or the lease expires at `until`.
 pub(in crate::cluster) fn adopt_vips(
     filter: &mut LeaseFilter,
     vips: &[(VipId, Vec<InterfaceAddress>)],
@@ -31,7 +31,7 @@ pub(in crate::cluster) fn adopt_vips(
         lease.set_end(until);
         for address in addresses {
             tracing::info!("{address}: taken over from another program");
-            // The takeover thread tries this again, and reports it.
+            // On failure, the takeover thread retries the enforcement and reports the error.
             if let Some(link) = links.get(&address.interface)
                 && let Err(error) = filter.insert(link, address.net.addr(), lease)
             {

@@ -25,7 +25,7 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// See [`Addresses::read`].
     fn read(&mut self) -> Result<KernelState, Error>;
 
-    /// Adds an address, or changes its lifetime. The kernel removes it after so many seconds.
+    /// Adds an address, or changes its lifetime. The kernel removes it after `lifetime` seconds.
     fn add(&mut self, address: &InterfaceAddress, lifetime: u32) -> Result<(), Error>;
 
     /// Removes an address with any prefix length. Succeeds if it does not exist.
@@ -48,7 +48,7 @@ pub(in crate::cluster) trait Interfaces: AsFd {
         lease: Lease,
     ) -> Result<(), lease_filter::Error>;
 
-    /// Ends that. No interface may have the address any more.
+    /// Stops enforcing the lease on an address. The address must already be gone from all interfaces.
     fn remove_lease(&mut self, address: IpAddr);
 
     /// Whether another program has removed a filter that enforces leases. [`enforce_lease`](Self::enforce_lease) restores it.
@@ -69,7 +69,7 @@ pub(in crate::cluster) struct Linux {
     addresses: Addresses,
     notices: NetlinkMonitor,
     packets: PacketSocket,
-    /// `None` if the kernel cannot enforce leases.
+    /// The eBPF lease filter. `None` if the kernel cannot enforce leases.
     lease_filter: Option<LeaseFilter>,
 }
 

@@ -4,6 +4,8 @@
 //! This works for IPv4 only. IPv6 addresses are announced, but neither probed nor confirmed.
 //!
 //! ARP is not authenticated. Its results may delay or prevent a takeover, but never cause one: only a lease does that.
+//!
+//! `Neighbours` runs on the `takeover` thread and reports `ArpEvent`s. `requests` paces the requests, and `link_probe` tests interfaces.
 
 pub(crate) mod link_probe;
 mod requests;
@@ -63,7 +65,7 @@ pub(in crate::cluster) struct Neighbours {
     requests: ArpRequests,
     link_tests: LinkTests,
     directors: KnownHosts,
-    /// Resolved only on demand; see [`resolve_realservers`](Self::resolve_realservers).
+    /// The MAC addresses of the realservers, resolved only on demand; see [`resolve_realservers`](Self::resolve_realservers).
     realservers: KnownHosts,
     probes: BTreeMap<VipId, Probe>,
     /// The addresses of VIPs on this node.
@@ -143,7 +145,7 @@ impl Neighbours {
         self.link_tests.set_hosts(addresses);
     }
 
-    /// Whether an interface has a carrier, but no host has answered on it since.
+    /// Whether an interface has gained a carrier, but no host has answered ARP on it yet.
     pub(in crate::cluster) fn has_untested_link(&self) -> bool {
         self.link_tests.is_any_running()
     }
@@ -156,7 +158,7 @@ impl Neighbours {
     /// they have the addresses of VIPs as well, and misconfigured ones answer ARP for them.
     pub(in crate::cluster) fn resolve_realservers(&mut self, now: BootTime) {
         for request in self.realservers.poll(now, self.interfaces.keys()) {
-            // A second time, since the first request can be lost.
+            // Send each request twice, since the first request can be lost.
             self.requests.start(now, request, vec![BURST_INTERVAL]);
         }
     }
@@ -193,7 +195,7 @@ impl Neighbours {
         self.own_addresses.entry(address).or_insert(new).interface = interface;
     }
 
-    /// Removes all addresses except these.
+    /// Stops conflict detection and confirmation for all addresses that are not in `present`.
     pub(in crate::cluster) fn retain_addresses(&mut self, present: &BTreeSet<Ipv4Addr>) {
         let gone: Vec<Ipv4Addr> =
             self.own_addresses.keys().copied().filter(|it| !present.contains(it)).collect();
@@ -352,7 +354,7 @@ impl Neighbours {
         probes.chain(timeouts.into_iter().flatten()).min()
     }
 
-    /// Readable when frames have arrived.
+    /// The ARP sockets, to poll for incoming frames.
     pub(in crate::cluster) fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
         self.listeners.values().map(|listener| listener as &dyn AsFd)
     }
@@ -370,8 +372,7 @@ impl Listener {
         Ok(Self { index, socket: PacketListener::arp(index)? })
     }
 
-    /// Returns the frames that have arrived. An error counts as none: the socket returns one if the interface goes
-    /// down.
+    /// Returns the frames that have arrived. Errors are ignored: the socket reports an error if the interface goes down.
     fn receive(&self) -> impl Iterator<Item = Arp> {
         let mut buffer = [0; FRAME_BYTES];
         let frames = std::iter::from_fn(move || {

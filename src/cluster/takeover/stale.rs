@@ -17,13 +17,13 @@ use crate::reconcile::state::{self, Found, State, Store};
 #[derive(Debug, Default)]
 pub struct StaleVips {
     pub removed: Vec<InterfaceAddress>,
-    /// The addresses that stay until their leases end. Those of unmanaged VIPs stay without an end.
+    /// The addresses that stay until their leases end. The addresses of unmanaged VIPs never expire and are not listed.
     pub expiring: Vec<InterfaceAddress>,
 }
 
 /// Removes the addresses of VIPs that no lease allows this node to have.
 ///
-/// The others stay for a restarted daemon. After the lease has ended, the kernel drops their traffic.
+/// Addresses with a valid lease stay for a restarted daemon. After the lease has ended, the kernel drops their traffic.
 pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
     // Fails if the kernel does not enforce leases.
     let leases = lease_filter::last_leases().unwrap_or_default();

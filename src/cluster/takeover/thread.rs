@@ -23,12 +23,12 @@ const IDLE: Duration = Duration::from_secs(3600);
 /// The thread and its queues. Dropping this removes all addresses and ends the thread.
 #[derive(Debug)]
 pub(in crate::cluster) struct TakeoverThread {
-    /// `None` only while this is dropped.
+    /// The command queue. `None` only during `drop`.
     commands: Option<Sender<Command>>,
     waker: Waker,
     replies: Receiver<Reply>,
     thread: Option<JoinHandle<anyhow::Result<()>>>,
-    /// The number of commands so far.
+    /// The number of commands sent so far.
     sent: u64,
     /// The number of the last command for each VIP.
     last: BTreeMap<VipId, u64>,
@@ -47,13 +47,13 @@ pub(in crate::cluster) enum Command {
 
 #[derive(Debug)]
 pub(in crate::cluster) enum Reply {
-    /// With the number of commands that the thread had processed by then.
+    /// The result of an acquisition or release, with the number of commands processed by then, which identifies outdated results.
     Outcome(Outcome, u64),
     Event(ClusterEvent),
     Status(Status),
 }
 
-/// Sent when it has changed.
+/// The state of the takeover thread, sent to the cluster thread whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::cluster) struct Status {
     /// The VIPs that this node cannot acquire.
@@ -63,12 +63,12 @@ pub(in crate::cluster) struct Status {
     pub(in crate::cluster) enforced: Vec<VipId>,
     /// Why the kernel does not enforce a lease.
     pub(in crate::cluster) enforcement_error: Option<String>,
-    /// An interface has a carrier, but no host has answered on it since.
+    /// Whether an interface has gained a carrier, but no host has answered ARP on it yet.
     pub(in crate::cluster) has_untested_link: bool,
 }
 
 impl TakeoverThread {
-    /// Wakes `user` after each reply.
+    /// Starts the takeover thread, which wakes `user` after each reply.
     pub(in crate::cluster) fn start(takeover: Takeover, user: Waker) -> anyhow::Result<Self> {
         let (commands, command_queue) = mpsc::channel();
         let (reply_queue, replies) = mpsc::channel();
@@ -134,7 +134,7 @@ struct Worker {
     timer: Timer,
     replies: Sender<Reply>,
     user: Waker,
-    /// The number of commands.
+    /// The number of commands processed so far.
     processed: u64,
     status: Status,
     /// Why addresses and links cannot be read.
@@ -144,7 +144,7 @@ struct Worker {
 impl Worker {
     /// Runs until the sender of the commands is dropped, or until the thread cannot wait for events any more.
     fn run(mut self) -> anyhow::Result<()> {
-        // The cluster thread reports it if this is not permitted.
+        // The cluster thread already reports a lack of permission for real-time priority.
         let _ = os::raise_priority();
         let result = loop {
             if !self.process_commands() {
@@ -160,7 +160,7 @@ impl Worker {
         result
     }
 
-    /// Returns `false` once no more commands can follow.
+    /// Handles all queued commands. Returns `false` once the command queue is closed.
     fn process_commands(&mut self) -> bool {
         loop {
             match self.commands.try_recv() {
@@ -180,7 +180,7 @@ impl Worker {
         }
     }
 
-    /// Does what is due. Reports once if addresses or links cannot be read.
+    /// Runs `Takeover::update`. Reports once if addresses or links cannot be read.
     fn update(&mut self) {
         let error = self.takeover.update(now()).err().map(|error| error_text(&error));
         if let Some(error) = error.as_ref().filter(|error| self.error.as_ref() != Some(error)) {
@@ -203,7 +203,7 @@ impl Worker {
             return;
         }
         for reply in replies {
-            // Nobody needs it if the cluster thread has ended.
+            // Nobody needs the reply if the cluster thread has ended.
             let _ = self.replies.send(reply);
         }
         self.user.wake();

@@ -50,7 +50,7 @@ impl<S: Subscriber> Layer<S> for Journal {
         let entry = entry(priority, &message, event);
         match self.socket.send_to(&entry, &self.path) {
             Ok(_) => {}
-            // Standard error would block, too.
+            // The journal is busy, so drop the entry: falling back to standard error would block.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 self.dropped.fetch_add(dropped + 1, Ordering::Relaxed);
             }
@@ -60,7 +60,7 @@ impl<S: Subscriber> Layer<S> for Journal {
     }
 }
 
-/// Prints a text to standard error, which is connected to the journal. It reads the priority from a prefix of each line.
+/// Prints a text to standard error, which is connected to the journal. The journal reads the priority from a prefix of each line.
 ///
 /// Source: sd-daemon(3).
 pub(super) fn print(priority: u8, text: &str) {
@@ -113,7 +113,7 @@ impl Entry {
 
 impl Visit for Entry {
     fn record_str(&mut self, field: &Field, value: &str) {
-        // The fields of the crate `log` have a dot. They contain places in the source.
+        // Skip the fields that the `log` crate adds, which have a dot in their names and contain source locations.
         if field.name() != "message" && !field.name().contains('.') {
             self.add(&format!("LVSD_{}", field.name().to_ascii_uppercase()), value);
         }

@@ -1,4 +1,4 @@
-//! Writes the log to standard error in a thread of its own. It can be a file on a disk that hangs, or a pipe that nobody reads.
+//! Writes the log to standard error in a thread of its own. Standard error can be a file on a disk that hangs, or a pipe that nobody reads.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -7,9 +7,9 @@ use std::sync::mpsc::{self, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How many bytes may wait. Later lines are lost.
+/// How many bytes of log entries may be queued. Further entries are dropped and counted.
 const MAX_WAITING: usize = 4 << 20;
-/// How long the end of the process waits for them.
+/// How long the exiting process waits for queued entries to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Each write is one entry of the log. Clones share the queue.

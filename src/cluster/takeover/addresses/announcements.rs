@@ -1,4 +1,4 @@
-//! Announces the addresses of acquired VIPs.
+//! Announces the addresses of acquired VIPs, by gratuitous ARP and unsolicited neighbour advertisements.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

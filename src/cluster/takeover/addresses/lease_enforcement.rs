@@ -25,13 +25,14 @@ impl<I: Interfaces> VipAddresses<I> {
         self.interfaces.add(address, self.lifetime(lease))
     }
 
-    /// If the kernel does not enforce leases, it at least removes the addresses before a lease ends.
+    /// The lifetime of an address, in seconds. If the kernel does not enforce leases, it at least removes the addresses before a lease
+    /// ends.
     fn lifetime(&self, lease: Lease) -> u32 {
         if self.renewal_interval.is_none() {
             return FOREVER;
         }
         let rest = lease.end().since(os::now()).saturating_sub(LIFETIME_DELAY);
-        // An IPv6 address that was permanent before would give its lifetime to the route of its network.
+        // Stay below `FOREVER`: an IPv6 address that was permanent before would give its lifetime to the route of its network.
         u32::try_from(rest.as_secs().max(1)).unwrap_or(FOREVER - 1)
     }
 
@@ -67,8 +68,8 @@ impl<I: Interfaces> VipAddresses<I> {
         self.unenforced.insert(ip, error);
     }
 
-    /// Does that for all addresses again, since other programs can remove the filters, and a reload can move an address to
-    /// another VIP.
+    /// Enforces the leases of all addresses again, since other programs can remove the filters, and a reload can move an address to another
+    /// VIP.
     pub(super) fn repair_enforcement(&mut self) {
         if self.interfaces.lost_lease_filters() {
             self.events.push(ClusterEvent::LeaseFilterRestored);

@@ -1,4 +1,7 @@
-//! Lets this machine serve what other directors forward to it, if it has the addresses of their VIPs on its loopback interface.
+//! Lets a director also be a realserver (a local node, in LVS terms) for VIPs that another director owns.
+//!
+//! `reconcile` adds such a VIP to `lo`. This module sees the address there and tells the lease filter. Without a valid lease, the filter
+//! then tags the VIP's packets with a priority instead of dropping them, and the rules of `kernel::nat` lead tagged packets past IPVS.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -13,7 +16,7 @@ use crate::config::Interface;
 use crate::kernel::lease_filter::{self, Served};
 use crate::kernel::{KernelState, error_text};
 
-/// For so long after a move, neighbours may send packets to the former owner. The next one announces the VIP again after 3 s.
+/// How long after a move neighbours may still send packets to the former owner. The new owner announces the VIP again after 3 s.
 const RESTRICTION: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Default)]
@@ -23,7 +26,7 @@ pub(super) struct LocalNode {
     /// The VIPs that are placed on other nodes.
     elsewhere: BTreeSet<VipId>,
     on_loopback: BTreeSet<IpAddr>,
-    /// Those that have had the address of a realserver. One that has left the file may still drain.
+    /// The interfaces that have ever had a realserver's address. A realserver removed from the configuration may still be draining.
     interfaces: BTreeSet<Interface>,
     /// The VIPs that this node has owned, whose packets it accepts only from their owner, and until when.
     restricted: BTreeMap<VipId, Option<BootTime>>,
@@ -37,7 +40,7 @@ impl LocalNode {
         self.interfaces.extend(own.map(|own| own.interface.clone()));
     }
 
-    /// The filter begins a restriction with each lease.
+    /// Records that a VIP's packets are accepted only from its owner. The filter starts this restriction with each lease.
     pub(super) fn restrict(&mut self, vip: VipId) {
         self.restricted.insert(vip, None);
     }
@@ -52,7 +55,7 @@ impl<I: Interfaces> VipAddresses<I> {
         self.local_node.elsewhere = vips;
     }
 
-    /// Tells the filter what this machine serves.
+    /// Tells the lease filter which VIP addresses this machine serves as a realserver, and on which interfaces.
     pub(super) fn serve(&mut self) {
         let index = |name: &Interface| Some(self.links.get(name).filter(|link| link.mac.is_some())?.index);
         let configured = self.vips.values().flat_map(|vip| &vip.addresses);

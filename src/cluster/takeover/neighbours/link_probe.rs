@@ -1,4 +1,7 @@
 //! Tests whether interfaces pass packets. A port of a switch can have a carrier for half a minute before it forwards anything.
+//!
+//! When an interface gains a carrier, the ping hosts and the other nodes are asked by ARP. Until a host answers, for a minute at most, the
+//! link counts as untested, and the heartbeats of a returning director say that it is not ready.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -15,14 +18,14 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct LinkTests {
-    /// Any of them may answer.
+    /// The hosts to ask by ARP. One reply is enough to pass the test.
     hosts: BTreeSet<Ipv4Addr>,
     running: BTreeMap<Interface, LinkTest>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct LinkTest {
-    /// `None` before the first request.
+    /// The deadline of the test. `None` before the first request.
     end: Option<BootTime>,
     next_request: BootTime,
 }
@@ -32,12 +35,12 @@ impl LinkTests {
         self.hosts = hosts;
     }
 
-    /// An interface has a carrier again.
+    /// Starts testing an interface that has gained a carrier.
     pub(super) fn start(&mut self, interface: Interface) {
         self.running.insert(interface, LinkTest::default());
     }
 
-    /// A host has answered, or the interface has lost its carrier.
+    /// Ends the test of an interface, because a host has answered or the carrier is lost.
     pub(super) fn end(&mut self, interface: &Interface) {
         self.running.remove(interface);
     }

@@ -21,7 +21,7 @@ const MAX_REPLIES: usize = 256;
 /// How often the MAC addresses of [`KnownHosts`] are requested.
 const REFRESH: Duration = Duration::from_secs(60);
 
-/// The variants are in the order of their priority: `Probe` delays a takeover.
+/// An ARP request to send. The variants are in the order of their priority: `Probe` delays a takeover.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ArpRequest {
     /// Asks whether any host has an address of a VIP that this node wants to acquire.
@@ -145,7 +145,7 @@ impl Probe {
         self.gap
     }
 
-    /// A request was sent, possibly late, and needs time for its reply.
+    /// Records that a request was sent. If it was late, extends the probe to leave time for the reply.
     pub(super) fn sent(&mut self, now: BootTime) {
         self.unsent -= 1;
         self.end = self.end.max(now + self.gap);
