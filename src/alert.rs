@@ -29,6 +29,7 @@ mod queue;
 mod reason;
 mod recipient;
 mod relay;
+mod scope;
 mod send;
 mod shared;
 #[cfg(test)]
@@ -51,8 +52,9 @@ use open_incidents::OpenIncidents;
 use outage::{Downtime, OutageTracker};
 use policy::{AlertState, Suppressed};
 use queue::Delivery;
+use scope::is_common;
 use send::Sender;
-use shared::{SharedMessages, is_common};
+use shared::SharedMessages;
 
 pub use cut_off::Reach;
 pub use outage::{Failure, Moment, ServiceSample};

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::incident::ended_problem;
 use super::outage::{Failure, FailureText, History, Moment, OutageTracker, ServiceSample};
 use crate::config::{Alert, Name, Occasion};
 use crate::support::events::{Event, Subkind};
@@ -148,15 +147,6 @@ impl Message {
         let failures = self.failing.iter_mut().flat_map(|it| [&mut it.code, &mut it.detail]);
         for line in failures.chain([&mut self.text.summary]) {
             *line = printable(line).replace('\n', " ");
-        }
-    }
-
-    /// Whether the message says that a problem has ended.
-    pub(super) fn is_recovery(&self) -> bool {
-        match self.occasion {
-            Occasion::Up => true,
-            Occasion::Event(kind) => ended_problem(kind).is_some(),
-            Occasion::Down | Occasion::Startup | Occasion::Test => false,
         }
     }
 }

@@ -4,6 +4,7 @@
 
 use jiff::Timestamp;
 
+use super::incident::ended_problem;
 use super::message::Message;
 use crate::config::{Alert, Occasion};
 
@@ -21,7 +22,7 @@ pub(super) fn arguments(alert: &Alert, message: &Message, configured: &[String])
     if let Some(every) = alert.every.filter(|_| alert.append_every) {
         arguments.extend(["-l".to_owned(), every.as_secs().to_string()]);
     }
-    if message.is_recovery() {
+    if is_upalert(message) {
         arguments.push("-u".to_owned());
     }
     arguments.extend_from_slice(configured);
@@ -34,7 +35,7 @@ pub(super) fn environment(message: &Message) -> Vec<(String, String)> {
     let (alert_type, status, exit_status) = match message.occasion {
         Occasion::Startup => ("startup", "7", "0"),
         Occasion::Test => ("test", "7", "0"),
-        _ if message.is_recovery() => ("up", "1", "0"),
+        _ if is_upalert(message) => ("up", "1", "0"),
         _ => ("failure", "0", "1"),
     };
     let time = |at: Option<Timestamp>| at.map(|at| at.as_second().to_string());
@@ -65,4 +66,13 @@ pub(super) fn input(message: &Message) -> String {
 fn truncate(text: &str) -> &str {
     let end = (0..=MAX_SIZE.min(text.len())).rev().find(|&end| text.is_char_boundary(end));
     text.get(..end.unwrap_or(0)).unwrap_or_default()
+}
+
+/// Whether the message says that a problem has ended.
+fn is_upalert(message: &Message) -> bool {
+    match message.occasion {
+        Occasion::Up => true,
+        Occasion::Event(kind) => ended_problem(kind).is_some(),
+        Occasion::Down | Occasion::Startup | Occasion::Test => false,
+    }
 }

@@ -12,7 +12,7 @@ use super::message::Message;
 use super::outage::{Moment, ServiceSample};
 use super::queue::Delivery;
 use super::recipient::{Recipient, RecipientId};
-use super::shared::is_common;
+use super::scope::is_common;
 use crate::config::{Alert, Name, Occasion};
 use crate::support::events::Kind;
 

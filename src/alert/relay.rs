@@ -10,7 +10,7 @@ use super::configured::Configured;
 use super::incident::{is_follow_up, is_selected};
 use super::message::{GROUP, Message};
 use super::recipient::{Recipient, RecipientId};
-use super::shared::is_common;
+use super::scope::is_common;
 use crate::cluster::peers::Pseudonyms;
 use crate::config::{Action, Alert, Name, Occasion};
 use crate::support::events::Kind;

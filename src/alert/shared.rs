@@ -11,49 +11,12 @@ use super::CHECK_INTERVAL;
 use super::cut_off::{CutOff, Reach};
 use super::incident::{Incident, is_end, is_follow_up};
 use super::queue::Delivery;
+use super::scope::is_of_checks;
 use crate::config::Occasion;
 use crate::support::events::Kind;
 
-/// Kinds of events that the checks of all directors cause.
-const OF_CHECKS: [Kind; 6] = [
-    Kind::RealserverUp,
-    Kind::RealserverDown,
-    Kind::PathBroken,
-    Kind::PathRestored,
-    Kind::ConnectionsExpired,
-    Kind::ServiceChanged,
-];
-
-/// The other kinds of events that all directors record.
-const OF_CLUSTER: [Kind; 11] = [
-    Kind::OverrideChanged,
-    Kind::NodeUp,
-    Kind::NodeDead,
-    Kind::NodeLeft,
-    Kind::NodeStandby,
-    Kind::NodeOnline,
-    Kind::DcElected,
-    Kind::QuorumGained,
-    Kind::QuorumLost,
-    Kind::VipMoved,
-    Kind::CibChanged,
-];
-
 /// How long a director must have been online before it sends for the cluster. When it has just started, old events are new to it.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
-
-/// Whether all directors of a cluster would send a message on this occasion.
-pub(super) fn is_common(occasion: Occasion) -> bool {
-    is_of_checks(occasion) || matches!(occasion, Occasion::Event(kind) if OF_CLUSTER.contains(&kind))
-}
-
-fn is_of_checks(occasion: Occasion) -> bool {
-    match occasion {
-        Occasion::Down | Occasion::Up => true,
-        Occasion::Startup | Occasion::Test => false,
-        Occasion::Event(kind) => OF_CHECKS.contains(&kind),
-    }
-}
 
 /// The directors of a cluster, as this one sees them.
 #[derive(Clone, Debug)]

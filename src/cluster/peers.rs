@@ -4,7 +4,7 @@
 //! `message` defines the wire format. `Settings` has the addresses and keys. The first message of a stream selects its purpose:
 //!
 //! - `Subscribe` requests the director's IPVS connections (see `cluster::sync`).
-//! - `SubscribeSummaries` requests summaries of its status (see `Summaries`).
+//! - `SubscribeSummaries` requests summaries of its status, and then also its `PeerReport` (see `Summaries`).
 //! - `Call` starts one request with one response, which is how alerts are relayed (see `Calls`).
 
 pub(super) mod calls;

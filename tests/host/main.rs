@@ -7,6 +7,7 @@ mod dependencies;
 mod first_steps;
 mod haproxy;
 mod import;
+mod imports;
 mod limits;
 mod log;
 mod mutation;

@@ -10,7 +10,7 @@ use tracing::Level;
 
 use crate::alert::incident::{Incident, is_end};
 use crate::alert::message::{Message, Origin};
-use crate::alert::shared::is_common;
+use crate::alert::scope::is_common;
 use crate::config::{Occasion, WebhookFormat};
 use crate::support::format::{hex, truncated};
 

@@ -1,0 +1,42 @@
+//! Which occasions all directors of a cluster notice, and which concern only one director.
+
+use crate::config::Occasion;
+use crate::support::events::Kind;
+
+/// Kinds of events that the checks of all directors cause.
+const OF_CHECKS: [Kind; 6] = [
+    Kind::RealserverUp,
+    Kind::RealserverDown,
+    Kind::PathBroken,
+    Kind::PathRestored,
+    Kind::ConnectionsExpired,
+    Kind::ServiceChanged,
+];
+
+/// The other kinds of events that all directors record.
+const OF_CLUSTER: [Kind; 11] = [
+    Kind::OverrideChanged,
+    Kind::NodeUp,
+    Kind::NodeDead,
+    Kind::NodeLeft,
+    Kind::NodeStandby,
+    Kind::NodeOnline,
+    Kind::DcElected,
+    Kind::QuorumGained,
+    Kind::QuorumLost,
+    Kind::VipMoved,
+    Kind::CibChanged,
+];
+
+/// Whether all directors of a cluster would send a message on this occasion.
+pub(super) fn is_common(occasion: Occasion) -> bool {
+    is_of_checks(occasion) || matches!(occasion, Occasion::Event(kind) if OF_CLUSTER.contains(&kind))
+}
+
+pub(super) fn is_of_checks(occasion: Occasion) -> bool {
+    match occasion {
+        Occasion::Down | Occasion::Up => true,
+        Occasion::Startup | Occasion::Test => false,
+        Occasion::Event(kind) => OF_CHECKS.contains(&kind),
+    }
+}
