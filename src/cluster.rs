@@ -49,7 +49,7 @@ use tokio::sync::{mpsc as async_mpsc, watch};
 
 use crate::kernel::nat::Rules;
 use crate::support::events::Events;
-use crate::support::watchdog::Liveness;
+use crate::support::watchdog::Watchdog;
 
 pub use leases::not_enforced_text;
 pub use os::now;
@@ -105,7 +105,7 @@ impl Handle {
         directory: &Path,
         rules: Rules,
         events_log: Events,
-        liveness: Liveness,
+        watchdog: Watchdog,
     ) -> anyhow::Result<Self> {
         let (commands, command_queue) = mpsc::sync_channel(COMMAND_QUEUE);
         let (event_queue, events) = async_mpsc::channel(EVENT_QUEUE);
@@ -113,7 +113,7 @@ impl Handle {
         let sync = SyncThread::start(events_log).context("start the thread that synchronises connections")?;
         let sync_settings = plan.sync.clone();
         let (driver, report) =
-            Driver::prepare(plan, directory, command_queue, event_queue, rules, sync.vips.clone(), liveness)?;
+            Driver::prepare(plan, directory, command_queue, event_queue, rules, sync.vips.clone(), watchdog)?;
         Ok(Self {
             commands: Some(Arc::new(commands)),
             waker: driver.waker.clone(),

@@ -35,7 +35,7 @@ use crate::reconcile::state::{self, Found, Store};
 use crate::status::{Status, history};
 use crate::support::events::{Events, Kind};
 use crate::support::heap;
-use crate::support::watchdog::Liveness;
+use crate::support::watchdog::Watchdog;
 
 /// The timeout for delivering the stop request to the director, and again for open API connections to finish.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -68,7 +68,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     let node = plan.as_ref().map_or(node, |plan| plan.node().to_owned());
     let (kernel, nat) = open_kernel(plan.as_ref().is_some_and(ClusterSettings::is_witness), &store)?;
     cluster::release_removed_vips(&store, plan.as_ref())?;
-    let liveness = Liveness::start().context("start the thread that detects hung components")?;
+    let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
     let events = Events::default();
     let prepare = |mut plan: ClusterSettings| {
         plan.adopt = *adopt;
@@ -79,7 +79,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
             store.directory(),
             rules,
             events.clone(),
-            liveness.clone(),
+            watchdog.clone(),
         )
     };
     let cluster = plan.map(prepare).transpose()?;
@@ -98,7 +98,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
             events.record(Kind::Warned, "keys", warning, "start");
         }
         let parts = DirectorParts {
-            checks: Checks::start(store.directory(), liveness.clone()).context("start the checks")?,
+            checks: Checks::start(store.directory(), watchdog.clone()).context("start the checks")?,
             store,
             kernel,
             events: events.clone(),
@@ -106,12 +106,12 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
             adopt: *adopt,
             cluster,
             nat,
-            liveness: liveness.clone(),
+            watchdog: watchdog.clone(),
         };
         let handover = SHUTDOWN_TIMEOUT + director::handover_timeout(&config);
         let (requests, inbox) = mpsc::channel(16);
         let (status, director) = start_director(config, parts, inbox).await?;
-        let view = StatusApi::new(status, events.clone(), liveness).with_updates(requests.clone());
+        let view = StatusApi::new(status, events.clone(), watchdog).with_updates(requests.clone());
         let (end, ended) = watch::channel(());
         let until_end = || {
             let mut ended = ended.clone();

@@ -51,7 +51,7 @@ use crate::reconcile::routed_vips::RoutedVips;
 use crate::reconcile::state::Store;
 use crate::status::{Diagnosis, Status};
 use crate::support::events::{Cause, Events};
-use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Liveness, REPORT_INTERVAL};
+use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, REPORT_INTERVAL, Watchdog};
 
 pub use cluster::cib::CibSession;
 pub use cluster::handover_timeout;
@@ -76,7 +76,7 @@ pub struct DirectorParts {
     pub nat: RulesThread,
     /// `None` without a cluster.
     pub cluster: Option<cluster_thread::Handle>,
-    pub liveness: Liveness,
+    pub watchdog: Watchdog,
     /// The name of this node.
     pub node: String,
     /// Whether to take over services and addresses of the configuration that other programs have added.
@@ -115,14 +115,14 @@ pub struct Director {
     status: StatusPublisher,
     storage: Storage,
     events: Events,
-    liveness: Liveness,
+    watchdog: Watchdog,
     node: String,
 }
 
 impl Director {
     /// Puts `config` into force. If that fails, the kernel is left as it was.
     pub async fn start(config: Config, parts: DirectorParts) -> Result<Self, RequestError> {
-        let DirectorParts { store, kernel, events, checks, nat, cluster, liveness, node, adopt } = parts;
+        let DirectorParts { store, kernel, events, checks, nat, cluster, watchdog, node, adopt } = parts;
         let config =
             if cluster.as_ref().is_some_and(|handle| handle.witness) { config.for_witness() } else { config };
         let store = Arc::new(store);
@@ -142,7 +142,7 @@ impl Director {
             status: StatusPublisher::new(node.clone()),
             storage: Storage::new(store),
             events,
-            liveness,
+            watchdog,
             node,
         };
         if let Some(member) = &mut director.cluster {
@@ -150,7 +150,7 @@ impl Director {
         }
         let warnings = config.warnings();
         Box::pin(director.replace_config(config, warnings, false, Cause::Start)).await?;
-        director.reconciler.watch(director.liveness.clone())?;
+        director.reconciler.watch(director.watchdog.clone())?;
         if let Some(member) = &mut director.cluster {
             member.start(&director.config);
         }
@@ -170,12 +170,12 @@ impl Director {
     /// Handles events until a request stops the director, or a thread of a component ends.
     pub async fn run(mut self, mut requests: mpsc::Receiver<Request>) -> anyhow::Result<()> {
         loop {
-            self.liveness.report(Component::Director);
+            self.watchdog.report(Component::Director);
             self.propagate().await;
             // Feed the watchdog again, or a slow round plus an idle wait looks like a hang.
-            self.liveness.report(Component::Director);
+            self.watchdog.report(Component::Director);
             let wakeup = self.wait(&mut requests).await;
-            self.liveness.report(Component::Director);
+            self.watchdog.report(Component::Director);
             match wakeup {
                 Wakeup::Request(request) => {
                     if let ControlFlow::Break(result) = Box::pin(self.on_request(request)).await {

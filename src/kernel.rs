@@ -51,7 +51,7 @@ use ipvs::{Endpoint, ServiceId};
 use tokio::sync::watch;
 
 use crate::config::Interface;
-use crate::support::watchdog::{Component, Liveness};
+use crate::support::watchdog::{Component, Watchdog};
 
 pub use counters::{Counters, DestinationCounters, ServiceCounters};
 pub use expiry::connections;
@@ -179,10 +179,10 @@ pub struct Handle {
 }
 
 /// Polls for changes by other programs until the `Handle` is dropped.
-fn poll(kernel: &Mutex<dyn Kernel>, notify: &watch::Sender<()>, liveness: &Liveness) {
+fn poll(kernel: &Mutex<dyn Kernel>, notify: &watch::Sender<()>, watchdog: &Watchdog) {
     let mut wakeups: Option<Wakeups> = None;
     while !notify.is_closed() {
-        liveness.report(Component::Kernel);
+        watchdog.report(Component::Kernel);
         let last_look = Instant::now();
         if wakeups.is_none_or(|wakeups| wakeups.wait(IDLE_INTERVAL)) {
             thread::sleep(POLL_INTERVAL.saturating_sub(last_look.elapsed()).max(SERIES));
@@ -203,12 +203,12 @@ impl Handle {
     }
 
     /// Starts the `kernel` thread, which polls for changes by other programs until this handle is dropped.
-    pub fn watch(&mut self, liveness: Liveness) -> Result<(), KernelError> {
+    pub fn watch(&mut self, watchdog: Watchdog) -> Result<(), KernelError> {
         let Some(notify) = self.notify.take() else { return Ok(()) };
         let kernel = Arc::clone(&self.kernel);
         let thread = thread::Builder::new().name("kernel".into());
         thread
-            .spawn(move || poll(&kernel, &notify, &liveness))
+            .spawn(move || poll(&kernel, &notify, &watchdog))
             .map(drop)
             .map_err(|error| KernelError(format!("start the thread that looks for changes: {error}")))
     }

@@ -55,7 +55,7 @@ use crate::kernel::{
 use crate::realservers::health::{Decisions, PathMonitors};
 use crate::realservers::overrides::Overrides;
 use crate::support::events::{Cause, Events, Kind};
-use crate::support::watchdog::Liveness;
+use crate::support::watchdog::Watchdog;
 use state::{Found, State, Store, StoreError};
 
 use desired::{Desired, desired, sysctls};
@@ -349,8 +349,8 @@ impl Reconciler {
     }
 
     /// Starts to look for changes by other programs.
-    pub fn watch(&mut self, liveness: Liveness) -> Result<(), KernelError> {
-        self.kernel.watch(liveness)
+    pub fn watch(&mut self, watchdog: Watchdog) -> Result<(), KernelError> {
+        self.kernel.watch(watchdog)
     }
 
     /// Waits until another program has changed the kernel. Returns `false` if the kernel thread has ended.

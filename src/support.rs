@@ -2,7 +2,7 @@
 //!
 //! - `events` records what changed and why. `Events` logs each event and keeps the latest events in memory.
 //! - `log` sends `tracing` output to the systemd journal, or to standard error through the `log` thread.
-//! - `watchdog` detects hung components. They report progress to `Liveness`, and the `watchdog` thread feeds systemd's watchdog.
+//! - `watchdog` detects hung components. They report progress to `Watchdog`, and the `watchdog` thread feeds systemd's watchdog.
 //! - `background` runs work that can block on a disk or a name service in dedicated threads.
 //! - `heap` returns free memory to the kernel.
 //! - `format` formats times and rates, and makes untrusted text safe to display.

@@ -9,7 +9,7 @@ use lvsd::config::Config;
 use lvsd::status::summary::Traffic;
 use lvsd::status::{Check, Histogram, Realserver, RealserverState, Service, ServiceState, Status};
 use lvsd::support::events::Events;
-use lvsd::support::watchdog::Liveness;
+use lvsd::support::watchdog::Watchdog;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -20,7 +20,7 @@ pub(crate) fn run(port: u16) -> Outcome<()> {
     runtime.block_on(async {
         let listener = TcpListener::bind(("127.0.0.1", port)).await?;
         let (director, status) = watch::channel(Arc::new(new_status(1)));
-        let api = StatusApi::new(status, Events::default(), Liveness::default());
+        let api = StatusApi::new(status, Events::default(), Watchdog::default());
         tokio::spawn(async move {
             for snapshot in 2.. {
                 tokio::time::sleep(Duration::from_secs(1)).await;

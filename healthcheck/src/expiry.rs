@@ -7,7 +7,7 @@ use crate::{FailureKind, TableEntry};
 /// How long a dead realserver keeps its IPVS connections. With `None`, the connections are left to end by themselves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expiry {
-    /// The delay for a realserver that was removed from IPVS and is [faulty](Death::Faulty). An unreachable realserver loses its
+    /// The delay for a realserver that was removed from IPVS and is [responding wrongly](FailureKind::BadResponse). An unreachable realserver loses its
     /// connections at once, unless this is `None`.
     pub removed: Option<Duration>,
     /// The delay for a realserver that is quiesced and unreachable. A faulty realserver keeps its connections, as it may still serve them.

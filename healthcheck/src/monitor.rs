@@ -105,7 +105,7 @@ pub enum Check {
     Exec(Exec),
     /// Holds a TCP connection and notices at once when it is lost.
     Idle,
-    /// Asks an agent on the realserver for [`AgentReport`](crate::Advice). The realserver fails only if the agent reports it down.
+    /// Asks an agent on the realserver for [`AgentReport`](crate::AgentReport). The realserver fails only if the agent reports it down.
     Agent(Agent),
 }
 

@@ -13,7 +13,6 @@ use super::incident::{Incident, is_end, is_follow_up};
 use super::queue::Delivery;
 use super::scope::is_of_checks;
 use crate::config::Occasion;
-use crate::support::events::Kind;
 
 /// How long a director must have been online before it sends for the cluster. When it has just started, old events are new to it.
 const SETTLE_TIME: Duration = Duration::from_secs(10);

@@ -129,13 +129,13 @@ mod tests {
     use crate::status::history::Range;
     use crate::status::sample::rich;
     use crate::support::events::Events;
-    use crate::support::watchdog::Liveness;
+    use crate::support::watchdog::Watchdog;
 
     /// Records a status, saves the history and returns the events about that.
     async fn record(path: &Path) -> Vec<String> {
         let (_director, status) = watch::channel(Arc::new(rich()));
         let events = Events::default();
-        let api = StatusApi::new(status, events.clone(), Liveness::default());
+        let api = StatusApi::new(status, events.clone(), Watchdog::default());
         api.record_history(path.to_owned(), std::future::ready(())).await;
         events.since(0).into_iter().map(|event| event.what).collect()
     }
@@ -162,7 +162,7 @@ mod tests {
         let path = directory.path().join("history");
         record(&path).await;
         let (_director, status) = watch::channel(Arc::new(rich()));
-        let api = StatusApi::new(status, Events::default(), Liveness::default());
+        let api = StatusApi::new(status, Events::default(), Watchdog::default());
         api.load_history(&path);
         let series = api.history.read().series("http", Range::QuarterHour, rich().generated_at);
         assert!(series.iter().any(|series| series.values.last().is_some_and(Option::is_some)), "{series:?}");

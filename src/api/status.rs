@@ -21,7 +21,7 @@ use crate::status::history::History;
 use crate::status::{Health, Status, metrics};
 use crate::support::events::{Event, Events};
 use crate::support::format::truncated;
-use crate::support::watchdog::Liveness;
+use crate::support::watchdog::Watchdog;
 
 /// The paths of health probes.
 pub(super) const ALIVE: &str = "/healthz";
@@ -60,14 +60,14 @@ pub struct StatusApi {
     pub(super) events: Events,
     /// The channel for asking the director to refresh `status`.
     director: Option<mpsc::Sender<Request>>,
-    liveness: Liveness,
+    watchdog: Watchdog,
     pub(super) history: SharedHistory,
 }
 
 impl StatusApi {
     #[must_use]
-    pub fn new(status: watch::Receiver<Arc<Status>>, events: Events, liveness: Liveness) -> Self {
-        Self { status, events, director: None, liveness, history: SharedHistory::default() }
+    pub fn new(status: watch::Receiver<Arc<Status>>, events: Events, watchdog: Watchdog) -> Self {
+        Self { status, events, director: None, watchdog, history: SharedHistory::default() }
     }
 
     /// Asks the director for a new status at each request.
@@ -101,7 +101,7 @@ impl StatusApi {
 
     /// Answers 503 if a component hangs, since the status may be outdated then.
     fn unless_hung(&self, answer: &str) -> (StatusCode, String) {
-        match self.liveness.hung() {
+        match self.watchdog.hung() {
             None => (StatusCode::OK, answer.to_owned()),
             Some(component) => {
                 let answer = format!("CRITICAL - the component {} makes no progress\n", component.name());

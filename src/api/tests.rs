@@ -24,11 +24,11 @@ use crate::director::Request;
 use crate::status::sample::{many, rich};
 use crate::status::{Health, RealserverState, Status, metrics};
 use crate::support::events::{Event, Events, Kind};
-use crate::support::watchdog::Liveness;
+use crate::support::watchdog::Watchdog;
 
 fn view(status: Status, events: &Events) -> StatusApi {
     let (_, status) = watch::channel(Arc::new(status));
-    StatusApi::new(status, events.clone(), Liveness::default())
+    StatusApi::new(status, events.clone(), Watchdog::default())
 }
 
 /// The description of all routes of the control socket.
@@ -80,7 +80,7 @@ pub(super) async fn listen_to(
     status: watch::Receiver<Arc<Status>>,
     events: &Events,
 ) -> (SocketAddr, oneshot::Sender<()>) {
-    start(StatusApi::new(status, events.clone(), Liveness::default()), REMOTE).await
+    start(StatusApi::new(status, events.clone(), Watchdog::default()), REMOTE).await
 }
 
 async fn start(api: StatusApi, limits: Limits) -> (SocketAddr, oneshot::Sender<()>) {

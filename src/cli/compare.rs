@@ -21,7 +21,7 @@ use crate::realservers::checks::Checks;
 use crate::realservers::health::{HealthTracker, Key, monitors};
 use crate::reconcile::path_checks::{Hops, path_monitors};
 use crate::reconcile::state::{PathSlots, Store};
-use crate::support::watchdog::Liveness;
+use crate::support::watchdog::Watchdog;
 
 /// The health of each realserver, and the result of its last check.
 type HealthByKey = BTreeMap<Key, (Health, String)>;
@@ -47,7 +47,7 @@ pub(super) fn compare(path: &Path) -> anyhow::Result<ExitCode> {
 /// Runs the monitors until there is a result for each realserver, but at most as long as the slowest may take.
 async fn check_realservers(config: &Config) -> anyhow::Result<HealthByKey> {
     let checks =
-        Checks::start(&Store::default_directory(), Liveness::default()).context("start the checks")?;
+        Checks::start(&Store::default_directory(), Watchdog::default()).context("start the checks")?;
     // Nothing may change in the kernel, so monitors with `via = "vip"` go to the realservers' own addresses.
     let kernel = KernelState::default();
     let paths =

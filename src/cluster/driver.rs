@@ -31,7 +31,7 @@ use super::takeover::{self, Reply, Takeover, TakeoverThread};
 use crate::kernel::lease_filter::{LeaseFilter, Leases};
 use crate::kernel::nat::Rules;
 use crate::kernel::{error_text, random};
-use crate::support::watchdog::{Component, Liveness};
+use crate::support::watchdog::{Component, Watchdog};
 
 /// The shortest time between two reports if nothing happens.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
@@ -67,7 +67,7 @@ pub(super) struct Driver {
     plan: ClusterSettings,
     /// The nodes on which another program may still manage the VIPs: with `adopt`, every peer that has not been heard yet.
     foreign: BTreeSet<NodeId>,
-    liveness: Liveness,
+    watchdog: Watchdog,
     director_status: LocalStatus,
     /// The local status last passed to the core, kept to detect changes.
     reported_status: Option<LocalStatus>,
@@ -102,7 +102,7 @@ impl Driver {
         events: mpsc::Sender<ClusterEvent>,
         rules: Rules,
         vips: Vips,
-        liveness: Liveness,
+        watchdog: Watchdog,
     ) -> anyhow::Result<(Self, watch::Receiver<Arc<Report>>)> {
         let waker = Waker::new()?;
         let foreign = plan.peers.iter().map(|(node, _)| *node).filter(|_| plan.adopt).collect();
@@ -156,7 +156,7 @@ impl Driver {
             rejected_files: rejected,
             plan,
             foreign,
-            liveness,
+            watchdog,
             director_status: LocalStatus {
                 recovery: Recovery { checked: Some(BootTime::default()), ..Recovery::default() },
                 ..LocalStatus::default()
@@ -431,7 +431,7 @@ impl Driver {
 
     fn update_status(&mut self) {
         let mut status = self.director_status.clone();
-        status.not_ready = self.liveness.hung().map(|_| NotReady::Hung).or(status.not_ready);
+        status.not_ready = self.watchdog.hung().map(|_| NotReady::Hung).or(status.not_ready);
         status.config_digest = self.plan.config_digest;
         status.faults.extend(self.takeover_status.faults.iter().copied());
         status.recovery.is_untested = self.takeover_status.has_untested_link;
@@ -497,7 +497,7 @@ impl Driver {
             return;
         }
         self.next_report = at + REPORT_INTERVAL;
-        self.liveness.report(Component::Cluster);
+        self.watchdog.report(Component::Cluster);
         let dropped = self.links.dropped();
         let rejections = self.channel.rejections().map(|(reason, count)| (reason.name(), count));
         let report = Report {

@@ -29,7 +29,7 @@ use crate::realservers::checks::Checks;
 use crate::realservers::health::HealthTracker;
 use crate::reconcile::Reconciler;
 use crate::support::events::{Events, Kind, Subkind};
-use crate::support::watchdog::{Component, Liveness};
+use crate::support::watchdog::{Component, Watchdog};
 
 use overrides::{SharedCommand, SharedOverrides};
 use recovery::RecoveryTracker;
@@ -262,13 +262,13 @@ impl ClusterMember {
 
     /// Hands all VIPs over, and waits until other nodes have them or the time is up. With `hear_others`, waits at least until this
     /// node knows which others leave at the same time.
-    pub(super) async fn leave(&mut self, hear_others: bool, liveness: &Liveness) {
+    pub(super) async fn leave(&mut self, hear_others: bool, watchdog: &Watchdog) {
         let begin = Instant::now();
         let limit = begin + self.deadtime + HANDOVER;
         let earliest = if hear_others { begin + self.deadtime } else { begin };
         self.handle.send(Command::Leave);
         while Instant::now() < earliest || (!self.handle.report.borrow().left && Instant::now() < limit) {
-            liveness.report(Component::Director);
+            watchdog.report(Component::Director);
             tokio::time::sleep(HANDOVER_CHECK).await;
         }
         while let Ok(event) = self.handle.events.try_recv() {

@@ -48,12 +48,12 @@ impl Director {
             // The kernel goes on to serve unmanaged VIPs.
             unmanaged = member.unmanaged_vips();
             // If all directors stop at the same time, none of them can rely on the others.
-            member.leave(!self.config.routed_vips.is_empty(), &self.liveness).await;
+            member.leave(!self.config.routed_vips.is_empty(), &self.watchdog).await;
             member.update_routes();
         }
         let situations = self.routing().all_inputs();
         self.cluster = None;
-        self.liveness.end(Component::Cluster);
+        self.watchdog.end(Component::Cluster);
         let changes = self.routed_vips.leave(Instant::now(), all, |vip| situation(&situations, vip));
         self.apply_routes(&changes, Some("this director stops"));
         loop {
@@ -62,7 +62,7 @@ impl Director {
             if until.is_none() && self.vip_programs.is_idle() {
                 break;
             }
-            self.liveness.report(Component::Director);
+            self.watchdog.report(Component::Director);
             self.reconciler.renew_routes();
             let next_report = Instant::now() + REPORT_INTERVAL;
             let next = until.map_or(next_report, |until| until.min(next_report));

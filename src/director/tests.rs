@@ -30,7 +30,7 @@ use crate::reconcile::desired::desired;
 use crate::reconcile::state::{Found, State, read_discovered};
 use crate::reconcile::{DRAIN_CHECK, RETRY};
 use crate::support::events::Kind;
-use crate::support::watchdog::Liveness;
+use crate::support::watchdog::Watchdog;
 
 /// Realservers by service: service `n` is 192.0.2.n:80, realserver `n` is 10.0.0.n.
 type Services<'a> = &'a [(u8, &'a [u8])];
@@ -81,7 +81,7 @@ impl Machine {
             adopt: false,
             cluster: None,
             nat: RulesThread::start(kernel::nat::fake::Fake::default()).unwrap(),
-            liveness: Liveness::default(),
+            watchdog: Watchdog::default(),
         }
     }
 

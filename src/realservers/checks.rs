@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::health::{HealthTracker, Key, PathMonitors, targets};
 use crate::config::Config;
 use crate::kernel::KernelState;
-use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Liveness};
+use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
 
 /// The maximum number of concurrent checks if this process may open enough files.
 const MAX_CHECKS: u64 = 16_000;
@@ -36,7 +36,7 @@ pub struct Checks {
 
 impl Checks {
     /// Starts the thread without any checks. Monitors that are programs may keep files in a subdirectory of `state_directory`.
-    pub fn start(state_directory: &Path, liveness: Liveness) -> io::Result<Self> {
+    pub fn start(state_directory: &Path, watchdog: Watchdog) -> io::Result<Self> {
         // systemd-tmpfiles creates this directory, because lvsd's systemd unit does not let it change the owner of files.
         let files = state_directory.join("mon");
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(MAX_PROGRAMS))));
@@ -45,7 +45,7 @@ impl Checks {
         let broken = Arc::clone(&broken_at_owners);
         // Directors that were started together must not check together.
         let seed = u64::from(std::process::id());
-        let report = move || liveness.report(Component::Checks);
+        let report = move || watchdog.report(Component::Checks);
         let report_check = report.clone();
         let (checker, changes, run) =
             healthcheck::CheckerHandle::new(seed, max_checks(), move |address, monitor, held| {
@@ -172,7 +172,7 @@ pub(crate) mod tests {
         let text = "[[service]]\nname = 's'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\nrealservers = ['192.0.2.10']\n\
                     monitor = { type = 'exec', command = ['/bin/sh', '-c', 'touch \"${MON_STATEDIR:?}/seen\"'], rise = 1, fall = 1 }";
         let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
-        let mut checks = Checks::start(state.path(), Liveness::default()).unwrap();
+        let mut checks = Checks::start(state.path(), Watchdog::default()).unwrap();
         checks.watch(&config, &HealthTracker::default(), &KernelState::default(), &PathMonitors::new()).await;
         let changes = checks.changes.recv().await.unwrap();
         assert_eq!(changes[0].to, Health::Up, "{:?}", changes[0].cause);

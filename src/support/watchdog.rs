@@ -39,7 +39,7 @@ impl Component {
 
 /// The progress of all components. All clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Liveness(Arc<Shared>);
+pub struct Watchdog(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -49,13 +49,13 @@ struct Shared {
     hung: AtomicU8,
 }
 
-impl Liveness {
+impl Watchdog {
     /// Starts the thread that looks for components that hang. It ends when all clones are dropped.
     pub fn start() -> io::Result<Self> {
-        let liveness = Self::default();
-        let shared = Arc::downgrade(&liveness.0);
+        let watchdog = Self::default();
+        let shared = Arc::downgrade(&watchdog.0);
         thread::Builder::new().name("watchdog".to_owned()).spawn(move || watch(&shared))?;
-        Ok(liveness)
+        Ok(watchdog)
     }
 
     /// Records that a component has made progress. A component is watched only after its first report.

@@ -11,7 +11,7 @@ use lvsd::config::Config;
 use lvsd::director::{Request, RequestError};
 use lvsd::status::{RouteState, RoutedVip, RoutedVipDirector, Status};
 use lvsd::support::events::Events;
-use lvsd::support::watchdog::Liveness;
+use lvsd::support::watchdog::Watchdog;
 use tokio::sync::{mpsc, watch};
 
 /// Answers each request with its contents. The node `alone` has no cluster.
@@ -76,7 +76,7 @@ fn commands_reach_the_daemon() {
     runtime.spawn(answer(inbox));
     runtime.spawn(socket.serve(
         requests,
-        StatusApi::new(status, Events::default(), Liveness::default()),
+        StatusApi::new(status, Events::default(), Watchdog::default()),
         XML,
         std::future::pending(),
     ));

@@ -14,7 +14,7 @@ use lvsd::cli::XML;
 use lvsd::config::Config;
 use lvsd::status::Status;
 use lvsd::support::events::{Events, Kind};
-use lvsd::support::watchdog::Liveness;
+use lvsd::support::watchdog::Watchdog;
 use tokio::sync::{mpsc, watch};
 
 /// All its secrets contain the word `secret`.
@@ -97,7 +97,7 @@ fn the_archive_has_the_data_of_the_daemon_but_no_secrets() {
     let snapshot = Status::empty("a".into(), &Config::default(), Timestamp::UNIX_EPOCH);
     let (_, status) = watch::channel(Arc::new(snapshot));
     let socket = Socket::bind(&directory.join("socket")).unwrap();
-    let api = StatusApi::new(status, events, Liveness::default());
+    let api = StatusApi::new(status, events, Watchdog::default());
     runtime.spawn(socket.serve(mpsc::channel(1).0, api, XML, std::future::pending()));
     drop(entered);
 

@@ -44,7 +44,7 @@ fn with_daemon(snapshot: Status, test: impl FnOnce(&Path)) {
     let guard = runtime.enter();
     let (requests, _inbox) = mpsc::channel(1);
     let (_, status) = watch::channel(Arc::new(snapshot));
-    let view = StatusApi::new(status, Events::default(), lvsd::support::watchdog::Liveness::default());
+    let view = StatusApi::new(status, Events::default(), lvsd::support::watchdog::Watchdog::default());
     let socket = Socket::bind(&path).expect("the path is free");
     runtime.spawn(socket.serve(requests, view, XML, std::future::pending()));
     drop(guard);

@@ -1,4 +1,4 @@
-//! Asks an agent on the realserver for a line of [advice](crate::Advice).
+//! Asks an agent on the realserver for a line of [advice](crate::AgentReport).
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -25,7 +25,7 @@ use crate::cluster::report::Announced;
 use crate::config::Interface;
 use crate::kernel::Link;
 
-use link_probe::LinkTests;
+use link_probe::LinkProbes;
 use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts, Mac, Probe};
 
 pub(in crate::cluster) use requests::ProbeResult;
@@ -63,7 +63,7 @@ pub(in crate::cluster) struct Neighbours {
     /// The MAC addresses of all interfaces of this machine, to ignore its own frames.
     own_macs: BTreeSet<Mac>,
     requests: ArpRequests,
-    link_tests: LinkTests,
+    link_probes: LinkProbes,
     directors: KnownHosts,
     /// The MAC addresses of the realservers, resolved only on demand; see [`resolve_realservers`](Self::resolve_realservers).
     realservers: KnownHosts,
@@ -119,15 +119,15 @@ impl Neighbours {
             for (name, port) in &ports {
                 let had_carrier = self.interfaces.get(name).is_some_and(|before| before.carrier);
                 match (had_carrier, port.carrier) {
-                    (false, true) => self.link_tests.start(name.clone()),
-                    (_, false) => self.link_tests.end(name),
+                    (false, true) => self.link_probes.start(name.clone()),
+                    (_, false) => self.link_probes.end(name),
                     (true, true) => {}
                 }
             }
             self.interfaces
                 .keys()
                 .filter(|name| !ports.contains_key(*name))
-                .for_each(|name| self.link_tests.end(name));
+                .for_each(|name| self.link_probes.end(name));
             self.interfaces = ports;
             self.directors.refresh();
             self.realservers.refresh();
@@ -142,12 +142,12 @@ impl Neighbours {
 
     /// Sets the hosts that answer if an interface passes packets.
     pub(in crate::cluster) fn set_test_hosts(&mut self, addresses: BTreeSet<Ipv4Addr>) {
-        self.link_tests.set_hosts(addresses);
+        self.link_probes.set_hosts(addresses);
     }
 
     /// Whether an interface has gained a carrier, but no host has answered ARP on it yet.
     pub(in crate::cluster) fn has_untested_link(&self) -> bool {
-        self.link_tests.is_any_running()
+        self.link_probes.is_any_running()
     }
 
     pub(in crate::cluster) fn set_realservers(&mut self, addresses: BTreeSet<Ipv4Addr>) {
@@ -260,7 +260,7 @@ impl Neighbours {
             return Vec::new();
         }
         if self.is_reply_to_us(interface, arp) {
-            self.link_tests.end(interface);
+            self.link_probes.end(interface);
         }
         self.directors.received(interface, arp);
         self.realservers.received(interface, arp);
@@ -326,7 +326,7 @@ impl Neighbours {
 
     /// Returns the frames to send now, each with the index of its interface.
     pub(in crate::cluster) fn poll(&mut self, now: BootTime) -> Vec<(u32, Vec<u8>)> {
-        let mut unanswered = self.link_tests.poll(now);
+        let mut unanswered = self.link_probes.poll(now);
         unanswered.extend(self.directors.poll(now, self.interfaces.keys()));
         for request in unanswered {
             self.requests.start(now, request, Vec::new());
@@ -350,7 +350,7 @@ impl Neighbours {
     pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
         let directors = self.directors.poll_timeout().filter(|_| !self.interfaces.is_empty());
         let probes = self.probes.values().filter_map(Probe::end);
-        let timeouts = [self.requests.poll_timeout(), directors, self.link_tests.poll_timeout()];
+        let timeouts = [self.requests.poll_timeout(), directors, self.link_probes.poll_timeout()];
         probes.chain(timeouts.into_iter().flatten()).min()
     }
 

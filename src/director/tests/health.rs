@@ -16,7 +16,7 @@ use crate::realservers::checks::Checks;
 use crate::realservers::overrides::Action;
 use crate::reconcile::state::Store;
 use crate::support::events::Events;
-use crate::support::watchdog::Liveness;
+use crate::support::watchdog::Watchdog;
 
 /// A service with three monitored realservers and additional keys.
 struct Machine {
@@ -56,7 +56,7 @@ impl Machine {
             adopt: false,
             cluster: None,
             nat: RulesThread::start(kernel::nat::fake::Fake::default()).unwrap(),
-            liveness: Liveness::default(),
+            watchdog: Watchdog::default(),
         };
         Director::start(Config::load(&path).unwrap(), parts).await.unwrap()
     }

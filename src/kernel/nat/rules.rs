@@ -55,7 +55,7 @@ pub enum Action {
     Accept,
     /// Clears the firewall mark.
     ClearMark,
-    /// Sets the priority that tags the packet as [for the local node](Match::ForOwnServer).
+    /// Sets the priority that tags the packet as [for the local node](Match::ForLocalNode).
     ToLocalNode,
     /// Inverts the first 32 bits of a destination address of this family, which hides the packet from IPVS or restores it.
     Invert(Family),

@@ -17,7 +17,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct LinkTests {
+pub(super) struct LinkProbes {
     /// The hosts to ask by ARP. One reply is enough to pass the test.
     hosts: BTreeSet<Ipv4Addr>,
     running: BTreeMap<Interface, LinkTest>,
@@ -30,7 +30,7 @@ struct LinkTest {
     next_request: BootTime,
 }
 
-impl LinkTests {
+impl LinkProbes {
     pub(super) fn set_hosts(&mut self, hosts: BTreeSet<Ipv4Addr>) {
         self.hosts = hosts;
     }
