@@ -57,6 +57,8 @@ pub(super) struct ClusterMember {
     restarts: BTreeMap<NodeId, u32>,
     /// The readiness last sent to the cluster thread.
     reported_status: Option<LocalStatus>,
+    /// The object in the event of each open VIP fault. The end must name the same object, also if a reload has removed the VIP.
+    fault_objects: BTreeMap<VipId, String>,
     recovery: RecoveryTracker,
     pub(super) overrides: SharedOverrides,
     /// Until when this director waits for the latest document after its start.
@@ -139,6 +141,7 @@ impl ClusterMember {
             history: History::new(Timestamp::now()),
             restarts: BTreeMap::new(),
             reported_status: None,
+            fault_objects: BTreeMap::new(),
             recovery: RecoveryTracker::default(),
             overrides: SharedOverrides::default(),
             awaits_document: None,
@@ -284,7 +287,7 @@ impl ClusterMember {
         error.context("the cluster thread ended, so this director releases all vips and exits")
     }
 
-    fn record_event(&self, event: ClusterEvent) {
+    fn record_event(&mut self, event: ClusterEvent) {
         let names = &self.handle.names;
         let subkind = match event {
             ClusterEvent::Notice(Notice::VipFault(_, None)) => Some(Subkind::FaultEnded),
@@ -292,6 +295,12 @@ impl ClusterMember {
             _ => None,
         };
         let (kind, object, text) = match event {
+            ClusterEvent::Notice(notice @ Notice::VipFault(vip, fault)) => {
+                let (kind, object, text) = notice_event(names, &self.node, &notice);
+                let object = self.fault_objects.remove(&vip).unwrap_or(object);
+                self.fault_objects.extend(fault.map(|_| (vip, object.clone())));
+                (kind, object, text)
+            }
             ClusterEvent::Notice(notice) => notice_event(names, &self.node, &notice),
             ClusterEvent::AddressRestored(address) => {
                 (Kind::DriftRepaired, address.to_string(), "another program removed it; restored".to_owned())

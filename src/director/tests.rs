@@ -29,7 +29,7 @@ use crate::realservers::overrides::Action;
 use crate::reconcile::desired::desired;
 use crate::reconcile::state::{Found, State, read_discovered};
 use crate::reconcile::{DRAIN_CHECK, RETRY};
-use crate::support::events::Kind;
+use crate::support::events::{Kind, Subkind};
 use crate::support::watchdog::Watchdog;
 
 /// Realservers by service: service `n` is 192.0.2.n:80, realserver `n` is 10.0.0.n.
@@ -234,6 +234,20 @@ async fn a_problem_keeps_its_start_when_its_text_changes() {
     assert_eq!(worse.since, first.since);
     assert_eq!(problem_with(&[]).await, None);
     assert_ne!(problem_with(&["web"]).await.unwrap().since, first.since, "it had ended");
+}
+
+#[tokio::test]
+async fn the_end_of_a_fault_names_a_vip_that_was_removed_meanwhile() {
+    let machine = Machine::new();
+    let (mut director, _) = machine.join_as_a(Report::clone(&cluster_state(TEXT, |_| {}).report)).await;
+    let member = director.cluster.as_mut().unwrap();
+    let event =
+        |fault| ClusterEvent::Notice(failover::core::Notice::VipFault(failover::VipId::of("web"), fault));
+    member.on_event(event(Some(failover::VipFault::LinkDown)));
+    member.handle.names = Names::default();
+    member.on_event(event(None));
+    let end = machine.events.latest(1).remove(0);
+    assert_eq!((end.object.as_str(), end.subkind), ("vip web", Some(Subkind::FaultEnded)));
 }
 
 #[tokio::test]
