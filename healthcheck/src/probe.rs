@@ -23,6 +23,7 @@ mod udp;
 use std::borrow::Cow;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -35,7 +36,7 @@ use crate::{Check, Code, HeldConnection, Monitor, Origin, Outcome, Reply, dialer
 /// programs.
 #[derive(Debug)]
 pub struct Prober {
-    tls_configs: TlsConfigs,
+    tls_configs: Arc<TlsConfigs>,
     programs: exec::Programs,
 }
 
@@ -43,10 +44,16 @@ impl Prober {
     /// Creates a prober that runs at most `max_programs` programs at the same time.
     #[must_use]
     pub fn new(max_programs: usize) -> Self {
-        Self { tls_configs: TlsConfigs::default(), programs: exec::Programs::new(max_programs) }
+        Self { tls_configs: Arc::default(), programs: exec::Programs::new(max_programs) }
     }
 
-    /// Runs a check once. It ends within the monitor's timeout, whatever the server does.
+    /// Creates a prober that has forgotten the runs of programs, but keeps the CA certificates that this prober has read.
+    #[must_use]
+    pub fn with_same_authorities(&self, max_programs: usize) -> Self {
+        Self { tls_configs: Arc::clone(&self.tls_configs), ..Self::new(max_programs) }
+    }
+
+    /// Runs a check once. It ends within the monitor's timeout, whatever the server does. Programs and UDP checks can take a second longer.
     ///
     /// Only [`Check::Idle`] continues, until its connection is lost. Meanwhile it reports to `held` in each interval.
     pub async fn check(&self, address: SocketAddr, monitor: &Monitor, held: HeldConnection) -> Outcome {

@@ -174,7 +174,7 @@ impl ConfigLoader {
                 Some(text) => Config::parse_for(&purpose, &path, &text),
                 None => Config::load_for(&purpose, &path),
             };
-            complete(config.map_err(RequestError::File)?, known, &active, &node).map(Box::new)
+            complete(config.map_err(RequestError::File)?, known, &active, &node, is_discovery).map(Box::new)
         };
         self.running.spawn(async move {
             let loaded = background::run("config", READ_TIMEOUT, read).await;
@@ -189,6 +189,7 @@ fn complete(
     mut known: Discovered,
     active: &Config,
     node: &str,
+    is_discovery: bool,
 ) -> Result<Loaded, RequestError> {
     if !config.discovered.is_empty() && !active.is_witness {
         let new = config.discovered.keys().filter(|source| !known.contains_key(source));
@@ -202,6 +203,10 @@ fn complete(
     }
     cluster::ClusterSettings::refuse_change(active, &config)?;
     let cluster = cluster::ClusterSettings::new(&config, node)?;
-    let config = if active.is_witness { config.for_witness() } else { config };
-    Ok(Loaded { warnings: config.warnings(), cluster, config })
+    let mut config = if active.is_witness { config.for_witness() } else { config };
+    // The warnings about the status page read its certificate, on which new realservers must not depend.
+    let status = config.status.take_if(|_| is_discovery);
+    let warnings = config.warnings();
+    config.status = config.status.or(status);
+    Ok(Loaded { warnings, cluster, config })
 }

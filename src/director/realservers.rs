@@ -71,6 +71,9 @@ impl Realservers {
         (self.health, self.overrides) = (health, overrides);
         self.health.retain(config);
         self.report_path_limits(config, reconciler, cause);
+        if cause == Cause::Reload {
+            self.checks.reload_authorities();
+        }
         self.watch(config, reconciler).await;
     }
 

@@ -99,7 +99,7 @@ impl Checks {
         Self { checker, changes, prober, broken_at_owners: Arc::default() }
     }
 
-    /// Replaces the running checks by the checks that `config` requires. CA certificates are read again.
+    /// Replaces the running checks by the checks that `config` requires.
     pub async fn watch(
         &self,
         config: &Config,
@@ -107,13 +107,23 @@ impl Checks {
         kernel: &KernelState,
         paths: &PathMonitors,
     ) {
-        *self.prober.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(Prober::new(MAX_PROGRAMS));
+        self.replace_prober(|former| former.with_same_authorities(MAX_PROGRAMS));
         let local = kernel.own_addresses();
         let mut targets = targets(config, health, paths);
         for (_, target) in &mut targets {
             target.is_local = local.contains(&target.address.ip());
         }
         self.checker.watch(targets).await;
+    }
+
+    /// Makes the checks read their CA certificates again. Only a reload may do this, since only a reload validates these files.
+    pub fn reload_authorities(&self) {
+        self.replace_prober(|_| Prober::new(MAX_PROGRAMS));
+    }
+
+    fn replace_prober(&self, new: impl FnOnce(&Prober) -> Prober) {
+        let mut prober = self.prober.lock().unwrap_or_else(PoisonError::into_inner);
+        *prober = Arc::new(new(&prober));
     }
 
     /// Sets the paths that the owners of VIPs report as broken. From now on, checks of these paths also fail on this director.
@@ -160,6 +170,32 @@ pub(crate) mod tests {
         let variables = exec.environment.iter().map(|(name, value)| format!("{name}={}", value.expose()));
         let facts: Vec<_> = variables.chain([arguments]).collect();
         facts.into_iter().map(|fact| format!("monitor program {fact}"))
+    }
+
+    #[tokio::test]
+    async fn only_a_reload_reads_ca_certificates_again() {
+        let ca = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&ca, rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem()).unwrap();
+        let text = format!(
+            "[[service]]\nname = 's'\naddress = '192.0.2.1'\nport = 443\nforward = 'nat'\nrealservers = ['192.0.2.10']\n\
+             monitor = {{ type = 'tls', ca = '{}', timeout = '30s', interval = '60s' }}",
+            ca.path().display()
+        );
+        let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, checks) = (server.local_addr().unwrap(), Checks::fake());
+        tokio::spawn(async move { while server.accept().await.is_ok() {} });
+        let lacks_file = async || {
+            let prober = Arc::clone(&checks.prober.lock().unwrap());
+            let held = healthcheck::HeldConnection::new(healthcheck::CheckId::default(), mpsc::channel(1).0);
+            prober.check(address, &config.services[0].monitors[0], held).await.detail.contains("cannot read")
+        };
+        assert!(!lacks_file().await);
+        drop(ca);
+        checks.watch(&config, &HealthTracker::default(), &KernelState::default(), &PathMonitors::new()).await;
+        assert!(!lacks_file().await);
+        checks.reload_authorities();
+        assert!(lacks_file().await);
     }
 
     #[tokio::test]
