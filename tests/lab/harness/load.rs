@@ -18,9 +18,6 @@ use crate::is_long_run;
 
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The pause with more than three kept connections, except with `scripts/test --long`. A hundred requests a second already cost the
-/// emulator as much as two idle clusters.
-const LONG_PAUSE: Duration = Duration::from_millis(40);
 
 /// A client that sends requests continuously, over new connections and over some that stay open.
 pub(crate) struct Load {
@@ -71,27 +68,31 @@ fn send_requests(
     rounds: &AtomicUsize,
 ) -> Outcome {
     let mut outcome = Outcome::default();
-    let pause = if is_long_run() || kept.len() <= 3 { PAUSE } else { LONG_PAUSE };
-    while !stopped.load(Ordering::Relaxed) {
+    // A request costs the emulator several milliseconds. Outside `scripts/test --long`, many kept connections take turns.
+    let per_round = if is_long_run() || kept.len() <= 3 { kept.len() } else { kept.len().div_ceil(6) };
+    let mut is_last = false;
+    while !is_last {
+        is_last = stopped.load(Ordering::Relaxed);
         if let Err(error) = client.request(server) {
             outcome.failures.push((Instant::now(), error));
         }
         outcome.requests += 1;
-        kept.retain_mut(|connection| match connection.request() {
-            Ok(realserver) if realserver == connection.realserver => true,
-            Ok(other) => {
-                let what = format!("{} became {other}", connection.realserver);
-                outcome.failures.push((Instant::now(), io::Error::other(what)));
-                false
+        for _ in 0..if is_last { kept.len() } else { per_round.min(kept.len()) } {
+            let mut connection = kept.remove(0);
+            match connection.request() {
+                Ok(realserver) if realserver == connection.realserver => {
+                    outcome.requests_on_kept += 1;
+                    kept.push(connection);
+                }
+                Ok(other) => {
+                    let what = format!("{} became {other}", connection.realserver);
+                    outcome.failures.push((Instant::now(), io::Error::other(what)));
+                }
+                Err(error) => outcome.failures.push((Instant::now(), error)),
             }
-            Err(error) => {
-                outcome.failures.push((Instant::now(), error));
-                false
-            }
-        });
-        outcome.requests_on_kept += kept.len();
+        }
         rounds.fetch_add(1, Ordering::Relaxed);
-        thread::sleep(pause);
+        thread::sleep(PAUSE);
     }
     outcome
 }

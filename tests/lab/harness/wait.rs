@@ -28,7 +28,7 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
             return;
         }
         assert!(begin.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
-        pause(start, begin.elapsed() / 10);
+        pause(start, begin.elapsed() / 10, 100);
     }
 }
 
@@ -42,16 +42,16 @@ pub(crate) fn throughout(duration: Duration, what: &str, mut holds: impl FnMut()
         if begin.elapsed() >= duration {
             return;
         }
-        pause(start, SHORTEST_PAUSE);
+        pause(start, SHORTEST_PAUSE, 20);
     }
 }
 
 /// Pauses between two checks. Slow checks are followed by longer pauses, to leave processor time to the code under
-/// test.
-fn pause(start: Instant, shortest: Duration) {
+/// test. In virtual time, the pause is `factor` times as long as the check.
+fn pause(start: Instant, shortest: Duration, factor: u32) {
     static IS_VIRTUAL: LazyLock<bool> =
         LazyLock::new(|| env::var_os("LVSD_LAB_CLOCK").is_some_and(|clock| clock == "virtual"));
     let shortest =
-        if *IS_VIRTUAL { shortest.max(VIRTUAL_PAUSE.min(100 * start.elapsed())) } else { shortest };
+        if *IS_VIRTUAL { shortest.max(VIRTUAL_PAUSE.min(factor * start.elapsed())) } else { shortest };
     sleep(shortest.max(2 * start.elapsed()).clamp(SHORTEST_PAUSE, Duration::from_secs(1)));
 }

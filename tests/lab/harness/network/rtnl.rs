@@ -177,13 +177,13 @@ impl Rtnl {
             let (datagram, _) = socket.recv_from_full()?;
             let mut rest = &datagram[..];
             while !rest.is_empty() {
-                let length = u32::from_ne_bytes(rest[..4].try_into().unwrap());
+                let length = u32::from_ne_bytes(rest[..4].try_into().expect("four bytes"));
                 let [kind, flags] = [4, 6].map(|at| u16::from_ne_bytes([rest[at], rest[at + 1]]));
                 let answer;
                 (answer, rest) = rest.split_at(length as usize);
                 if [NLMSG_DONE, NLMSG_ERROR].contains(&kind) {
                     // An acknowledgement and the end of a dump have the code 0.
-                    let code = i32::from_ne_bytes(answer[16..20].try_into().unwrap());
+                    let code = i32::from_ne_bytes(answer[16..20].try_into().expect("four bytes"));
                     return if code < 0 { Err(io::Error::from_raw_os_error(-code)) } else { Ok(messages) };
                 }
                 messages.push(answer.to_vec());
