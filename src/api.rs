@@ -77,7 +77,7 @@ const REMOTE: Limits = Limits {
     whole: Some(Duration::from_secs(60)),
 };
 
-/// The result of a command.
+/// The daemon's answer to an operator's command, such as a reload.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Reply {
     pub done: bool,

@@ -208,5 +208,5 @@ fn complete(
     let status = config.status.take_if(|_| is_discovery);
     let warnings = config.warnings();
     config.status = config.status.or(status);
-    Ok(Loaded { warnings, cluster, config })
+    Ok(Loaded { config, warnings, cluster })
 }
