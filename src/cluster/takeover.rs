@@ -109,7 +109,7 @@ impl<I: Interfaces> Takeover<I> {
         takeover.set_config(config);
         for (vip, _) in takeover.leases() {
             takeover.request_rules(vip);
-            takeover.watch_addresses(vip);
+            takeover.watch_addresses(vip, BootTime::now());
         }
         Ok(takeover)
     }
@@ -322,7 +322,7 @@ impl<I: Interfaces> Takeover<I> {
         if !self.addresses.acquire(vip, now) {
             return;
         }
-        self.watch_addresses(vip);
+        self.watch_addresses(vip, now);
         for address in self.addresses.present(vip) {
             let IpNet::V4(net) = address.net else { continue };
             let in_network = self.neighbours_to_confirm.iter().copied().filter(|it| net.contains(it));
@@ -331,9 +331,9 @@ impl<I: Interfaces> Takeover<I> {
     }
 
     /// Detects other hosts that use the addresses of an acquired VIP.
-    fn watch_addresses(&mut self, vip: VipId) {
+    fn watch_addresses(&mut self, vip: VipId, now: BootTime) {
         for (interface, address) in ipv4(self.addresses.present(vip)) {
-            self.neighbours.add_address(address, interface);
+            self.neighbours.add_address(now, address, interface);
         }
     }
 

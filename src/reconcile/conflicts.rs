@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use jiff::Timestamp;
 
-type Mac = [u8; 6];
+use crate::kernel::neighbour::MacAddr;
 
 #[derive(Debug, Default)]
 pub struct Conflicts(BTreeMap<IpAddr, Conflict>);
@@ -13,7 +13,7 @@ pub struct Conflicts(BTreeMap<IpAddr, Conflict>);
 #[derive(Clone, Copy, Debug)]
 struct Conflict {
     /// The MAC address of the conflicting host and the start of the conflict, while the conflict lasts.
-    current: Option<(Mac, Timestamp)>,
+    current: Option<(MacAddr, Timestamp)>,
     /// How often a conflict has begun.
     count: u64,
 }
@@ -22,9 +22,9 @@ impl Conflicts {
     /// Records the observed address conflicts, and returns the new conflicts among them.
     pub(super) fn update(
         &mut self,
-        observed: &BTreeMap<IpAddr, Mac>,
+        observed: &BTreeMap<IpAddr, MacAddr>,
         now: Timestamp,
-    ) -> BTreeMap<IpAddr, Mac> {
+    ) -> BTreeMap<IpAddr, MacAddr> {
         for (address, conflict) in &mut self.0 {
             conflict.current = conflict.current.filter(|(mac, _)| observed.get(address) == Some(mac));
         }
@@ -41,7 +41,7 @@ impl Conflicts {
 
     /// The other host that uses this address now, and since when.
     #[must_use]
-    pub fn current(&self, address: IpAddr) -> Option<(Mac, Timestamp)> {
+    pub fn current(&self, address: IpAddr) -> Option<(MacAddr, Timestamp)> {
         self.0.get(&address)?.current
     }
 

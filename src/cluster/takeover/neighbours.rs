@@ -22,11 +22,14 @@ use failover::packet::{PacketError, PacketListener};
 use failover::{BootTime, VipId};
 
 use crate::cluster::report::Announced;
+use crate::cluster::settings::v4;
 use crate::config::Interface;
 use crate::kernel::Link;
+use crate::kernel::neighbour::watch::{self, AddressWatch};
+use crate::kernel::neighbour::{MacAddr, messages};
 
 use link_probe::LinkProbes;
-use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts, Mac, Probe};
+use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts, Probe};
 
 pub(in crate::cluster) use requests::ProbeResult;
 
@@ -40,11 +43,8 @@ const CONFIRM_GAPS: [Duration; 4] = [
 ];
 /// At most one conflict is reported for an address within this time.
 const CONFLICT_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of frames to read from a socket at once. By default the kernel queues fewer, so all that arrived
-/// before the end of a probe is read before its result is determined. A flood still cannot keep the caller busy.
-const BATCH: usize = 512;
-/// The length of an ARP frame without padding.
-const FRAME_BYTES: usize = 42;
+/// A host that only answers this node's probes is reported again after this time, which keeps the conflict in the status.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cluster) enum ArpEvent {
@@ -53,7 +53,7 @@ pub(in crate::cluster) enum ArpEvent {
     /// A neighbour has replied to requests from all addresses of a VIP.
     Confirmed(VipId, Ipv4Addr),
     /// Another host claims an address that this node has.
-    Conflict { address: IpAddr, mac: Mac },
+    Conflict { address: IpAddr, mac: MacAddr },
 }
 
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ pub(in crate::cluster) struct Neighbours {
     interfaces: BTreeMap<Interface, Port>,
     listeners: BTreeMap<Interface, Listener>,
     /// The MAC addresses of all interfaces of this machine, to ignore its own frames.
-    own_macs: BTreeSet<Mac>,
+    own_macs: BTreeSet<MacAddr>,
     requests: ArpRequests,
     link_probes: LinkProbes,
     directors: KnownHosts,
@@ -70,6 +70,7 @@ pub(in crate::cluster) struct Neighbours {
     probes: BTreeMap<VipId, Probe>,
     /// The addresses of VIPs on this node.
     own_addresses: BTreeMap<Ipv4Addr, OwnAddress>,
+    watch: AddressWatch,
     confirmations: BTreeMap<VipId, Confirmation>,
 }
 
@@ -77,15 +78,15 @@ pub(in crate::cluster) struct Neighbours {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Port {
     index: u32,
-    mac: Mac,
+    mac: MacAddr,
     carrier: bool,
 }
 
 #[derive(Debug)]
 struct OwnAddress {
     interface: Interface,
-    /// Conflicts are not reported before this time.
-    next_conflict: BootTime,
+    /// When a conflict about the address was last reported.
+    last_conflict: Option<BootTime>,
 }
 
 impl Neighbours {
@@ -190,8 +191,10 @@ impl Neighbours {
     }
 
     /// Reports conflicts about this address from now on.
-    pub(in crate::cluster) fn add_address(&mut self, address: Ipv4Addr, interface: Interface) {
-        let new = OwnAddress { interface: interface.clone(), next_conflict: BootTime::default() };
+    pub(in crate::cluster) fn add_address(&mut self, now: BootTime, address: Ipv4Addr, interface: Interface) {
+        let new = OwnAddress { interface: interface.clone(), last_conflict: None };
+        self.watch.retain(|(on, watched)| *watched != address || *on == interface);
+        self.watch.add((interface.clone(), address.into()), now + watch::INTERVAL);
         self.own_addresses.entry(address).or_insert(new).interface = interface;
     }
 
@@ -206,6 +209,7 @@ impl Neighbours {
 
     fn remove_address(&mut self, removed: Ipv4Addr) {
         self.own_addresses.remove(&removed);
+        self.watch.retain(|(_, watched)| *watched != removed);
         self.requests.retain(|it| !matches!(it, ArpRequest::Confirm { address, .. } if *address == removed));
         self.confirmations.values_mut().for_each(|confirmation| confirmation.remove_address(removed));
         self.confirmations.retain(|_, confirmation| !confirmation.is_empty());
@@ -242,7 +246,9 @@ impl Neighbours {
         let frames: Vec<(Interface, Arp)> = self
             .listeners
             .iter()
-            .flat_map(|(name, listener)| listener.receive().map(move |arp| (name.clone(), arp)))
+            .flat_map(|(name, listener)| {
+                messages(&listener.socket, Arp::parse).map(move |arp| (name.clone(), arp))
+            })
             .collect();
         let mut events: Vec<ArpEvent> =
             frames.iter().flat_map(|(interface, arp)| self.handle(now, interface, arp)).collect();
@@ -280,11 +286,15 @@ impl Neighbours {
     }
 
     fn handle_conflict(&mut self, now: BootTime, interface: &Interface, arp: &Arp) -> Option<ArpEvent> {
+        let is_new = self.watch.on_claim(now, &(interface.clone(), arp.sender.into()), arp.sender_mac);
+        // A reply to a probe reaches only this node, so it misleads no neighbour.
+        let is_known = !is_new && self.is_reply_to_us(interface, arp);
+        let interval = if is_known { REMINDER_INTERVAL } else { CONFLICT_INTERVAL };
         let own = self.own_addresses.get_mut(&arp.sender).filter(|own| own.interface == *interface)?;
-        if now < own.next_conflict {
+        if own.last_conflict.is_some_and(|last| now < last + interval) {
             return None;
         }
-        own.next_conflict = now + CONFLICT_INTERVAL;
+        own.last_conflict = Some(now);
         Some(ArpEvent::Conflict { address: arp.sender.into(), mac: arp.sender_mac })
     }
 
@@ -328,6 +338,12 @@ impl Neighbours {
     pub(in crate::cluster) fn poll(&mut self, now: BootTime) -> Vec<(u32, Vec<u8>)> {
         let mut unanswered = self.link_probes.poll(now);
         unanswered.extend(self.directors.poll(now, self.interfaces.keys()));
+        for (interface, address) in self.watch.poll(now) {
+            // Sending on an interface that is down would cause an error event each time.
+            if self.interfaces.get(&interface).is_some_and(|port| port.carrier) {
+                unanswered.extend(v4(&address).map(|address| ArpRequest::Resolve { interface, address }));
+            }
+        }
         for request in unanswered {
             self.requests.start(now, request, Vec::new());
         }
@@ -350,7 +366,12 @@ impl Neighbours {
     pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
         let directors = self.directors.poll_timeout().filter(|_| !self.interfaces.is_empty());
         let probes = self.probes.values().filter_map(Probe::end);
-        let timeouts = [self.requests.poll_timeout(), directors, self.link_probes.poll_timeout()];
+        let timeouts = [
+            self.requests.poll_timeout(),
+            directors,
+            self.link_probes.poll_timeout(),
+            self.watch.poll_timeout(),
+        ];
         probes.chain(timeouts.into_iter().flatten()).min()
     }
 
@@ -370,16 +391,6 @@ struct Listener {
 impl Listener {
     fn open(index: u32) -> Result<Self, PacketError> {
         Ok(Self { index, socket: PacketListener::arp(index)? })
-    }
-
-    /// Returns the frames that have arrived. Errors are ignored: the socket reports an error if the interface goes down.
-    fn receive(&self) -> impl Iterator<Item = Arp> {
-        let mut buffer = [0; FRAME_BYTES];
-        let frames = std::iter::from_fn(move || {
-            let length = self.socket.receive(&mut buffer).ok().flatten()?;
-            Some(buffer.get(..length).and_then(Arp::parse))
-        });
-        frames.take(BATCH).flatten()
     }
 }
 

@@ -6,48 +6,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::thread;
-use std::time::{Duration, Instant};
 
+use failover::BootTime;
 use failover::arp::Arp;
 use failover::neighbour_discovery::{parse_advertisement, solicitation};
 use failover::packet::{PacketError, PacketListener, PacketSocket};
 
+use super::watch::{AddressWatch, BURST, SPACING};
+use super::{MacAddr, messages};
 use crate::config::Interface;
 use crate::kernel::rtnetlink::Link;
 use crate::kernel::state::{InterfaceAddress, KernelState};
 use crate::kernel::wakeups::Wakeups;
-
-type Mac = [u8; 6];
-
-/// The time between two probes for an address.
-const INTERVAL: Duration = Duration::from_secs(10);
-/// The minimum average time between any two probes. With many addresses, the interval grows to keep to ten probes per second.
-const SPACING: Duration = Duration::from_millis(100);
-/// The maximum number of probes in a burst, since switches rate-limit ARP.
-const BURST: usize = 16;
-/// The number of unanswered probes after which a conflict counts as over.
-const MAX_LOST: u32 = 3;
-/// How many messages are read at once, so that a flood cannot keep the caller busy.
-const BATCH: usize = 512;
-/// The length of an ARP frame without padding. A neighbour advertisement is shorter.
-const MESSAGE_BYTES: usize = 42;
 
 #[derive(Debug, Default)]
 pub(in crate::kernel) struct ConflictDetector {
     /// The addresses of VIPs, on this machine or not.
     vips: BTreeSet<InterfaceAddress>,
     /// The VIP addresses that this machine currently has on Ethernet interfaces.
-    watched: BTreeMap<(Interface, IpAddr), Watched>,
+    watched: AddressWatch,
     listeners: BTreeMap<Interface, Listener>,
     /// The VIPs, addresses or links have changed since `watched` was updated.
     outdated: bool,
-}
-
-#[derive(Debug)]
-struct Watched {
-    next_probe: Instant,
-    /// The MAC address of the conflicting host, and when any other host last claimed the address.
-    other: Option<(Mac, Instant)>,
 }
 
 /// Receives the ARP packets and neighbour advertisements on an interface.
@@ -67,7 +47,7 @@ impl Listener {
     }
 
     /// The addresses that other hosts claim.
-    fn advertised_addresses(&self) -> impl Iterator<Item = (IpAddr, Mac)> {
+    fn advertised_addresses(&self) -> impl Iterator<Item = (IpAddr, MacAddr)> {
         let arp =
             messages(&self.arp, |frame| Arp::parse(frame).map(|arp| (arp.sender.into(), arp.sender_mac)));
         let advertisements = self.advertisements.iter().flat_map(|socket| {
@@ -77,16 +57,6 @@ impl Listener {
         });
         arp.chain(advertisements)
     }
-}
-
-/// Reads messages. An error counts as silence: the socket returns one if the interface goes down.
-fn messages<T>(socket: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> impl Iterator<Item = T> {
-    let mut buffer = [0; MESSAGE_BYTES];
-    let messages = std::iter::from_fn(move || {
-        let length = socket.receive(&mut buffer).ok().flatten()?;
-        Some(buffer.get(..length).and_then(parse))
-    });
-    messages.take(BATCH).flatten()
 }
 
 impl ConflictDetector {
@@ -106,8 +76,8 @@ impl ConflictDetector {
         state: &KernelState,
         packets: &PacketSocket,
         wakeups: &Wakeups,
-    ) -> BTreeMap<IpAddr, Mac> {
-        let now = Instant::now();
+    ) -> BTreeMap<IpAddr, MacAddr> {
+        let now = BootTime::now();
         let heard: Vec<_> = self
             .listeners
             .iter()
@@ -123,31 +93,31 @@ impl ConflictDetector {
             self.watch(now, state, wakeups);
         }
         self.ask(now, state, packets);
-        self.watched.iter().filter_map(|((_, address), it)| Some((*address, it.other?.0))).collect()
+        self.watched.conflicts()
     }
 
-    fn receive(&mut self, now: Instant, heard: Vec<(Interface, (IpAddr, Mac))>, state: &KernelState) {
+    fn receive(&mut self, now: BootTime, heard: Vec<(Interface, (IpAddr, MacAddr))>, state: &KernelState) {
         for (interface, (address, mac)) in heard {
-            let Some(it) = self.watched.get_mut(&(interface, address)) else { continue };
             // Another interface of this machine in the same network answers, too.
             if state.links.values().all(|link| link.mac != Some(mac)) {
-                it.other = Some((it.other.map_or(mac, |(known, _)| known), now));
+                self.watched.on_claim(now, &(interface, address), mac);
             }
         }
     }
 
     /// Updates the watched addresses and the listening sockets to match this machine's addresses and interfaces.
-    fn watch(&mut self, now: Instant, state: &KernelState, wakeups: &Wakeups) {
-        let mut before = std::mem::take(&mut self.watched);
+    fn watch(&mut self, now: BootTime, state: &KernelState, wakeups: &Wakeups) {
+        let mut present = BTreeSet::new();
         let mut ports = BTreeMap::new();
         for vip in self.vips.iter().filter(|vip| state.has_address(vip)) {
             if let Some(link) = state.links.get(&vip.interface).filter(|link| link.mac.is_some()) {
                 let key = (vip.interface.clone(), vip.net.addr());
-                let new = || Watched { next_probe: now, other: None };
-                self.watched.insert(key.clone(), before.remove(&key).unwrap_or_else(new));
+                self.watched.add(key.clone(), now);
+                present.insert(key);
                 ports.insert(&vip.interface, link.index);
             }
         }
+        self.watched.retain(|address| present.contains(address));
         self.listeners.retain(|name, listener| ports.get(name) == Some(&listener.index));
         for (name, index) in ports {
             if !self.listeners.contains_key(name) {
@@ -166,13 +136,8 @@ impl ConflictDetector {
         }
     }
 
-    fn ask(&mut self, now: Instant, state: &KernelState, packets: &PacketSocket) {
-        let count = self.watched.len().try_into().unwrap_or(u32::MAX);
-        let interval = INTERVAL.max(SPACING.saturating_mul(count));
-        let due = self.watched.iter_mut().filter(|(_, it)| it.next_probe <= now).take(BURST);
-        for ((interface, address), it) in due {
-            it.next_probe = now + interval;
-            it.other = it.other.filter(|(_, heard)| now.duration_since(*heard) < interval * MAX_LOST);
+    fn ask(&mut self, now: BootTime, state: &KernelState, packets: &PacketSocket) {
+        for (interface, address) in &self.watched.poll(now) {
             if let Some(link) = state.links.get(interface)
                 && let Some(frame) = probe_frame(*address, interface, link, state)
                 && let Err(error) = packets.send(link.index, &frame)
@@ -188,7 +153,7 @@ pub fn who_has(
     interface: &Interface,
     addresses: &BTreeSet<IpAddr>,
     state: &KernelState,
-) -> Result<BTreeSet<(IpAddr, Mac)>, PacketError> {
+) -> Result<BTreeSet<(IpAddr, MacAddr)>, PacketError> {
     let mut claims = BTreeSet::new();
     let Some(link) = state.links.get(interface).filter(|link| link.carrier) else { return Ok(claims) };
     let (listener, packets) = (Listener::open(interface, link.index)?, PacketSocket::open()?);

@@ -184,3 +184,14 @@ fn an_address_on_the_loopback_interface_is_kept() {
     cluster.until_settled();
     assert!(cluster.nodes[1].run(["ip", "address", "show", "dev", "lo"]).contains(VIP));
 }
+
+#[test]
+fn the_owner_reports_a_host_that_has_the_address_without_announcing_it() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    cluster.station.add_address("eth0", &format!("{VIP}/32"));
+    until("the conflict is reported", || cluster.has_event(0, "vip_conflict", "uses this address, too"));
+    until("the status shows the conflict", || cluster.status(0).vips[0].conflicts.len() == 1);
+    assert_eq!(cluster.owners(), [0]);
+}

@@ -10,8 +10,7 @@ use failover::{BootTime, VipId};
 
 use crate::cluster::report::Announced;
 use crate::config::Interface;
-
-pub(super) type Mac = [u8; 6];
+use crate::kernel::neighbour::MacAddr;
 
 /// At most this many requests are sent within [`BURST_INTERVAL`], since switches limit the rate of ARP.
 pub(super) const BURST: usize = 16;
@@ -29,7 +28,7 @@ pub(super) enum ArpRequest {
     /// Asks a neighbour for its own address. The request comes from the address of a VIP, so the neighbour learns
     /// where that is, and its reply confirms it.
     Confirm { vip: VipId, interface: Interface, address: Ipv4Addr, neighbour: Ipv4Addr },
-    /// Asks for the MAC address of another director or a realserver.
+    /// Asks for the MAC address of another director, of a realserver, or of a host in conflict with this node.
     Resolve { interface: Interface, address: Ipv4Addr },
 }
 
@@ -43,7 +42,7 @@ impl ArpRequest {
     }
 
     /// The ARP packet if it is sent from an interface with this MAC address.
-    pub(super) const fn arp(&self, mac: Mac) -> Arp {
+    pub(super) const fn arp(&self, mac: MacAddr) -> Arp {
         match *self {
             Self::Probe { address, .. } | Self::Resolve { address, .. } => Arp::probe(mac, address),
             Self::Confirm { address, neighbour, .. } => Arp::request(mac, address, neighbour),
@@ -111,11 +110,11 @@ pub(in crate::cluster) enum ProbeResult {
     /// No host replied.
     Free,
     /// A realserver in direct routing, which should not answer ARP for the address.
-    Realserver(IpAddr, Mac),
+    Realserver(IpAddr, MacAddr),
     /// Another director, which should have released the address.
-    Director(IpAddr, Mac),
+    Director(IpAddr, MacAddr),
     /// Any other host.
-    Unknown(IpAddr, Mac),
+    Unknown(IpAddr, MacAddr),
 }
 
 /// A probe of all addresses of a VIP. Each address is requested twice.
@@ -126,7 +125,7 @@ pub(super) struct Probe {
     gap: Duration,
     unsent: usize,
     end: BootTime,
-    replies: BTreeSet<(Ipv4Addr, Mac)>,
+    replies: BTreeSet<(Ipv4Addr, MacAddr)>,
 }
 
 impl Probe {
@@ -151,7 +150,7 @@ impl Probe {
         self.end = self.end.max(now + self.gap);
     }
 
-    pub(super) fn received(&mut self, sender: &(Interface, Ipv4Addr), mac: Mac) {
+    pub(super) fn received(&mut self, sender: &(Interface, Ipv4Addr), mac: MacAddr) {
         if self.addresses.contains(sender) && self.replies.len() < MAX_REPLIES {
             self.replies.insert((sender.1, mac));
         }
@@ -163,7 +162,7 @@ impl Probe {
     }
 
     /// The most serious of the replies, each classified by `classify`.
-    pub(super) fn result(&self, classify: impl Fn(IpAddr, Mac) -> ProbeResult) -> ProbeResult {
+    pub(super) fn result(&self, classify: impl Fn(IpAddr, MacAddr) -> ProbeResult) -> ProbeResult {
         let results = self.replies.iter().map(|(address, mac)| classify((*address).into(), *mac));
         results.max().unwrap_or(ProbeResult::Free)
     }
@@ -222,7 +221,7 @@ fn is_complete(replied: &BTreeMap<Ipv4Addr, bool>) -> bool {
 #[derive(Debug, Default)]
 pub(super) struct KnownHosts {
     addresses: BTreeSet<Ipv4Addr>,
-    macs: BTreeMap<(Interface, Ipv4Addr), Mac>,
+    macs: BTreeMap<(Interface, Ipv4Addr), MacAddr>,
     next_request: BootTime,
 }
 
@@ -244,7 +243,7 @@ impl KnownHosts {
         }
     }
 
-    pub(super) fn contains(&self, mac: Mac) -> bool {
+    pub(super) fn contains(&self, mac: MacAddr) -> bool {
         self.macs.values().any(|known| *known == mac)
     }
 

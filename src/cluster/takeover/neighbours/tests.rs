@@ -5,11 +5,11 @@ mod probing;
 
 use super::*;
 
-const OURS: Mac = [2, 0, 0, 0, 0, 1];
-const OUR_OTHER: Mac = [2, 0, 0, 0, 0, 2];
-const DIRECTOR: Mac = [2, 0, 0, 0, 0, 3];
-const UNKNOWN_HOST: Mac = [2, 0, 0, 0, 0, 4];
-const REALSERVER: Mac = [2, 0, 0, 0, 0, 5];
+const OURS: MacAddr = [2, 0, 0, 0, 0, 1];
+const OUR_OTHER: MacAddr = [2, 0, 0, 0, 0, 2];
+const DIRECTOR: MacAddr = [2, 0, 0, 0, 0, 3];
+const UNKNOWN_HOST: MacAddr = [2, 0, 0, 0, 0, 4];
+const REALSERVER: MacAddr = [2, 0, 0, 0, 0, 5];
 const VIP: VipId = VipId::from_bits(1);
 
 fn at(milliseconds: u64) -> BootTime {
@@ -28,7 +28,7 @@ fn address(last: u8) -> Ipv4Addr {
     [192, 168, 71, last].into()
 }
 
-fn set_interfaces(neighbours: &mut Neighbours, interfaces: &[(&str, u32, Mac)]) {
+fn set_interfaces(neighbours: &mut Neighbours, interfaces: &[(&str, u32, MacAddr)]) {
     let links: BTreeMap<_, _> = interfaces
         .iter()
         .map(|&(name, index, mac)| {
@@ -45,11 +45,11 @@ fn neighbours() -> Neighbours {
     neighbours
 }
 
-fn claim(mac: Mac, address: Ipv4Addr) -> Arp {
+fn claim(mac: MacAddr, address: Ipv4Addr) -> Arp {
     Arp::request(mac, address, address)
 }
 
-fn reply(mac: Mac, address: Ipv4Addr, to: Mac, target: Ipv4Addr) -> Arp {
+fn reply(mac: MacAddr, address: Ipv4Addr, to: MacAddr, target: Ipv4Addr) -> Arp {
     Arp { operation: Operation::Reply, sender_mac: mac, sender: address, target_mac: to, target }
 }
 
@@ -97,12 +97,12 @@ fn no_replies(_: u32, _: &Arp) -> Vec<(&'static str, Arp)> {
 #[test]
 fn a_conflict_is_reported_once_a_second() {
     let mut neighbours = neighbours();
-    neighbours.add_address(address(205), on("eth0"));
+    neighbours.add_address(at(0), address(205), on("eth0"));
     let conflict = ArpEvent::Conflict { address: address(205).into(), mac: UNKNOWN_HOST };
     let reported: Vec<u64> = (0..2500)
         .filter(|&time| {
             // Adding it again must not change that.
-            neighbours.add_address(address(205), on("eth0"));
+            neighbours.add_address(at(0), address(205), on("eth0"));
             let events = neighbours.handle(at(time), &on("eth0"), &claim(UNKNOWN_HOST, address(205)));
             assert!(events.is_empty() || events == [conflict.clone()], "{events:?}");
             !events.is_empty()
@@ -127,7 +127,7 @@ fn another_host_with_an_address_of_this_node_is_a_conflict() {
     ];
     for (name, interface, frame, expected) in cases {
         let mut neighbours = neighbours();
-        neighbours.add_address(address(205), on("eth0"));
+        neighbours.add_address(at(0), address(205), on("eth0"));
         let events = neighbours.handle(at(0), &on(interface), &frame);
         assert_eq!(!events.is_empty(), expected, "{name}: {events:?}");
         neighbours.remove_address(address(205));
@@ -143,4 +143,17 @@ fn another_host_with_an_address_of_this_node_is_a_conflict() {
 fn without_addresses_nothing_is_sent() {
     assert_eq!(neighbours().poll_timeout(), None);
     assert_eq!(run(&mut neighbours(), 0, 100_000, no_replies), Trace::default());
+}
+
+#[test]
+fn a_silent_host_is_found_by_a_probe_and_reported_every_five_minutes() {
+    let mut neighbours = neighbours();
+    neighbours.add_address(at(0), address(205), on("eth0"));
+    let answer = |_, arp: &Arp| vec![("eth0", reply(UNKNOWN_HOST, arp.target, OURS, arp.sender))];
+    let times = |trace: Trace| trace.events.iter().map(|(time, _)| *time).collect::<Vec<_>>();
+    let trace = run(&mut neighbours, 0, 320_000, answer);
+    assert_eq!(trace.sent[..2], [10_000, 20_000].map(|time| (time, 1, Arp::probe(OURS, address(205)))));
+    assert_eq!(times(trace), [10_000, 310_000]);
+    assert_eq!(run(&mut neighbours, 320_000, 360_000, no_replies).events, []);
+    assert_eq!(times(run(&mut neighbours, 360_000, 380_000, answer)), [360_000], "a new conflict");
 }

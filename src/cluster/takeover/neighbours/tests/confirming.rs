@@ -3,7 +3,7 @@ use super::*;
 /// A node with .205, which .7 and .8 must confirm.
 fn confirming() -> Neighbours {
     let mut neighbours = neighbours();
-    neighbours.add_address(address(205), on("eth0"));
+    neighbours.add_address(at(0), address(205), on("eth0"));
     neighbours.confirm(at(0), VIP, address(205), &[address(7), address(8)]);
     neighbours
 }
@@ -19,7 +19,7 @@ fn requests_are_repeated_until_the_neighbour_replies() {
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[]));
     let tries = std::cell::Cell::new(0);
     // .7 replies to the second request, .8 to none.
-    let trace = run(&mut neighbours, 0, 100_000, |_, arp| {
+    let trace = run(&mut neighbours, 0, 9_000, |_, arp| {
         tries.set(tries.get() + u8::from(arp.target == address(7)));
         let answer = || ("eth0", reply(UNKNOWN_HOST, address(7), OURS, address(205)));
         (arp.target == address(7) && tries.get() == 2).then(answer).into_iter().collect()
@@ -69,7 +69,7 @@ fn only_a_reply_to_this_node_confirms() {
 #[test]
 fn a_neighbour_confirms_a_vip_by_replies_to_all_its_addresses() {
     let mut neighbours = confirming();
-    neighbours.add_address(address(206), on("eth0"));
+    neighbours.add_address(at(0), address(206), on("eth0"));
     neighbours.confirm(at(0), VIP, address(206), &[address(7)]);
     let answer = |last| reply(UNKNOWN_HOST, address(7), OURS, address(last));
     assert_eq!(neighbours.handle(at(1), &on("eth0"), &answer(206)), []);

@@ -40,7 +40,7 @@ impl Node {
         BootTime::from_origin(self.start.elapsed())
     }
 
-    fn neighbour_mac(&self) -> Mac {
+    fn neighbour_mac(&self) -> MacAddr {
         let output = self.neighbour.ip("-br link show dev wire");
         let mac = output.split_whitespace().find(|word| word.matches(':').count() == 5).unwrap();
         let bytes: Vec<u8> = mac.split(':').map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect();
@@ -94,7 +94,7 @@ fn a_probe_finds_the_host_that_has_the_address() {
 #[ignore = "needs the lab's kernel"]
 fn a_neighbour_that_confirms_has_an_arp_entry() {
     let mut node = Node::new();
-    node.neighbours.add_address(address(205), interface("eth0"));
+    node.neighbours.add_address(node.now(), address(205), interface("eth0"));
     node.neighbours.confirm(node.now(), VIP, address(205), &[address(NEIGHBOUR), address(253)]);
     let events = node.run(Duration::from_secs(20), |_, events| !events.is_empty());
     assert_eq!(events, [ArpEvent::Confirmed(VIP, address(NEIGHBOUR))]);
@@ -109,7 +109,7 @@ fn a_neighbour_that_confirms_has_an_arp_entry() {
 fn our_own_frames_are_no_conflict() {
     let mut node = Node::new();
     let mac = node.neighbour_mac();
-    node.neighbours.add_address(address(205), interface("eth0"));
+    node.neighbours.add_address(node.now(), address(205), interface("eth0"));
     let links = Addresses::open().unwrap().links().unwrap();
     let link = links[&interface("eth0")];
     node.socket.send(link.index, &claim(link.mac.unwrap(), address(205)).broadcast()).unwrap();

@@ -178,7 +178,7 @@ fn a_late_poll_does_not_shorten_a_probe() {
 fn probes_have_priority() {
     let mut neighbours = neighbours();
     neighbours.set_directors((2..9).map(address).collect());
-    neighbours.add_address(address(205), on("eth0"));
+    neighbours.add_address(at(0), address(205), on("eth0"));
     neighbours.confirm(at(0), VIP, address(205), &(10..35).map(address).collect::<Vec<_>>());
     probe(&mut neighbours, 0, VIP, &[206]);
     let frames = neighbours.poll(at(0));
@@ -208,7 +208,7 @@ proptest! {
                 if is_probe {
                     neighbours.probe(now, id, &[(on("eth0"), address(100 + vip))], TIMEOUT);
                 } else {
-                    neighbours.add_address(address(100 + vip), on("eth1"));
+                    neighbours.add_address(at(0), address(100 + vip), on("eth1"));
                     neighbours.confirm(now, id, address(100 + vip), &confirming);
                 }
             }
@@ -219,6 +219,8 @@ proptest! {
             let due = neighbours.poll_timeout();
             prop_assert!(due.is_none_or(|due| now < due), "{due:?} at {now:?}");
             let next = vips.first().map(|(_, time, _)| at(*time).max(now));
+            // Only the probes for conflicts go on for ever.
+            let due = due.filter(|_| neighbours.requests.poll_timeout().is_some() || !neighbours.probes.is_empty());
             match due.into_iter().chain(next).min() {
                 Some(next) => now = next,
                 None => break,
