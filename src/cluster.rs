@@ -51,6 +51,7 @@ use crate::kernel::nat::Rules;
 use crate::support::events::Events;
 use crate::support::watchdog::Watchdog;
 
+pub use driver::DROP_RESETS;
 pub use leases::not_enforced_text;
 pub use os::now;
 #[cfg(test)]

@@ -43,7 +43,7 @@ const ANSWER_TIME_DIVISOR: u32 = 20;
 const MAX_PAUSE_DIVISOR: u32 = 10;
 
 /// How long outgoing TCP resets are dropped after a planned move, because half-open connections are synchronised later than the VIP moves.
-const DROP_RESETS: Duration = Duration::from_secs(3);
+pub const DROP_RESETS: Duration = Duration::from_secs(3);
 
 type ProposalReply = oneshot::Sender<Result<Version, ProposalError>>;
 

@@ -15,12 +15,12 @@ use socket2::{Domain, SockFilter, Socket, Type};
 
 use super::Target;
 use super::client::{Flag, Segment};
+use crate::cluster::DROP_RESETS;
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
+use crate::kernel::neighbour::MacAddr;
 use crate::kernel::sysctl::{Sysctl, Sysctls};
 use crate::kernel::{Injector, InterfaceAddress, probe_frame, random};
-
-type Mac = [u8; 6];
 
 /// The client's source ports, below the kernel's ephemeral range. No port is reused, because IPVS remembers its connection.
 const PORTS: RangeInclusive<u16> = 16_384..=32_767;
@@ -39,11 +39,11 @@ pub(super) struct Wire {
     network: IpNet,
     source: IpAddr,
     index: u32,
-    mac: Mac,
+    mac: MacAddr,
     /// The MAC address that last announced the VIP.
-    owner: Option<Mac>,
+    owner: Option<MacAddr>,
     /// The MAC address of the previous owner, and when the owner changed.
-    former: Option<(Mac, Instant)>,
+    former: Option<(MacAddr, Instant)>,
     /// The ARP request or neighbour solicitation for the VIP, sent while the owner is unknown.
     probe_frame: Vec<u8>,
     sender: PacketSocket,
@@ -135,7 +135,7 @@ impl Wire {
         Ok(())
     }
 
-    fn frame(&self, to: Mac, segment: Segment) -> anyhow::Result<Vec<u8>> {
+    fn frame(&self, to: MacAddr, segment: Segment) -> anyhow::Result<Vec<u8>> {
         let ethernet = PacketBuilder::ethernet2(self.mac, to);
         let ip = match (self.source, self.server.ip()) {
             (IpAddr::V4(from), IpAddr::V4(to)) => ethernet.ipv4(from.octets(), to.octets(), HOP_LIMIT),
@@ -163,16 +163,27 @@ impl Wire {
             self.former = Some((former, now));
         }
         let is_owner = self.owner == Some(self.mac);
-        // A former owner that is also a realserver mistakes the client's last frames for forwarded packets, since they come from the new
-        // owner. Ignore the resulting SYN-ACKs and resets.
-        let misled =
-            self.former.filter(|(_, since)| is_owner && now < *since + IN_FLIGHT).map(|(mac, _)| mac);
-        let counts = |(mac, source, segment): &(Mac, IpAddr, Segment)| {
+        let former = self.former.filter(|_| is_owner);
+        let counts = |(mac, source, segment): &(MacAddr, IpAddr, Segment)| {
             // With NAT, an on-link realserver replies from its own address, and the owner sees replies before it translates them.
             let is_for_client = is_owner || *source == self.server.ip() || self.network.contains(source);
-            is_for_client && !(misled == Some(*mac) && matches!(segment.flag, Flag::Syn | Flag::Reset))
+            is_for_client
+                && !former.is_some_and(|(former, since)| is_artefact(segment.flag, *mac, former, now - since))
         };
         Ok(read(&self.segments, segment)?.into_iter().filter(counts).map(|(.., it)| it).collect())
+    }
+}
+
+/// Whether the client gets a segment only because it runs on the director that has taken the VIP over, `elapsed` ago.
+fn is_artefact(flag: Flag, sender: MacAddr, former_owner: MacAddr, elapsed: Duration) -> bool {
+    const LOOPBACK: MacAddr = [0; 6];
+    match flag {
+        // Half-open connections arrive after the takeover, and until then the kernel resets them. The lease filter keeps these resets from
+        // real clients, but is not on the loopback interface. A connection that is really lost is reset again later.
+        Flag::Reset if sender == LOOPBACK => elapsed < DROP_RESETS,
+        // A former owner that is also a realserver mistakes the client's last frames for forwarded packets, since they come from the new owner.
+        Flag::Syn | Flag::Reset => sender == former_owner && elapsed < IN_FLIGHT,
+        _ => false,
     }
 }
 
@@ -186,7 +197,7 @@ fn read<T>(listener: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> anyhow::
 }
 
 /// Parses the IP and MAC address that an ARP packet or a neighbour advertisement claims.
-fn claim(frame: &[u8]) -> Option<(IpAddr, Mac)> {
+fn claim(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
     match SlicedPacket::from_ethernet(frame).ok().and_then(|packet| packet.transport) {
         Some(TransportSlice::Icmpv6(icmp)) => {
             parse_advertisement(icmp.slice()).map(|(ip, mac)| (ip.into(), mac))
@@ -196,7 +207,7 @@ fn claim(frame: &[u8]) -> Option<(IpAddr, Mac)> {
 }
 
 /// Parses a frame into its source MAC address, source IP address and TCP segment.
-fn segment(frame: &[u8]) -> Option<(Mac, IpAddr, Segment)> {
+fn segment(frame: &[u8]) -> Option<(MacAddr, IpAddr, Segment)> {
     let packet = SlicedPacket::from_ethernet(frame).ok()?;
     let TransportSlice::Tcp(tcp) = packet.transport? else { return None };
     let source = match packet.net? {
@@ -232,5 +243,20 @@ impl Drop for AcceptLocal {
         if let Err(error) = Sysctls::default().write(&self.0, &false.into()) {
             eprintln!("{error}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reset_counts_only_if_a_real_client_would_get_it() {
+        let ([loopback, former, realserver], soon) = ([[0; 6], [2; 6], [4; 6]], Duration::from_millis(5));
+        assert!(is_artefact(Flag::Reset, loopback, former, soon));
+        assert!(!is_artefact(Flag::Reset, loopback, former, DROP_RESETS));
+        assert!(!is_artefact(Flag::Syn, loopback, former, soon));
+        assert!(!is_artefact(Flag::Reset, realserver, former, soon));
+        assert!(is_artefact(Flag::Reset, former, former, soon));
     }
 }
