@@ -246,7 +246,11 @@ impl Director {
             () = routes_change => Wakeup::Update,
             () = self.vip_programs.next_end() => Wakeup::Update,
             event = self.nat.events.recv() => event.map_or(Wakeup::ThreadEnd("rules"), Wakeup::Nat),
-            runs = self.reconciler.changed() => if runs { Wakeup::Drift } else { Wakeup::ThreadEnd("kernel") },
+            has_drift = self.reconciler.changed() => match has_drift {
+                Some(true) => Wakeup::Drift,
+                Some(false) => Wakeup::Update,
+                None => Wakeup::ThreadEnd("kernel"),
+            },
             () = tokio::time::sleep_until(timeout.into()) => Wakeup::Timeout,
         }
     }

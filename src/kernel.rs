@@ -48,17 +48,18 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ipvs::{Endpoint, ServiceId};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::config::Interface;
 use crate::support::watchdog::{Component, Watchdog};
+use neighbour::watch::{Claim, Transmit};
 
 pub use counters::{Counters, DestinationCounters, ServiceCounters};
 pub use expiry::connections;
 pub use host::Host;
 pub use injector::Injector;
 pub use linux::{ADVERTISED_LIFETIME, Linux, OpenError};
-pub use neighbour::conflicts::{probe_frame, who_has};
+pub use neighbour::sockets::{probe_frame, who_has};
 pub use null::NullKernel;
 pub use rtnetlink::{Link, Route};
 pub use state::{
@@ -109,11 +110,16 @@ pub trait Kernel: Send + 'static {
         Host::default()
     }
 
-    /// Sets the VIPs to watch for address conflicts while this machine has them. [`has_changed`](Self::has_changed) detects the conflicts.
-    fn detect_conflicts(&mut self, vips: BTreeSet<InterfaceAddress>);
+    /// Listens for other hosts that claim these VIP addresses. Must be called again after interfaces have changed.
+    fn listen(&mut self, _vips: &BTreeSet<InterfaceAddress>) {}
 
-    /// Announces an address once, by gratuitous ARP or an unsolicited neighbour advertisement.
-    fn announce(&mut self, address: &InterfaceAddress) -> Result<(), KernelError>;
+    /// The claims of VIP addresses that other hosts have sent since the last call.
+    fn claims(&mut self) -> Vec<Claim> {
+        Vec::new()
+    }
+
+    /// Announces or probes an address once, by ARP or neighbour discovery.
+    fn transmit(&mut self, what: &(InterfaceAddress, Transmit)) -> Result<(), KernelError>;
 
     /// The counters of the IPVS table, when it was last read.
     fn counters(&self) -> Arc<Counters>;
@@ -174,12 +180,16 @@ pub struct Handle {
     kernel: Arc<Mutex<dyn Kernel>>,
     /// Signals that another program has changed the kernel, or that polling for such changes has failed.
     pub changes: watch::Receiver<()>,
-    /// The sender for `changes`, until [`Self::watch`] moves it to the `kernel` thread.
-    notify: Option<watch::Sender<()>>,
+    /// The claims of VIP addresses by other hosts, which the `kernel` thread receives.
+    pub claims: mpsc::Receiver<Vec<Claim>>,
+    /// The senders for `changes` and `claims`, until [`Self::watch`] moves them to the `kernel` thread.
+    notify: Option<Senders>,
 }
 
+type Senders = (watch::Sender<()>, mpsc::Sender<Vec<Claim>>);
+
 /// Polls for changes by other programs until the `Handle` is dropped.
-fn poll(kernel: &Mutex<dyn Kernel>, notify: &watch::Sender<()>, watchdog: &Watchdog) {
+fn poll(kernel: &Mutex<dyn Kernel>, (notify, claims): &Senders, watchdog: &Watchdog) {
     let mut wakeups: Option<Wakeups> = None;
     while !notify.is_closed() {
         watchdog.report(Component::Kernel);
@@ -191,6 +201,10 @@ fn poll(kernel: &Mutex<dyn Kernel>, notify: &watch::Sender<()>, watchdog: &Watch
         if kernel.has_changed() != Ok(false) {
             notify.send_replace(());
         }
+        if let heard @ [_, ..] = &kernel.claims()[..] {
+            // If the director is too busy for these address claims, the next probe finds the other host again.
+            drop(claims.try_send(heard.to_vec()));
+        }
         wakeups = kernel.wakeups();
     }
 }
@@ -198,8 +212,8 @@ fn poll(kernel: &Mutex<dyn Kernel>, notify: &watch::Sender<()>, watchdog: &Watch
 impl Handle {
     #[must_use]
     pub fn new(kernel: impl Kernel) -> Self {
-        let (notify, changes) = watch::channel(());
-        Self { kernel: Arc::new(Mutex::new(kernel)), changes, notify: Some(notify) }
+        let ((notify, changes), (heard, claims)) = (watch::channel(()), mpsc::channel(16));
+        Self { kernel: Arc::new(Mutex::new(kernel)), changes, claims, notify: Some((notify, heard)) }
     }
 
     /// Starts the `kernel` thread, which polls for changes by other programs until this handle is dropped.

@@ -16,18 +16,19 @@
 //!
 //! - `expiry` ends the connections of dead and deleted realservers.
 //! - `local_node` prepares a director that is also a realserver.
+//! - `neighbours` announces and defends the addresses of a standalone director.
 //! - `paths` looks up the routes to realservers, and `path_checks` sets up checks through VIPs.
 //! - `routed_vips` decides which routed VIPs this director advertises.
 //! - `release` removes everything that lvsd owns.
 
 mod apply;
 mod assignment;
-mod conflicts;
 mod describe;
 pub mod desired;
 mod events;
 mod expiry;
 mod local_node;
+mod neighbours;
 pub mod path_checks;
 pub mod paths;
 mod plan;
@@ -47,7 +48,8 @@ use jiff::Timestamp;
 
 use crate::config::{Config, Interface, Name, VirtualService};
 use crate::kernel::nat::{RuleSet, Rules};
-use crate::kernel::neighbour::announcement_schedule::AnnouncementSchedule;
+use crate::kernel::neighbour::conflicts::Conflicts;
+use crate::kernel::neighbour::watch::AddressWatch;
 use crate::kernel::{
     self, ADVERTISED_LIFETIME, Counters, Failure, Host, KernelChange, KernelError, KernelState, Routes,
     Sysctl,
@@ -65,7 +67,6 @@ use path_checks::Hops;
 use paths::{Paths, RoutingProblem};
 
 pub use apply::ApplyError;
-pub use conflicts::Conflicts;
 pub use describe::summary;
 pub use plan::{Plan, conflicts, services_with_retiring};
 pub use release::ReleaseError;
@@ -103,7 +104,7 @@ pub struct Reconciler {
     /// The interfaces of VIPs that do not exist.
     missing: BTreeSet<Interface>,
     conflicts: Conflicts,
-    announcements: AnnouncementSchedule,
+    address_watch: AddressWatch,
     expiry: Expiry,
     next_drain_check: Option<Instant>,
     /// When the lifetimes of advertised addresses are next extended. `None` if no address is advertised.
@@ -176,7 +177,7 @@ impl Reconciler {
             foreign: BTreeSet::new(),
             missing: BTreeSet::new(),
             conflicts: Conflicts::default(),
-            announcements: AnnouncementSchedule::default(),
+            address_watch: AddressWatch::default(),
             expiry: Expiry::default(),
             next_drain_check: None,
             next_renewal: None,
@@ -353,9 +354,14 @@ impl Reconciler {
         self.kernel.watch(watchdog)
     }
 
-    /// Waits until another program has changed the kernel. Returns `false` if the kernel thread has ended.
-    pub async fn changed(&mut self) -> bool {
-        self.kernel.changes.changed().await.is_ok()
+    /// Waits for the `kernel` thread, and handles the address claims that it has received. Returns whether another program has changed the
+    /// kernel, or `None` if the thread has ended.
+    pub async fn changed(&mut self) -> Option<bool> {
+        tokio::select! {
+            changed = self.kernel.changes.changed() => return changed.ok().map(|()| true),
+            claims = self.kernel.claims.recv() => self.on_claims(&claims?),
+        }
+        Some(false)
     }
 
     /// Repairs what another program has changed.
@@ -380,7 +386,6 @@ impl Reconciler {
         let has_moved = observed.addresses != self.observed.addresses
             || observed.links != self.observed.links
             || observed.routes != self.observed.routes;
-        self.announce_on_new_carriers(&observed);
         if !has_moved {
             return Ok(observed);
         }
@@ -394,7 +399,8 @@ impl Reconciler {
 
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
-        let announcement = self.announcements.poll_timeout();
+        let announcement =
+            self.address_watch.poll_timeout().map(|at| Instant::now() + at.since(BootTime::now()));
         let timeouts =
             [self.next_drain_check, self.next_renewal, self.next_retry, announcement, self.expiry.timeout()];
         timeouts.into_iter().flatten().min()
@@ -402,16 +408,7 @@ impl Reconciler {
 
     /// Does what is due: announcements, drains, expiries, renewals, and attempts after failures.
     pub fn on_timeout(&mut self, now: Instant, config: &Config, decisions: &Decisions) {
-        while let Some(address) = self.announcements.poll(now) {
-            // Another program may have removed the address, or the kernel may have refused it.
-            if !self.observed.has_address(&address) {
-                continue;
-            }
-            if let Err(error) = self.kernel.lock().announce(&address) {
-                let (object, what) = (address.to_string(), error.to_string());
-                self.events.record(Kind::KernelError, object, what, "announcement");
-            }
-        }
+        self.transmit(BootTime::now() + now.saturating_duration_since(Instant::now()));
         if self.next_drain_check.take_if(|due| *due <= now).is_some() {
             let services: Vec<_> = self.draining_services().collect();
             let observed = self.kernel.lock().refresh(&services);
@@ -518,7 +515,6 @@ impl Reconciler {
         self.save(state);
         self.report_foreign(&observed, cause);
         self.report_interfaces(&observed, cause);
-        self.report_conflicts(&observed, cause);
         self.expiry.update(&self.desired, &observed);
         if let Some(rules) = &mut self.rules
             && rules.set_local_node(plan::local_node(&self.desired, &self.state, &observed).as_ref())
@@ -526,7 +522,9 @@ impl Reconciler {
             self.request_rules();
         }
         self.has_moved |= observed.addresses != self.observed.addresses;
-        self.observed = observed;
+        if std::mem::replace(&mut self.observed, observed).links != self.observed.links {
+            self.watch_addresses();
+        }
         let is_advertising = !self.desired.routes.advertised.is_empty();
         // The first renewal is immediate: after a restart, the advertised addresses may be about to expire.
         self.next_renewal = is_advertising.then(|| self.next_renewal.unwrap_or_else(Instant::now));
@@ -537,14 +535,6 @@ impl Reconciler {
     /// The sysctls that matter: those to set, and those to restore.
     fn sysctls(&self, desired: &Desired) -> BTreeSet<Sysctl> {
         desired.sysctls.keys().chain(self.state.sysctls.keys()).cloned().collect()
-    }
-
-    /// Sets the VIP addresses to watch for conflicts. The `cluster` module watches the IPv4 addresses of its VIPs itself.
-    fn detect_conflicts(&self) {
-        let of_cluster = self.desired.cluster_addresses.iter().filter(|vip| vip.net.addr().is_ipv6());
-        self.kernel
-            .lock()
-            .detect_conflicts(self.desired.addresses.iter().chain(of_cluster).cloned().collect());
     }
 
     fn retry_later(&mut self) {
@@ -561,27 +551,6 @@ impl Reconciler {
         if state != self.state {
             self.store.save(&state);
             (self.state, self.planned) = (state, None);
-        }
-    }
-
-    fn announce_changes(&mut self, changes: &[KernelChange]) {
-        for change in changes {
-            match change {
-                KernelChange::AddAddress(address) => {
-                    self.announcements.start(Instant::now(), address.clone())
-                }
-                KernelChange::RemoveAddress(address) => self.announcements.stop(address),
-                _ => {}
-            }
-        }
-    }
-
-    /// Announces the addresses on interfaces that have regained their carrier: a switch forgets its MAC entries when a link goes down.
-    fn announce_on_new_carriers(&mut self, observed: &KernelState) {
-        for address in &self.desired.addresses {
-            if observed.has_carrier(&address.interface) && !self.observed.has_carrier(&address.interface) {
-                self.announcements.start(Instant::now(), address.clone());
-            }
         }
     }
 }

@@ -221,7 +221,7 @@ pub struct Vip {
     pub awaits: Option<Awaited>,
     /// The announcements of the VIP to its neighbours. Null if this director does not own the VIP, or is standalone.
     pub announced: Option<Announced>,
-    /// Other hosts that use an address of the VIP. In a cluster, IPv4 conflicts stay listed for ten minutes.
+    /// Other hosts that use an address of the VIP. A host that was found before a takeover stays listed for ten minutes.
     pub conflicts: Vec<Conflict>,
     /// Changes of the owner since the daemon started.
     pub moves_total: u64,

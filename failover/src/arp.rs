@@ -1,13 +1,5 @@
 //! Ethernet frames with ARP for IPv4: RFC 826.
 //!
-//! ```text
-//!  0         6         12      14                      20    22      28      32      38      42
-//!  +---------+---------+-------+-----------------------+-----+-------+-------+-------+-------+
-//!  | to      | from    | 08 06 | 00 01  08 00  06  04  | op  | mac   | addr  | mac   | addr  |
-//!  |         | mac     | ARP   | Ethernet IPv4 lengths |     | of the sender | of the target |
-//!  +---------+---------+-------+-----------------------+-----+-------+-------+-------+-------+
-//! ```
-//!
 //! | frame   | op | sender           | target                        | purpose                                      |
 //! |---------|----|------------------|-------------------------------|----------------------------------------------|
 //! | probe   | 1  | MAC, 0.0.0.0     | zero, the address             | asks whether an address is in use (RFC 5227) |
@@ -21,9 +13,9 @@ mod tests;
 
 use std::net::Ipv4Addr;
 
+use etherparse::{ArpEthIpv4Packet, ArpOperation, ArpPacket, EtherType, Ethernet2Header};
+
 const BROADCAST: [u8; 6] = [0xff; 6];
-const ETHERTYPE: [u8; 2] = [0x08, 0x06];
-const ETHERNET_IPV4: [u8; 6] = [0, 1, 0x08, 0, 6, 4];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -58,37 +50,27 @@ impl Arp {
     /// Encodes the ARP packet as an Ethernet broadcast frame.
     #[must_use]
     pub fn broadcast(&self) -> Vec<u8> {
-        let operation = match self.operation {
-            Operation::Request => [0, 1],
-            Operation::Reply => [0, 2],
-        };
-        let (sender, target) = (self.sender.octets(), self.target.octets());
-        let ethernet = [&BROADCAST[..], &self.sender_mac, &ETHERTYPE].concat();
-        let body = [&self.sender_mac[..], &sender, &self.target_mac, &target].concat();
-        [&ethernet[..], &ETHERNET_IPV4, &operation, &body].concat()
+        let Self { operation, sender_mac, sender, target_mac, target } = *self;
+        let operation =
+            if operation == Operation::Reply { ArpOperation::REPLY } else { ArpOperation::REQUEST };
+        let (sender_ipv4, target_ipv4) = (sender.octets(), target.octets());
+        let ethernet =
+            Ethernet2Header { source: sender_mac, destination: BROADCAST, ether_type: EtherType::ARP };
+        let arp = ArpEthIpv4Packet { operation, sender_mac, sender_ipv4, target_mac, target_ipv4 };
+        [&ethernet.to_bytes()[..], &arp.to_bytes()].concat()
     }
 
     /// Parses an Ethernet frame, ignoring trailing padding. Returns `None` unless the frame is an ARP request or reply for IPv4.
     #[must_use]
     pub fn parse(frame: &[u8]) -> Option<Self> {
-        let (_, rest) = frame.split_first_chunk::<12>()?;
-        let rest = rest.strip_prefix(&ETHERTYPE)?.strip_prefix(&ETHERNET_IPV4)?;
-        let (operation, rest) = rest.split_first_chunk()?;
-        let operation = match operation {
-            [0, 1] => Operation::Request,
-            [0, 2] => Operation::Reply,
+        let (ethernet, payload) = Ethernet2Header::from_slice(frame).ok()?;
+        let arp = ArpPacket::from_slice(payload).ok()?.try_eth_ipv4().ok()?;
+        let operation = match (ethernet.ether_type, arp.operation) {
+            (EtherType::ARP, ArpOperation::REQUEST) => Operation::Request,
+            (EtherType::ARP, ArpOperation::REPLY) => Operation::Reply,
             _ => return None,
         };
-        let (sender_mac, rest) = rest.split_first_chunk()?;
-        let (sender, rest) = rest.split_first_chunk::<4>()?;
-        let (target_mac, rest) = rest.split_first_chunk()?;
-        let (target, _) = rest.split_first_chunk::<4>()?;
-        Some(Self {
-            operation,
-            sender_mac: *sender_mac,
-            sender: Ipv4Addr::from(*sender),
-            target_mac: *target_mac,
-            target: Ipv4Addr::from(*target),
-        })
+        let (sender, target) = (arp.sender_ipv4_addr(), arp.target_ipv4_addr());
+        Some(Self { operation, sender_mac: arp.sender_mac, sender, target_mac: arp.target_mac, target })
     }
 }

@@ -14,7 +14,9 @@
 //!
 //! Only the feature `io` adds system calls: packet sockets, reading the keys file and reading the clock.
 
+#[cfg(feature = "io")]
 pub mod announcement_frames;
+#[cfg(feature = "io")]
 pub mod arp;
 mod boot_time;
 pub mod channel;
@@ -24,6 +26,7 @@ mod guard;
 pub mod keys;
 mod lease_duration;
 pub mod message;
+#[cfg(feature = "io")]
 pub mod neighbour_discovery;
 #[cfg(feature = "io")]
 pub mod packet;

@@ -2,12 +2,17 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use failover::core::{Notice, View};
 use failover::{LinkId, NodeId, VipId};
 use jiff::Timestamp;
 
 use super::report::ClusterEvent;
+use crate::kernel::neighbour::conflicts::{Conflict, Conflicts};
+
+/// How long the status shows a host that has answered the probe before a takeover. A node without the VIP cannot tell when that ends.
+const TAKEOVER_CONFLICT: Duration = Duration::from_secs(600);
 
 /// A part of the cluster whose changes are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,7 +30,7 @@ pub(crate) enum Subject {
 pub(crate) struct History {
     start: Timestamp,
     changes: HashMap<Subject, Changes>,
-    conflicts: BTreeMap<IpAddr, Conflicts>,
+    pub(crate) conflicts: Conflicts,
     /// Since when a node selects other realservers for a routed VIP than this one.
     selection_mismatches: BTreeMap<(VipId, NodeId), Timestamp>,
 }
@@ -36,21 +41,12 @@ struct Changes {
     last: Timestamp,
 }
 
-/// The reports that another host uses an address.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Conflicts {
-    pub(crate) count: u64,
-    /// The MAC address of the host in the latest conflict.
-    pub(crate) mac: [u8; 6],
-    pub(crate) last: Timestamp,
-}
-
 impl History {
     pub(crate) fn new(start: Timestamp) -> Self {
         Self {
             start,
             changes: HashMap::new(),
-            conflicts: BTreeMap::new(),
+            conflicts: Conflicts::default(),
             selection_mismatches: BTreeMap::new(),
         }
     }
@@ -66,11 +62,16 @@ impl History {
             ClusterEvent::AddressInUse(_, address, mac)
             | ClusterEvent::RealserverAnswers(_, address, mac)
             | ClusterEvent::StaleOwner(_, address, mac)
-            | ClusterEvent::AddedAddressInUse(_, address, mac)
-            | ClusterEvent::AddressConflict(address, mac) => {
-                let count = self.conflicts.get(address).map_or(0, |before| before.count) + 1;
-                self.conflicts.insert(*address, Conflicts { count, mac: *mac, last: now });
+            | ClusterEvent::AddedAddressInUse(_, address, mac) => {
+                let conflict = Conflict {
+                    address: *address,
+                    mac: *mac,
+                    hold_time: TAKEOVER_CONFLICT,
+                    is_reported: true,
+                };
+                self.conflicts.record(&conflict, now);
             }
+            ClusterEvent::AddressConflict(conflict) => self.conflicts.record(conflict, now),
             _ => {}
         }
     }
@@ -100,10 +101,6 @@ impl History {
     /// How often a part of the cluster has changed.
     pub(crate) fn changes(&self, subject: Subject) -> u64 {
         self.changes.get(&subject).map_or(0, |changes| changes.count)
-    }
-
-    pub(crate) fn conflicts(&self, address: IpAddr) -> Option<Conflicts> {
-        self.conflicts.get(&address).copied()
     }
 }
 

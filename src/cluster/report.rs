@@ -9,6 +9,8 @@ use tokio::sync::oneshot;
 
 use super::settings::ClusterSettings;
 use crate::kernel::InterfaceAddress;
+use crate::kernel::neighbour::MacAddr;
+use crate::kernel::neighbour::conflicts::Conflict;
 
 /// A command to the cluster thread.
 #[derive(Debug)]
@@ -43,16 +45,16 @@ pub enum ClusterEvent {
     InterfaceError(String),
     /// A host that is neither a director nor a realserver answers for an address of a VIP, which is therefore not
     /// acquired.
-    AddressInUse(VipId, IpAddr, [u8; 6]),
+    AddressInUse(VipId, IpAddr, MacAddr),
     /// A realserver answers for an address of a VIP. The VIP is acquired nevertheless.
-    RealserverAnswers(VipId, IpAddr, [u8; 6]),
+    RealserverAnswers(VipId, IpAddr, MacAddr),
     /// Another director still answers for an address of a VIP that was granted to this node. If it does so again,
     /// the VIP is acquired nevertheless.
-    StaleOwner(VipId, IpAddr, [u8; 6]),
+    StaleOwner(VipId, IpAddr, MacAddr),
     /// A reload added an address to a VIP of this node, but another host answers for it. It is added once none does.
-    AddedAddressInUse(VipId, IpAddr, [u8; 6]),
-    /// Another host claims an address that this node has. The address was announced again.
-    AddressConflict(IpAddr, [u8; 6]),
+    AddedAddressInUse(VipId, IpAddr, MacAddr),
+    /// Another host claims an address that this node has.
+    AddressConflict(Conflict),
     /// A VIP moves although its next owner has not confirmed in time that it has the connections.
     ConnectionsLate(VipId),
     /// The thread may not use real-time scheduling or lock its memory, so heartbeats can be late.

@@ -5,7 +5,7 @@
 //! `Command`s and polls for each `Reply` through `TakeoverThread`.
 //!
 //! - `addresses` keeps the addresses on their interfaces while this node has the lease, and sends the announcements.
-//! - `neighbours` uses ARP for probes, confirmations, conflict detection and testing links that have regained their carrier.
+//! - `neighbours` uses ARP for probes before a takeover, confirmations, and testing links that have regained their carrier.
 //! - `interfaces` wraps the kernel in a trait that tests replace.
 //! - `stale` and `adopt` run outside the thread. They handle addresses left by an earlier lvsd process or by another program.
 
@@ -109,7 +109,9 @@ impl<I: Interfaces> Takeover<I> {
         takeover.set_config(config);
         for (vip, _) in takeover.leases() {
             takeover.request_rules(vip);
-            takeover.watch_addresses(vip, BootTime::now());
+            for (interface, address) in ipv4(takeover.addresses.present(vip)) {
+                takeover.neighbours.add_address(address, interface);
+            }
         }
         Ok(takeover)
     }
@@ -183,7 +185,7 @@ impl<I: Interfaces> Takeover<I> {
         self.forget_removed_addresses();
     }
 
-    /// Ends the confirmations of addresses that are not on this node any more, and the detection of conflicts.
+    /// Ends the confirmations of addresses that are not on this node any more.
     fn forget_removed_addresses(&mut self) {
         let present = self.addresses.acquired().flat_map(|vip| self.addresses.present(vip));
         let present: BTreeSet<Ipv4Addr> = ipv4(present).map(|(_, address)| address).collect();
@@ -199,10 +201,7 @@ impl<I: Interfaces> Takeover<I> {
                     self.on_addition_probed(vip, result, now);
                 }
                 ArpEvent::Probed(vip, result) => self.on_probed(vip, result, now),
-                ArpEvent::Conflict { address, mac } => {
-                    self.events.push(ClusterEvent::AddressConflict(address, mac));
-                    self.addresses.announce_address(address);
-                }
+                ArpEvent::Claim(claim) => self.addresses.on_claim(now, &claim),
                 ArpEvent::Confirmed(..) => {}
             }
         }
@@ -322,18 +321,11 @@ impl<I: Interfaces> Takeover<I> {
         if !self.addresses.acquire(vip, now) {
             return;
         }
-        self.watch_addresses(vip, now);
         for address in self.addresses.present(vip) {
             let IpNet::V4(net) = address.net else { continue };
+            self.neighbours.add_address(net.addr(), address.interface.clone());
             let in_network = self.neighbours_to_confirm.iter().copied().filter(|it| net.contains(it));
             self.neighbours.confirm(now, vip, net.addr(), &in_network.collect::<Vec<_>>());
-        }
-    }
-
-    /// Detects other hosts that use the addresses of an acquired VIP.
-    fn watch_addresses(&mut self, vip: VipId, now: BootTime) {
-        for (interface, address) in ipv4(self.addresses.present(vip)) {
-            self.neighbours.add_address(now, address, interface);
         }
     }
 
@@ -357,16 +349,6 @@ impl<I: Interfaces> Takeover<I> {
         }
     }
 
-    /// Records which VIPs other nodes own.
-    fn set_elsewhere(&mut self, vips: BTreeSet<VipId>) {
-        self.addresses.set_elsewhere(vips);
-    }
-
-    /// Announces all VIPs of this node again.
-    fn announce_all(&mut self) {
-        self.addresses.announce_all();
-    }
-
     fn take_outcomes(&mut self) -> Vec<Outcome> {
         let outcomes = self.addresses.take_outcomes();
         for Outcome::Released(vip) | Outcome::AcquireFailed(vip) in &outcomes {
@@ -383,9 +365,9 @@ impl<I: Interfaces> Takeover<I> {
     }
 
     /// When [`update`](Self::update) must be called at the latest.
-    fn poll_timeout(&self, now: BootTime) -> Option<BootTime> {
+    fn poll_timeout(&self) -> Option<BootTime> {
         let timeouts = [
-            self.addresses.poll_timeout(now),
+            self.addresses.poll_timeout(),
             self.neighbours.poll_timeout(),
             self.in_use.values().min().copied(),
             self.additions.values().filter_map(|addition| addition.next_probe).min(),

@@ -334,11 +334,8 @@ impl ClusterMember {
                 format!("vip {}", names.vip(vip)),
                 format!("{address} is new and in use by {}; added as soon as it is free", mac_text(mac)),
             ),
-            ClusterEvent::AddressConflict(address, mac) => (
-                Kind::VipConflict,
-                address.to_string(),
-                format!("{} uses this address, too; announced again", mac_text(mac)),
-            ),
+            ClusterEvent::AddressConflict(it) if !it.is_reported => return,
+            ClusterEvent::AddressConflict(it) => (Kind::VipConflict, it.address.to_string(), it.describe()),
             ClusterEvent::ConnectionsLate(vip) => (
                 Kind::SyncFailed,
                 format!("vip {}", names.vip(vip)),

@@ -126,7 +126,10 @@ impl Director {
             counters,
             owned: reconciler.state(),
             leaving: retiring.chain(draining).collect(),
-            conflicts: reconciler.conflicts(),
+            conflicts: self
+                .cluster
+                .as_ref()
+                .map_or_else(|| reconciler.conflicts(), |it| &it.history.conflicts),
             routing_problems: reconciler.routing_problems(),
             nat_rules: config
                 .vips

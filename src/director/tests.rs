@@ -684,7 +684,7 @@ async fn a_refused_file_does_not_change_the_watched_sysctls() {
     machine.kernel.world().actual.sysctls.insert(Sysctl::Ipv4Forward, false.into());
     let repaired = async {
         while forwards() != true.into() {
-            assert!(director.reconciler.changed().await);
+            assert_eq!(director.reconciler.changed().await, Some(true));
             director.reconciler.on_change(&director.config, director.realservers.health().decisions());
         }
     };

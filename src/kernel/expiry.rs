@@ -4,13 +4,14 @@
 //! persistence templates of all deleted destinations, one tick later (`ip_vs_expire_nodest_conn_flush`, since Linux 5.9).
 
 use std::collections::BTreeSet;
-use std::collections::hash_map::{Entry, HashMap};
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
+use etherparse::TcpHeader;
 use ipvs::{ConnectionEntry, Destination, Endpoint, Family, Forward, Op, Scheduler, Service, ServiceId};
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -101,10 +102,7 @@ impl Clients {
         let mut sockets = HashMap::new();
         for (client, vip) in self.0 {
             // Binding the socket succeeds only on the director that has the VIP.
-            let socket = match sockets.entry(vip.address()) {
-                Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => entry.insert(socket(vip.address()).ok()),
-            };
+            let socket = sockets.entry(vip.address()).or_insert_with(|| socket(vip.address()).ok());
             if let Some(socket) = socket {
                 // If the tickle ACK cannot be sent, the client gets the reset after its next packet.
                 drop(
@@ -126,19 +124,13 @@ fn socket(vip: IpAddr) -> io::Result<Socket> {
 
 /// A TCP header with the flag ACK, in which both sequence numbers are 0 (RFC 9293, 3.1).
 fn acknowledgement(from: Endpoint, to: Endpoint) -> Vec<u8> {
-    const PROTOCOL: u16 = 6;
-    const LENGTH: u16 = 20;
-    const OFFSET_AND_FLAGS: u16 = 0x5010;
     const WINDOW: u16 = 1024;
-    let header = |checksum| [from.port(), to.port(), 0, 0, 0, 0, OFFSET_AND_FLAGS, WINDOW, checksum, 0];
-    let words = |endpoint: Endpoint| match endpoint.address() {
-        IpAddr::V4(address) => address.to_ipv6_compatible().segments(),
-        IpAddr::V6(address) => address.segments(),
-    };
-    let covered = words(from).into_iter().chain(words(to)).chain([PROTOCOL, LENGTH]).chain(header(0));
-    let sum = covered.fold(0, |sum: u16, word| {
-        let (sum, carry) = sum.overflowing_add(word);
-        sum + u16::from(carry)
+    let header = TcpHeader { ack: true, ..TcpHeader::new(from.port(), to.port(), 0, WINDOW) };
+    // With leading zeros, IPv4 addresses have the same sum in the pseudo-header of IPv6 as in their own.
+    let [from, to] = [from, to].map(|endpoint| match endpoint.address() {
+        IpAddr::V4(address) => address.to_ipv6_compatible().octets(),
+        IpAddr::V6(address) => address.octets(),
     });
-    header(!sum).into_iter().flat_map(u16::to_be_bytes).collect()
+    let checksum = header.calc_checksum_ipv6_raw(from, to, &[]).unwrap_or_default();
+    TcpHeader { checksum, ..header }.to_bytes().to_vec()
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ipvs::{Op, ServiceId, Statistics, Table};
 
+use super::neighbour::watch::Transmit;
 use super::{
     Applied, Counters, DestinationCounters, Destinations, Failure, InterfaceAddress, Kernel, KernelChange,
     KernelError, KernelState, Link, Route, ServiceCounters, Sysctl, advertised,
@@ -170,10 +171,8 @@ impl Kernel for Fake {
         Ok(vec![Route::Egress { interface, source: None, gateway: None }; to.len()])
     }
 
-    fn detect_conflicts(&mut self, _: BTreeSet<InterfaceAddress>) {}
-
-    fn announce(&mut self, address: &InterfaceAddress) -> Result<(), KernelError> {
-        self.world().announced.push(address.clone());
+    fn transmit(&mut self, (address, kind): &(InterfaceAddress, Transmit)) -> Result<(), KernelError> {
+        self.world().announced.extend((*kind == Transmit::Announcement).then(|| address.clone()));
         Ok(())
     }
 

@@ -14,8 +14,8 @@ use super::expiry::{self, Clients};
 use super::host::Host;
 use super::ipvs_changes::{ChangeDetector, Version};
 use super::local_routes::LocalRoutes;
-use super::neighbour::announcement_schedule;
-use super::neighbour::conflicts::ConflictDetector;
+use super::neighbour::sockets::{Listeners, frames};
+use super::neighbour::watch::{Claim, Transmit};
 use super::rtnetlink::{self, NetlinkMonitor, Route};
 use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
@@ -53,7 +53,9 @@ pub struct Linux {
     notices: NetlinkMonitor,
     sysctls: Sysctls,
     packets: PacketSocket,
-    conflicts: ConflictDetector,
+    listeners: Listeners,
+    /// The VIP addresses for which claims of other hosts are passed to the director.
+    vips: BTreeSet<IpAddr>,
     wakeups: Wakeups,
     observed_sysctls: BTreeSet<Sysctl>,
     /// The files of `observed_sysctls`, with their content from just before `state.sysctls` was read.
@@ -100,7 +102,8 @@ impl Linux {
             local_routes: LocalRoutes::open()?,
             sysctls: Sysctls::default(),
             packets: PacketSocket::open()?,
-            conflicts: ConflictDetector::default(),
+            listeners: Listeners::default(),
+            vips: BTreeSet::new(),
             wakeups,
             observed_sysctls: BTreeSet::new(),
             sysctl_files: None,
@@ -207,7 +210,6 @@ impl Linux {
         if links != known.links || addresses != known.addresses || secondary != known.secondary {
             let state = Arc::make_mut(&mut self.state);
             (state.links, state.addresses, state.secondary) = (links, addresses, secondary);
-            self.conflicts.follow_addresses();
         }
         Ok(())
     }
@@ -378,10 +380,6 @@ impl Kernel for Linux {
             self.read_sysctls()?;
             self.sysctl_files = files;
         }
-        let conflicts = self.conflicts.poll(&self.state, &self.packets, &self.wakeups);
-        if conflicts != self.state.conflicts {
-            Arc::make_mut(&mut self.state).conflicts = conflicts;
-        }
         self.ipvs_changes.get_or_insert_with(|| ChangeDetector::open(&self.wakeups));
         self.read_table()?;
         let has_changed = before != self.state;
@@ -408,18 +406,19 @@ impl Kernel for Linux {
         Ok(routes)
     }
 
-    fn detect_conflicts(&mut self, vips: BTreeSet<InterfaceAddress>) {
-        self.conflicts.set_vips(vips);
+    fn listen(&mut self, vips: &BTreeSet<InterfaceAddress>) {
+        self.vips = vips.iter().map(|vip| vip.net.addr()).collect();
+        self.listeners.listen(&self.state.links, &vips.iter().map(|vip| vip.interface.clone()).collect());
+        self.listeners.sockets().for_each(|socket| self.wakeups.add(socket));
     }
 
-    fn announce(&mut self, address: &InterfaceAddress) -> Result<(), KernelError> {
-        let Some((interface, frames)) = announcement_schedule::frames(address, &self.state.links) else {
-            return Ok(());
-        };
-        for frame in frames {
-            self.packets.send(interface, &frame).map_err(KernelError::new)?;
-        }
-        Ok(())
+    fn claims(&mut self) -> Vec<Claim> {
+        self.listeners.claims(&self.state.links).filter(|claim| self.vips.contains(&claim.address)).collect()
+    }
+
+    fn transmit(&mut self, what: &(InterfaceAddress, Transmit)) -> Result<(), KernelError> {
+        let (interface, frames) = frames(what, &self.state.links, &self.state.addresses).unwrap_or_default();
+        frames.iter().try_for_each(|frame| self.packets.send(interface, frame)).map_err(KernelError::new)
     }
 
     fn counters(&self) -> Arc<Counters> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ipvs::ServiceId;
 
+use super::neighbour::watch::Transmit;
 use super::{
     Applied, Counters, Destinations, InterfaceAddress, Kernel, KernelChange, KernelError, KernelState, Route,
     Sysctl,
@@ -41,9 +42,7 @@ impl Kernel for NullKernel {
         Ok(vec![Route::Unreachable; to.len()])
     }
 
-    fn detect_conflicts(&mut self, _: BTreeSet<InterfaceAddress>) {}
-
-    fn announce(&mut self, _: &InterfaceAddress) -> Result<(), KernelError> {
+    fn transmit(&mut self, _: &(InterfaceAddress, Transmit)) -> Result<(), KernelError> {
         Ok(())
     }
 

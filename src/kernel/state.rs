@@ -110,8 +110,6 @@ pub struct KernelState {
     pub addresses: BTreeSet<InterfaceAddress>,
     /// The secondary IPv4 addresses. The kernel uses the primary address of their network as the source of its connections.
     pub secondary: BTreeSet<InterfaceAddress>,
-    /// The addresses of VIPs that another host uses as well, with its MAC address.
-    pub conflicts: BTreeMap<IpAddr, [u8; 6]>,
     /// The destinations of lvsd's local routes.
     pub local_routes: BTreeSet<IpAddr>,
     /// Counts the changes of routes.

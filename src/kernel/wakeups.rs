@@ -17,7 +17,9 @@ impl Wakeups {
 
     /// Adds a file descriptor until it is closed.
     pub(super) fn add(&self, fd: impl AsFd) {
-        if let Err(error) = self.0.add(fd, EpollEvent::new(EpollFlags::EPOLLIN, 0)) {
+        if let Err(error) = self.0.add(fd, EpollEvent::new(EpollFlags::EPOLLIN, 0))
+            && error != nix::Error::EEXIST
+        {
             tracing::warn!(%error, "changes by other programs are noticed later");
         }
     }

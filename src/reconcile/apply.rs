@@ -88,10 +88,10 @@ impl Reconciler {
         if !cut {
             self.report_started_drains(&state, cause);
         }
-        self.announce_changes(&changes);
         (self.desired, self.state, self.rules, self.paths) = (desired, state, Some(rules), paths);
         self.planned = None;
-        self.detect_conflicts();
+        self.watch_addresses();
+        self.announce_changes(&changes);
         if failures.is_empty() && failing.is_empty() {
             self.settle(after, cause);
         } else {

@@ -92,19 +92,6 @@ impl Reconciler {
         self.foreign = foreign;
     }
 
-    /// Records events for new address conflicts, and announces the affected addresses again. A cluster's VIPs are not announced here: only
-    /// the `cluster` module knows whether to announce them.
-    pub(super) fn report_conflicts(&mut self, observed: &KernelState, cause: Cause) {
-        let new = self.conflicts.update(&observed.conflicts, Timestamp::now());
-        let vips = self.desired.addresses.iter().filter(|vip| new.contains_key(&vip.net.addr()));
-        vips.for_each(|vip| self.announcements.start(Instant::now(), vip.clone()));
-        let consequence = if self.desired.cluster_addresses.is_empty() { "; announced again" } else { "" };
-        let describe = |(address, mac): (IpAddr, [u8; 6])| {
-            (address.to_string(), format!("{} uses this address, too{consequence}", mac_text(mac)))
-        };
-        self.events.record_all(Kind::VipConflict, new, describe, "also used by other hosts", cause);
-    }
-
     /// Records events for interfaces of VIPs that disappear or appear. Ordinary reconciliation restores their addresses.
     pub(super) fn report_interfaces(&mut self, observed: &KernelState, cause: Cause) {
         let interfaces = self.desired.addresses.iter().map(|address| &address.interface);

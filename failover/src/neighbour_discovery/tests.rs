@@ -31,9 +31,19 @@ fn a_solicitation_asks_the_hosts_with_a_similar_address() {
 fn only_advertisements_are_parsed() {
     let address: Ipv6Addr = "2001:db8::7".parse().unwrap();
     let message = &advertisement(address, MAC, false)[54..];
-    assert_eq!(parse_advertisement(message), Some((address, MAC)));
+    assert_eq!(parse_advertisement(message), Some((address, MAC, false)));
     assert_eq!(parse_advertisement(&solicitation(address, MAC, address)[54..]), None);
     for length in 0..message.len() {
         assert_eq!(parse_advertisement(&message[..length]), None, "{length} bytes");
     }
+}
+
+#[test]
+fn the_mac_address_is_found_after_another_option() {
+    let address: Ipv6Addr = "2001:db8::7".parse().unwrap();
+    let frame = advertisement(address, MAC, false);
+    // RFC 3971, section 5.3.2.
+    let nonce = [14, 1, 1, 2, 3, 4, 5, 6];
+    let message = [&frame[54..78], &nonce, &frame[78..]].concat();
+    assert_eq!(parse_advertisement(&message), Some((address, MAC, false)));
 }

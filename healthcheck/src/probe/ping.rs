@@ -4,6 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use etherparse::checksum::Sum16BitWords;
+
 use super::{Attempt, ProbeResult, Result};
 use crate::dialer::{self, IcmpSocket};
 use crate::random::random;
@@ -93,16 +95,7 @@ impl Echo {
 
 /// The internet checksum (RFC 1071). For IPv6, the kernel computes it, because it covers the addresses.
 fn checksum(message: &[u8]) -> [u8; 2] {
-    let words = message.chunks(2).map(|word| match word {
-        &[high, low] => u32::from(u16::from_be_bytes([high, low])),
-        word => word.iter().map(|&high| u32::from(high) << 8).sum(),
-    });
-    let sum = words.fold(0, |sum, word| {
-        let sum = sum + word;
-        (sum & 0xffff) + (sum >> 16)
-    });
-    let [.., high, low] = (!sum).to_be_bytes();
-    [high, low]
+    Sum16BitWords::new().add_slice(message).ones_complement().to_ne_bytes()
 }
 
 #[cfg(test)]

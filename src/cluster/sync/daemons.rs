@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use etherparse::{Ethernet2Header, SlicedPacket, TransportSlice};
 use failover::packet::PacketListener;
 use ipnet::{IpNet, Ipv4Net};
 use ipvs::sync::{Record, messages, records};
@@ -192,16 +193,9 @@ getsockopt_impl!(
 
 /// The payload of an Ethernet frame with a UDP datagram to the daemons' port.
 fn payload(frame: &[u8]) -> Option<&[u8]> {
-    const ETHERNET: usize = 14;
-    const UDP: u8 = 17;
-    let packet = frame.get(ETHERNET..)?;
-    let header = usize::from(packet.first()? & 0x0f) * 4;
-    if packet.get(9) != Some(&UDP) {
-        return None;
-    }
-    let ([_, _, p0, p1, l0, l1, _, _], _) = packet.get(header..)?.split_first_chunk::<8>()?;
-    let length = usize::from(u16::from_be_bytes([*l0, *l1]));
-    (u16::from_be_bytes([*p0, *p1]) == PORT).then(|| packet.get(header + 8..header + length))?
+    let packet = SlicedPacket::from_ip(frame.get(Ethernet2Header::LEN..)?).ok()?;
+    let TransportSlice::Udp(udp) = packet.transport? else { return None };
+    (udp.destination_port() == PORT).then(|| udp.payload())
 }
 
 /// Sends messages to the backup daemon.

@@ -4,7 +4,7 @@
 //! operations. It reports `Outcome::Released` only once the kernel no longer lists any address of the VIP.
 //!
 //! - `lease_enforcement` ties each address to its lease in the kernel's filter.
-//! - `announcements` tells the neighbours where the addresses are.
+//! - `announcements` tells the neighbours where the addresses are, and detects address conflicts.
 //! - `local_node` configures the filter on a director that is also a realserver.
 
 mod announcements;
@@ -27,7 +27,7 @@ use crate::cluster::os::now;
 use crate::cluster::report::ClusterEvent;
 use crate::config::Interface;
 use crate::kernel::lease_filter::Lease;
-use crate::kernel::neighbour::announcement_schedule::AnnouncementSchedule;
+use crate::kernel::neighbour::watch::AddressWatch;
 use crate::kernel::rtnetlink::{Error, Link};
 use crate::kernel::{InterfaceAddress, KernelState, error_text};
 
@@ -60,7 +60,9 @@ impl Outcome {
 
 pub(in crate::cluster) struct VipAddresses<I> {
     interfaces: I,
-    announcements: AnnouncementSchedule,
+    watch: AddressWatch,
+    /// All addresses of this machine. Neighbour solicitations need a link-local address as their source.
+    own_addresses: BTreeSet<InterfaceAddress>,
     links: BTreeMap<Interface, Link>,
     /// The links have changed, but reading them failed.
     links_outdated: bool,
@@ -94,7 +96,6 @@ struct Vip {
     lease: Option<Lease>,
     /// The number of announcements since the VIP was acquired.
     announcements: u64,
-    next_refresh: Option<Instant>,
 }
 
 impl Vip {
@@ -131,7 +132,8 @@ impl<I: Interfaces> VipAddresses<I> {
         let has_lifetimes = !interfaces.enforces_leases() && deadtime >= MIN_LIFETIME_DEADTIME;
         let mut this = Self {
             interfaces,
-            announcements: AnnouncementSchedule::default(),
+            watch: AddressWatch::in_cluster(),
+            own_addresses: BTreeSet::new(),
             links: BTreeMap::new(),
             links_outdated: false,
             vips: BTreeMap::new(),
@@ -182,8 +184,8 @@ impl<I: Interfaces> VipAddresses<I> {
         for (address, id) in resumed {
             self.held.insert(address, id);
             self.local_node.restrict(id);
-            self.announce(id);
         }
+        self.announce(None, now());
         self.repair_enforcement();
     }
 
@@ -210,6 +212,7 @@ impl<I: Interfaces> VipAddresses<I> {
                 *holder = *id;
             }
         }
+        self.watch_addresses(now());
         self.next_check = Some(BootTime::default());
     }
 
@@ -264,8 +267,8 @@ impl<I: Interfaces> VipAddresses<I> {
             return false;
         }
         if changed {
-            self.announce(id);
-            self.send_announcements();
+            self.announce(Some(id), now);
+            self.transmit(now);
         }
         changed
     }
@@ -296,10 +299,10 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Removes the held addresses that no acquired VIP needs, and reads the interfaces to see which are really gone.
     fn remove_released(&mut self, now: BootTime) -> Result<(), Error> {
+        self.watch_addresses(now);
         let released = self.held.iter().filter(|(address, id)| !self.is_needed(**id, address));
         let released: Vec<InterfaceAddress> = released.map(|(address, _)| address.clone()).collect();
         for address in &released {
-            self.announcements.stop(address);
             let removed = self.interfaces.remove(address);
             self.check_result(address, removed);
         }
@@ -339,8 +342,7 @@ impl<I: Interfaces> VipAddresses<I> {
         self.remove_leases(now);
         self.lift_restrictions(now);
         self.renew_lifetimes(now);
-        self.refresh_announcements();
-        self.send_announcements();
+        self.transmit(now);
         links_changed
     }
 
@@ -353,9 +355,8 @@ impl<I: Interfaces> VipAddresses<I> {
         }
         let read_links = changes.links || is_due && self.links_outdated;
         if read_links {
-            let links = self.interfaces.links()?;
-            let before = std::mem::replace(&mut self.links, links);
-            self.announce_on_new_carrier(&before);
+            self.links = self.interfaces.links()?;
+            self.watch_addresses(now);
         }
         if is_due || changes.addresses {
             self.repair(now)?;
@@ -375,6 +376,7 @@ impl<I: Interfaces> VipAddresses<I> {
         self.serve();
         self.repair_order(&kernel, now);
         let present = kernel.addresses;
+        self.own_addresses.clone_from(&present);
         let is_lost = |(address, id): &(&InterfaceAddress, &VipId)| {
             self.is_needed(**id, address) && !address.is_in(&present)
         };
@@ -387,7 +389,7 @@ impl<I: Interfaces> VipAddresses<I> {
             let added = self.add(&address, lease);
             if self.check_result(&address, added) {
                 self.events.push(ClusterEvent::AddressRestored(address));
-                self.announce(id);
+                self.announce(Some(id), now);
             } else {
                 self.check_by(now + RETRY);
             }
@@ -505,12 +507,10 @@ impl<I: Interfaces> VipAddresses<I> {
     }
 
     /// When [`update`](Self::update) must be called at the latest.
-    pub(in crate::cluster) fn poll_timeout(&self, now: BootTime) -> Option<BootTime> {
-        let instant = Instant::now();
-        let boot_time = |at: Instant| now + at.saturating_duration_since(instant);
+    pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
         let renewal = self.renewal_interval.filter(|_| !self.held.is_empty()).map(|_| self.next_renewal);
         let removed = self.removed.values().min().copied();
-        let announcement = self.next_announcement().map(boot_time);
+        let announcement = self.watch.poll_timeout();
         let timeouts = [self.next_check, renewal, removed, announcement, self.local_node.poll_timeout()];
         timeouts.into_iter().flatten().min()
     }

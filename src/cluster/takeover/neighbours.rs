@@ -1,7 +1,5 @@
-//! Uses ARP to find out who has the addresses of VIPs: whether one is free before it is acquired, whether
-//! neighbours have learnt its new location, and whether another host claims it.
-//!
-//! This works for IPv4 only. IPv6 addresses are announced, but neither probed nor confirmed.
+//! Uses ARP to find out whether an IPv4 address of a VIP is free before it is acquired, and whether neighbours have learnt its new
+//! location. Claims of other hosts, also for IPv6, are passed on to the `AddressWatch`.
 //!
 //! ARP is not authenticated. Its results may delay or prevent a takeover, but never cause one: only a lease does that.
 //!
@@ -25,8 +23,9 @@ use crate::cluster::report::Announced;
 use crate::cluster::settings::v4;
 use crate::config::Interface;
 use crate::kernel::Link;
-use crate::kernel::neighbour::watch::{self, AddressWatch};
-use crate::kernel::neighbour::{MacAddr, messages};
+use crate::kernel::neighbour::MacAddr;
+use crate::kernel::neighbour::sockets::Listeners;
+use crate::kernel::neighbour::watch::Claim;
 
 use link_probe::LinkProbes;
 use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts, Probe};
@@ -41,10 +40,6 @@ const CONFIRM_GAPS: [Duration; 4] = [
     Duration::from_millis(700),
     Duration::from_secs(2),
 ];
-/// At most one conflict is reported for an address within this time.
-const CONFLICT_INTERVAL: Duration = Duration::from_secs(1);
-/// A host that only answers this node's probes is reported again after this time, which keeps the conflict in the status.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cluster) enum ArpEvent {
@@ -52,14 +47,14 @@ pub(in crate::cluster) enum ArpEvent {
     Probed(VipId, ProbeResult),
     /// A neighbour has replied to requests from all addresses of a VIP.
     Confirmed(VipId, Ipv4Addr),
-    /// Another host claims an address that this node has.
-    Conflict { address: IpAddr, mac: MacAddr },
+    /// Another host claims an address, which may belong to a VIP of this node.
+    Claim(Claim),
 }
 
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Neighbours {
     interfaces: BTreeMap<Interface, Port>,
-    listeners: BTreeMap<Interface, Listener>,
+    listeners: Listeners,
     /// The MAC addresses of all interfaces of this machine, to ignore its own frames.
     own_macs: BTreeSet<MacAddr>,
     requests: ArpRequests,
@@ -69,8 +64,7 @@ pub(in crate::cluster) struct Neighbours {
     realservers: KnownHosts,
     probes: BTreeMap<VipId, Probe>,
     /// The addresses of VIPs on this node.
-    own_addresses: BTreeMap<Ipv4Addr, OwnAddress>,
-    watch: AddressWatch,
+    own_addresses: BTreeMap<Ipv4Addr, Interface>,
     confirmations: BTreeMap<VipId, Confirmation>,
 }
 
@@ -82,13 +76,6 @@ struct Port {
     carrier: bool,
 }
 
-#[derive(Debug)]
-struct OwnAddress {
-    interface: Interface,
-    /// When a conflict about the address was last reported.
-    last_conflict: Option<BootTime>,
-}
-
 impl Neighbours {
     /// Listens on exactly these interfaces, except those that do not exist or are not Ethernet.
     pub(in crate::cluster) fn listen(
@@ -97,16 +84,7 @@ impl Neighbours {
         interfaces: &BTreeSet<Interface>,
     ) {
         self.set_interfaces(links, interfaces);
-        let Self { listeners, interfaces, .. } = self;
-        listeners.retain(|name, listener| interfaces.get(name).is_some_and(|it| it.index == listener.index));
-        for (name, port) in interfaces {
-            if !listeners.contains_key(name) {
-                match Listener::open(port.index) {
-                    Ok(listener) => drop(listeners.insert(name.clone(), listener)),
-                    Err(error) => tracing::warn!(%error, interface = %name, "neighbours are not heard"),
-                }
-            }
-        }
+        self.listeners.listen(links, interfaces);
     }
 
     fn set_interfaces(&mut self, links: &BTreeMap<Interface, Link>, interfaces: &BTreeSet<Interface>) {
@@ -190,15 +168,12 @@ impl Neighbours {
         self.requests.retain(|it| !matches!(it, ArpRequest::Probe { vip: probed, .. } if *probed == vip));
     }
 
-    /// Reports conflicts about this address from now on.
-    pub(in crate::cluster) fn add_address(&mut self, now: BootTime, address: Ipv4Addr, interface: Interface) {
-        let new = OwnAddress { interface: interface.clone(), last_conflict: None };
-        self.watch.retain(|(on, watched)| *watched != address || *on == interface);
-        self.watch.add((interface.clone(), address.into()), now + watch::INTERVAL);
-        self.own_addresses.entry(address).or_insert(new).interface = interface;
+    /// Notes that this node has an address of a VIP, which allows ARP requests from that address.
+    pub(in crate::cluster) fn add_address(&mut self, address: Ipv4Addr, interface: Interface) {
+        self.own_addresses.insert(address, interface);
     }
 
-    /// Stops conflict detection and confirmation for all addresses that are not in `present`.
+    /// Stops the confirmations for all addresses that are not in `present`.
     pub(in crate::cluster) fn retain_addresses(&mut self, present: &BTreeSet<Ipv4Addr>) {
         let gone: Vec<Ipv4Addr> =
             self.own_addresses.keys().copied().filter(|it| !present.contains(it)).collect();
@@ -209,7 +184,6 @@ impl Neighbours {
 
     fn remove_address(&mut self, removed: Ipv4Addr) {
         self.own_addresses.remove(&removed);
-        self.watch.retain(|(_, watched)| *watched != removed);
         self.requests.retain(|it| !matches!(it, ArpRequest::Confirm { address, .. } if *address == removed));
         self.confirmations.values_mut().for_each(|confirmation| confirmation.remove_address(removed));
         self.confirmations.retain(|_, confirmation| !confirmation.is_empty());
@@ -225,7 +199,7 @@ impl Neighbours {
         address: Ipv4Addr,
         neighbours: &[Ipv4Addr],
     ) {
-        let Some(OwnAddress { interface, .. }) = self.own_addresses.get(&address) else { return };
+        let Some(interface) = self.own_addresses.get(&address) else { return };
         self.confirmations.entry(vip).or_default().start(address, neighbours);
         let is_other =
             |it: &ArpRequest| !matches!(it, ArpRequest::Confirm { address: old, .. } if *old == address);
@@ -243,25 +217,20 @@ impl Neighbours {
 
     /// Handles all frames that have arrived, and then the probes that have ended.
     pub(in crate::cluster) fn receive(&mut self, now: BootTime) -> Vec<ArpEvent> {
-        let frames: Vec<(Interface, Arp)> = self
-            .listeners
-            .iter()
-            .flat_map(|(name, listener)| {
-                messages(&listener.socket, Arp::parse).map(move |arp| (name.clone(), arp))
-            })
-            .collect();
+        let frames: Vec<(Interface, Arp)> = self.listeners.arp().collect();
         let mut events: Vec<ArpEvent> =
-            frames.iter().flat_map(|(interface, arp)| self.handle(now, interface, arp)).collect();
+            frames.iter().flat_map(|(interface, arp)| self.handle(interface, arp)).collect();
+        events.extend(
+            self.listeners
+                .advertisements()
+                .filter(|it| !self.own_macs.contains(&it.mac))
+                .map(ArpEvent::Claim),
+        );
         events.extend(self.finish_probes(now));
         events
     }
 
-    pub(in crate::cluster) fn handle(
-        &mut self,
-        now: BootTime,
-        interface: &Interface,
-        arp: &Arp,
-    ) -> Vec<ArpEvent> {
+    pub(in crate::cluster) fn handle(&mut self, interface: &Interface, arp: &Arp) -> Vec<ArpEvent> {
         if self.own_macs.contains(&arp.sender_mac) {
             return Vec::new();
         }
@@ -271,8 +240,10 @@ impl Neighbours {
         self.directors.received(interface, arp);
         self.realservers.received(interface, arp);
         self.handle_probe_reply(interface, arp);
-        let conflict = self.handle_conflict(now, interface, arp);
-        conflict.into_iter().chain(self.handle_confirmation(interface, arp)).collect()
+        let (address, is_solicited) = (arp.sender.into(), self.is_reply_to_us(interface, arp));
+        let claim = || Claim { interface: interface.clone(), address, mac: arp.sender_mac, is_solicited };
+        let claim = (self.own_addresses.get(&arp.sender) == Some(interface)).then(claim);
+        claim.map(ArpEvent::Claim).into_iter().chain(self.handle_confirmation(interface, arp)).collect()
     }
 
     fn handle_probe_reply(&mut self, interface: &Interface, arp: &Arp) {
@@ -285,21 +256,8 @@ impl Neighbours {
         self.probes.values_mut().for_each(|probe| probe.received(&sender, arp.sender_mac));
     }
 
-    fn handle_conflict(&mut self, now: BootTime, interface: &Interface, arp: &Arp) -> Option<ArpEvent> {
-        let is_new = self.watch.on_claim(now, &(interface.clone(), arp.sender.into()), arp.sender_mac);
-        // A reply to a probe reaches only this node, so it misleads no neighbour.
-        let is_known = !is_new && self.is_reply_to_us(interface, arp);
-        let interval = if is_known { REMINDER_INTERVAL } else { CONFLICT_INTERVAL };
-        let own = self.own_addresses.get_mut(&arp.sender).filter(|own| own.interface == *interface)?;
-        if own.last_conflict.is_some_and(|last| now < last + interval) {
-            return None;
-        }
-        own.last_conflict = Some(now);
-        Some(ArpEvent::Conflict { address: arp.sender.into(), mac: arp.sender_mac })
-    }
-
     fn handle_confirmation(&mut self, interface: &Interface, arp: &Arp) -> Option<ArpEvent> {
-        let is_own = self.own_addresses.get(&arp.target).is_some_and(|own| own.interface == *interface);
+        let is_own = self.own_addresses.get(&arp.target).is_some_and(|own| own == interface);
         if !(is_own && self.is_reply_to_us(interface, arp)) {
             return None;
         }
@@ -338,12 +296,6 @@ impl Neighbours {
     pub(in crate::cluster) fn poll(&mut self, now: BootTime) -> Vec<(u32, Vec<u8>)> {
         let mut unanswered = self.link_probes.poll(now);
         unanswered.extend(self.directors.poll(now, self.interfaces.keys()));
-        for (interface, address) in self.watch.poll(now) {
-            // Sending on an interface that is down would cause an error event each time.
-            if self.interfaces.get(&interface).is_some_and(|port| port.carrier) {
-                unanswered.extend(v4(&address).map(|address| ArpRequest::Resolve { interface, address }));
-            }
-        }
         for request in unanswered {
             self.requests.start(now, request, Vec::new());
         }
@@ -366,36 +318,12 @@ impl Neighbours {
     pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
         let directors = self.directors.poll_timeout().filter(|_| !self.interfaces.is_empty());
         let probes = self.probes.values().filter_map(Probe::end);
-        let timeouts = [
-            self.requests.poll_timeout(),
-            directors,
-            self.link_probes.poll_timeout(),
-            self.watch.poll_timeout(),
-        ];
+        let timeouts = [self.requests.poll_timeout(), directors, self.link_probes.poll_timeout()];
         probes.chain(timeouts.into_iter().flatten()).min()
     }
 
     /// The ARP sockets, to poll for incoming frames.
     pub(in crate::cluster) fn fds(&self) -> impl Iterator<Item = &dyn AsFd> {
-        self.listeners.values().map(|listener| listener as &dyn AsFd)
-    }
-}
-
-/// Receives ARP frames on one interface.
-#[derive(Debug)]
-struct Listener {
-    index: u32,
-    socket: PacketListener,
-}
-
-impl Listener {
-    fn open(index: u32) -> Result<Self, PacketError> {
-        Ok(Self { index, socket: PacketListener::arp(index)? })
-    }
-}
-
-impl AsFd for Listener {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
+        self.listeners.sockets().map(|listener| listener as &dyn AsFd)
     }
 }

@@ -64,7 +64,7 @@ impl Node {
         let mut now = at(start);
         while now < at(end) {
             self.takeover.update(now).unwrap();
-            let next = self.takeover.poll_timeout(now).unwrap_or_else(|| at(end));
+            let next = self.takeover.poll_timeout().unwrap_or_else(|| at(end));
             now = next.max(now + Duration::from_millis(1));
         }
     }
@@ -80,7 +80,7 @@ impl Node {
     }
 
     /// Another host claims an address.
-    fn claim(&mut self, now: u64, address: Ipv4Addr) -> Vec<ArpEvent> {
+    fn claim(&mut self, address: Ipv4Addr) -> Vec<ArpEvent> {
         let claim = Arp {
             operation: Operation::Reply,
             sender_mac: OTHER_HOST,
@@ -88,7 +88,7 @@ impl Node {
             target_mac: OURS,
             target: address,
         };
-        self.takeover.neighbours.handle(at(now), &eth0(), &claim)
+        self.takeover.neighbours.handle(&eth0(), &claim)
     }
 }
 
@@ -118,7 +118,7 @@ fn an_address_from_a_reload_is_added_once_no_other_host_has_it() {
     node.configure(&[vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"])]);
     for now in 1..5000 {
         node.run(now, now + 1);
-        node.claim(now, address);
+        node.claim(address);
     }
     assert!(!node.fake.has(&new));
     assert!(node.fake.has(&on_eth0("192.0.2.1/24")), "the VIP was released");
@@ -133,9 +133,9 @@ fn an_address_from_a_reload_is_added_once_no_other_host_has_it() {
 fn an_address_moved_to_a_vip_of_another_node_is_no_conflict() {
     let address = Ipv4Addr::new(192, 0, 2, 2);
     let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24", "192.0.2.2/24"]), vip(MAIL, &["192.0.2.3/24"])]);
-    assert_ne!(node.claim(1, address), []);
+    assert_ne!(node.claim(address), []);
     node.configure(&[vip(WEB, &["192.0.2.1/24"]), vip(MAIL, &["192.0.2.2/24", "192.0.2.3/24"])]);
     node.run(2, 5000);
     assert!(!node.fake.has(&on_eth0("192.0.2.2/24")));
-    assert_eq!(node.claim(5000, address), []);
+    assert_eq!(node.claim(address), []);
 }

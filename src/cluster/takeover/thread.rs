@@ -170,8 +170,8 @@ impl Worker {
                 }
                 Ok(Command::Release(vip)) => self.takeover.release(vip, now()),
                 Ok(Command::Probe(vip)) => self.takeover.probe(vip, now()),
-                Ok(Command::AnnounceAll) => self.takeover.announce_all(),
-                Ok(Command::SetElsewhere(vips)) => self.takeover.set_elsewhere(vips),
+                Ok(Command::AnnounceAll) => self.takeover.addresses.announce(None, now()),
+                Ok(Command::SetElsewhere(vips)) => self.takeover.addresses.set_elsewhere(vips),
                 Err(TryRecvError::Empty) => return true,
                 Err(TryRecvError::Disconnected) => return false,
             }
@@ -211,7 +211,7 @@ impl Worker {
 
     fn wait(&mut self) -> anyhow::Result<()> {
         let now = now();
-        let timeout = self.takeover.poll_timeout(now).unwrap_or(now + IDLE);
+        let timeout = self.takeover.poll_timeout().unwrap_or(now + IDLE);
         self.timer.set(timeout).context("set a timer")?;
         let own: [&dyn AsFd; 2] = [&self.waker, &self.timer];
         let fds: Vec<_> = own.into_iter().chain(self.takeover.fds()).collect();

@@ -9,6 +9,9 @@ use regex::Regex;
 
 use super::*;
 use crate::cluster::Announced;
+use crate::config::Interface;
+use crate::kernel::neighbour::conflicts::Conflict;
+use crate::kernel::neighbour::watch::Claim;
 use crate::realservers::health::Key;
 use crate::status::explain::Object;
 use crate::status::history::History;
@@ -68,7 +71,12 @@ async fn a_standalone_director() {
     let connections = [(5, 1, 7), (5, 4, 2), (9, 4, 1)];
     let connections = connections.map(|(service, it, count)| ((id(service), realserver(it)), count));
     machine.kernel.world().actual.connections.extend(connections);
-    machine.kernel.world().actual.conflicts.insert([192, 0, 2, 5].into(), [2, 0, 0, 0, 0, 9]);
+    director.reconciler.on_claims(&[Claim {
+        interface: Interface::new("eth0").unwrap(),
+        address: [192, 0, 2, 5].into(),
+        mac: [2, 0, 0, 0, 0, 9],
+        is_solicited: true,
+    }]);
     machine.kernel.world().actual.links.values_mut().for_each(|link| link.carrier = false);
     machine.reload_with(&mut director, file, false).await.unwrap();
     director.set("http", "large", Action::Drain).await.unwrap();
@@ -96,10 +104,12 @@ async fn a_director_of_a_cluster() {
     report.announced = vec![(web, Announced { times: 5, asked, confirmed: Vec::new() })];
     report.storage_error = Some("vote.json: No space left on device".into());
     let (mut director, _) = machine.join_as_a(report).await;
-    director.on_cluster_event(NextEvent::Cluster(ClusterEvent::AddressConflict(
-        [192, 0, 2, 5].into(),
-        [2, 0, 0, 0, 0, 9],
-    )));
+    director.on_cluster_event(NextEvent::Cluster(ClusterEvent::AddressConflict(Conflict {
+        address: [192, 0, 2, 5].into(),
+        mac: [2, 0, 0, 0, 0, 9],
+        hold_time: Duration::from_secs(600),
+        is_reported: true,
+    })));
     let objects = ["vip web", "vip mail", "vip anycast", "node b", "node c"];
     compare("cluster", &fixed_status(&machine, &mut director).await, &objects);
 }

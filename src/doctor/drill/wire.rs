@@ -80,7 +80,7 @@ impl Wire {
                 "{interface} has no address beside the vips from which a client could reach {server}; add one"
             )
         })?;
-        let probe_frame = probe_frame(server.ip(), interface, link, &kernel);
+        let probe_frame = probe_frame(server.ip(), interface, link, &kernel.addresses);
         let first = u16::from_ne_bytes(random()?).into();
         let rights = "start the client of the drill, which needs root and Linux 5.8";
         Ok(Self {
@@ -200,7 +200,7 @@ fn read<T>(listener: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> anyhow::
 fn claim(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
     match SlicedPacket::from_ethernet(frame).ok().and_then(|packet| packet.transport) {
         Some(TransportSlice::Icmpv6(icmp)) => {
-            parse_advertisement(icmp.slice()).map(|(ip, mac)| (ip.into(), mac))
+            parse_advertisement(icmp.slice()).map(|(ip, mac, _)| (ip.into(), mac))
         }
         _ => Arp::parse(frame).map(|arp| (arp.sender.into(), arp.sender_mac)),
     }

@@ -4,6 +4,7 @@ use std::iter;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use etherparse::TcpHeaderSlice;
 use failover::packet::PacketListener;
 use healthcheck::{Check, CheckId, Code, HeldConnection, Monitor, Origin, Prober};
 use tokio::sync::{Semaphore, mpsc};
@@ -151,9 +152,9 @@ impl Probe {
 
 /// Parses the MSS option from the header of a TCP SYN segment (RFC 9293, 3.2).
 fn announced_size(header: &[u8]) -> Option<u16> {
-    const SYN: u8 = 2;
-    let &[.., offset, flags] = header.first_chunk::<14>()?;
-    let mut options = header.get(20..usize::from(offset >> 4) * 4).filter(|_| flags & SYN != 0)?;
+    let header = TcpHeaderSlice::from_slice(header).ok().filter(TcpHeaderSlice::syn)?;
+    // The option iterator of etherparse would stop at the first unknown option, such as Multipath TCP.
+    let mut options = header.options();
     loop {
         options = match *options {
             [2, 4, high, low, ..] => return Some(u16::from_be_bytes([high, low])),

@@ -7,14 +7,11 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::slice;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use failover::announcement_frames::Announcement;
+use failover::BootTime;
 
-use crate::config::Interface;
-use crate::kernel::rtnetlink::Link;
 use crate::kernel::state::InterfaceAddress;
-use crate::kernel::sysctl::{Sysctl, Sysctls};
 
 /// The times between the announcements of an address. They are sent 0, 250 ms, 1 s, 3 s and 10 s after it was added.
 /// Nothing confirms an announcement, and a switch port may not forward the first ones yet.
@@ -28,31 +25,31 @@ const SPACING: Duration = Duration::from_millis(1);
 ///
 /// A late caller delays the remaining announcements of an address, but never causes a burst.
 #[derive(Debug, Default)]
-pub struct AnnouncementSchedule {
+pub(super) struct AnnouncementSchedule {
     series: BTreeMap<InterfaceAddress, Series>,
     /// [`SPACING`] after the last announcement.
-    paused_until: Option<Instant>,
+    paused_until: Option<BootTime>,
 }
 
 /// The remaining announcements of an address.
 #[derive(Debug)]
 struct Series {
-    due: Instant,
+    due: BootTime,
     intervals: slice::Iter<'static, Duration>,
 }
 
 impl AnnouncementSchedule {
     /// Begins to announce an address, or begins again.
-    pub fn start(&mut self, now: Instant, address: InterfaceAddress) {
+    pub(super) fn start(&mut self, now: BootTime, address: InterfaceAddress) {
         self.series.insert(address, Series { due: now, intervals: INTERVALS.iter() });
     }
 
-    pub fn stop(&mut self, address: &InterfaceAddress) {
+    pub(super) fn stop(&mut self, address: &InterfaceAddress) {
         self.series.remove(address);
     }
 
     /// Returns an address that is to be announced now. Call it until it returns `None`.
-    pub fn poll(&mut self, now: Instant) -> Option<InterfaceAddress> {
+    pub(super) fn poll(&mut self, now: BootTime) -> Option<InterfaceAddress> {
         if self.paused_until.is_some_and(|end| now < end) {
             return None;
         }
@@ -71,18 +68,8 @@ impl AnnouncementSchedule {
 
     /// When to call [`poll`](Self::poll) next.
     #[must_use]
-    pub fn poll_timeout(&self) -> Option<Instant> {
+    pub(super) fn poll_timeout(&self) -> Option<BootTime> {
         let due = self.series.values().map(|series| series.due).min()?;
         Some(self.paused_until.map_or(due, |end| due.max(end)))
     }
-}
-
-/// The frames that announce an address, and the index of the interface on which to send them. `None` if this is not an Ethernet
-/// interface.
-#[must_use]
-pub fn frames(address: &InterfaceAddress, links: &BTreeMap<Interface, Link>) -> Option<(u32, Vec<Vec<u8>>)> {
-    let link = links.get(&address.interface)?;
-    let mac = link.mac?;
-    let router = Sysctls::default().read(&Sysctl::Ipv6Forward).is_ok_and(|value| value == Some(true.into()));
-    Some((link.index, Announcement { address: address.net.addr(), mac, router }.frames()))
 }

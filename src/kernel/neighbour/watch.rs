@@ -1,6 +1,9 @@
-//! Decides when to probe for other hosts with this machine's VIP addresses, and how long a conflict lasts. This module does no I/O.
+//! Decides when this machine announces its VIP addresses, and when it probes for other hosts that use them. This module does no I/O.
 //!
 //! Listening alone is not enough: Linux sends no announcement when an address is added by hand.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,72 +12,150 @@ use std::time::Duration;
 use failover::BootTime;
 
 use super::MacAddr;
+use super::announcement_schedule::AnnouncementSchedule;
+use super::conflicts::Conflict;
 use crate::config::Interface;
+use crate::kernel::rtnetlink::Link;
+use crate::kernel::state::InterfaceAddress;
 
 /// The time between two probes for an address.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum average time between any two probes. With many addresses, the interval grows to keep to ten probes per second.
 pub(super) const SPACING: Duration = Duration::from_millis(100);
 /// The maximum number of probes in a burst, since switches rate-limit ARP.
 pub(super) const BURST: usize = 16;
 /// The number of unanswered probes after which a conflict counts as over.
 const MAX_LOST: u32 = 3;
+/// A cluster repeats the announcements of an address after this time, since the entries of switches and neighbours expire.
+const REFRESH: Duration = Duration::from_secs(30);
+/// The minimum time between two reactions to another host's claims of the same address.
+const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
 
-type Address = (Interface, IpAddr);
-
-#[derive(Debug, Default)]
-pub(crate) struct AddressWatch {
-    watched: BTreeMap<Address, Watched>,
-    /// The end of the pause after a full burst of probes.
-    paused_until: BootTime,
+/// An ARP packet or a neighbour advertisement in which another host says that it has an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    pub interface: Interface,
+    pub address: IpAddr,
+    pub mac: MacAddr,
+    /// Whether the claim answers a probe. Such a reply reaches only this machine, and misleads no neighbour.
+    pub is_solicited: bool,
 }
 
-#[derive(Debug)]
+/// What to send for an address by ARP or neighbour discovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transmit {
+    Announcement,
+    Probe,
+}
+
+/// Announces and watches VIP addresses. The default suits a standalone director, which defends an address once in each conflict.
+#[derive(Debug, Default)]
+pub(crate) struct AddressWatch {
+    watched: BTreeMap<InterfaceAddress, Watched>,
+    announcements: AnnouncementSchedule,
+    /// The end of the pause after a full burst of probes.
+    paused_until: BootTime,
+    is_in_cluster: bool,
+}
+
+#[derive(Debug, Default)]
 struct Watched {
+    has_carrier: bool,
     next_probe: BootTime,
-    /// The MAC address of the conflicting host, and when any other host last claimed the address.
-    other: Option<(MacAddr, BootTime)>,
+    next_refresh: Option<BootTime>,
+    /// When the watch last returned a conflict about the address, and whether that conflict was reported.
+    last_conflict: Option<(BootTime, bool)>,
 }
 
 impl AddressWatch {
-    /// Starts to watch an address. An address that is already watched keeps its state.
-    pub(crate) fn add(&mut self, address: Address, first_probe: BootTime) {
-        self.watched.entry(address).or_insert(Watched { next_probe: first_probe, other: None });
+    /// A watch for addresses that move between directors: it refreshes announcements, and counters each announcement of another host.
+    pub(crate) fn in_cluster() -> Self {
+        Self { is_in_cluster: true, ..Self::default() }
     }
 
-    pub(crate) fn retain(&mut self, keep: impl Fn(&Address) -> bool) {
-        self.watched.retain(|address, _| keep(address));
+    /// Watches exactly these addresses. Announces those whose interface has regained its carrier, since the switch has forgotten them.
+    pub(crate) fn update<'a>(
+        &mut self,
+        now: BootTime,
+        addresses: impl IntoIterator<Item = &'a InterfaceAddress>,
+        links: &BTreeMap<Interface, Link>,
+    ) {
+        let mut before = std::mem::take(&mut self.watched);
+        for address in addresses {
+            let has_carrier = links.get(&address.interface).is_some_and(|link| link.carrier);
+            // A cluster probes IPv4 addresses before it acquires them.
+            let delay = if self.is_in_cluster && address.net.addr().is_ipv4() { INTERVAL } else { SPACING };
+            let new = Watched { has_carrier, next_probe: now + delay, ..Watched::default() };
+            let known = before.remove(address).unwrap_or(new);
+            self.watched.insert(address.clone(), Watched { has_carrier, ..known });
+            if has_carrier && !known.has_carrier {
+                self.announce(now, address);
+            }
+        }
+        for address in before.keys() {
+            self.announcements.stop(address);
+        }
     }
 
-    /// Notes that another host uses an address. Returns whether this starts a conflict.
-    pub(crate) fn on_claim(&mut self, now: BootTime, address: &Address, mac: MacAddr) -> bool {
-        let Some(Watched { other, .. }) = self.watched.get_mut(address) else { return false };
-        other.replace((other.map_or(mac, |(known, _)| known), now)).is_none()
+    /// Starts the series of announcements for a watched address, or starts the series again.
+    pub(crate) fn announce(&mut self, now: BootTime, address: &InterfaceAddress) {
+        if let Some(watched) = self.watched.get_mut(address) {
+            watched.next_refresh = self.is_in_cluster.then(|| now + REFRESH);
+            self.announcements.start(now, address.clone());
+        }
     }
 
-    /// Returns the addresses to probe now, and ends the conflicts whose host has stopped answering.
-    pub(crate) fn poll(&mut self, now: BootTime) -> Vec<Address> {
-        let count = self.watched.len().try_into().unwrap_or(u32::MAX);
-        let interval = INTERVAL.max(SPACING.saturating_mul(count));
-        let due = self.watched.iter_mut().filter(|(_, it)| it.next_probe.max(self.paused_until) <= now);
-        let mut probes = Vec::new();
-        for (address, it) in due.take(BURST) {
-            it.next_probe = now + interval;
-            it.other = it.other.filter(|(_, heard)| now.since(*heard) < interval * MAX_LOST);
-            probes.push(address.clone());
+    /// Returns a conflict if another host claims a watched address. For a conflict that is reported, the address is announced again.
+    pub(crate) fn on_claim(&mut self, now: BootTime, claim: &Claim) -> Option<Conflict> {
+        // The conflict outlasts `MAX_LOST` probes, and leaves the last probe time for a reply.
+        let hold_time = self.interval() * MAX_LOST + 2 * DEFEND_INTERVAL;
+        let is_claimed =
+            |it: &InterfaceAddress| it.net.addr() == claim.address && it.interface == claim.interface;
+        let (address, watched) = self.watched.iter_mut().find(|(it, _)| is_claimed(it))?;
+        let (age, was_reported) =
+            watched.last_conflict.map_or((Duration::MAX, false), |(at, it)| (now.since(at), it));
+        let is_reported = age >= hold_time || self.is_in_cluster && !claim.is_solicited;
+        if age < DEFEND_INTERVAL && (was_reported || !is_reported) {
+            return None;
+        }
+        watched.last_conflict = Some((now, is_reported));
+        if let Some(address) = is_reported.then(|| address.clone()) {
+            self.announce(now, &address);
+        }
+        Some(Conflict { address: claim.address, mac: claim.mac, hold_time, is_reported })
+    }
+
+    /// Returns the announcements and probes that are due.
+    pub(crate) fn poll(&mut self, now: BootTime) -> Vec<(InterfaceAddress, Transmit)> {
+        let (interval, mut probes) = (self.interval(), Vec::new());
+        for (address, it) in &mut self.watched {
+            if it.next_refresh.is_some_and(|due| due <= now) {
+                it.next_refresh = Some(now + REFRESH);
+                self.announcements.start(now, address.clone());
+            }
+            if it.next_probe.max(self.paused_until) <= now && probes.len() < BURST {
+                it.next_probe = now + interval;
+                // Sending on an interface that is down would cause an error event each time.
+                probes.extend(it.has_carrier.then(|| (address.clone(), Transmit::Probe)));
+            }
         }
         if probes.len() == BURST {
             self.paused_until = now + SPACING;
         }
-        probes
+        self.announcements
+            .poll(now)
+            .map(|it| (it, Transmit::Announcement))
+            .into_iter()
+            .chain(probes)
+            .collect()
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<BootTime> {
-        self.watched.values().map(|it| it.next_probe.max(self.paused_until)).min()
+        let timers = |it: &Watched| [Some(it.next_probe.max(self.paused_until)), it.next_refresh];
+        self.watched.values().flat_map(timers).flatten().chain(self.announcements.poll_timeout()).min()
     }
 
-    /// The addresses in conflict, each with the other host's MAC address.
-    pub(crate) fn conflicts(&self) -> BTreeMap<IpAddr, MacAddr> {
-        self.watched.iter().filter_map(|((_, address), it)| Some((*address, it.other?.0))).collect()
+    fn interval(&self) -> Duration {
+        INTERVAL.max(SPACING.saturating_mul(self.watched.len().try_into().unwrap_or(u32::MAX)))
     }
 }

@@ -13,7 +13,7 @@ use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
-use crate::cluster::history::{Conflicts, History, Subject};
+use crate::cluster::history::{History, Subject};
 use crate::cluster::{self as thread, Names, Report, sync};
 use crate::config;
 use crate::kernel::mac_text;
@@ -22,9 +22,6 @@ use crate::status::cluster::{
 };
 use crate::status::summary::{Summary, Traffic};
 use crate::status::{Awaited, Vip};
-
-/// How long an address conflict stays in the status.
-const CONFLICT: SignedDuration = SignedDuration::from_mins(10);
 
 pub(crate) struct ClusterSnapshot<'a> {
     pub(crate) names: &'a Names,
@@ -105,10 +102,8 @@ impl ClusterSnapshot<'_> {
             obstacles: self.obstacles(vip, owner),
             awaits: self.awaits(vip),
             announced: announced.map(|(_, announced)| self::announced(announced)),
-            conflicts: self.conflicts(vip),
             moves_total: self.history.changes(Subject::Vip(id)),
-            conflicts_total: self.conflicts_of(vip).map(|(_, conflicts)| conflicts.count).sum(),
-            snat: None,
+            ..Vip::default()
         }
     }
 
@@ -261,21 +256,6 @@ impl ClusterSnapshot<'_> {
             last_message_seconds: direction.last_message.map(|at| at.elapsed().as_secs_f64()),
             lost: direction.lost,
         }
-    }
-
-    fn conflicts(&self, vip: &config::Vip) -> Vec<Conflict> {
-        let recent = self.conflicts_of(vip).filter(|(_, it)| self.now.duration_since(it.last) < CONFLICT);
-        let conflict = |(address, it): (IpAddr, Conflicts)| Conflict {
-            address: address.to_string(),
-            mac: mac_text(it.mac),
-            at: it.last,
-        };
-        recent.map(conflict).collect()
-    }
-
-    fn conflicts_of(&self, vip: &config::Vip) -> impl Iterator<Item = (IpAddr, Conflicts)> {
-        let addresses = vip.addresses.iter().map(IpNet::addr);
-        addresses.filter_map(|address| Some((address, self.history.conflicts(address)?)))
     }
 
     fn ago(&self, elapsed: Duration) -> Timestamp {

@@ -9,10 +9,10 @@ use jiff::Timestamp;
 
 use super::cluster::ClusterSnapshot;
 use crate::config::{Config, Name, Source};
+use crate::kernel::neighbour::conflicts::Conflicts;
 use crate::kernel::{self, KernelState};
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::overrides::Overrides;
-use crate::reconcile::Conflicts;
 use crate::reconcile::paths::RoutingProblem;
 use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;

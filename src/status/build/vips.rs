@@ -17,7 +17,7 @@ impl Snapshot<'_> {
             status.snat = (!rules.is_empty()).then(|| Snat { rules: rules.clone(), active: *active });
             for address in vip.addresses.iter().map(ipnet::IpNet::addr) {
                 let conflict = |(mac, at)| Conflict { address: address.to_string(), mac: mac_text(mac), at };
-                status.conflicts.extend(self.conflicts.current(address).map(conflict));
+                status.conflicts.extend(self.conflicts.current(address, self.now).map(conflict));
                 status.conflicts_total += self.conflicts.count(address);
             }
             status

@@ -188,10 +188,18 @@ fn an_address_on_the_loopback_interface_is_kept() {
 #[test]
 fn the_owner_reports_a_host_that_has_the_address_without_announcing_it() {
     let mut cluster = ThreeDirectors::new();
+    cluster.config = config(CLUSTER, VIPS);
     cluster.start();
     cluster.until_settled();
-    cluster.station.add_address("eth0", &format!("{VIP}/32"));
-    until("the conflict is reported", || cluster.has_event(0, "vip_conflict", "uses this address, too"));
-    until("the status shows the conflict", || cluster.status(0).vips[0].conflicts.len() == 1);
+    let nets = ["192.168.71.205/32", "fd00:71::205/128"];
+    for net in nets {
+        cluster.station.add_address("eth0", net);
+    }
+    until("the status shows both conflicts", || cluster.status(0).vips[0].conflicts.len() == 2);
+    assert!(cluster.has_event(0, "vip_conflict", "uses this address, too; announced again"));
+    for net in nets {
+        cluster.station.run(["ip", "address", "delete", net, "dev", "eth0"]);
+    }
+    until("the conflicts are over", || cluster.status(0).vips[0].conflicts.is_empty());
     assert_eq!(cluster.owners(), [0]);
 }

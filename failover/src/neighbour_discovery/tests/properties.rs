@@ -12,7 +12,7 @@ proptest! {
     #[test]
     fn an_advertisement_is_read_whatever_follows(address: Ipv6Addr, mac: [u8; 6], router: bool, rest: Vec<u8>) {
         let message = [&advertisement(address, mac, router)[54..], &rest].concat();
-        prop_assert_eq!(parse_advertisement(&message), Some((address, mac)));
+        prop_assert_eq!(parse_advertisement(&message), Some((address, mac, false)));
     }
 
     #[test]
@@ -20,7 +20,7 @@ proptest! {
         let mut message = advertisement(address, MAC, false).split_off(54);
         *at.get_mut(&mut message) = byte;
         message.truncate(end);
-        if let Some((address, mac)) = parse_advertisement(&message) {
+        if let Some((address, mac, _)) = parse_advertisement(&message) {
             let written = advertisement(address, mac, false).split_off(54);
             // Checksum and flags are not read.
             prop_assert_eq!((&message[..2], &message[8..]), (&written[..2], &written[8..]));

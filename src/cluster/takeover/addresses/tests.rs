@@ -41,7 +41,7 @@ fn run(addresses: &mut VipAddresses<Fake>, start: u64, end: u64) {
     let mut now = at(start);
     while now < at(end) {
         let _ = update(addresses, now);
-        let next = addresses.poll_timeout(now).unwrap_or_else(|| at(end));
+        let next = addresses.poll_timeout().unwrap_or_else(|| at(end));
         now = next.max(now + Duration::from_millis(1));
     }
 }
@@ -131,7 +131,7 @@ fn a_vip_is_released_once_the_kernel_lists_none_of_its_addresses() {
         assert!(!fake.state().leased.is_empty(), "{name}: neighbours may still send packets for the VIP");
         run(&mut addresses, 1100, 2200);
         assert!(fake.state().leased.is_empty(), "{name}");
-        assert_eq!(addresses.poll_timeout(at(2200)), None, "{name}");
+        assert_eq!(addresses.poll_timeout(), None, "{name}");
     }
 }
 

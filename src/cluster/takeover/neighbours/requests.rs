@@ -28,7 +28,7 @@ pub(super) enum ArpRequest {
     /// Asks a neighbour for its own address. The request comes from the address of a VIP, so the neighbour learns
     /// where that is, and its reply confirms it.
     Confirm { vip: VipId, interface: Interface, address: Ipv4Addr, neighbour: Ipv4Addr },
-    /// Asks for the MAC address of another director, of a realserver, or of a host in conflict with this node.
+    /// Asks for the MAC address of another director, of a ping host or of a realserver.
     Resolve { interface: Interface, address: Ipv4Addr },
 }
 

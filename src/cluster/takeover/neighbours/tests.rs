@@ -77,7 +77,7 @@ fn run(
             let arp = Arp::parse(&frame).unwrap();
             trace.sent.push((time, index, arp));
             for (name, reply) in answer(index, &arp) {
-                events.extend(neighbours.handle(now, &on(name), &reply));
+                events.extend(neighbours.handle(&on(name), &reply));
             }
         }
         trace.events.extend(events.into_iter().map(|event| (time, event)));
@@ -92,23 +92,6 @@ fn run(
 
 fn no_replies(_: u32, _: &Arp) -> Vec<(&'static str, Arp)> {
     Vec::new()
-}
-
-#[test]
-fn a_conflict_is_reported_once_a_second() {
-    let mut neighbours = neighbours();
-    neighbours.add_address(at(0), address(205), on("eth0"));
-    let conflict = ArpEvent::Conflict { address: address(205).into(), mac: UNKNOWN_HOST };
-    let reported: Vec<u64> = (0..2500)
-        .filter(|&time| {
-            // Adding it again must not change that.
-            neighbours.add_address(at(0), address(205), on("eth0"));
-            let events = neighbours.handle(at(time), &on("eth0"), &claim(UNKNOWN_HOST, address(205)));
-            assert!(events.is_empty() || events == [conflict.clone()], "{events:?}");
-            !events.is_empty()
-        })
-        .collect();
-    assert_eq!(reported, [0, 1000, 2000]);
 }
 
 #[test]
@@ -127,15 +110,11 @@ fn another_host_with_an_address_of_this_node_is_a_conflict() {
     ];
     for (name, interface, frame, expected) in cases {
         let mut neighbours = neighbours();
-        neighbours.add_address(at(0), address(205), on("eth0"));
-        let events = neighbours.handle(at(0), &on(interface), &frame);
+        neighbours.add_address(address(205), on("eth0"));
+        let events = neighbours.handle(&on(interface), &frame);
         assert_eq!(!events.is_empty(), expected, "{name}: {events:?}");
         neighbours.remove_address(address(205));
-        assert_eq!(
-            neighbours.handle(at(5000), &on(interface), &frame),
-            [],
-            "{name}, once the address is removed"
-        );
+        assert_eq!(neighbours.handle(&on(interface), &frame), [], "{name}, once the address is removed");
     }
 }
 
@@ -143,17 +122,4 @@ fn another_host_with_an_address_of_this_node_is_a_conflict() {
 fn without_addresses_nothing_is_sent() {
     assert_eq!(neighbours().poll_timeout(), None);
     assert_eq!(run(&mut neighbours(), 0, 100_000, no_replies), Trace::default());
-}
-
-#[test]
-fn a_silent_host_is_found_by_a_probe_and_reported_every_five_minutes() {
-    let mut neighbours = neighbours();
-    neighbours.add_address(at(0), address(205), on("eth0"));
-    let answer = |_, arp: &Arp| vec![("eth0", reply(UNKNOWN_HOST, arp.target, OURS, arp.sender))];
-    let times = |trace: Trace| trace.events.iter().map(|(time, _)| *time).collect::<Vec<_>>();
-    let trace = run(&mut neighbours, 0, 320_000, answer);
-    assert_eq!(trace.sent[..2], [10_000, 20_000].map(|time| (time, 1, Arp::probe(OURS, address(205)))));
-    assert_eq!(times(trace), [10_000, 310_000]);
-    assert_eq!(run(&mut neighbours, 320_000, 360_000, no_replies).events, []);
-    assert_eq!(times(run(&mut neighbours, 360_000, 380_000, answer)), [360_000], "a new conflict");
 }

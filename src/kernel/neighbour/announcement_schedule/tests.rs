@@ -1,4 +1,6 @@
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use failover::BootTime;
 
 use super::{AnnouncementSchedule, SPACING};
 use crate::config::Interface;
@@ -15,11 +17,11 @@ fn address(number: u16) -> InterfaceAddress {
 }
 
 /// Polls a schedule at each timeout until its end. Returns what was announced, with the milliseconds since `start`.
-fn follow(schedule: &mut AnnouncementSchedule, start: Instant) -> Vec<(u128, InterfaceAddress)> {
+fn follow(schedule: &mut AnnouncementSchedule, start: BootTime) -> Vec<(u128, InterfaceAddress)> {
     let mut sent = Vec::new();
     while let Some(now) = schedule.poll_timeout() {
         let address = schedule.poll(now).expect("an announcement is due");
-        sent.push(((now - start).as_millis(), address));
+        sent.push((now.since(start).as_millis(), address));
         assert!(sent.len() < 1000, "announcements end");
     }
     sent
@@ -27,7 +29,7 @@ fn follow(schedule: &mut AnnouncementSchedule, start: Instant) -> Vec<(u128, Int
 
 #[test]
 fn an_address_is_announced_five_times() {
-    let start = Instant::now();
+    let start = BootTime::now();
     let mut schedule = AnnouncementSchedule::default();
     schedule.start(start, address(1));
     let expected = [0, 250, 1000, 3000, 10_000].map(|at| (at, address(1)));
@@ -37,7 +39,7 @@ fn an_address_is_announced_five_times() {
 
 #[test]
 fn nothing_is_announced_early() {
-    let start = Instant::now();
+    let start = BootTime::now();
     let mut schedule = AnnouncementSchedule::default();
     assert_eq!((schedule.poll(start), schedule.poll_timeout()), (None, None));
     schedule.start(start, address(1));
@@ -49,7 +51,7 @@ fn nothing_is_announced_early() {
 
 #[test]
 fn a_late_poll_causes_no_burst() {
-    let start = Instant::now();
+    let start = BootTime::now();
     let mut schedule = AnnouncementSchedule::default();
     schedule.start(start, address(1));
     assert_eq!(schedule.poll(start), Some(address(1)));
@@ -61,7 +63,7 @@ fn a_late_poll_causes_no_burst() {
 
 #[test]
 fn a_stopped_address_is_no_longer_announced() {
-    let start = Instant::now();
+    let start = BootTime::now();
     let mut schedule = AnnouncementSchedule::default();
     schedule.start(start, address(1));
     schedule.start(start, address(2));
@@ -73,7 +75,7 @@ fn a_stopped_address_is_no_longer_announced() {
 
 #[test]
 fn a_second_start_repeats_the_whole_schedule() {
-    let start = Instant::now();
+    let start = BootTime::now();
     let mut schedule = AnnouncementSchedule::default();
     schedule.start(start, address(1));
     assert_eq!(schedule.poll(start), Some(address(1)));
@@ -85,7 +87,7 @@ fn a_second_start_repeats_the_whole_schedule() {
 
 #[test]
 fn announcements_of_many_addresses_are_spaced() {
-    let start = Instant::now();
+    let start = BootTime::now();
     let mut schedule = AnnouncementSchedule::default();
     for number in 0..300 {
         schedule.start(start, address(number));

@@ -268,16 +268,23 @@ fn times_and_counts_of_changes_are_shown() {
         history.record(&ClusterEvent::Notice(notice), before(seconds));
     }
     let mac = [2, 0, 0, 0, 0, 9];
-    history.record(&ClusterEvent::AddressConflict("203.0.113.6".parse().unwrap(), mac), before(4));
-    history.record(&ClusterEvent::AddressConflict("203.0.113.5".parse().unwrap(), mac), before(601));
+    history.record(
+        &ClusterEvent::AddressInUse(VipId::of("web"), "203.0.113.6".parse().unwrap(), mac),
+        before(4),
+    );
+    history.record(
+        &ClusterEvent::AddressInUse(VipId::of("web"), "203.0.113.5".parse().unwrap(), mac),
+        before(601),
+    );
     let (cluster, vips) = cluster_status(&report(), &history);
     assert_eq!((vips[0].since, vips[1].since), (before(900), before(1)));
     let peer = &cluster.nodes[1];
     assert_eq!((peer.since, peer.links[0].since, peer.links[1].since), (before(2), before(900), before(3)));
-    assert_eq!(vips[1].conflicts.iter().map(|it| it.mac.as_str()).collect::<Vec<_>>(), ["02:00:00:00:00:09"]);
-    assert!(vips[0].conflicts.is_empty(), "the conflict is too old");
-    let totals: Vec<_> = vips.iter().map(|it| (it.moves_total, it.conflicts_total)).collect();
-    assert_eq!(totals, [(0, 1), (1, 1)], "old conflicts are counted, too");
+    assert_eq!((vips[0].moves_total, vips[1].moves_total), (0, 1));
+    let [old, recent] = [5, 6].map(|host| [203, 0, 113, host].into());
+    assert_eq!(history.conflicts.current(recent, before(0)), Some((mac, before(4))));
+    assert_eq!(history.conflicts.current(old, before(0)), None, "the conflict is too old");
+    assert_eq!([old, recent].map(|it| history.conflicts.count(it)), [1, 1], "old conflicts are counted, too");
 }
 
 #[test]

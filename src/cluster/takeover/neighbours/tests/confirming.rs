@@ -3,7 +3,7 @@ use super::*;
 /// A node with .205, which .7 and .8 must confirm.
 fn confirming() -> Neighbours {
     let mut neighbours = neighbours();
-    neighbours.add_address(at(0), address(205), on("eth0"));
+    neighbours.add_address(address(205), on("eth0"));
     neighbours.confirm(at(0), VIP, address(205), &[address(7), address(8)]);
     neighbours
 }
@@ -40,8 +40,8 @@ fn requests_are_repeated_until_the_neighbour_replies() {
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[7]));
 
     let late = reply(UNKNOWN_HOST, address(8), OURS, address(205));
-    assert_eq!(neighbours.handle(at(9000), &on("eth0"), &late), [ArpEvent::Confirmed(VIP, address(8))]);
-    assert_eq!(neighbours.handle(at(9001), &on("eth0"), &late), [], "a second reply");
+    assert_eq!(neighbours.handle(&on("eth0"), &late), [ArpEvent::Confirmed(VIP, address(8))]);
+    assert_eq!(neighbours.handle(&on("eth0"), &late), [], "a second reply");
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[7, 8]));
 }
 
@@ -60,7 +60,7 @@ fn only_a_reply_to_this_node_confirms() {
     ];
     for (name, interface, frame, expected) in cases {
         let mut neighbours = confirming();
-        let events = neighbours.handle(at(1), &on(interface), &frame);
+        let events = neighbours.handle(&on(interface), &frame);
         let confirmed = expected.then_some(ArpEvent::Confirmed(VIP, address(7)));
         assert_eq!(events, confirmed.into_iter().collect::<Vec<_>>(), "{name}");
     }
@@ -69,18 +69,18 @@ fn only_a_reply_to_this_node_confirms() {
 #[test]
 fn a_neighbour_confirms_a_vip_by_replies_to_all_its_addresses() {
     let mut neighbours = confirming();
-    neighbours.add_address(at(0), address(206), on("eth0"));
+    neighbours.add_address(address(206), on("eth0"));
     neighbours.confirm(at(0), VIP, address(206), &[address(7)]);
     let answer = |last| reply(UNKNOWN_HOST, address(7), OURS, address(last));
-    assert_eq!(neighbours.handle(at(1), &on("eth0"), &answer(206)), []);
+    assert_eq!(neighbours.handle(&on("eth0"), &answer(206)), []);
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[]));
-    assert_eq!(neighbours.handle(at(1), &on("eth0"), &answer(205)), [ArpEvent::Confirmed(VIP, address(7))]);
+    assert_eq!(neighbours.handle(&on("eth0"), &answer(205)), [ArpEvent::Confirmed(VIP, address(7))]);
     assert_eq!(neighbours.confirmed(VIP), announced(&[7, 8], &[7]));
 
     // A new takeover needs a new reply.
     neighbours.confirm(at(2), VIP, address(205), &[address(7)]);
     assert_eq!(neighbours.confirmed(VIP), announced(&[7], &[]));
-    assert_eq!(neighbours.handle(at(3), &on("eth0"), &answer(205)), [ArpEvent::Confirmed(VIP, address(7))]);
+    assert_eq!(neighbours.handle(&on("eth0"), &answer(205)), [ArpEvent::Confirmed(VIP, address(7))]);
 }
 
 #[test]
@@ -93,6 +93,6 @@ fn no_requests_are_sent_from_an_address_that_this_node_lacks() {
         assert_eq!(run(&mut neighbours, 0, 10_000, no_replies), Trace::default());
         assert_eq!(neighbours.confirmed(VIP), Announced::default());
         let answer = reply(UNKNOWN_HOST, address(7), OURS, address(205));
-        assert_eq!(neighbours.handle(at(20_000), &on("eth0"), &answer), []);
+        assert_eq!(neighbours.handle(&on("eth0"), &answer), []);
     }
 }

@@ -43,12 +43,12 @@ fn the_latest_mac_address_of_a_director_counts() {
     for frame in
         [claim(UNKNOWN_HOST, address(3)), Arp::probe(UNKNOWN_HOST, address(2)), claim(OURS, address(2))]
     {
-        neighbours.handle(at(0), &on("eth0"), &frame);
+        neighbours.handle(&on("eth0"), &frame);
         assert_eq!(knows(&neighbours), [false, false], "{frame:?}");
     }
-    neighbours.handle(at(0), &on("eth0"), &Arp::request(DIRECTOR, address(2), address(9)));
+    neighbours.handle(&on("eth0"), &Arp::request(DIRECTOR, address(2), address(9)));
     assert_eq!(knows(&neighbours), [true, false]);
-    neighbours.handle(at(1), &on("eth0"), &reply(UNKNOWN_HOST, address(2), OURS, Ipv4Addr::UNSPECIFIED));
+    neighbours.handle(&on("eth0"), &reply(UNKNOWN_HOST, address(2), OURS, Ipv4Addr::UNSPECIFIED));
     assert_eq!(knows(&neighbours), [false, true], "its interface was replaced");
     neighbours.set_directors([address(2), address(3)].into());
     assert_eq!(knows(&neighbours), [false, true]);

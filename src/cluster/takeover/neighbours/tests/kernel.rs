@@ -27,7 +27,7 @@ impl Node {
         let (neighbours, socket) = (Neighbours::default(), PacketSocket::open().unwrap());
         let mut node = Self { neighbour, neighbours, socket, start: Instant::now() };
         node.listen();
-        assert_eq!(node.neighbours.fds().count(), 1);
+        assert_eq!(node.neighbours.fds().count(), 2, "ARP and neighbour discovery");
         node
     }
 
@@ -94,7 +94,7 @@ fn a_probe_finds_the_host_that_has_the_address() {
 #[ignore = "needs the lab's kernel"]
 fn a_neighbour_that_confirms_has_an_arp_entry() {
     let mut node = Node::new();
-    node.neighbours.add_address(node.now(), address(205), interface("eth0"));
+    node.neighbours.add_address(address(205), interface("eth0"));
     node.neighbours.confirm(node.now(), VIP, address(205), &[address(NEIGHBOUR), address(253)]);
     let events = node.run(Duration::from_secs(20), |_, events| !events.is_empty());
     assert_eq!(events, [ArpEvent::Confirmed(VIP, address(NEIGHBOUR))]);
@@ -109,7 +109,7 @@ fn a_neighbour_that_confirms_has_an_arp_entry() {
 fn our_own_frames_are_no_conflict() {
     let mut node = Node::new();
     let mac = node.neighbour_mac();
-    node.neighbours.add_address(node.now(), address(205), interface("eth0"));
+    node.neighbours.add_address(address(205), interface("eth0"));
     let links = Addresses::open().unwrap().links().unwrap();
     let link = links[&interface("eth0")];
     node.socket.send(link.index, &claim(link.mac.unwrap(), address(205)).broadcast()).unwrap();
@@ -118,7 +118,15 @@ fn our_own_frames_are_no_conflict() {
     node.neighbour.ip("addr add 192.168.71.205/24 dev wire");
     node.neighbour.run("arping -q -U -c 1 -w 1 -I wire 192.168.71.205");
     let events = node.run(Duration::from_secs(20), |_, events| !events.is_empty());
-    assert_eq!(events, [ArpEvent::Conflict { address: address(205).into(), mac }]);
+    assert_eq!(
+        events,
+        [ArpEvent::Claim(Claim {
+            interface: interface("eth0"),
+            address: address(205).into(),
+            mac,
+            is_solicited: false
+        })]
+    );
 }
 
 #[test]

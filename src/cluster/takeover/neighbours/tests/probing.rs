@@ -71,9 +71,9 @@ fn replies_determine_the_result_of_a_probe() {
     for (name, frames, expected) in cases {
         let mut neighbours = neighbours();
         neighbours.set_directors([address(2)].into());
-        neighbours.handle(at(0), &on("eth1"), &claim(DIRECTOR, address(2)));
+        neighbours.handle(&on("eth1"), &claim(DIRECTOR, address(2)));
         neighbours.set_realservers([address(10)].into());
-        neighbours.handle(at(0), &on("eth0"), &claim(REALSERVER, address(10)));
+        neighbours.handle(&on("eth0"), &claim(REALSERVER, address(10)));
         probe(&mut neighbours, 0, VIP, &[204, 205]);
         let answers = |_, arp: &Arp| if arp.target == vip { frames.clone() } else { Vec::new() };
         let trace = run(&mut neighbours, 0, 1000, answers);
@@ -139,7 +139,7 @@ fn a_second_probe_replaces_the_first() {
     let mut neighbours = neighbours();
     probe(&mut neighbours, 0, VIP, &[205]);
     neighbours.poll(at(0));
-    neighbours.handle(at(0), &on("eth0"), &claim(UNKNOWN_HOST, address(205)));
+    neighbours.handle(&on("eth0"), &claim(UNKNOWN_HOST, address(205)));
     probe(&mut neighbours, 50, VIP, &[205]);
     let trace = run(&mut neighbours, 50, 1000, no_replies);
     assert_eq!(trace.events, [(250, ArpEvent::Probed(VIP, ProbeResult::Free))]);
@@ -178,7 +178,7 @@ fn a_late_poll_does_not_shorten_a_probe() {
 fn probes_have_priority() {
     let mut neighbours = neighbours();
     neighbours.set_directors((2..9).map(address).collect());
-    neighbours.add_address(at(0), address(205), on("eth0"));
+    neighbours.add_address(address(205), on("eth0"));
     neighbours.confirm(at(0), VIP, address(205), &(10..35).map(address).collect::<Vec<_>>());
     probe(&mut neighbours, 0, VIP, &[206]);
     let frames = neighbours.poll(at(0));
@@ -208,7 +208,7 @@ proptest! {
                 if is_probe {
                     neighbours.probe(now, id, &[(on("eth0"), address(100 + vip))], TIMEOUT);
                 } else {
-                    neighbours.add_address(at(0), address(100 + vip), on("eth1"));
+                    neighbours.add_address(address(100 + vip), on("eth1"));
                     neighbours.confirm(now, id, address(100 + vip), &confirming);
                 }
             }
@@ -219,8 +219,6 @@ proptest! {
             let due = neighbours.poll_timeout();
             prop_assert!(due.is_none_or(|due| now < due), "{due:?} at {now:?}");
             let next = vips.first().map(|(_, time, _)| at(*time).max(now));
-            // Only the probes for conflicts go on for ever.
-            let due = due.filter(|_| neighbours.requests.poll_timeout().is_some() || !neighbours.probes.is_empty());
             match due.into_iter().chain(next).min() {
                 Some(next) => now = next,
                 None => break,

@@ -1,0 +1,154 @@
+//! Builds probes and announcements, and receives the ARP packets and neighbour advertisements of other hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv6Addr};
+use std::{iter, thread};
+
+use failover::announcement_frames::Announcement;
+use failover::arp::{Arp, Operation};
+use failover::neighbour_discovery::{parse_advertisement, solicitation};
+use failover::packet::{PacketError, PacketListener, PacketSocket};
+
+use super::MacAddr;
+use super::watch::{BURST, Claim, SPACING, Transmit};
+use crate::config::Interface;
+use crate::kernel::rtnetlink::Link;
+use crate::kernel::state::{InterfaceAddress, KernelState};
+use crate::kernel::sysctl::{Sysctl, Sysctls};
+
+/// How many messages are read at once, so that a flood cannot keep the caller busy. By default the kernel queues fewer, so all replies to
+/// a probe are read before its result is determined.
+const BATCH: usize = 512;
+/// The size of the receive buffer: room for an ARP frame, or for a neighbour advertisement with several options.
+const MESSAGE_BYTES: usize = 256;
+
+/// Receives ARP packets and neighbour advertisements on the interfaces of VIPs.
+#[derive(Debug, Default)]
+pub(crate) struct Listeners(BTreeMap<Interface, Listener>);
+
+#[derive(Debug)]
+struct Listener {
+    index: u32,
+    arp: PacketListener,
+    /// The socket for neighbour advertisements. `None` on a machine without IPv6.
+    advertisements: Option<PacketListener>,
+}
+
+impl Listener {
+    fn open(interface: &Interface, index: u32) -> Result<Self, PacketError> {
+        let advertisements = PacketListener::advertisements(interface.as_str()).ok();
+        Ok(Self { index, arp: PacketListener::arp(index)?, advertisements })
+    }
+}
+
+impl Listeners {
+    /// Listens on exactly these interfaces, except those that do not exist or are not Ethernet.
+    pub(crate) fn listen(&mut self, links: &BTreeMap<Interface, Link>, interfaces: &BTreeSet<Interface>) {
+        let mut before = std::mem::take(&mut self.0);
+        for (name, link) in links.iter().filter(|(name, it)| it.mac.is_some() && interfaces.contains(name)) {
+            let known = before.remove(name).filter(|listener| listener.index == link.index);
+            match known.map_or_else(|| Listener::open(name, link.index), Ok) {
+                Ok(listener) => drop(self.0.insert(name.clone(), listener)),
+                Err(error) => tracing::warn!(%error, interface = %name, "neighbours are not heard"),
+            }
+        }
+    }
+
+    pub(crate) fn sockets(&self) -> impl Iterator<Item = &PacketListener> {
+        self.0.values().flat_map(|it| it.advertisements.iter().chain([&it.arp]))
+    }
+
+    pub(crate) fn arp(&self) -> impl Iterator<Item = (Interface, Arp)> {
+        self.0.iter().flat_map(|(name, it)| messages(&it.arp, Arp::parse).map(|arp| (name.clone(), arp)))
+    }
+
+    pub(crate) fn advertisements(&self) -> impl Iterator<Item = Claim> {
+        self.0.iter().flat_map(|(name, it)| {
+            let claim = |(address, mac, is_solicited)| Claim {
+                interface: name.clone(),
+                address: IpAddr::V6(address),
+                mac,
+                is_solicited,
+            };
+            it.advertisements.iter().flat_map(|socket| messages(socket, parse_advertisement)).map(claim)
+        })
+    }
+
+    /// The address claims of other hosts, by ARP and neighbour discovery. Ignores this machine's further interfaces in the same network.
+    pub(crate) fn claims(&self, links: &BTreeMap<Interface, Link>) -> impl Iterator<Item = Claim> {
+        let is_own = |mac| links.values().any(|link| link.mac == Some(mac));
+        let arp = self.arp().map(move |(interface, arp)| {
+            let is_solicited = arp.operation == Operation::Reply && is_own(arp.target_mac);
+            Claim { interface, address: arp.sender.into(), mac: arp.sender_mac, is_solicited }
+        });
+        arp.chain(self.advertisements()).filter(move |claim| !is_own(claim.mac))
+    }
+}
+
+/// Reads the waiting messages of a socket. An error counts as silence: the socket returns one if the interface goes down.
+fn messages<T>(socket: &PacketListener, parse: fn(&[u8]) -> Option<T>) -> impl Iterator<Item = T> {
+    let mut buffer = [0; MESSAGE_BYTES];
+    let messages = iter::from_fn(move || {
+        let length = socket.receive(&mut buffer).ok().flatten()?;
+        Some(buffer.get(..length).and_then(parse))
+    });
+    messages.take(BATCH).flatten()
+}
+
+/// The frames that announce or probe an address, and the index of their interface. `None` if the interface cannot send such frames.
+pub(crate) fn frames(
+    (InterfaceAddress { interface, net }, transmit): &(InterfaceAddress, Transmit),
+    links: &BTreeMap<Interface, Link>,
+    own: &BTreeSet<InterfaceAddress>,
+) -> Option<(u32, Vec<Vec<u8>>)> {
+    let (link, address) = (links.get(interface)?, net.addr());
+    if *transmit == Transmit::Probe {
+        return Some((link.index, vec![probe_frame(address, interface, link, own)?]));
+    }
+    let forwards = || Sysctls::default().read(&Sysctl::Ipv6Forward).is_ok_and(|it| it == Some(true.into()));
+    let router = address.is_ipv6() && forwards();
+    Some((link.index, Announcement { address, mac: link.mac?, router }.frames()))
+}
+
+/// Probes for `addresses` on an interface, and returns the other hosts that claim them. Probing blocks for at least 300 ms.
+pub fn who_has(
+    interface: &Interface,
+    addresses: &BTreeSet<IpAddr>,
+    state: &KernelState,
+) -> Result<BTreeSet<(IpAddr, MacAddr)>, PacketError> {
+    let mut claims = BTreeSet::new();
+    let Some(link) = state.links.get(interface).filter(|link| link.carrier) else { return Ok(claims) };
+    let listeners = Listeners([(interface.clone(), Listener::open(interface, link.index)?)].into());
+    let packets = PacketSocket::open()?;
+    let questions: Vec<_> =
+        addresses.iter().filter_map(|it| probe_frame(*it, interface, link, &state.addresses)).collect();
+    // Each probe is sent twice in case one is lost. The last round only waits for replies.
+    for burst in questions.chunks(BURST).chain(questions.chunks(BURST)).chain([&[][..]]) {
+        burst.iter().try_for_each(|frame| packets.send(link.index, frame))?;
+        thread::sleep(SPACING);
+        let heard = listeners.claims(&state.links).filter(|claim| addresses.contains(&claim.address));
+        claims.extend(heard.map(|claim| (claim.address, claim.mac)));
+    }
+    Ok(claims)
+}
+
+/// Builds an ARP probe or a neighbour solicitation for `address`. `None` without Ethernet, and for IPv6 on an interface without a
+/// link-local address, which the reply needs.
+#[must_use]
+pub fn probe_frame(
+    address: IpAddr,
+    interface: &Interface,
+    link: &Link,
+    own: &BTreeSet<InterfaceAddress>,
+) -> Option<Vec<u8>> {
+    let address = match address {
+        IpAddr::V4(address) => return Some(Arp::probe(link.mac?, address).broadcast()),
+        IpAddr::V6(address) => address,
+    };
+    let link_local = |it: &InterfaceAddress| match it.net.addr() {
+        IpAddr::V6(own) if it.interface == *interface && own.is_unicast_link_local() => Some(own),
+        _ => None,
+    };
+    let source: Ipv6Addr = own.iter().find_map(link_local)?;
+    Some(solicitation(source, link.mac?, address))
+}

@@ -1,0 +1,53 @@
+//! Drives the `AddressWatch` for the VIPs of a standalone director.
+
+use failover::BootTime;
+use jiff::Timestamp;
+
+use super::Reconciler;
+use crate::kernel::KernelChange;
+use crate::kernel::neighbour::conflicts::Conflict;
+use crate::kernel::neighbour::watch::{Claim, Transmit};
+use crate::support::events::{Cause, Kind};
+
+impl Reconciler {
+    /// Adapts announcements and conflict detection to the configured VIP addresses and the current interfaces.
+    pub(super) fn watch_addresses(&mut self) {
+        self.address_watch.update(BootTime::now(), &self.desired.addresses, &self.observed.links);
+        self.kernel.lock().listen(&self.desired.addresses);
+    }
+
+    pub(super) fn announce_changes(&mut self, changes: &[KernelChange]) {
+        for change in changes {
+            if let KernelChange::AddAddress(address) = change {
+                self.address_watch.announce(BootTime::now(), address);
+            }
+        }
+    }
+
+    /// Sends the announcements and probes that are due, except for addresses that the kernel has refused or another program has removed.
+    pub(super) fn transmit(&mut self, now: BootTime) {
+        for due in self.address_watch.poll(now).iter().filter(|it| self.observed.has_address(&it.0)) {
+            // A probe that cannot be sent only delays the detection of a conflict.
+            if let (Err(error), (address, Transmit::Announcement)) = (self.kernel.lock().transmit(due), due) {
+                self.events.record(Kind::KernelError, address.to_string(), error.to_string(), "announcement");
+            }
+        }
+    }
+
+    pub(crate) fn on_claims(&mut self, claims: &[Claim]) {
+        let conflicts = claims
+            .iter()
+            .filter(|claim| self.observed.is_local(claim.address))
+            .filter_map(|claim| self.address_watch.on_claim(BootTime::now(), claim))
+            .inspect(|conflict| self.conflicts.record(conflict, Timestamp::now()))
+            .filter(|conflict| conflict.is_reported);
+        let describe = |conflict: Conflict| (conflict.address.to_string(), conflict.describe());
+        self.events.record_all(
+            Kind::VipConflict,
+            conflicts,
+            describe,
+            "also used by other hosts",
+            Cause::Drift,
+        );
+    }
+}
