@@ -32,26 +32,27 @@ use crate::realservers::health::PathMonitors;
 use crate::reconcile::path_checks::Hops;
 use crate::reconcile::paths::RoutingProblem;
 use crate::status::findings::{self, Code, host, services};
-use crate::status::{Diagnosis, Finding, Problem, Status};
+use crate::status::{Diagnosis, Finding, Service, Status};
+use crate::support::object::Object;
 
 /// Whether clients of a VIP may lose connections because of a finding, while the VIP moves.
 #[must_use]
 pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
-    let Ok(code) = finding.code.parse::<Code>() else { return true };
-    let (kind, name) = finding.object.split_once(' ').unwrap_or_default();
-    let is_concerned = match kind {
-        "vip" => name == vip,
-        // Status problems of these objects do not affect a move. The drill checks connection synchronisation separately.
-        "file" | "source" | "link" | "node" => code != Code::StatusProblem,
-        "service" | "realserver" => {
-            let (name, realserver) = name.split_once('/').unwrap_or((name, ""));
-            let Some(service) = status.services.iter().find(|it| it.name == name) else { return true };
-            // A realserver that answers ARP for the VIP gets clients even with weight 0.
-            let is_idle = code != Code::RealserverAnswersArp
-                && service.realservers.iter().any(|it| it.name == realserver && it.effective_weight == 0);
-            let is_degraded = kind == "service" && code == Code::StatusProblem && service.serving > 0;
-            service.vip.as_ref().is_none_or(|it| it == vip) && !is_idle && !is_degraded
-        }
+    let Some(code) = finding.code() else { return true };
+    let concerns = |name: &str, is_harmless: &dyn Fn(&Service) -> bool| {
+        let service = status.services.iter().find(|it| it.name == name);
+        service.is_none_or(|it| it.vip.as_ref().is_none_or(|it| it == vip) && !is_harmless(it))
+    };
+    let is_concerned = match &finding.object {
+        Object::Vip(name) => name == vip,
+        // Status problems of files, links and nodes do not affect a move. The drill checks connection synchronisation separately.
+        Object::File | Object::Source(_) | Object::Link(..) | Object::Node(_) => code != Code::StatusProblem,
+        Object::Service(name) => concerns(name, &|it| code == Code::StatusProblem && it.serving > 0),
+        // A realserver that answers ARP for the VIP gets clients even with weight 0.
+        Object::Realserver(service, name) => concerns(service, &|service| {
+            code != Code::RealserverAnswersArp
+                && service.realservers.iter().any(|it| it.name == name && it.effective_weight == 0)
+        }),
         _ => true,
     };
     is_concerned && !code.is_harmless_in_move()
@@ -99,30 +100,29 @@ impl DoctorRun {
     fn changed_file(&self) -> Option<Finding> {
         fs::read(&self.config.path).ok().filter(|text| text != self.config.text.expose())?;
         let what = format!("{} differs from what the daemon has loaded", self.config.path.display());
-        Some(Code::FileNotLoaded.finding("file", what, "lvsd reload"))
+        Some(Code::FileNotLoaded.finding(Object::File, what, "lvsd reload"))
     }
 
     /// The problems of the status that the examination has neither explained nor looked at again.
     fn other_problems(&self, findings: &[Finding]) -> Vec<Finding> {
-        let mut known: BTreeSet<String> = findings.iter().map(|finding| finding.object.clone()).collect();
+        let mut known: BTreeSet<Object> = findings.iter().map(|finding| finding.object.clone()).collect();
         for service in &self.status.services {
             let is_examined = Name::new(&service.name).is_some_and(|name| self.examined.contains(&name));
             let mut is_explained = !is_examined;
             for realserver in &service.realservers {
-                let object = format!("realserver {}/{}", service.name, realserver.name);
+                let object = Object::realserver(&service.name, &realserver.name);
                 // The probes accept any response, so they cover only layer 4 failures, not a wrong response.
-                let is_tested =
-                    realserver.broken_path().is_some_and(|path| path.check.code.starts_with("L4"));
+                let is_tested = realserver.broken_path().is_some_and(|path| path.check.is_unreachable());
                 if !is_examined || is_tested || known.contains(&object) {
                     is_explained = true;
                     known.insert(object);
                 }
             }
-            known.extend(is_explained.then(|| format!("service {}", service.name)));
+            known.extend(is_explained.then(|| Object::Service(service.name.to_string())));
         }
-        // Skip address conflicts, which stay in the status for some minutes after they have ended.
-        let is_conflict = |problem: &Problem| problem.command.starts_with("arping ");
+        // Skip address conflicts, which stay in the status for a while after they have ended.
+        let is_conflict = |problem: &Finding| problem.code() == Some(Code::AddressConflict);
         let others = self.status.problems.iter().filter(|it| !known.contains(&it.object) && !is_conflict(it));
-        others.map(|it| Code::StatusProblem.finding(&it.object, &it.what, &it.command)).collect()
+        others.cloned().collect()
     }
 }

@@ -1,9 +1,9 @@
 //! The status of a director: one value for `lvsd status`, the status page, `/v1/status` and `/metrics`.
 //!
 //! The director thread has `build` turn a snapshot of its components into a `Status`, and publishes it. The API and the command line render
-//! that value; this module starts no threads. A `Problem` lowers the director's `Health`, whereas a `Finding` does not.
+//! that value; this module starts no threads. A `Finding` that lowers the director's `Health` is called a problem.
 //!
-//! - This file, `cluster`, `routed_vip` and `finding` define the data model. `former_names` adds the deprecated JSON field names.
+//! - This file, `cluster`, `routed_vip`, `finding` and `code` define the data model. `former_names` adds the deprecated JSON fields.
 //! - `findings` has the tests of `lvsd doctor` that send no packets.
 //! - `summary` is the part of the status that directors exchange.
 //! - `text`, `page` and `metrics` render the status for terminals, browsers and Prometheus. The first two share `explain` and `wording`.
@@ -14,6 +14,7 @@
 pub(crate) mod build;
 pub mod charts;
 pub mod cluster;
+mod code;
 pub mod explain;
 pub(crate) mod filter;
 mod finding;
@@ -61,7 +62,9 @@ pub struct Status {
     /// The highest severity in `problems`.
     pub health: Health,
     /// The conditions that an operator has to resolve, most severe first.
-    pub problems: Vec<Problem>,
+    #[serde(with = "finding::AsProblems")]
+    #[schemars(with = "Vec<finding::Problem>")]
+    pub problems: Vec<Finding>,
     /// The findings of the tests of `lvsd doctor` that send no packets. They do not affect `health`.
     #[serde(default)]
     pub findings: Vec<Finding>,
@@ -125,21 +128,6 @@ pub enum Health {
     Degraded,
     /// A service is down, or will be.
     Critical,
-}
-
-/// A condition that an operator has to resolve.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Problem {
-    pub severity: Health,
-    /// What has the problem: `service http`, `realserver http/litstat2`, `file`.
-    pub object: String,
-    /// The problem, and what resolves it.
-    pub what: String,
-    /// A command that shows the cause or resolves the problem.
-    #[serde(default)]
-    pub command: String,
-    /// When the problem began, or was first detected.
-    pub since: Timestamp,
 }
 
 /// The configuration that the director uses.
@@ -294,6 +282,11 @@ pub struct Service {
 }
 
 impl Service {
+    /// Decodes the field `address` for clients of the API. A firewall mark has no endpoint.
+    pub fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {
+        self.address.split(", ").filter_map(|it| it.parse().ok())
+    }
+
     /// The realservers that are still in the configuration.
     pub fn configured(&self) -> impl Iterator<Item = &Realserver> {
         self.realservers.iter().filter(|realserver| realserver.in_file)
@@ -442,4 +435,11 @@ pub struct Check {
     pub seconds: f64,
     /// When the check completed.
     pub at: Timestamp,
+}
+
+impl Check {
+    /// Whether the health check got no connection to the realserver.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        matches!(self.code.parse(), Ok(healthcheck::Code::L4Connection | healthcheck::Code::L4Timeout))
+    }
 }

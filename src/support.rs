@@ -1,6 +1,7 @@
 //! Infrastructure that all components of the daemon share.
 //!
 //! - `events` records what changed and why. `Events` logs each event and keeps the latest events in memory.
+//! - `object` names what an event or a finding is about.
 //! - `log` sends `tracing` output to the systemd journal, or to standard error through the `log` thread.
 //! - `watchdog` detects hung components. They report progress to `Watchdog`, and the `watchdog` thread feeds systemd's watchdog.
 //! - `background` runs work that can block on a disk or a name service in dedicated threads.
@@ -12,4 +13,5 @@ pub mod events;
 pub mod format;
 pub mod heap;
 pub mod log;
+pub mod object;
 pub mod watchdog;

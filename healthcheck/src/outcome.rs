@@ -1,38 +1,53 @@
 //! The result of a single check, with the codes of HAProxy.
 
-use std::fmt;
+use std::io;
 use std::time::Duration;
+
+use strum::{Display, EnumString, IntoStaticStr};
 
 use crate::Reply;
 
 /// The result of a check, and the layer that it comes from.
 ///
 /// Source: HAProxy's management guide, "check status".
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Display, EnumString, IntoStaticStr)]
+#[strum(const_into_str)]
 pub enum Code {
     /// Connected, and nothing else was checked.
+    #[strum(serialize = "L4OK")]
     L4Ok,
     /// No connection before the deadline.
+    #[strum(serialize = "L4TOUT")]
     L4Timeout,
     /// The connection was refused, or there is no route to the realserver.
+    #[strum(serialize = "L4CON")]
     L4Connection,
     /// The TLS handshake was completed, and nothing else was checked.
+    #[strum(serialize = "L6OK")]
     L6Ok,
     /// The TLS handshake did not end before the deadline.
+    #[strum(serialize = "L6TOUT")]
     L6Timeout,
     /// The TLS handshake failed: an alert, an invalid certificate, or no TLS at all.
+    #[strum(serialize = "L6RSP")]
     L6Response,
     /// The application responded as expected.
+    #[strum(serialize = "L7OK")]
     L7Ok,
     /// The application's response was not complete before the deadline.
+    #[strum(serialize = "L7TOUT")]
     L7Timeout,
     /// The response violates the protocol, or ended too soon.
+    #[strum(serialize = "L7RSP")]
     L7Response,
     /// The response is valid, but not the expected one: another status, or another body.
+    #[strum(serialize = "L7STS")]
     L7Status,
     /// The program ended with exit status 0.
+    #[strum(serialize = "EXEC_OK")]
     ExecOk,
     /// The program failed, was killed, or could not be started.
+    #[strum(serialize = "EXEC_FAIL")]
     ExecFail,
 }
 
@@ -46,26 +61,7 @@ impl Code {
     /// The name of the code as users see it, such as `L4OK`.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::L4Ok => "L4OK",
-            Self::L4Timeout => "L4TOUT",
-            Self::L4Connection => "L4CON",
-            Self::L6Ok => "L6OK",
-            Self::L6Timeout => "L6TOUT",
-            Self::L6Response => "L6RSP",
-            Self::L7Ok => "L7OK",
-            Self::L7Timeout => "L7TOUT",
-            Self::L7Response => "L7RSP",
-            Self::L7Status => "L7STS",
-            Self::ExecOk => "EXEC_OK",
-            Self::ExecFail => "EXEC_FAIL",
-        }
-    }
-}
-
-impl fmt::Display for Code {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
+        self.into_str()
     }
 }
 
@@ -81,6 +77,8 @@ pub struct Outcome {
     pub took: Duration,
     /// The weight and state that an agent or monitor program has reported for the realserver.
     pub reply: Option<Reply>,
+    /// The kind of the I/O error that has failed the check, such as a refused connection.
+    pub error: Option<io::ErrorKind>,
 }
 
 impl Outcome {
@@ -90,7 +88,7 @@ impl Outcome {
     /// Creates an outcome. The detail may come from an untrusted source.
     #[must_use]
     pub fn new(code: Code, detail: impl AsRef<str>, took: Duration) -> Self {
-        Self { code, detail: sanitize(detail.as_ref()), took, reply: None }
+        Self { code, detail: sanitize(detail.as_ref()), took, reply: None, error: None }
     }
 }
 

@@ -96,15 +96,16 @@ struct ProbeResult {
     code: Code,
     detail: Cow<'static, str>,
     reply: Option<Reply>,
+    error: Option<io::ErrorKind>,
 }
 
 impl ProbeResult {
     fn new(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
-        Self { code, detail: detail.into(), reply: None }
+        Self { code, detail: detail.into(), reply: None, error: None }
     }
 
     fn io_error(code: Code, error: &io::Error) -> Self {
-        Self::new(code, dialer::describe(error))
+        Self { error: Some(error.kind()), ..Self::new(code, dialer::describe(error)) }
     }
 }
 
@@ -177,6 +178,10 @@ impl<'a> Attempt<'a> {
             Some((vip, _)) => &format!("{} via {vip}", result.detail),
             None => &*result.detail,
         };
-        Outcome { reply: result.reply, ..Outcome::new(result.code, detail, self.start.elapsed()) }
+        Outcome {
+            reply: result.reply,
+            error: result.error,
+            ..Outcome::new(result.code, detail, self.start.elapsed())
+        }
     }
 }

@@ -12,6 +12,7 @@ use super::recipient::{Recipient, RecipientId};
 use super::relay::{Refusal, Request};
 use crate::cluster::peers::Call;
 use crate::support::events::{Events, Kind};
+use crate::support::object::Object;
 
 /// Limits concurrent deliveries per calling director and recipient. The caller's queue has the same limit, so only a faulty director is
 /// refused.
@@ -48,7 +49,7 @@ pub(super) async fn serve(
             })),
             Err(refusal) => {
                 let text = format!("refused to deliver an alert for this node: {refusal}");
-                events.record(Kind::AlertFailed, format!("node {caller}"), text, "alert");
+                events.record(Kind::AlertFailed, Object::Node(caller.to_string()), text, "alert");
                 answer(reply, Err(Retry::Never));
             }
         }

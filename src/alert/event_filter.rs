@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::incident::{WITH_UPALERT, ended_problem};
 use crate::support::events::{Event, Events, Kind};
+use crate::support::object::Object;
 
 /// Kinds of events that can occur again and again for the same reason.
 const REPETITIVE: [Kind; 7] = [
@@ -26,9 +27,9 @@ pub(super) struct EventFilter {
     /// The last event that was read.
     last_id: u64,
     /// The problems that have not ended, with their objects.
-    problems: HashSet<(Kind, String)>,
+    problems: HashSet<(Kind, Object)>,
     /// When the [`REPETITIVE`] events with these objects and texts were last selected.
-    selected: HashMap<(Kind, String, String), Instant>,
+    selected: HashMap<(Kind, Object, String), Instant>,
 }
 
 impl EventFilter {

@@ -3,6 +3,7 @@
 use super::message::Message;
 use crate::config::{Alert, Occasion};
 use crate::support::events::Kind;
+use crate::support::object::Object;
 
 /// The occasions that start and end a problem, and whether lvsd always notices the end.
 const PAIRS: [(Occasion, Occasion, bool); 11] = [
@@ -33,23 +34,22 @@ pub(super) struct Incident {
     /// The occasion that opens the incident.
     pub(super) problem: Occasion,
     /// The service, or the object of the event.
-    pub(super) object: String,
+    pub(super) object: Object,
 }
 
 impl Incident {
     pub(super) fn of(message: &Message) -> Self {
-        Self { problem: problem(message.occasion), object: message.service.clone() }
+        Self { problem: problem(message.occasion), object: Object::from(&message.service) }
     }
 
     /// The occasion that can end the incident.
     pub(super) fn end(&self) -> Option<Occasion> {
-        let has_end = match self.problem {
-            // Failures to end connections or to announce `ADDRESS on INTERFACE` have no recovery.
-            Occasion::Event(Kind::KernelError) => self.object != "connections" && !self.object.contains(' '),
-            // The object is `SERVICE/REALSERVER`, or the number of further realservers.
-            Occasion::Event(Kind::RealserverDown | Kind::PathBroken) => self.object.contains('/'),
-            _ => true,
-        };
+        // Failures to end connections or to announce an address have no recovery, and neither has a summary of many events.
+        let has_end = !matches!(
+            (self.problem, &self.object),
+            (Occasion::Event(Kind::KernelError), Object::Connections | Object::Address(..))
+                | (_, Object::More(_))
+        );
         PAIRS.iter().find(|(start, ..)| has_end && *start == self.problem).map(|(_, end, _)| *end)
     }
 

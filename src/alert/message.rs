@@ -96,7 +96,7 @@ impl Message {
         let (summary, detail) = what.split_once('\n').unwrap_or((what, ""));
         Self {
             occasion: Occasion::Event(event.kind),
-            service: event.object.clone(),
+            service: event.object.to_string(),
             group: GROUP.to_owned(),
             services: 0,
             realservers: Vec::new(),

@@ -15,6 +15,7 @@ use super::recipient::{Recipient, RecipientId};
 use super::scope::is_common;
 use crate::config::{Alert, Name, Occasion};
 use crate::support::events::Kind;
+use crate::support::object::Object;
 
 /// How often an open incident is sent again. Prometheus resends its alerts at the same interval.
 const REPETITION_INTERVAL: Duration = Duration::from_secs(60);
@@ -98,14 +99,14 @@ impl OpenIncidents {
 fn is_wanted(alert: &Alert, Incident { problem, object }: &Incident) -> bool {
     let services = alert.services.as_ref().filter(|_| *problem == Occasion::Down);
     alert.on.contains(problem)
-        && services.is_none_or(|names| Name::new(object).is_some_and(|it| names.contains(&it)))
+        && services.is_none_or(|names| Name::new(&object.to_string()).is_some_and(|it| names.contains(&it)))
 }
 
 fn continues(Incident { problem, object }: &Incident, services: &HashMap<&str, &ServiceSample>) -> bool {
-    match (problem, object.split_once('/')) {
-        (Occasion::Down, _) => services.get(object.as_str()).is_some_and(|it| !it.failing.is_empty()),
-        (Occasion::Event(Kind::RealserverDown), Some((service, realserver))) => {
-            services.get(service).is_some_and(|it| it.down.contains(realserver))
+    match (problem, object) {
+        (Occasion::Down, _) => services.get(&*object.to_string()).is_some_and(|it| !it.failing.is_empty()),
+        (Occasion::Event(Kind::RealserverDown), Object::Member(service, realserver)) => {
+            services.get(service.as_str()).is_some_and(|it| it.down.contains(realserver.as_str()))
         }
         _ => true,
     }

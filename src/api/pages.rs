@@ -28,7 +28,7 @@ use tokio::sync::{Semaphore, watch};
 use super::server::{StreamFlag, render, run_blocking};
 use super::status::{StatusApi, internal_error};
 use crate::status::Status;
-use crate::status::explain::{Object, ObjectKind};
+use crate::status::explain::{Subject, SubjectKind};
 use crate::status::history::Range;
 use crate::status::page::{self, Content, View};
 use crate::status::text::{self, Style};
@@ -70,10 +70,10 @@ pub(super) fn router(api: StatusApi) -> Router {
         show(pages, View::Overview { filter: truncated(&filter, MAX_FILTER) }, flag, &headers).await
     };
     let mut router = Router::new().route("/", get(overview));
-    for &kind in ObjectKind::VARIANTS {
+    for &kind in SubjectKind::VARIANTS {
         let object = async move |State(pages), Path(name), Query(query), flag, headers: HeaderMap| {
             let ObjectQuery { range } = query;
-            show(pages, View::Object { object: Object { kind, name }, range }, flag, &headers).await
+            show(pages, View::Object { object: Subject { kind, name }, range }, flag, &headers).await
         };
         router = router.route(&format!("/{}/{{*name}}", kind.into_str()), get(object));
     }

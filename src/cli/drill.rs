@@ -21,7 +21,7 @@ use crate::config::{Interface, Purpose};
 use crate::doctor::drill::{Drill, Losses, Target, forecast};
 use crate::doctor::predicts_loss;
 use crate::status::cluster::{Node, SyncState};
-use crate::status::{Diagnosis, Status, Vip, text};
+use crate::status::{Diagnosis, Service, Status, Vip, text};
 use crate::support::format::{printable, printable_json};
 
 /// The timeout for a command to the daemon, which answers a VIP move within about 15 s.
@@ -136,8 +136,7 @@ fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<(&'a Vip
 
     let own: Vec<IpAddr> = addresses(vip).collect();
     let services = status.services.iter().filter(|service| service.protocol == "tcp");
-    let mut servers =
-        services.flat_map(|it| it.address.split(", ")).filter_map(|it| it.parse::<SocketAddr>().ok());
+    let mut servers = services.flat_map(Service::endpoints);
     let server = options.to.or_else(|| servers.find(|it| it.port() != 0 && own.contains(&it.ip())));
     let server = server.with_context(|| {
         format!(

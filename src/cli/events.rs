@@ -49,7 +49,7 @@ pub(super) fn events(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
 fn line(event: &Event) -> String {
     let Event { at, kind, object, what, cause, .. } = event;
     let what: Vec<_> = what.lines().map(printable).collect();
-    format!("{at:.3} {cause:<7} {kind:<16} {}: {}", printable(object), what.join("\n"))
+    format!("{at:.3} {cause:<7} {kind:<16} {}: {}", printable(&object.to_string()), what.join("\n"))
 }
 
 #[cfg(test)]

@@ -10,14 +10,14 @@ use clap::Args;
 use super::client::converse;
 use crate::api::ExplainQuery;
 use crate::cluster::cib::explanation::Explanation;
-use crate::status::explain::ObjectKind;
+use crate::status::explain::SubjectKind;
 use crate::status::text::explain_routed_vip;
 use crate::status::{RoutedVip, Status};
 use crate::support::format::printable_json;
 
 #[derive(Args)]
 pub(super) struct Options {
-    kind: ObjectKind,
+    kind: SubjectKind,
     /// The name; that of a realserver is SERVICE/REALSERVER.
     name: String,
 }

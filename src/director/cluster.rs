@@ -29,6 +29,7 @@ use crate::realservers::checks::Checks;
 use crate::realservers::health::HealthTracker;
 use crate::reconcile::Reconciler;
 use crate::support::events::{Events, Kind, Subkind};
+use crate::support::object::Object;
 use crate::support::watchdog::{Component, Watchdog};
 
 use overrides::{SharedCommand, SharedOverrides};
@@ -58,7 +59,7 @@ pub(super) struct ClusterMember {
     /// The readiness last sent to the cluster thread.
     reported_status: Option<LocalStatus>,
     /// The object in the event of each open VIP fault. The end must name the same object, also if a reload has removed the VIP.
-    fault_objects: BTreeMap<VipId, String>,
+    fault_objects: BTreeMap<VipId, Object>,
     recovery: RecoveryTracker,
     pub(super) overrides: SharedOverrides,
     /// Until when this director waits for the latest document after its start.
@@ -289,6 +290,7 @@ impl ClusterMember {
 
     fn record_event(&mut self, event: ClusterEvent) {
         let names = &self.handle.names;
+        let conflict = |vip, text| (Kind::VipConflict, Object::Vip(names.vip(vip)), text);
         let subkind = match event {
             ClusterEvent::Notice(Notice::VipFault(_, None)) => Some(Subkind::FaultEnded),
             ClusterEvent::AddressRestored(_) => Some(Subkind::AddressRestored),
@@ -303,57 +305,53 @@ impl ClusterMember {
             }
             ClusterEvent::Notice(notice) => notice_event(names, &self.node, &notice),
             ClusterEvent::AddressRestored(address) => {
-                (Kind::DriftRepaired, address.to_string(), "another program removed it; restored".to_owned())
+                (Kind::DriftRepaired, address.object(), "another program removed it; restored".to_owned())
             }
-            ClusterEvent::AddressRemoved(address) => (
-                Kind::DriftRepaired,
-                address.to_string(),
-                "this director does not own it; removed".to_owned(),
-            ),
-            ClusterEvent::InterfaceError(error) => (Kind::ClusterError, "vips".to_owned(), error),
-            ClusterEvent::AddressInUse(vip, address, mac) => (
-                Kind::VipConflict,
-                format!("vip {}", names.vip(vip)),
+            ClusterEvent::AddressRemoved(address) => {
+                (Kind::DriftRepaired, address.object(), "this director does not own it; removed".to_owned())
+            }
+            ClusterEvent::InterfaceError(error) => (Kind::ClusterError, "vips".into(), error),
+            ClusterEvent::AddressInUse(vip, address, mac) => conflict(
+                vip,
                 format!("{address} is in use by {}, which is not a director; not acquired", mac_text(mac)),
             ),
-            ClusterEvent::RealserverAnswers(vip, address, mac) => (
-                Kind::VipConflict,
-                format!("vip {}", names.vip(vip)),
+            ClusterEvent::RealserverAnswers(vip, address, mac) => conflict(
+                vip,
                 format!("{address} is in use by the realserver at {}; acquired anyway", mac_text(mac)),
             ),
-            ClusterEvent::StaleOwner(vip, address, mac) => (
-                Kind::VipConflict,
-                format!("vip {}", names.vip(vip)),
+            ClusterEvent::StaleOwner(vip, address, mac) => conflict(
+                vip,
                 format!(
                     "{address} is still in use by the director at {}, whose lease has expired",
                     mac_text(mac)
                 ),
             ),
-            ClusterEvent::AddedAddressInUse(vip, address, mac) => (
-                Kind::VipConflict,
-                format!("vip {}", names.vip(vip)),
+            ClusterEvent::AddedAddressInUse(vip, address, mac) => conflict(
+                vip,
                 format!("{address} is new and in use by {}; added as soon as it is free", mac_text(mac)),
             ),
             ClusterEvent::AddressConflict(it) if !it.is_reported => return,
-            ClusterEvent::AddressConflict(it) => (Kind::VipConflict, it.address.to_string(), it.describe()),
+            ClusterEvent::AddressConflict(it) => {
+                (Kind::VipConflict, it.address.to_string().into(), it.describe())
+            }
             ClusterEvent::ConnectionsLate(vip) => (
                 Kind::SyncFailed,
-                format!("vip {}", names.vip(vip)),
+                Object::Vip(names.vip(vip)),
                 "its next owner has not confirmed in time that it has the connections; some may break"
                     .to_owned(),
             ),
-            ClusterEvent::RealtimeDenied(denied) => (Kind::Warned, "cluster".to_owned(), denied),
-            ClusterEvent::LeasesNotEnforced(error) => (Kind::Warned, "leases".to_owned(), error),
+            ClusterEvent::RealtimeDenied(denied) => (Kind::Warned, "cluster".into(), denied),
+            ClusterEvent::LeasesNotEnforced(error) => (Kind::Warned, "leases".into(), error),
             ClusterEvent::LeaseFilterRestored => (
                 Kind::DriftRepaired,
-                "leases".to_owned(),
+                "leases".into(),
                 "another program removed the filter that enforces them; restored".to_owned(),
             ),
-            ClusterEvent::StorageError(object, error) => (Kind::StateError, object.to_owned(), error),
-            ClusterEvent::StoredFileRejected(file) => (Kind::StateError, "cib".to_owned(), file),
+            ClusterEvent::StorageError(object, error) => (Kind::StateError, object.into(), error),
+            ClusterEvent::StoredFileRejected(file) => (Kind::StateError, "cib".into(), file),
             ClusterEvent::EventsLost(count) => (
                 Kind::ClusterError,
-                "events".to_owned(),
+                "events".into(),
                 format!("{count} events were lost because there were too many"),
             ),
         };
@@ -364,9 +362,9 @@ impl ClusterMember {
 const CLUSTER: &str = "cluster";
 
 /// The kind, object and text of the event for a notice of the core.
-fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, String, String) {
-    let node = |id: NodeId| format!("node {}", names.node(id));
-    let vip = |id: VipId| format!("vip {}", names.vip(id));
+fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, String) {
+    let node = |id: NodeId| Object::Node(names.node(id));
+    let vip = |id: VipId| Object::Vip(names.vip(id));
     match *notice {
         Notice::NodeUp(id) => (Kind::NodeUp, node(id), "is heard".to_owned()),
         Notice::NodeRestarted(id) => (Kind::NodeUp, node(id), "restarted".to_owned()),
@@ -375,10 +373,10 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, String, Stri
         Notice::Standby(id, true) => (Kind::NodeStandby, node(id), "goes into standby".to_owned()),
         Notice::Standby(id, false) => (Kind::NodeOnline, node(id), "leaves standby".to_owned()),
         Notice::LinkUp(id, link) => {
-            (Kind::LinkUp, format!("link {} to {}", link.0 + 1, names.node(id)), "is heard".to_owned())
+            (Kind::LinkUp, Object::Link(link.0 + 1, names.node(id)), "is heard".to_owned())
         }
         Notice::LinkDown(id, link) => {
-            (Kind::LinkDown, format!("link {} to {}", link.0 + 1, names.node(id)), "is silent".to_owned())
+            (Kind::LinkDown, Object::Link(link.0 + 1, names.node(id)), "is silent".to_owned())
         }
         Notice::HeartbeatLate(id, silence) => {
             (Kind::HeartbeatLate, node(id), format!("was silent for {} ms", silence.as_millis()))
@@ -386,9 +384,9 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, String, Stri
         Notice::Elected(id, term) => {
             (Kind::DcElected, node(id), format!("is the designated coordinator of term {}", term.0))
         }
-        Notice::Quorum(true) => (Kind::QuorumGained, "cluster".to_owned(), "a majority has a DC".to_owned()),
+        Notice::Quorum(true) => (Kind::QuorumGained, "cluster".into(), "a majority has a DC".to_owned()),
         Notice::Quorum(false) => {
-            (Kind::QuorumLost, "cluster".to_owned(), "no majority with a DC is heard".to_owned())
+            (Kind::QuorumLost, "cluster".into(), "no majority with a DC is heard".to_owned())
         }
         Notice::Placed { vip: id, from, to, reason } => {
             let from = from.map(|from| format!("from {} ", names.node(from))).unwrap_or_default();
@@ -410,14 +408,14 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, String, Stri
             (Kind::Warned, node(id), text)
         }
         Notice::Committed(id, digest) => {
-            (Kind::CibChanged, "cib".to_owned(), format!("changed to {id} ({digest})"))
+            (Kind::CibChanged, "cib".into(), format!("changed to {id} ({digest})"))
         }
         Notice::DocumentRejected(id, ref error) => {
-            (Kind::CibRejected, "cib".to_owned(), format!("cannot read {id}, which the DC proposed: {error}"))
+            (Kind::CibRejected, "cib".into(), format!("cannot read {id}, which the DC proposed: {error}"))
         }
         Notice::DeclarationRejected(ref error) => (
             Kind::CibRejected,
-            "cib".to_owned(),
+            "cib".into(),
             format!("cannot add the nodes and vips of the file to the document: {error}"),
         ),
     }

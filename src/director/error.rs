@@ -10,6 +10,7 @@ use crate::config::{Report, Source};
 use crate::kernel::KernelError;
 use crate::reconcile::state::StoreError;
 use crate::reconcile::{ApplyError, ReleaseError};
+use crate::support::object::Object;
 
 /// Receives a sentence about the result.
 pub(super) type Reply = oneshot::Sender<Result<String, RequestError>>;
@@ -41,7 +42,7 @@ pub enum RequestError {
     Unmanageable { vip: String, why: String },
     /// The cluster has the command, but has not carried it out in time.
     #[error("{object}: accepted, but not completed: {why}")]
-    Pending { object: String, why: String },
+    Pending { object: Object, why: String },
     #[error(transparent)]
     Kernel(#[from] KernelError),
     #[error(transparent)]

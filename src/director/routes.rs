@@ -12,6 +12,7 @@ use super::{Director, RequestError};
 use crate::config::Name;
 use crate::reconcile::routed_vips::{Change, RouteInputs};
 use crate::support::events::{Cause, Kind};
+use crate::support::object::Object;
 use crate::support::watchdog::{Component, REPORT_INTERVAL};
 
 use inputs::Routing;
@@ -81,7 +82,7 @@ impl Director {
         for Change { vip, advertised, situation } in changes {
             let kind = if *advertised { Kind::VipAdvertised } else { Kind::VipWithdrawn };
             let reason = reason.map_or_else(|| situation.to_string(), str::to_owned);
-            self.events.record(kind, format!("vip {vip}"), reason, "routes");
+            self.events.record(kind, Object::Vip(vip.to_string()), reason, "routes");
         }
         self.reconciler.set_routes(self.routed_vips.routes(), Cause::Check);
     }

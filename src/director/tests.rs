@@ -226,7 +226,7 @@ async fn a_problem_keeps_its_start_when_its_text_changes() {
     let (mut director, reports) = machine.join_as_a(Report::clone(&report(&[]))).await;
     let mut problem_with = async |vips| {
         reports.send_replace(report(vips));
-        new_status(&mut director).await.problems.iter().find(|it| it.object == "node b").cloned()
+        new_status(&mut director).await.problems.iter().find(|it| it.object == "node b".into()).cloned()
     };
     let first = problem_with(&["web"]).await.unwrap();
     let worse = problem_with(&["web", "mail"]).await.unwrap();
@@ -247,7 +247,7 @@ async fn the_end_of_a_fault_names_a_vip_that_was_removed_meanwhile() {
     member.handle.names = Names::default();
     member.on_event(event(None));
     let end = machine.events.latest(1).remove(0);
-    assert_eq!((end.object.as_str(), end.subkind), ("vip web", Some(Subkind::FaultEnded)));
+    assert_eq!((end.object.to_string().as_str(), end.subkind), ("vip web", Some(Subkind::FaultEnded)));
 }
 
 #[tokio::test]

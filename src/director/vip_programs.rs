@@ -15,8 +15,10 @@ use tokio::task::JoinSet;
 
 use crate::config::{Name, Vip, VipProgram};
 use crate::status::build::SHOW_LOG;
-use crate::status::{Health, Problem};
+use crate::status::findings::Code;
+use crate::status::{Finding, Health};
 use crate::support::events::{Events, Kind};
+use crate::support::object::Object;
 
 pub(super) struct VipPrograms {
     vips: BTreeMap<Name, VipState>,
@@ -31,7 +33,7 @@ struct VipState {
     is_owned: Option<bool>,
     is_running: bool,
     /// Why the last program failed.
-    failure: Option<Problem>,
+    failure: Option<Finding>,
 }
 
 impl VipPrograms {
@@ -81,11 +83,10 @@ impl VipPrograms {
         state.is_running = false;
         if let Err(error) = result {
             let key = if state.is_owned == Some(true) { "on_acquire" } else { "on_release" };
-            let (object, what) = (format!("vip {name}"), format!("`{key}` failed: {error}"));
+            let (object, what) = (Object::Vip(name.to_string()), format!("`{key}` failed: {error}"));
             self.events.record(Kind::VipProgramFailed, object.clone(), what.clone(), "cluster");
-            let since = Timestamp::now();
-            let command = SHOW_LOG.to_owned();
-            state.failure = Some(Problem { severity: Health::Degraded, object, what, command, since });
+            let finding = Code::StatusProblem.finding(object, what, SHOW_LOG);
+            state.failure = Some(finding.into_problem(Health::Degraded, Timestamp::now()));
         }
     }
 
@@ -95,7 +96,7 @@ impl VipPrograms {
     }
 
     /// The VIPs whose last program failed.
-    pub(super) fn problems(&self) -> impl Iterator<Item = Problem> {
+    pub(super) fn problems(&self) -> impl Iterator<Item = Finding> {
         self.vips.values().filter_map(|state| state.failure.clone())
     }
 }

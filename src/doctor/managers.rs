@@ -12,6 +12,7 @@ use crate::config::text::shell_word;
 use crate::status::findings::Code;
 use crate::status::{Finding, Status};
 use crate::support::events::{Event, Subkind};
+use crate::support::object::Object;
 
 type Test = fn(&Status, &[Event]) -> Vec<Finding>;
 
@@ -103,7 +104,7 @@ fn networkd(interface: &str) -> Option<Finding> {
     );
     let what =
         "systemd-networkd manages it without KeepConfiguration, so it removes the vips when it restarts";
-    Some(Code::NetworkdRemovesVips.finding(format!("interface {interface}"), what, command))
+    Some(Code::NetworkdRemovesVips.finding(Object::Interface(interface.to_string()), what, command))
 }
 
 /// `NetworkManager` usually leaves foreign addresses alone, so it is reported only if lvsd had to restore an address on the interface.
@@ -112,16 +113,14 @@ fn network_manager(interface: &str, events: &[Event]) -> Option<Finding> {
         fs::read_to_string(format!("/run/NetworkManager/devices/{}", if_nametoindex(interface).ok()?))
             .ok()?;
     value(&device, "managed=").filter(|managed| *managed == "true")?;
-    let suffix = format!(" on {interface}");
-    let removal = events
-        .iter()
-        .rfind(|it| it.subkind == Some(Subkind::AddressRestored) && it.object.ends_with(&suffix))?;
+    let is_here = |it: &Event| matches!(&it.object, Object::Address(_, on) if on == interface);
+    let removal = events.iter().rfind(|it| it.subkind == Some(Subkind::AddressRestored) && is_here(it))?;
     let what = format!(
         "NetworkManager manages it, and lvsd had to restore {} at {}; the command also ends DHCP there",
         removal.object, removal.at
     );
     let command = format!("nmcli device set {} managed no", shell_word(interface));
-    Some(Code::NetworkManagerRemovesVips.finding(format!("interface {interface}"), what, command))
+    Some(Code::NetworkManagerRemovesVips.finding(Object::Interface(interface.to_string()), what, command))
 }
 
 /// Finds service ports that firewalld blocks. Reports nothing if rich rules or source-based zones might open the ports.
@@ -151,14 +150,15 @@ fn firewalld(status: &Status) -> Vec<Finding> {
         for service in
             status.services.iter().filter(|it| it.vip.as_ref().is_some_and(|vip| vips.contains(vip)))
         {
-            let address = service.address.split(", ").next().and_then(|it| it.parse::<SocketAddr>().ok());
-            let Some(port) = address.map(|it| it.port()).filter(|port| *port != 0) else { continue };
+            let Some(port) = service.endpoints().next().map(|it| it.port()).filter(|port| *port != 0) else {
+                continue;
+            };
             if !open.iter().any(|ports| includes(ports, port, &service.protocol).unwrap_or(false)) {
                 let add = format!("{option} --add-port={port}/{}", service.protocol);
                 let what = format!("firewalld does not open port {port} on {interface}");
                 let command = format!("firewall-cmd {add} && firewall-cmd --permanent {add}");
                 findings.push(Code::FirewalldBlocksPort.finding(
-                    format!("service {}", service.name),
+                    Object::Service(service.name.to_string()),
                     what,
                     command,
                 ));

@@ -9,10 +9,11 @@ use ipvs::{Endpoint, Forward};
 
 use super::DoctorRun;
 use crate::config::text::shell_word;
-use crate::config::{Interface, VirtualService};
+use crate::config::{Interface, Name, VirtualService};
 use crate::kernel::{ADVERTISED_INTERFACE, connections, error_text, mac_text, who_has};
 use crate::status::findings::{Code, edit};
 use crate::status::{Diagnosis, Finding};
+use crate::support::object::Object;
 
 impl DoctorRun {
     /// Probes for other hosts that use the addresses that this director serves.
@@ -64,7 +65,7 @@ impl DoctorRun {
             if let Some((service, realserver)) =
                 holders.find(|(_, it)| vip.is_ipv4() && known.contains(&(it.endpoint.address(), mac)))
             {
-                let object = format!("realserver {}/{}", service.name, realserver.name);
+                let object = Object::realserver(&service.name, &realserver.name);
                 let what = format!("it answers ARP for {vip}, which it may have only on lo or a tunnel");
                 return Code::RealserverAnswersArp.finding(
                     object,
@@ -75,7 +76,7 @@ impl DoctorRun {
             let what = format!("{} uses {vip}, too; remove the address there", mac_text(mac));
             let command =
                 format!("ip neighbour show dev {} | grep {}", shell_word(interface.as_str()), mac_text(mac));
-            Code::AddressConflict.finding(format!("interface {interface}"), what, command)
+            Code::AddressConflict.finding(Object::Interface(interface.to_string()), what, command)
         };
         Ok(claims.iter().map(finding).collect())
     }
@@ -105,11 +106,15 @@ impl DoctorRun {
                 && is_client())
             .then_some((*service, client))
         });
-        let finding = |(service, client)| {
+        let finding = |(service, client): (&Name, _)| {
             let what = format!(
                 "realservers answer {client} directly, as it is in their network; write source_nat = true"
             );
-            Code::ClientsInRealserverNetwork.finding(format!("service {service}"), what, edit(&self.config))
+            Code::ClientsInRealserverNetwork.finding(
+                Object::Service(service.to_string()),
+                what,
+                edit(&self.config),
+            )
         };
         waiting.collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
     }

@@ -19,6 +19,7 @@ use crate::reconcile::paths::RoutingProblemKind;
 use crate::status::findings::host::rp_filter;
 use crate::status::findings::{Code, edit, file};
 use crate::status::{Diagnosis, Finding, RealserverState};
+use crate::support::object::Object;
 use probe::{Probe, Shared, Verdict};
 
 /// The MTU assumed for clients: Ethernet's, since larger packets are rare.
@@ -34,8 +35,8 @@ struct Path<'a> {
 }
 
 impl Path<'_> {
-    fn object(&self) -> String {
-        format!("realserver {}/{}", self.service.name, self.realserver.name)
+    fn object(&self) -> Object {
+        Object::realserver(&self.service.name, &self.realserver.name)
     }
 
     fn address(&self) -> IpAddr {
@@ -187,7 +188,7 @@ impl DoctorRun {
             let command = if is_tracked { "nft list ruleset" } else { "sysctl -w net.ipv4.vs.conntrack=1" };
             let what =
                 format!("answers of {} arrive, but the firewall of this director drops them", path.address());
-            return Code::NatAnswersDropped.finding(format!("interface {interface}"), what, command);
+            return Code::NatAnswersDropped.finding(Object::Interface(interface.to_string()), what, command);
         }
         let is_strict = vip.is_ipv4() && self.host.of_interface(interface, "rp_filter") == Some(1);
         if is_strict && !is_there && self.kernel.is_local(vip.ip()) {
@@ -197,7 +198,7 @@ impl DoctorRun {
             "answers to checks through {vip} arrive, but this director drops them; accept them in its firewall, or write \
              via = \"realserver\" in the monitors"
         );
-        Code::AnswersDropped.finding(format!("interface {interface}"), what, edit(&self.config))
+        Code::AnswersDropped.finding(Object::Interface(interface.to_string()), what, edit(&self.config))
     }
 
     fn finding(&self, path: &Path<'_>, verdict: Verdict) -> Option<Finding> {

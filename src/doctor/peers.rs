@@ -9,6 +9,7 @@ use crate::status::Finding;
 use crate::status::cluster::LinkState;
 use crate::status::findings::peers::{heard, ssh};
 use crate::status::findings::{Code, file};
+use crate::support::object::Object;
 
 /// The longest datagram of the cluster, with the headers of IPv6 and UDP.
 const LARGEST_HEARTBEAT: u32 = 1448;
@@ -21,7 +22,7 @@ impl DoctorRun {
             let command = format!("{} {} | diff {file} -", ssh(node), shell_word(&format!("cat {file}")));
             let what =
                 "its file differs from this director's; copy the right one to all nodes, and reload it";
-            Code::PeerFile.finding(format!("node {}", node.name), what, command)
+            Code::PeerFile.finding(Object::Node(node.name.clone()), what, command)
         })
     }
 
@@ -29,7 +30,7 @@ impl DoctorRun {
         let mut tests = JoinSet::new();
         for node in heard(&self.status) {
             for (number, link) in (1..).zip(&node.links).filter(|(_, link)| link.state == LinkState::Up) {
-                let (Ok(address), object) = (link.address.parse(), format!("link {number} to {}", node.name))
+                let (Ok(address), object) = (link.address.parse(), Object::Link(number, node.name.clone()))
                 else {
                     continue;
                 };

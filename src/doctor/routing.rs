@@ -12,6 +12,7 @@ use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::Finding;
 use crate::status::findings::host::rp_filter;
 use crate::status::findings::{Code, edit};
+use crate::support::object::Object;
 
 /// A documentation address (RFC 5737) that stands for remote clients, since only the default route leads to it.
 const REMOTE_CLIENT: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
@@ -61,7 +62,7 @@ impl DoctorRun {
                 // The next hop may be the realserver itself, which only the path probe can tell.
                 RoutingProblemKind::Router(_) => return None,
             };
-            Some(code.finding(format!("service {service}"), problem.to_string(), command))
+            Some(code.finding(Object::Service(service.to_string()), problem.to_string(), command))
         })
     }
 }

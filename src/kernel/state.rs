@@ -15,6 +15,7 @@ use ipvs::{
 use super::rtnetlink::Link;
 use super::sysctl::{Sysctl, Value};
 use crate::config::{Config, Interface, Vip};
+use crate::support::object::Object;
 
 /// The dummy interface whose addresses a routing daemon advertises. It exists while this director accepts packets for a routed VIP.
 pub const ADVERTISED_INTERFACE: &str = "lvsd-vips";
@@ -34,6 +35,10 @@ pub struct InterfaceAddress {
 }
 
 impl InterfaceAddress {
+    pub(crate) fn object(&self) -> Object {
+        Object::Address(self.net, self.interface.to_string())
+    }
+
     /// Whether the interface and the address are equal, ignoring the prefix length.
     #[must_use]
     pub fn is_same_address(&self, other: &Self) -> bool {

@@ -15,13 +15,13 @@ const MAX_NAMES: usize = 3;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Difference {
     /// The object: `tcp 192.0.2.10:80`, `192.0.2.10/24 on eth0`, `net.ipv4.ip_forward`.
-    pub object: Object,
+    pub object: KernelObject,
     /// A description of the observed state, such as `was missing`.
     pub found: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Object {
+pub(super) enum KernelObject {
     /// A virtual service.
     Service(ServiceId),
     MissingAddress(InterfaceAddress),
@@ -52,7 +52,7 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
                 }
             }
             KernelChange::Sysctl(sysctl, value) => differences.push(Difference {
-                object: Object::Host(sysctl.to_string()),
+                object: KernelObject::Host(sysctl.to_string()),
                 found: match observed.sysctls.get(sysctl) {
                     Some(found) => format!("was {found}, not {value}"),
                     None => format!("was not {value}"),
@@ -63,7 +63,7 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
             KernelChange::AddLocalRoute(to) => differences.push(route(to, "had no local route")),
             KernelChange::RemoveLocalRoute(to) => differences.push(route(to, "had a local route")),
             KernelChange::RemoveInterface(interface) => differences.push(Difference {
-                object: Object::Host(interface.to_string()),
+                object: KernelObject::Host(interface.to_string()),
                 found: "was not needed".into(),
             }),
             KernelChange::RemoveAddress(it) if moved.contains(it) => {
@@ -71,25 +71,25 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
             }
             KernelChange::RemoveAddress(it) => differences.push(address(it, "was not in the file")),
             KernelChange::AddAddress(it) if moved.contains(it) => {}
-            KernelChange::AddAddress(it) => differences
-                .push(Difference { object: Object::MissingAddress(it.clone()), found: "was missing".into() }),
+            KernelChange::AddAddress(it) => differences.push(Difference {
+                object: KernelObject::MissingAddress(it.clone()),
+                found: "was missing".into(),
+            }),
         }
     }
-    differences.extend(
-        services.into_iter().map(|(id, differences)| Difference {
-            object: Object::Service(id),
-            found: differences.to_string(),
-        }),
-    );
+    differences.extend(services.into_iter().map(|(id, differences)| Difference {
+        object: KernelObject::Service(id),
+        found: differences.to_string(),
+    }));
     differences
 }
 
 fn address(address: &InterfaceAddress, found: &str) -> Difference {
-    Difference { object: Object::Host(address.to_string()), found: found.into() }
+    Difference { object: KernelObject::Host(address.to_string()), found: found.into() }
 }
 
 fn route(to: &IpAddr, found: &str) -> Difference {
-    Difference { object: Object::Host(to.to_string()), found: found.into() }
+    Difference { object: KernelObject::Host(to.to_string()), found: found.into() }
 }
 
 /// What differs in one service.

@@ -9,12 +9,13 @@ use ipvs::{Endpoint, Op, ServiceId};
 use jiff::Timestamp;
 
 use super::Reconciler;
-use super::describe::{Difference, Object, differences};
+use super::describe::{Difference, KernelObject, differences};
 use super::plan::ends_drain;
 use super::state::{OwnedService, State};
 use crate::config::Interface;
 use crate::kernel::{Failure, KernelChange, KernelError, KernelState, is_path_check, mac_text};
 use crate::support::events::{Cause, Kind, MAX_EVENTS, Subkind};
+use crate::support::object::Object;
 
 /// How many realservers are named in one event.
 const MAX_NAMES: usize = 10;
@@ -36,9 +37,9 @@ impl Reconciler {
         let others = differences.len().saturating_sub(MAX_EVENTS);
         for Difference { object, found, .. } in differences.into_iter().take(MAX_EVENTS) {
             let (object, subkind) = match object {
-                Object::Service(id) => (self.service_name(id), None),
-                Object::MissingAddress(address) => (address.to_string(), Some(Subkind::AddressRestored)),
-                Object::Host(object) => (object, None),
+                KernelObject::Service(id) => (self.service_name(id), None),
+                KernelObject::MissingAddress(address) => (address.object(), Some(Subkind::AddressRestored)),
+                KernelObject::Host(object) => (object.into(), None),
             };
             self.events.record_with_subkind(Kind::DriftRepaired, subkind, object, found, Cause::Drift.into());
         }
@@ -67,7 +68,10 @@ impl Reconciler {
                 (!realservers.is_empty()).then_some((id, owned, realservers))
             });
         let describe = |(id, owned, realservers): (&ServiceId, &OwnedService, Vec<&Endpoint>)| {
-            (format!("{} ({id})", owned.name), format!("{what} {}", names(&realservers)))
+            (
+                Object::IpvsService(owned.name.clone(), id.to_string()),
+                format!("{what} {}", names(&realservers)),
+            )
         };
         self.events.record_all(kind, drains, describe, "not listed", cause);
     }
@@ -141,10 +145,10 @@ impl Reconciler {
         self.error = error.map(|error| (Timestamp::now(), error));
     }
 
-    pub(super) fn service_name(&self, id: ServiceId) -> String {
+    pub(super) fn service_name(&self, id: ServiceId) -> Object {
         match self.state.services.get(&id) {
-            Some(owned) => format!("{} ({id})", owned.name),
-            None => id.to_string(),
+            Some(owned) => Object::IpvsService(owned.name.clone(), id.to_string()),
+            None => Object::Named(id.to_string()),
         }
     }
 }

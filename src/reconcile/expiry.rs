@@ -13,6 +13,7 @@ use super::desired::{Desired, Failed};
 use super::{RETRY, Reconciler};
 use crate::kernel::{Destinations, KernelChange, KernelError, KernelState, is_path_check};
 use crate::support::events::{Cause, Kind};
+use crate::support::object::Object;
 
 /// The minimum time between two expiries, each of which blocks the director's thread.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -145,7 +146,7 @@ impl Reconciler {
             Err(_) if had_failed => {}
             Err(error) => {
                 let what = format!("cannot end those of dead realservers: {error}");
-                self.events.record(Kind::KernelError, "connections", what, Cause::Check);
+                self.events.record(Kind::KernelError, Object::Connections, what, Cause::Check);
             }
         }
         if observed != self.observed {

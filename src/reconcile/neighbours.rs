@@ -29,7 +29,7 @@ impl Reconciler {
         for due in self.address_watch.poll(now).iter().filter(|it| self.observed.has_address(&it.0)) {
             // A probe that cannot be sent only delays the detection of a conflict.
             if let (Err(error), (address, Transmit::Announcement)) = (self.kernel.lock().transmit(due), due) {
-                self.events.record(Kind::KernelError, address.to_string(), error.to_string(), "announcement");
+                self.events.record(Kind::KernelError, address.object(), error.to_string(), "announcement");
             }
         }
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
 use super::summary::Traffic;
-use super::{Problem, former_names};
+use super::{Finding, former_names};
 
 pub use failover::{Connectivity, NodeState};
 
@@ -97,7 +97,9 @@ pub struct Node {
     pub traffic: Traffic,
     /// The problems that the node reports. Empty for the local node, witnesses and unreachable nodes.
     #[serde(default)]
-    pub problems: Vec<Problem>,
+    #[serde(with = "super::finding::AsProblems")]
+    #[schemars(with = "Vec<super::finding::Problem>")]
+    pub problems: Vec<Finding>,
     /// The node's version of lvsd; empty if that version is too old to report it. Null whenever `problems` is not known.
     #[serde(default)]
     pub version: Option<String>,

@@ -3,23 +3,24 @@
 use std::fmt;
 
 use jiff::Timestamp;
-use strum::{EnumString, IntoStaticStr, VariantArray};
+use strum::{IntoStaticStr, VariantArray};
 
 use super::cluster::{Cluster, Node};
 use super::history::realserver_name;
 use super::summary::Traffic;
 use super::wording::Level;
-use super::{Problem, Realserver, RoutedVip, Service, Status, Vip};
+use super::{Finding, Realserver, RoutedVip, Service, Status, Vip};
 use crate::config::text::shell_word;
 use crate::support::format::{connection_count, duration, rate, short_age};
+use crate::support::object::Object;
 
 /// How many names an error lists.
 const MAX_NAMES: usize = 20;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, EnumString, IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr, VariantArray)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 #[strum(serialize_all = "snake_case", const_into_str)]
-pub enum ObjectKind {
+pub enum SubjectKind {
     Service,
     Realserver,
     Vip,
@@ -28,18 +29,24 @@ pub enum ObjectKind {
 
 /// An object whose state can be explained.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Object {
-    pub kind: ObjectKind,
+pub struct Subject {
+    pub kind: SubjectKind,
     /// The object's name; for a realserver, `SERVICE/REALSERVER`.
     pub name: String,
 }
 
-impl Object {
-    /// Reads what [`Display`](fmt::Display) writes, such as `service http`.
+impl Subject {
+    /// The service, realserver, VIP or node that a finding is about.
     #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let (kind, name) = text.split_once(' ')?;
-        Some(Self { kind: kind.parse().ok()?, name: name.to_owned() })
+    pub fn of(object: &Object) -> Option<Self> {
+        let (kind, name) = match object {
+            Object::Service(name) => (SubjectKind::Service, name.clone()),
+            Object::Realserver(service, name) => (SubjectKind::Realserver, realserver_name(service, name)),
+            Object::Vip(name) => (SubjectKind::Vip, name.clone()),
+            Object::Node(name) => (SubjectKind::Node, name.clone()),
+            _ => return None,
+        };
+        Some(Self { kind, name })
     }
 
     /// The `lvsd explain` command for this object.
@@ -48,28 +55,26 @@ impl Object {
         format!("lvsd explain {} {}", self.kind.into_str(), shell_word(&self.name))
     }
 
-    /// Whether a problem or an event is about this object or a part of it.
+    /// Whether the object of a problem or an event is this subject or a part of it.
     #[must_use]
-    pub fn includes(&self, object: &str) -> bool {
-        let name = self.name.as_str();
-        match self.kind {
-            ObjectKind::Service => {
-                let known = ["service ", "realserver "].iter().find_map(|kind| object.strip_prefix(kind));
-                let rest = known.unwrap_or(object).strip_prefix(name);
-                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', ' ']))
+    pub fn includes(&self, object: &Object) -> bool {
+        use Object::{IpvsService, Link, Member, Node, Realserver, Service, Vip};
+        match (self.kind, object) {
+            (SubjectKind::Realserver, Realserver(service, name) | Member(service, name)) => {
+                realserver_name(service, name) == self.name
             }
-            // Problems name a realserver with this prefix, events without.
-            ObjectKind::Realserver => object.strip_prefix("realserver ").unwrap_or(object) == name,
-            ObjectKind::Vip => object.strip_prefix("vip ") == Some(name),
-            ObjectKind::Node => {
-                let link = || object.strip_prefix("link ")?.split_once(" to ").map(|(_, node)| node);
-                object.strip_prefix("node ").or_else(link) == Some(name)
-            }
+            (
+                SubjectKind::Service,
+                Service(name) | IpvsService(name, _) | Realserver(name, _) | Member(name, _),
+            )
+            | (SubjectKind::Vip, Vip(name))
+            | (SubjectKind::Node, Node(name) | Link(_, name)) => *name == self.name,
+            (kind, _) => kind == SubjectKind::Service && *object == Object::from(&self.name),
         }
     }
 }
 
-impl fmt::Display for Object {
+impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.kind.into_str(), self.name)
     }
@@ -84,7 +89,7 @@ pub struct Explanation<'a> {
     pub reason: String,
     /// Details of the object, as pairs of label and value.
     pub facts: Vec<(&'a str, String)>,
-    pub problems: Vec<&'a Problem>,
+    pub problems: Vec<&'a Finding>,
     /// Set if the object is a service, so that its realservers can be listed.
     pub service: Option<&'a Service>,
 }
@@ -99,20 +104,20 @@ impl<'a> Explanation<'a> {
 impl Status {
     /// Explains the state of an object. Returns `None` if it does not exist.
     #[must_use]
-    pub fn explain(&self, object: &Object, now: Timestamp) -> Option<Explanation<'_>> {
+    pub fn explain(&self, object: &Subject, now: Timestamp) -> Option<Explanation<'_>> {
         let name = object.name.as_str();
         let explanation = match object.kind {
-            ObjectKind::Service => self.service_named(name)?.explain(),
-            ObjectKind::Realserver => {
+            SubjectKind::Service => self.service_named(name)?.explain(),
+            SubjectKind::Realserver => {
                 let (service, realserver) = name.split_once('/')?;
                 let realservers = &self.service_named(service)?.realservers;
                 realservers.iter().find(|it| it.name == realserver)?.explain(now)
             }
-            ObjectKind::Vip => match self.vips.iter().find(|vip| vip.name == name) {
+            SubjectKind::Vip => match self.vips.iter().find(|vip| vip.name == name) {
                 Some(vip) => vip.explain(self.cluster.as_ref()),
                 None => self.routed_vips.iter().find(|vip| vip.name == name)?.explain(),
             },
-            ObjectKind::Node => {
+            SubjectKind::Node => {
                 let cluster = self.cluster.as_ref()?;
                 let node = cluster.nodes.iter().find(|node| node.name == name)?;
                 cluster.explain_node(node, &self.vips)
@@ -124,20 +129,20 @@ impl Status {
 
     /// The error message for an unknown object, which lists the existing objects of that kind.
     #[must_use]
-    pub fn missing(&self, Object { kind, name }: &Object) -> String {
+    pub fn missing(&self, Subject { kind, name }: &Subject) -> String {
         let services = self.services.iter();
         let names: Vec<String> = match kind {
-            ObjectKind::Service => services.map(|service| service.name.clone()).collect(),
-            ObjectKind::Realserver => services
+            SubjectKind::Service => services.map(|service| service.name.clone()).collect(),
+            SubjectKind::Realserver => services
                 .flat_map(|service| {
                     service.realservers.iter().map(|it| realserver_name(&service.name, &it.name))
                 })
                 .collect(),
-            ObjectKind::Vip => {
+            SubjectKind::Vip => {
                 let routed = self.routed_vips.iter().map(|vip| &vip.name);
                 self.vips.iter().map(|vip| &vip.name).chain(routed).cloned().collect()
             }
-            ObjectKind::Node => {
+            SubjectKind::Node => {
                 self.cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| node.name.clone()).collect()
             }
         };

@@ -1,7 +1,14 @@
-//! What `lvsd doctor` finds.
+//! The diagnostic for a running system, and its two released JSON forms.
 
+use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_with::{As, FromInto};
+use strum::EnumMessage as _;
+
+use super::Health;
+use super::code::Code;
+use crate::support::object::Object;
 
 /// A setting or a fault by which clients get worse service than the operator expects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -9,13 +16,81 @@ pub struct Finding {
     /// The kind of fault. Codes are stable across releases.
     pub code: String,
     /// The affected object: `realserver http/web1`, `interface eth0`.
-    pub object: String,
+    #[schemars(with = "String")]
+    pub object: Object,
     /// What is wrong.
     pub what: String,
     /// What clients notice.
     pub effect: String,
     /// A shell command that corrects the fault, or else shows its cause. Run it as root on this director.
     pub command: String,
+    /// How the finding lowers the director's health. The status lists the findings that are not `Ok` as its problems.
+    #[serde(skip)]
+    pub severity: Health,
+    /// When a finding that lowers the director's health began.
+    #[serde(skip)]
+    pub since: Timestamp,
+}
+
+impl Finding {
+    /// The kind of the finding. `None` for a kind that only a later release knows.
+    pub(crate) fn code(&self) -> Option<Code> {
+        self.code.parse().ok()
+    }
+
+    /// Makes the finding a problem of the status, which lowers the director's health.
+    pub(crate) fn into_problem(self, severity: Health, since: Timestamp) -> Self {
+        Self { severity, since, ..self }
+    }
+}
+
+impl Code {
+    pub(crate) fn finding(
+        self,
+        object: impl Into<Object>,
+        what: impl Into<String>,
+        command: impl Into<String>,
+    ) -> Finding {
+        Finding {
+            code: <&str>::from(self).to_owned(),
+            object: object.into(),
+            what: what.into(),
+            effect: self.get_message().unwrap_or_default().to_owned(),
+            command: command.into(),
+            severity: Health::Ok,
+            since: Timestamp::UNIX_EPOCH,
+        }
+    }
+}
+
+/// Serialises findings in the JSON form of the field `problems`.
+pub(super) type AsProblems = As<Vec<FromInto<Problem>>>;
+
+/// A condition that an operator has to resolve.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(super) struct Problem {
+    severity: Health,
+    /// What has the problem: `service http`, `realserver http/litstat2`, `file`.
+    object: String,
+    /// The problem, and what resolves it.
+    what: String,
+    /// A command that shows the cause or resolves the problem.
+    #[serde(default)]
+    command: String,
+    /// When the problem began, or was first detected.
+    since: Timestamp,
+}
+
+impl From<Finding> for Problem {
+    fn from(Finding { severity, object, what, command, since, .. }: Finding) -> Self {
+        Self { severity, object: object.to_string(), what, command, since }
+    }
+}
+
+impl From<Problem> for Finding {
+    fn from(Problem { severity, object, what, command, since }: Problem) -> Self {
+        Code::StatusProblem.finding(object, what, command).into_problem(severity, since)
+    }
 }
 
 /// The result of an examination.

@@ -8,7 +8,6 @@
 //! - `peers` compares the nodes' versions and clocks.
 //! - `limits` reports the limits that health checks have reached.
 
-pub(crate) mod code;
 pub(crate) mod host;
 pub(crate) mod limits;
 pub(crate) mod peers;
@@ -19,7 +18,7 @@ use crate::config::Config;
 use crate::config::text::shell_word;
 use crate::kernel::Host;
 
-pub(crate) use code::Code;
+pub(crate) use super::code::Code;
 pub(crate) use limits::reached_limits;
 pub(crate) use services::doubts_paths;
 

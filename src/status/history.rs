@@ -21,6 +21,7 @@ use strum::{IntoStaticStr, VariantArray};
 use super::Status;
 use super::charts::{Metric, REALSERVER, TRAFFIC, metrics};
 use crate::support::events::{Event, Kind};
+use crate::support::object::Object;
 
 /// The time between two rows of the shortest range.
 pub const INTERVAL: Duration = Duration::from_secs(10);
@@ -138,7 +139,7 @@ pub struct Sample(Arc<[Value]>);
 pub struct Annotation {
     pub at: Timestamp,
     pub kind: Kind,
-    pub object: String,
+    pub object: Object,
 }
 
 /// The values of one metric in the last steps of a range.

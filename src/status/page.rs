@@ -20,13 +20,14 @@ use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest, Sha256};
 use strum::VariantArray;
 
-use super::explain::{Explanation, Object, ObjectKind};
+use super::explain::{Explanation, Subject, SubjectKind};
 use super::filter::Filter;
 use super::history::{History, Range, node_name, realserver_name};
 use super::wording::Level;
-use super::{Problem, Realserver, RealserverState, RoutedVip, Service, ServiceState, Status, Vip};
+use super::{Finding, Realserver, RealserverState, RoutedVip, Service, ServiceState, Status, Vip};
 use crate::support::events::Event;
 use crate::support::format::{duration, instant, printable, rate, short_age, short_digest, truncated};
+use crate::support::object::Object;
 
 use plot::Charts;
 use traffic::VipPath;
@@ -59,7 +60,7 @@ pub(crate) enum View {
         filter: String,
     },
     Object {
-        object: Object,
+        object: Subject,
         range: Range,
     },
 }
@@ -156,7 +157,7 @@ struct Overview<'a> {
     history: &'a History,
     title: &'a str,
     filter: &'a str,
-    problems: Limited<&'a Problem>,
+    problems: Limited<&'a Finding>,
     paths: Limited<VipPath<'a>>,
     services: Limited<Group<'a>>,
     vips: Limited<&'a Vip>,
@@ -170,13 +171,13 @@ struct Overview<'a> {
 struct ObjectPage<'a> {
     status: &'a Status,
     history: &'a History,
-    object: &'a Object,
+    object: &'a Subject,
     range: Range,
     charts: Charts,
     title: &'a str,
     /// The explanation of the object's state. `None` if the object does not exist.
     explanation: Option<Explanation<'a>>,
-    problems: Limited<&'a Problem>,
+    problems: Limited<&'a Finding>,
     realservers: Limited<&'a Realserver>,
     events: Vec<&'a Event>,
     now: Timestamp,
@@ -217,8 +218,9 @@ fn overview<'a>(
     now: Timestamp,
 ) -> Overview<'a> {
     let words = Filter::new(filter);
-    let problems = status.problems.iter().filter(|it| words.matches(&[&it.object, &it.what]));
-    let events = events.iter().filter(|it| words.matches(&[it.kind.into_str(), &it.object, &it.what]));
+    let problems = status.problems.iter().filter(|it| words.matches(&[&it.object.to_string(), &it.what]));
+    let events =
+        events.iter().filter(|it| words.matches(&[it.kind.into_str(), &it.object.to_string(), &it.what]));
     let paths = if words.is_empty() { traffic::paths(status) } else { Limited { list: Vec::new(), more: 0 } };
     Overview {
         status,
@@ -235,19 +237,17 @@ fn overview<'a>(
     }
 }
 
-fn select_problems<'a>(all: impl Iterator<Item = &'a Problem>) -> Limited<&'a Problem> {
+fn select_problems<'a>(all: impl Iterator<Item = &'a Finding>) -> Limited<&'a Finding> {
     let mut of_services = BTreeMap::new();
     let mut count = 0;
-    let is_selected = |problem: &&Problem| {
+    let is_selected = |problem: &&Finding| {
         count += 1;
-        let object = Object::parse(&problem.object).filter(|object| object.kind == ObjectKind::Realserver);
-        let Some(Object { name, .. }) = object else { return true };
-        let service = name.split('/').next().unwrap_or_default().to_owned();
-        let of_service: &mut usize = of_services.entry(service).or_default();
+        let Object::Realserver(service, _) = &problem.object else { return true };
+        let of_service: &mut usize = of_services.entry(service.clone()).or_default();
         *of_service += 1;
         *of_service <= MAX_REALSERVER_PROBLEMS
     };
-    let mut list: Vec<&Problem> = all.filter(is_selected).collect();
+    let mut list: Vec<&Finding> = all.filter(is_selected).collect();
     list.truncate(MAX_PROBLEMS);
     Limited { more: count - list.len(), list }
 }
@@ -283,8 +283,8 @@ fn groups<'a>(status: &'a Status, filter: &Filter) -> Limited<Group<'a>> {
 }
 
 /// Pairs each problem with its index among the problems of the same object.
-fn numbered<'a>(problems: &'a [&'a Problem]) -> Vec<(usize, &'a Problem)> {
-    let earlier = |index: usize, it: &Problem| {
+fn numbered<'a>(problems: &'a [&'a Finding]) -> Vec<(usize, &'a Finding)> {
+    let earlier = |index: usize, it: &Finding| {
         problems.iter().take(index).filter(|problem| problem.object == it.object).count()
     };
     problems.iter().enumerate().map(|(index, it)| (earlier(index, it), *it)).collect()
@@ -306,8 +306,8 @@ fn long(text: &str) -> String {
     truncated(text, MAX_LONG_TEXT)
 }
 
-fn short(text: &str) -> String {
-    truncated(text, MAX_TEXT)
+fn short(text: impl std::fmt::Display) -> String {
+    truncated(&text.to_string(), MAX_TEXT)
 }
 
 #[cfg(test)]

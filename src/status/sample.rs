@@ -6,10 +6,11 @@ use super::cluster::{
     Announced, Cib, Cluster, Conflict, Connectivity, LeaseState, Link, LinkState, Node, NodeState, Sync,
     SyncDirection, SyncState,
 };
+use super::code::Code;
 use super::summary::Traffic;
 use super::{
-    ActiveConfig, Awaited, Check, CheckCounters, Finding, Health, Histogram, Problem, Realserver,
-    RealserverState, RouteState, RoutedVip, RoutedVipDirector, Service, ServiceState, Snat, Status, Vip,
+    ActiveConfig, Awaited, Check, CheckCounters, Finding, Health, Histogram, Realserver, RealserverState,
+    RouteState, RoutedVip, RoutedVipDirector, Service, ServiceState, Snat, Status, Vip,
 };
 
 /// The current time in tests.
@@ -94,9 +95,9 @@ pub(crate) fn service(
     }
 }
 
-fn problem(severity: Health, object: &str, what: &str) -> Problem {
+fn problem(severity: Health, object: &str, what: &str) -> Finding {
     let command = format!("lvsd explain {object}");
-    Problem { severity, object: object.into(), what: what.into(), command, since: before(252) }
+    Code::StatusProblem.finding(object, what, command).into_problem(severity, before(252))
 }
 
 fn node(name: &str, role: &str, state: NodeState, silence: Option<f64>, links: &[LinkState]) -> Node {
@@ -294,6 +295,8 @@ pub(crate) fn rich() -> Status {
         findings: vec![Finding {
             code: "backup_only".into(),
             object: "host".into(),
+            severity: Health::Ok,
+            since: Timestamp::UNIX_EPOCH,
             what: "net.ipv4.vs.backup_only is 1".into(),
             effect: "none is served while a backup daemon of IPVS runs".into(),
             command: "sysctl -w net.ipv4.vs.backup_only=0".into(),
@@ -370,7 +373,7 @@ pub(crate) fn hostile() -> Status {
     status.config.sha256.clone_from(&text);
     status.config.error = Some(text.clone());
     for it in &mut status.problems {
-        it.object.clone_from(&text);
+        it.object = text.as_str().into();
         it.what.clone_from(&text);
         it.command.clone_from(&text);
     }

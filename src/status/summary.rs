@@ -8,9 +8,10 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_with::{VecSkipError, serde_as};
+use serde_with::{FromInto, VecSkipError, serde_as};
 
-use super::{Problem, Service, Status, Vip};
+use super::finding::Problem;
+use super::{Finding, Service, Status, Vip};
 use crate::cluster::peers::PeerReport;
 use crate::support::format::truncated;
 
@@ -61,8 +62,8 @@ pub struct Summary {
     #[serde(skip)]
     pub received_at: Option<Timestamp>,
     /// The sender's worst problems. Problems with an unknown severity are left out.
-    #[serde_as(as = "VecSkipError<_>")]
-    pub problems: Vec<Problem>,
+    #[serde_as(as = "VecSkipError<FromInto<Problem>>")]
+    pub problems: Vec<Finding>,
     /// Why the director is not ready to take over VIPs.
     pub not_ready: Option<String>,
     /// For how many seconds the sender distrusts nodes, by name.
@@ -86,11 +87,11 @@ pub struct ServiceSummary {
 impl Summary {
     #[must_use]
     pub fn of(status: &Status) -> Self {
-        let problem = |problem: &Problem| Problem {
-            object: truncated(&problem.object, MAX_TEXT),
+        let problem = |problem: &Finding| Finding {
+            object: truncated(&problem.object.to_string(), MAX_TEXT).into(),
             what: truncated(&problem.what, MAX_TEXT),
             command: truncated(&problem.command, MAX_TEXT),
-            ..*problem
+            ..problem.clone()
         };
         let service = |service: &Service| {
             let realservers = service.realservers.iter().filter(|it| it.active > 0 || it.inactive > 0);

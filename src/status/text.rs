@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use unicode_width::UnicodeWidthStr;
 
 use super::cluster::{Cluster, Node};
-use super::explain::{Explanation, Object};
+use super::explain::{Explanation, Subject};
 use super::wording::Level;
-use super::{Diagnosis, Finding, Problem, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
+use super::{Diagnosis, Finding, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
 use crate::support::events::Event;
 use crate::support::format::{age, duration, instant, rate, short_digest, truncated};
 
@@ -92,7 +92,12 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
 }
 
 /// Explains the state of an object. `events` are the recent events, newest first. Fails if the object does not exist.
-pub fn explain(status: &Status, object: &Object, events: &[Event], now: Timestamp) -> Result<String, String> {
+pub fn explain(
+    status: &Status,
+    object: &Subject,
+    events: &[Event],
+    now: Timestamp,
+) -> Result<String, String> {
     let explanation = status.explain(object, now).ok_or_else(|| status.missing(object) + "\n")?;
     let Explanation { level, state, since, reason, facts, problems, service } = explanation;
     let mut writer = StyledWriter { style: Style::default(), text: String::new() };
@@ -120,7 +125,7 @@ pub fn explain(status: &Status, object: &Object, events: &[Event], now: Timestam
             vec![
                 Cell::new(""),
                 Cell::new(instant(event.at)),
-                Cell::new(&event.object),
+                Cell::new(&event.object.to_string()),
                 Cell::new(&event.what),
             ]
         };
@@ -171,11 +176,11 @@ fn summary(status: &Status, now: Timestamp) -> [Cell; 4] {
 }
 
 /// Writes a problem and its suggested command. Omits the command if it is just `lvsd explain` for the object being `explained`.
-fn write_problem(writer: &mut StyledWriter, problem: &Problem, explained: Option<&Object>, now: Timestamp) {
+fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option<&Subject>, now: Timestamp) {
     writer.line(&[
         Cell::new(""),
         Cell::coloured(problem.severity.level(), problem.severity.into_str()),
-        Cell::new(&problem.object),
+        Cell::new(&problem.object.to_string()),
         Cell::new(format!("since {} ({})", instant(problem.since), age(now, problem.since))),
     ]);
     writer.line(&[Cell::new(""), Cell::new(""), Cell::new(&problem.what)]);
@@ -208,8 +213,8 @@ pub fn diagnosis(Diagnosis { findings, skipped }: &Diagnosis, colour: bool) -> S
     writer.text
 }
 
-fn write_finding(writer: &mut StyledWriter, Finding { code, object, what, effect, command }: &Finding) {
-    writer.line(&[Cell::new(""), Cell::coloured(Level::Warn, code), Cell::new(object)]);
+fn write_finding(writer: &mut StyledWriter, Finding { code, object, what, effect, command, .. }: &Finding) {
+    writer.line(&[Cell::new(""), Cell::coloured(Level::Warn, code), Cell::new(object.to_string())]);
     for line in [what.clone(), format!("clients: {effect}")] {
         writer.line(&[Cell::new(""), Cell::new(""), Cell::new(line)]);
     }

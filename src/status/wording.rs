@@ -6,7 +6,7 @@ use std::time::Duration;
 use strum::IntoStaticStr;
 
 use super::cluster::{Cluster, LeaseState, LinkState, Node, NodeState, SyncDirection};
-use super::{Awaited, Health, Problem, Realserver, RealserverState, Service, ServiceState, Status, Vip};
+use super::{Awaited, Finding, Health, Realserver, RealserverState, Service, ServiceState, Status, Vip};
 use crate::support::format::{connections, span};
 
 /// How much attention a state needs. Determines its colour.
@@ -91,9 +91,9 @@ impl Status {
     }
 
     /// The problems that only other directors report, grouped by director.
-    pub fn problems_elsewhere(&self) -> impl Iterator<Item = (&str, Vec<&Problem>)> {
+    pub fn problems_elsewhere(&self) -> impl Iterator<Item = (&str, Vec<&Finding>)> {
         let nodes = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
-        let is_known = |it: &&Problem| self.problems.iter().any(|known| known.object == it.object);
+        let is_known = |it: &&Finding| self.problems.iter().any(|known| known.object == it.object);
         let problems = nodes.map(move |node| {
             let others = node.problems.iter().filter(|problem| !is_known(problem));
             (node.name.as_str(), others.collect::<Vec<_>>())

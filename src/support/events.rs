@@ -10,6 +10,8 @@ use strum::{IntoStaticStr, VariantArray};
 use tokio::sync::watch;
 use tracing::Level;
 
+use crate::support::object::Object;
+
 pub use crate::config::Kind;
 
 /// The number of events in memory.
@@ -46,11 +48,12 @@ pub struct Event {
     #[serde(default)]
     pub former_kind: Option<String>,
     /// What changed: a service, an address, a sysctl, the file.
-    pub object: String,
+    #[schemars(with = "String")]
+    pub object: Object,
     /// The change.
     pub what: String,
     /// What led to the event: start, reload, drift, drain, retry, release, announcement, check, discovery, operator, cluster, rules, sync,
-    /// history.
+    /// history, alert, disk, routes, or the type of a check.
     pub cause: String,
     /// Distinguishes events of the same kind. Most events do not have this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,7 +92,7 @@ impl Events {
     pub fn record(
         &self,
         kind: Kind,
-        object: impl Into<String>,
+        object: impl Into<Object>,
         what: impl Into<String>,
         cause: impl Into<&'static str>,
     ) {
@@ -100,14 +103,18 @@ impl Events {
         &self,
         kind: Kind,
         subkind: Option<Subkind>,
-        object: String,
+        object: Object,
         what: String,
         cause: &'static str,
     ) {
         match kind.level() {
-            Level::ERROR => tracing::error!(kind = kind.into_str(), object, cause, "{what}"),
-            Level::WARN => tracing::warn!(kind = kind.into_str(), object, cause, "{what}"),
-            _ => tracing::info!(kind = kind.into_str(), object, cause, "{what}"),
+            Level::ERROR => {
+                tracing::error!(kind = kind.into_str(), object = object.to_string(), cause, "{what}")
+            }
+            Level::WARN => {
+                tracing::warn!(kind = kind.into_str(), object = object.to_string(), cause, "{what}")
+            }
+            _ => tracing::info!(kind = kind.into_str(), object = object.to_string(), cause, "{what}"),
         }
         let mut log = self.log();
         let id = *self.last_id.borrow() + 1;
@@ -122,11 +129,11 @@ impl Events {
     }
 
     /// Records an event for each of the first [`MAX_EVENTS`] items, and one summary event for the rest. `describe` returns object and text.
-    pub fn record_all<T>(
+    pub fn record_all<T, O: Into<Object>>(
         &self,
         kind: Kind,
         items: impl IntoIterator<Item = T>,
-        describe: impl Fn(T) -> (String, String),
+        describe: impl Fn(T) -> (O, String),
         others: &str,
         cause: Cause,
     ) {
@@ -140,7 +147,7 @@ impl Events {
     /// Records one event for `count` more objects, if there are any.
     pub fn record_others(&self, kind: Kind, count: usize, what: &str, cause: Cause) {
         if count > 0 {
-            self.record(kind, format!("{count} more"), what, cause);
+            self.record(kind, Object::More(count), what, cause);
         }
     }
 

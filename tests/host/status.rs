@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
 use lvsd::cli::XML;
 use lvsd::config::Config;
-use lvsd::status::{Health, Problem, Status};
+use lvsd::status::{Finding, Health, Status};
 use lvsd::support::events::Events;
 use tokio::sync::{mpsc, watch};
 
@@ -19,7 +19,7 @@ fn status(health: Health) -> Status {
     let mut status = Status::empty("litsha21".into(), &Config::default(), Timestamp::UNIX_EPOCH);
     status.health = health;
     if health != Health::Ok {
-        status.problems.push(Problem {
+        status.problems.push(Finding {
             severity: health,
             object: "service http".into(),
             what: "\u{1b}]0;owned\u{7}\u{9b}2J".into(),

@@ -128,7 +128,7 @@ fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, Str
         ("alertname", Some(format!("lvsd_{}", problem.name()))),
         ("cluster", origin.cluster.map(str::to_owned)),
         ("node", is_of_node.then(|| origin.node.to_owned())),
-        (if matches!(problem, Occasion::Event(_)) { "object" } else { "service" }, Some(object)),
+        (if matches!(problem, Occasion::Event(_)) { "object" } else { "service" }, Some(object.to_string())),
         // The timestamp makes each test a new incident, so that it notifies even while the previous test is open.
         ("at", (problem == Occasion::Test).then(|| message.at.to_string())),
     ];

@@ -16,11 +16,11 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table, Wrap};
 
 use super::Answer;
-use crate::status::explain::{Object, ObjectKind};
+use crate::status::explain::{Subject, SubjectKind};
 use crate::status::filter::Filter;
 use crate::status::history::realserver_name;
 use crate::status::wording::Level;
-use crate::status::{Problem, Status, text};
+use crate::status::{Finding, Status, text};
 use crate::support::events::Event;
 use crate::support::format::{age, instant, rate, short_age, truncated};
 
@@ -50,16 +50,16 @@ pub(super) struct Screen {
     /// All objects, in the order of their rows.
     entries: Vec<Entry>,
     /// The objects that match the filter.
-    objects: Vec<Object>,
+    objects: Vec<Subject>,
     /// The last loads of each object, oldest first.
-    charts: BTreeMap<Object, VecDeque<f64>>,
+    charts: BTreeMap<Subject, VecDeque<f64>>,
     /// The index of the selected row.
     selected: usize,
     /// Only objects whose text contains all of these words are shown.
     filter: String,
     is_filter_edited: bool,
     /// The object whose explanation is shown, and the first visible line.
-    explanation: Option<(Object, usize)>,
+    explanation: Option<(Subject, usize)>,
 }
 
 impl Screen {
@@ -156,7 +156,7 @@ impl Screen {
     }
 
     /// The lines of an explanation.
-    fn explain(&self, object: &Object) -> Vec<String> {
+    fn explain(&self, object: &Subject) -> Vec<String> {
         let Some(status) = &self.status else { return Vec::new() };
         let text = text::explain(status, object, &self.events, status.generated_at);
         text.unwrap_or_else(|missing| missing).lines().map(ToOwned::to_owned).collect()
@@ -262,9 +262,9 @@ impl Screen {
     }
 
     /// The name of an object in the table. Without a filter, realservers follow their service.
-    fn title(&self, object: &Object) -> String {
+    fn title(&self, object: &Subject) -> String {
         match object.name.split_once('/') {
-            Some((_, realserver)) if object.kind == ObjectKind::Realserver && self.filter.is_empty() => {
+            Some((_, realserver)) if object.kind == SubjectKind::Realserver && self.filter.is_empty() => {
                 format!("  {}", plain(realserver))
             }
             _ => plain(&object.to_string()),
@@ -273,7 +273,7 @@ impl Screen {
 }
 
 struct Entry {
-    object: Object,
+    object: Subject,
     state: String,
     /// The connections per second of a node or a service, or the active connections of a realserver.
     load: Option<f64>,
@@ -282,25 +282,25 @@ struct Entry {
 /// Nodes, VIPs, and services with their realservers.
 fn entries(status: &Status) -> Vec<Entry> {
     let entry = |kind, name: &str, state: &str, load| Entry {
-        object: Object { kind, name: name.to_owned() },
+        object: Subject { kind, name: name.to_owned() },
         state: state.to_owned(),
         load,
     };
     let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| {
         let load = node.traffic.connections_per_second;
-        entry(ObjectKind::Node, &node.name, node.state.into_str(), Some(load))
+        entry(SubjectKind::Node, &node.name, node.state.into_str(), Some(load))
     });
-    let vips = status.vips.iter().map(|vip| entry(ObjectKind::Vip, &vip.name, &vip.location().1, None));
+    let vips = status.vips.iter().map(|vip| entry(SubjectKind::Vip, &vip.name, &vip.location().1, None));
     let routed_vips = status.routed_vips.iter();
-    let routed_vips = routed_vips.map(|vip| entry(ObjectKind::Vip, &vip.name, vip.state.into_str(), None));
+    let routed_vips = routed_vips.map(|vip| entry(SubjectKind::Vip, &vip.name, vip.state.into_str(), None));
     let mut entries: Vec<_> = nodes.chain(vips).chain(routed_vips).collect();
     for service in status.services_by_state() {
         let load = service.total().connections_per_second;
-        entries.push(entry(ObjectKind::Service, &service.name, service.state.into_str(), Some(load)));
+        entries.push(entry(SubjectKind::Service, &service.name, service.state.into_str(), Some(load)));
         entries.extend(service.realservers_by_level().into_iter().map(|realserver| {
             let name = realserver_name(&service.name, &realserver.name);
             let load = f64::from(realserver.active_everywhere);
-            entry(ObjectKind::Realserver, &name, realserver.state.into_str(), Some(load))
+            entry(SubjectKind::Realserver, &name, realserver.state.into_str(), Some(load))
         }));
     }
     entries
@@ -312,10 +312,10 @@ fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
     let elsewhere =
         elsewhere.flat_map(|(node, problems)| problems.into_iter().map(move |it| (Some(node), it)));
     let all: Vec<_> = status.problems.iter().map(|problem| (None, problem)).chain(elsewhere).collect();
-    let line = |(node, problem): &(Option<&str>, &Problem)| {
+    let line = |(node, problem): &(Option<&str>, &Finding)| {
         let node = node.map(|node| format!(" on {}", plain(node))).unwrap_or_default();
         Line::from(vec![
-            Span::styled(plain(&problem.object) + &node, style(problem.severity.level())),
+            Span::styled(plain(&problem.object.to_string()) + &node, style(problem.severity.level())),
             Span::from(format!("  {}  {}", short_age(now, problem.since), plain(&problem.what))),
         ])
     };
@@ -328,7 +328,8 @@ fn problems(status: &Status, now: Timestamp) -> Vec<Line<'_>> {
 }
 
 fn event_line(event: &Event) -> Line<'_> {
-    Line::from(format!("{}  {}  {}", instant(event.at), plain(&event.object), plain(&event.what))).dim()
+    Line::from(format!("{}  {}  {}", instant(event.at), plain(&event.object.to_string()), plain(&event.what)))
+        .dim()
 }
 
 /// The last values as bars, relative to the highest one.

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use crate::cluster::peers::{Peer, Settings};
 use crate::support::events::{Events, Kind};
 use crate::support::format::connections;
+use crate::support::object::Object;
 
 const CAUSE: &str = "sync";
 /// The expected gap between two reports of a peer, which are sent every second. Any other gap means that a report was delayed.
@@ -157,7 +158,7 @@ impl Reporter {
     pub(super) fn fail(&self, error: String) {
         if self.report.borrow().error.as_ref() != Some(&error) {
             let what = format!("are not synchronised: {error}");
-            self.events.record(Kind::SyncFailed, "connections", what, CAUSE);
+            self.events.record(Kind::SyncFailed, Object::Connections, what, CAUSE);
             self.modify(|report| report.error = Some(error));
         }
     }
@@ -200,7 +201,7 @@ impl Reporter {
             };
         });
         if let Some((kind, name, what)) = event {
-            self.events.record(kind, format!("node {name}"), what, CAUSE);
+            self.events.record(kind, Object::Node(name.to_string()), what, CAUSE);
         }
     }
 
@@ -210,7 +211,7 @@ impl Reporter {
         let peer = settings.peers.iter().find(|peer| peer.id == to);
         if let Some((vip, peer)) = vip.zip(peer) {
             let what = format!("{} did not confirm that it has its connections: {error}", peer.name);
-            self.events.record(Kind::SyncFailed, format!("vip {}", vip.name), what, CAUSE);
+            self.events.record(Kind::SyncFailed, Object::Vip(vip.name.to_string()), what, CAUSE);
         }
     }
 
@@ -221,7 +222,7 @@ impl Reporter {
         let to = peer.map_or_else(|| "this director".to_owned(), |peer| peer.name.clone());
         if let Some(vip) = vip {
             let what = format!("{} at {to}", moved.text());
-            self.events.record(Kind::ConnectionsMoved, format!("vip {}", vip.name), what, CAUSE);
+            self.events.record(Kind::ConnectionsMoved, Object::Vip(vip.name.to_string()), what, CAUSE);
         }
         self.modify(|report| {
             report.moved.insert(moved.vip, moved);

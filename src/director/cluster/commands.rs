@@ -16,6 +16,7 @@ use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
 use crate::cluster::cib::ClusterState;
 use crate::cluster::{Proposer, Report, sync};
+use crate::support::object::Object;
 
 /// How long a command waits for its effect.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,7 +56,7 @@ impl ClusterMember {
     /// Prepares `lvsd vip unmanage` or `lvsd vip manage`, and records `text` as an event.
     pub(in crate::director) fn maintain(&self, vip: &str, text: &str) -> Result<Maintenance, RequestError> {
         let vip = self.vip_name(vip)?;
-        self.events.record(Kind::OperatorCommand, format!("vip {vip}"), text, Cause::Operator);
+        self.events.record(Kind::OperatorCommand, Object::Vip(vip.to_string()), text, Cause::Operator);
         Ok(Maintenance {
             vip,
             proposer: self.handle.proposer(),
@@ -251,10 +252,10 @@ impl ExpectedEffect {
     }
 
     /// The object of the command, for events and messages.
-    fn object(&self, names: &Names) -> String {
+    fn object(&self, names: &Names) -> Object {
         match self {
-            Self::Standby { node, .. } => format!("node {}", names.node(*node)),
-            Self::Move { vip, .. } | Self::CleanUp { vip } => format!("vip {vip}"),
+            Self::Standby { node, .. } => Object::Node(names.node(*node)),
+            Self::Move { vip, .. } | Self::CleanUp { vip } => Object::Vip(vip.to_string()),
         }
     }
 

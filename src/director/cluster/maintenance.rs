@@ -23,6 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Names, RequestError};
 use crate::cluster::{Proposer, Report};
+use crate::support::object::Object;
 
 /// How long to wait for a node to commit a new version of the document.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -126,7 +127,7 @@ impl Maintenance {
 
     fn pending(&self, node: &str) -> RequestError {
         let why = format!("{node} has not received the new document; repeat the command");
-        RequestError::Pending { object: format!("vip {}", self.vip), why }
+        RequestError::Pending { object: Object::Vip(self.vip.to_string()), why }
     }
 
     fn owner(&self) -> Option<NodeId> {

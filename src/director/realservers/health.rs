@@ -39,8 +39,7 @@ impl Realservers {
         self.has_unsaved_changes = true;
         self.report_health_changes(changes, &before);
         // Weights can change with each check, so they cause no events.
-        let describe =
-            |it: &HealthChange<Key>| (it.key.to_string(), format!("it says {}", it.findings.advice));
+        let describe = |it: &HealthChange<Key>| (it.key.object(), format!("it says {}", it.findings.advice));
         self.events.record_all(Kind::OverrideChanged, wishes, describe, "not listed", Cause::Check);
         self.report_service_changes(&service_changes, Cause::Check);
     }
@@ -123,7 +122,7 @@ impl Realservers {
                 }
                 None => (format!("{effect}{lasted}"), "check"),
             };
-            self.events.record(kind, change.key.to_string(), what, check);
+            self.events.record(kind, change.key.object(), what, check);
         }
         for (kind, count) in counts {
             self.events.record_others(kind, count.saturating_sub(MAX_EVENTS), "not listed", Cause::Check);

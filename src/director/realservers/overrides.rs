@@ -13,6 +13,7 @@ use crate::realservers::overrides::{Action, InForce, Override, Overrides};
 use crate::reconcile::Reconciler;
 use crate::support::events::{Cause, Kind};
 use crate::support::format::instant;
+use crate::support::object::Object;
 
 impl Realservers {
     /// Returns the override for a command on the director `node`, and a sentence about its effect.
@@ -90,7 +91,7 @@ impl Realservers {
         let describe = |(service, realserver, after): (&VirtualService, &Realserver, InForce<'_>)| {
             let what: Vec<_> = after.state.iter().chain(&after.weight).map(ToString::to_string).collect();
             let what = if what.is_empty() { "no override any more".to_owned() } else { what.join("; ") };
-            (format!("{}/{}", service.name, realserver.name), what)
+            (Object::Member(service.name.to_string(), realserver.name.to_string()), what)
         };
         self.events.record_all(Kind::OverrideChanged, changes, describe, "not listed", Cause::Operator);
         if !services.is_empty() {

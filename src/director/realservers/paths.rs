@@ -74,7 +74,7 @@ impl Realservers {
             }
         }
         for (kind, changes) in [(Kind::PathBroken, found), (Kind::PathRestored, restored)] {
-            let describe = |(change, what): (&HealthChange<Key>, String)| (change.key.to_string(), what);
+            let describe = |(change, what): (&HealthChange<Key>, String)| (change.key.object(), what);
             self.events.record_all(kind, changes, describe, "not listed", Cause::Check);
         }
     }

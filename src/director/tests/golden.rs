@@ -13,7 +13,7 @@ use crate::config::Interface;
 use crate::kernel::neighbour::conflicts::Conflict;
 use crate::kernel::neighbour::watch::Claim;
 use crate::realservers::health::Key;
-use crate::status::explain::Object;
+use crate::status::explain::Subject;
 use crate::status::history::History;
 use crate::status::sample::{before, now};
 use crate::status::text::{self, Style};
@@ -34,7 +34,8 @@ async fn fixed_status(machine: &Machine, director: &mut Director) -> Status {
 }
 
 fn compare(name: &str, status: &Status, objects: &[&str]) {
-    let explain = |object: &&str| text::explain(status, &Object::parse(object).unwrap(), &[], now()).unwrap();
+    let explain =
+        |object: &&str| text::explain(status, &Subject::of(&object.into()).unwrap(), &[], now()).unwrap();
     let view = page::View::Overview { filter: String::new() };
     for (extension, actual) in [
         ("json", serde_json::to_string_pretty(status).unwrap()),

@@ -14,7 +14,12 @@ fn found(count: u16) -> Found {
 
 async fn problems(director: &mut Director) -> Vec<String> {
     let status = new_status(director).await;
-    status.problems.iter().filter(|it| it.object.starts_with("source ")).map(|it| it.what.clone()).collect()
+    status
+        .problems
+        .iter()
+        .filter(|it| it.object.to_string().starts_with("source "))
+        .map(|it| it.what.clone())
+        .collect()
 }
 
 #[tokio::test]

@@ -55,7 +55,7 @@ async fn programs_follow_the_owner_of_a_vip() {
     assert_eq!(lines()[1..], ["vip_released web 192.0.2.80/24 192.0.2.81/24"]);
     let problem = programs.problems().next().unwrap();
     assert_eq!(
-        (problem.object.as_str(), problem.what.as_str()),
+        (problem.object.to_string().as_str(), problem.what.as_str()),
         ("vip web", "`on_release` failed: exit status 3")
     );
     assert_eq!(events.latest(1)[0].kind, Kind::VipProgramFailed);

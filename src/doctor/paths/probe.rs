@@ -1,5 +1,6 @@
 //! Probes one path from a VIP to a realserver.
 
+use std::io::ErrorKind;
 use std::iter;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -143,7 +144,7 @@ impl Probe {
         let held = HeldConnection::new(CheckId::default(), mpsc::channel(1).0);
         let outcome = shared.prober.check(self.address, &monitor, held).await;
         match outcome.code {
-            Code::L4Connection if outcome.detail.starts_with("connection refused") => Answer::Refused,
+            Code::L4Connection if outcome.error == Some(ErrorKind::ConnectionRefused) => Answer::Refused,
             Code::L4Connection | Code::L4Timeout | Code::L7Timeout => Answer::None,
             _ => Answer::Given,
         }

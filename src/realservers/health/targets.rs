@@ -11,6 +11,7 @@ use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
 
 use super::HealthTracker;
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
+use crate::support::object::Object;
 
 /// Identifies the target of a health check.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,12 +27,12 @@ pub enum Key {
 /// Each realserver's monitors of the forwarding path through the VIP. They replace the configured monitors with `via = "vip"`.
 pub type PathMonitors = BTreeMap<Key, Vec<Arc<Monitor>>>;
 
-impl fmt::Display for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Key {
+    pub(crate) fn object(&self) -> Object {
         match self {
-            Self::Realserver(service, realserver) => write!(f, "{service}/{realserver}"),
-            Self::Ping(address) => write!(f, "ping {address}"),
-            Self::Monitor(_, description) => f.write_str(description),
+            Self::Realserver(service, name) => Object::Member(service.to_string(), name.to_string()),
+            Self::Ping(address) => Object::Named(format!("ping {address}")),
+            Self::Monitor(_, description) => Object::Named(description.clone()),
         }
     }
 }

@@ -15,8 +15,9 @@ use rustc_hash::FxHashMap;
 use super::snapshot::Snapshot;
 use crate::config::text::shell_word;
 use crate::reconcile::paths::RoutingProblemKind;
-use crate::status::findings;
-use crate::status::{Health, Problem, Status, Vip};
+use crate::status::findings::{self, Code};
+use crate::status::{Finding, Health, Status, Vip};
+use crate::support::object::Object;
 
 use routed_vips::RoutedVipContext;
 
@@ -48,14 +49,14 @@ enum Kind {
 
 /// When the current problems were first detected, by kind and object.
 #[derive(Debug, Default)]
-pub(crate) struct ProblemStarts(FxHashMap<(Kind, String), Timestamp>);
+pub(crate) struct ProblemStarts(FxHashMap<(Kind, Object), Timestamp>);
 
 /// Returns the problems, most severe first, and their start times. A problem that is not in `before` starts now.
 pub(super) fn find(
     snapshot: &Snapshot<'_>,
     status: &Status,
     before: &ProblemStarts,
-) -> (Vec<Problem>, ProblemStarts) {
+) -> (Vec<Finding>, ProblemStarts) {
     let mut list = List::new(before, snapshot.now);
     // List cluster problems first, since they often cause the other problems.
     match &status.cluster {
@@ -84,7 +85,7 @@ pub(super) fn find(
 }
 
 struct List<'a> {
-    problems: Vec<Problem>,
+    problems: Vec<Finding>,
     starts: ProblemStarts,
     before: &'a ProblemStarts,
     now: Timestamp,
@@ -99,12 +100,12 @@ impl<'a> List<'a> {
     fn add(
         &mut self,
         severity: Health,
-        object: String,
+        object: Object,
         what: String,
         command: impl Into<String>,
         since: Timestamp,
     ) {
-        self.problems.push(Problem { severity, object, what, command: command.into(), since });
+        self.problems.push(Code::StatusProblem.finding(object, what, command).into_problem(severity, since));
     }
 
     /// Adds a problem, using the time of its first detection as its start time.
@@ -112,7 +113,7 @@ impl<'a> List<'a> {
         &mut self,
         kind: Kind,
         severity: Health,
-        object: String,
+        object: Object,
         what: String,
         command: impl Into<String>,
     ) {
@@ -126,7 +127,8 @@ impl<'a> List<'a> {
         for conflict in &vip.conflicts {
             let what = format!("{} uses {}, too; find that host", conflict.mac, conflict.address);
             let command = format!("arping -c 3 -I {} {}", shell_word(&vip.interface), conflict.address);
-            self.add(Health::Degraded, format!("vip {}", vip.name), what, command, conflict.at);
+            let finding = Code::AddressConflict.finding(Object::Vip(vip.name.clone()), what, command);
+            self.problems.push(finding.into_problem(Health::Degraded, conflict.at));
         }
     }
 }

@@ -131,13 +131,17 @@ impl Snapshot<'_> {
             services.iter().enumerate().map(|(position, service)| (service.name.clone(), position)).collect();
         for ((name, endpoint), entries) in leaving {
             let Some(mut realserver) = self.leaving_realserver(endpoint, &entries) else { continue };
-            let Some(service) = positions.get(name).and_then(|position| services.get_mut(*position)) else {
+            let Some((position, service)) =
+                positions.get(name).and_then(|&it| Some((it, services.get_mut(it)?)))
+            else {
                 positions.insert(name.to_owned(), services.len());
                 services.extend(self.deleted_service(name, realserver));
                 continue;
             };
             // A realserver that drains at a former address of the service may also still be configured, so make its name unique.
-            let is_former = |address: &String| service.address.split(", ").all(|known| known != address);
+            let current = self.config.services.get(position).map(|it| &it.ids);
+            let is_former =
+                |former: &String| current.is_some_and(|ids| ids.iter().all(|id| address(id) != *former));
             let former = entries.iter().map(|(id, _)| address(id)).find(is_former);
             if let Some(former) = former {
                 realserver.name = format_compact!("{} at {former}", realserver.name);

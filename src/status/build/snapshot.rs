@@ -16,7 +16,7 @@ use crate::realservers::overrides::Overrides;
 use crate::reconcile::paths::RoutingProblem;
 use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
-use crate::status::{ActiveConfig, Problem};
+use crate::status::{ActiveConfig, Finding};
 
 /// The components of a director at one moment.
 pub(crate) struct Snapshot<'a> {
@@ -56,7 +56,7 @@ pub(crate) struct Snapshot<'a> {
     /// For each VIP of `config`: its source NAT rules, and whether they are installed.
     pub(crate) nat_rules: Vec<(Vec<String>, bool)>,
     pub(crate) nat_error: Option<(Timestamp, String)>,
-    pub(crate) failed_programs: Vec<Problem>,
+    pub(crate) failed_programs: Vec<Finding>,
     pub(crate) routes: &'a RoutedVips,
     /// For each routed VIP of `config`: the inputs that decide whether it is advertised.
     pub(crate) situations: Vec<RouteInputs>,

@@ -1,8 +1,8 @@
 use super::*;
 use crate::status::sample::{now, rich};
 
-fn object(text: &str) -> Object {
-    Object::parse(text).unwrap()
+fn object(text: &str) -> Subject {
+    Subject::of(&text.into()).unwrap()
 }
 
 #[test]
@@ -22,14 +22,14 @@ fn objects_include_their_problems_and_events() {
         let object = object(text);
         assert_eq!(object.to_string(), text);
         for part in parts {
-            assert!(object.includes(part), "{text}: {part}");
+            assert!(object.includes(&part.into()), "{text}: {part}");
         }
         for other in others {
-            assert!(!object.includes(other), "{text}: {other}");
+            assert!(!object.includes(&other.into()), "{text}: {other}");
         }
     }
-    assert_eq!(Object::parse("cluster"), None);
-    assert_eq!(Object::parse("source web.example"), None);
+    assert_eq!(Subject::of(&"cluster".into()), None);
+    assert_eq!(Subject::of(&"source web.example".into()), None);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn explanations_have_the_reason_and_the_facts() {
     }
     let http = object("service http");
     let problems = status.explain(&http, now()).unwrap().problems;
-    let problems: Vec<&str> = problems.iter().map(|problem| problem.object.as_str()).collect();
+    let problems: Vec<_> = problems.iter().map(|problem| problem.object.to_string()).collect();
     assert_eq!(problems, ["service http", "realserver http/litstat2"]);
 }
 

@@ -9,6 +9,7 @@ use crate::config::text::shell_word;
 use crate::config::{Config, Interface};
 use crate::kernel::host::Host;
 use crate::status::Finding;
+use crate::support::object::Object;
 
 /// A table counts as nearly full from this percentage on.
 const NEARLY_FULL: u64 = 90;
@@ -81,7 +82,7 @@ fn arp_ignore(config: &Config, host: &Host) -> Vec<Finding> {
         let what = format!("arp_ignore is {value}, so nobody answers ARP for its vips");
         let command =
             format!("sysctl -w net.ipv4.conf.all.arp_ignore=1 {}", setting(interface, "arp_ignore=1"));
-        Code::ArpIgnore.finding(format!("interface {interface}"), what, command)
+        Code::ArpIgnore.finding(Object::Interface(interface.to_string()), what, command)
     };
     silent.collect::<BTreeMap<_, _>>().into_iter().map(finding).collect()
 }
@@ -95,7 +96,7 @@ fn setting(interface: &Interface, assignment: &str) -> String {
 pub(crate) fn rp_filter(interface: &Interface, packets: &str) -> Finding {
     let what = format!("rp_filter is strict, and {packets}");
     Code::RpFilter.finding(
-        format!("interface {interface}"),
+        Object::Interface(interface.to_string()),
         what,
         format!("sysctl -w {}", setting(interface, "rp_filter=2")),
     )

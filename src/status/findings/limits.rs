@@ -5,6 +5,7 @@ use healthcheck::Counters;
 use super::{Code, edit};
 use crate::config::Config;
 use crate::status::Finding;
+use crate::support::object::Object;
 
 /// Reports the limits that health checks have reached. `paths` are the warnings about via-VIP checks that got no firewall mark.
 pub(crate) fn reached_limits(
@@ -12,7 +13,7 @@ pub(crate) fn reached_limits(
     paths: &[String],
     checks: &Counters,
 ) -> impl Iterator<Item = Finding> {
-    let paths = paths.iter().map(|warning| Code::PathsLimited.finding("file", warning, edit(config)));
+    let paths = paths.iter().map(|warning| Code::PathsLimited.finding(Object::File, warning, edit(config)));
     paths.chain(checks.is_at_limit.then(|| {
         let what = format!(
             "the limit of {} simultaneous checks is reached, so further checks start late; use a shorter `timeout` or a longer `interval`",

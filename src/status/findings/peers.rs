@@ -4,6 +4,7 @@ use super::Code;
 use crate::status::cluster::{LinkState, Node};
 use crate::status::{Finding, Status};
 use crate::support::format::truncated;
+use crate::support::object::Object;
 
 /// The tolerated clock offset of a peer, in seconds. The summary that carries the peer's time can wait a second before it is sent.
 const MAX_CLOCK_OFFSET: f64 = 5.0;
@@ -21,18 +22,22 @@ pub(crate) fn ssh(node: &Node) -> String {
 pub(crate) fn findings(status: &Status) -> Vec<Finding> {
     let mut findings = Vec::new();
     for node in heard(status) {
-        let object = format!("node {}", node.name);
+        let object = Object::Node(node.name.clone());
         if let Some(version) = node.version.as_ref().filter(|version| **version != status.version) {
             let version =
                 if version.is_empty() { "an earlier release".to_owned() } else { truncated(version, 40) };
             let what = format!("it runs {version}, and this director {}; finish the upgrade", status.version);
-            findings.push(Code::PeerVersion.finding(&object, what, format!("{} lvsd --version", ssh(node))));
+            findings.push(Code::PeerVersion.finding(
+                object.clone(),
+                what,
+                format!("{} lvsd --version", ssh(node)),
+            ));
         }
         if let Some(offset) = node.clock_offset_seconds.filter(|offset| offset.abs() > MAX_CLOCK_OFFSET) {
             let side = if offset > 0.0 { "ahead of" } else { "behind" };
             let what = format!("its clock is {:.0} s {side} this director's", offset.abs());
             let command = format!("timedatectl set-ntp true && {} timedatectl set-ntp true", ssh(node));
-            findings.push(Code::PeerClock.finding(&object, what, command));
+            findings.push(Code::PeerClock.finding(object.clone(), what, command));
         }
     }
     findings

@@ -6,6 +6,7 @@ use super::{Code, edit};
 use crate::config::{Config, VirtualService};
 use crate::kernel::Host;
 use crate::status::{Finding, RealserverState, Service, Status};
+use crate::support::object::Object;
 
 /// Finds a scheduler that selects the same realserver for all clients.
 pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Finding> {
@@ -20,7 +21,11 @@ pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Fin
     };
     let what =
         format!("the scheduler {scheduler} selects by {by}; write scheduler = \"wlc\" unless you want that");
-    Some(Code::SchedulerUsesOneRealserver.finding(format!("service {}", service.name), what, edit(config)))
+    Some(Code::SchedulerUsesOneRealserver.finding(
+        Object::Service(service.name.to_string()),
+        what,
+        edit(config),
+    ))
 }
 
 /// Whether this director may be dropping the replies to via-VIP checks: no such check passes, and conntrack or `rp_filter` is in use.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::status::Status;
-use crate::status::explain::{Object, ObjectKind};
+use crate::status::explain::{Subject, SubjectKind};
 use crate::status::history::{History, Range, Series, node_name};
 
 /// The size of a large chart, in SVG user units. Browsers scale the chart.
@@ -41,7 +41,7 @@ impl Charts {
     pub(super) fn new(
         status: &Status,
         history: &History,
-        object: &Object,
+        object: &Subject,
         range: Range,
         now: Timestamp,
     ) -> Self {
@@ -99,21 +99,21 @@ impl Chart {
 }
 
 /// Returns the names of the series that an object's charts add up, and the objects whose events annotate the charts.
-fn subject(status: &Status, object: &Object) -> (Vec<String>, Vec<Object>) {
-    let vip = |name: &String| Object { kind: ObjectKind::Vip, name: name.clone() };
+fn subject(status: &Status, object: &Subject) -> (Vec<String>, Vec<Subject>) {
+    let vip = |name: &String| Subject { kind: SubjectKind::Vip, name: name.clone() };
     let name = Some(&object.name);
     match object.kind {
-        ObjectKind::Realserver => (vec![object.name.clone()], vec![object.clone()]),
-        ObjectKind::Service => {
+        SubjectKind::Realserver => (vec![object.name.clone()], vec![object.clone()]),
+        SubjectKind::Service => {
             let service = status.services.iter().find(|service| service.name == object.name);
             let vip = service.and_then(|service| service.vip.as_ref()).map(vip);
             (vec![object.name.clone()], vip.into_iter().chain([object.clone()]).collect())
         }
-        ObjectKind::Vip => {
+        SubjectKind::Vip => {
             let services = status.services.iter().filter(|service| service.vip.as_ref() == name);
             (services.map(|service| service.name.clone()).collect(), vec![object.clone()])
         }
-        ObjectKind::Node => {
+        SubjectKind::Node => {
             let vips = status.vips.iter().map(|it| vip(&it.name));
             (vec![node_name(&object.name)], vips.chain([object.clone()]).collect())
         }
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn ticks_are_at_round_times() {
         let (status, history) = (rich(), History::default());
-        let object = Object { kind: ObjectKind::Service, name: "http".to_owned() };
+        let object = Subject { kind: SubjectKind::Service, name: "http".to_owned() };
         // (range, the ticks until 01:59:59 on November 21)
         let table = [
             (Range::QuarterHour, "300 01:50, 600 01:55"),

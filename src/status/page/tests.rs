@@ -1,5 +1,5 @@
 use super::*;
-use crate::status::explain::ObjectKind;
+use crate::status::explain::SubjectKind;
 use crate::status::sample::{HOSTILE, hostile, many, now, rich};
 use crate::support::events::{Events, Kind};
 
@@ -12,7 +12,7 @@ fn content_of(status: &Status, events: &Events, service: Option<&str>) -> Conten
     let view = match service {
         None => View::Overview { filter: String::new() },
         Some(name) => {
-            let object = Object { kind: ObjectKind::Service, name: name.to_owned() };
+            let object = Subject { kind: SubjectKind::Service, name: name.to_owned() };
             View::Object { object, range: Range::default() }
         }
     };

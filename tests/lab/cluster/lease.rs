@@ -212,7 +212,7 @@ fn without_the_filter_addresses_expire_before_the_lease() {
     cluster.launch();
     cluster.until_settled();
     let problems = cluster.status(0).problems;
-    assert!(problems.iter().any(|problem| problem.object == "leases"), "{problems:?}");
+    assert!(problems.iter().any(|problem| problem.object.to_string() == "leases"), "{problems:?}");
     throughout(Duration::from_secs(12), "the addresses stay", || cluster.has_vip(0));
     assert!(!cluster.has_event(0, "drift_repaired", ""), "their lifetimes must be renewed in time");
     for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
@@ -295,7 +295,8 @@ fn a_hanging_director_loses_the_vip_until_it_recovers() {
     let reports_reason = |index: usize| {
         let problems = cluster.status(index).problems;
         problems.iter().any(|problem| {
-            problem.object == "node litsha21" && problem.what.contains("a part of its daemon hangs")
+            problem.object.to_string() == "node litsha21"
+                && problem.what.contains("a part of its daemon hangs")
         })
     };
     until("the others report the reason", || reports_reason(1) && reports_reason(2));

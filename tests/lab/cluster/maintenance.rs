@@ -78,7 +78,7 @@ fn an_unmanaged_vip_of_a_dead_host_waits_for_an_operator() {
     let reports_reason = |index: usize| {
         let problems = cluster.status(index).problems;
         problems.iter().any(|problem| {
-            problem.object == "vip web" && problem.what.contains("lvsd vip manage web --force")
+            problem.object.to_string() == "vip web" && problem.what.contains("lvsd vip manage web --force")
         })
     };
     until("the others report the reason", || reports_reason(1) && reports_reason(2));

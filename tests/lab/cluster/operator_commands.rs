@@ -15,8 +15,10 @@ fn lvsd<const N: usize>(cluster: &ThreeDirectors, index: usize, words: [&str; N]
 /// Returns the problems that concern the cluster.
 fn problems(snapshot: &Status) -> Vec<String> {
     let ours = ["cluster", "node ", "link ", "vip "];
-    let ours =
-        snapshot.problems.iter().filter(|problem| ours.iter().any(|part| problem.object.starts_with(part)));
+    let ours = snapshot
+        .problems
+        .iter()
+        .filter(|problem| ours.iter().any(|part| problem.object.to_string().starts_with(part)));
     ours.map(|problem| format!("{}: {}", problem.object, problem.what)).collect()
 }
 

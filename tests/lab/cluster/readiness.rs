@@ -41,7 +41,7 @@ fn a_director_with_a_different_file_is_the_last_choice() {
         let what = "its file differs from this director's";
         let problems = cluster.status(index).problems;
         assert!(
-            problems.iter().any(|problem| problem.object == node && problem.what == what),
+            problems.iter().any(|problem| problem.object.to_string() == node && problem.what == what),
             "{index}: {problems:?}"
         );
     }

@@ -9,7 +9,7 @@ use failover::keys::KeyRing;
 use failover::stream::{GREETING_BYTES, Greeting};
 use ipvs::ConnectionEntry;
 use ipvs::sync::messages;
-use lvsd::status::{Problem, ServiceState};
+use lvsd::status::{Finding, ServiceState};
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -430,8 +430,8 @@ fn a_vip_moves_although_its_connections_cannot_be_synchronised() {
     assert!(text.contains("; 0 of 10 connections survived"), "{output:?}");
     synced.cluster.until_owner(1);
     let problems = synced.cluster.status(0).problems;
-    let is_explained = |problem: &Problem| {
-        problem.object == "node litsha22" && problem.what.contains("it refuses TCP port 694")
+    let is_explained = |problem: &Finding| {
+        problem.object.to_string() == "node litsha22" && problem.what.contains("it refuses TCP port 694")
     };
     assert!(problems.iter().any(is_explained), "{problems:?}");
 

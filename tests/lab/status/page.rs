@@ -55,7 +55,7 @@ fn a_failure_is_visible_in_every_output() {
     assert_eq!(status, "HTTP/1.1 200 OK");
     let snapshot: Status = serde_json::from_str(&body).unwrap();
     assert_eq!(snapshot.health, Health::Degraded);
-    let objects: Vec<_> = snapshot.problems.iter().map(|problem| problem.object.as_str()).collect();
+    let objects: Vec<_> = snapshot.problems.iter().map(|problem| problem.object.to_string()).collect();
     assert_eq!(objects, ["service web", "realserver web/rs2"]);
     let what = &snapshot.problems[1].what;
     assert!(what.starts_with("down: its checks fail: L4CON connection refused ("), "{what}");

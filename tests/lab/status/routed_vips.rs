@@ -48,12 +48,13 @@ fn all_directors_know_who_advertises_a_routed_vip() {
     assert_eq!(seen.directors[2].reason, "litsha21 can serve 1 of 1 services, and litsha23 only 0");
     let status = cluster.status(2);
     assert!(status.routed_vips[0].state != RouteState::Advertised);
-    let is_reported =
-        |what: &str| status.problems.iter().any(|it| it.object == "vip anycast" && it.what.contains(what));
+    let is_reported = |what: &str| {
+        status.problems.iter().any(|it| it.object.to_string() == "vip anycast" && it.what.contains(what))
+    };
     assert!(is_reported("this director does not advertise it: litsha2"), "{:?}", status.problems);
     until("another director shows the service's problem there", || {
         let cluster = cluster.status(0).cluster.expect("a cluster");
-        cluster.nodes[2].problems.iter().any(|problem| problem.object == "service http")
+        cluster.nodes[2].problems.iter().any(|problem| problem.object.to_string() == "service http")
     });
     accept_all(&cluster.nodes[2]);
     until_advertised_by(&cluster, &[0, 1, 2], &NAMES, "it reaches them again");

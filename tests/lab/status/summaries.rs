@@ -29,5 +29,5 @@ fn directors_show_the_traffic_and_the_problems_of_others_without_sync() {
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         text.contains("PROBLEMS ON LITSHA21\n") && text.contains("  degraded  file  since ")
     });
-    assert!(cluster.status(1).problems.iter().all(|problem| problem.object != "file"));
+    assert!(cluster.status(1).problems.iter().all(|problem| problem.object.to_string() != "file"));
 }

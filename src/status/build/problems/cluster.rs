@@ -4,6 +4,7 @@ use super::{Kind, List, SHOW_LOG};
 use crate::config::text::shell_word;
 use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
 use crate::status::{Health, Vip};
+use crate::support::object::Object;
 
 /// The age of a report at which the cluster thread is considered hung, in seconds.
 const SILENT: f64 = 2.0;
@@ -30,18 +31,18 @@ impl List<'_> {
         let Cluster { votes, votes_needed, .. } = *cluster;
         if cluster.age_seconds > SILENT {
             let what = "the cluster thread does not respond; see the log".to_owned();
-            self.discover(Kind::Hung, Health::Critical, "cluster".to_owned(), what, SHOW_LOG);
+            self.discover(Kind::Hung, Health::Critical, "cluster".into(), what, SHOW_LOG);
         }
         if let Some(what) = &cluster.storage_error {
             let what = format!("cannot be written, so this director keeps the old state: {what}");
-            self.discover(Kind::Storage, Health::Degraded, "state".to_owned(), what, SHOW_LOG);
+            self.discover(Kind::Storage, Health::Degraded, "state".into(), what, SHOW_LOG);
         }
         if let Some(error) = &cluster.sync_error {
             let what = format!("are not synchronised, and break when a vip moves: {error}");
-            self.discover(Kind::Sync, Health::Degraded, "connections".to_owned(), what, SHOW_LOG);
+            self.discover(Kind::Sync, Health::Degraded, Object::Connections, what, SHOW_LOG);
         }
         if let Some(error) = &cluster.enforcement_error {
-            self.discover(Kind::Enforcement, Health::Degraded, "leases".to_owned(), error.clone(), SHOW_LOG);
+            self.discover(Kind::Enforcement, Health::Degraded, "leases".into(), error.clone(), SHOW_LOG);
         }
         if !cluster.quorate {
             let consequence = match cluster.policy.as_str() {
@@ -55,12 +56,12 @@ impl List<'_> {
                 format!("no quorum: {votes} of {nodes} nodes heard, {votes_needed} needed{why}{consequence}");
             let silent = cluster.nodes.iter().find(|node| !node.state.is_heard());
             let command = silent.map_or_else(|| "lvsd events".to_owned(), |node| show_daemon(&node.name));
-            self.add(Health::Critical, "cluster".to_owned(), what, command, cluster.since);
+            self.add(Health::Critical, "cluster".into(), what, command, cluster.since);
         }
     }
 
     fn node(&mut self, node: &Node, file: &str) {
-        let object = || format!("node {}", node.name);
+        let object = || Object::Node(node.name.clone());
         let file = shell_word(file);
         // Quote the path twice, because the remote shell parses it again.
         let compare_files = || format!("ssh {} cat {} | diff {file} -", node.name, shell_word(&file));
@@ -79,7 +80,7 @@ impl List<'_> {
         for (number, link) in (1..).zip(&node.links).filter(|(_, link)| link.state == LinkState::Down) {
             let what = format!("down: {} is not heard on {}", node.name, link.address);
             let (object, command) =
-                (format!("link {number} to {}", node.name), format!("ping -c 3 {}", link.address));
+                (Object::Link(number, node.name.clone()), format!("ping -c 3 {}", link.address));
             self.add(Health::Degraded, object, what, command, link.since);
         }
         if node.config_match == Some(false) {
@@ -115,7 +116,7 @@ impl List<'_> {
 
     /// Why an active director cannot take over VIPs.
     fn abilities(&mut self, node: &Node) {
-        let object = || format!("node {}", node.name);
+        let object = || Object::Node(node.name.clone());
         let command = || format!("lvsd explain node {}", node.name);
         if let Some(why) = &node.not_ready {
             let what = format!("is not ready to take over vips: {why}");
@@ -133,7 +134,7 @@ impl List<'_> {
     }
 
     fn vip(&mut self, cluster: &Cluster, vip: &Vip) {
-        let object = || format!("vip {}", vip.name);
+        let object = || Object::Vip(vip.name.clone());
         if let Some(owner) = &vip.unmanaged_at {
             let is_heard = cluster.nodes.iter().any(|node| node.name == *owner && node.state.is_heard());
             let manage = format!("lvsd vip manage {}", vip.name);

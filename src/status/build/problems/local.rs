@@ -8,11 +8,12 @@ use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::snapshot::Snapshot;
 use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Vip};
+use crate::support::object::Object;
 
 impl List<'_> {
     pub(super) fn standalone_vips(&mut self, vips: &[Vip], kernel: &KernelState) {
         for vip in vips {
-            let object = || format!("vip {}", vip.name);
+            let object = || Object::Vip(vip.name.clone());
             let link =
                 kernel.links.iter().find(|(name, _)| name.as_str() == vip.interface).map(|(_, link)| link);
             let found = match link {
@@ -43,7 +44,7 @@ impl List<'_> {
             routing_problems.iter().filter(|obstacle| !matches!(obstacle.why, RoutingProblemKind::Router(_)))
         {
             let kind = Kind::RoutingProblem(obstacle.address, discriminant(&obstacle.why));
-            let object = format!("service {}", obstacle.service);
+            let object = Object::Service(obstacle.service.to_string());
             let command = format!("ip route get {}", obstacle.address);
             self.discover(kind, Health::Degraded, object, obstacle.to_string(), command);
         }
@@ -57,7 +58,7 @@ impl List<'_> {
                 ServiceState::Down => Health::Critical,
             };
             if severity > Health::Ok {
-                let object = format!("service {}", service.name);
+                let object = Object::Service(service.name.clone());
                 let what = format!("{}: {}", service.state.into_str(), service.reason);
                 let command = format!("lvsd explain {object}");
                 self.add(severity, object, what, command, service.since);
@@ -65,9 +66,9 @@ impl List<'_> {
             for it in &service.realservers {
                 if matches!(it.state, RealserverState::Down | RealserverState::Held) {
                     let name = format!("{}/{}", service.name, it.name);
-                    let object = format!("realserver {name}");
+                    let object = Object::realserver(&service.name, &it.name);
                     let what = format!("{}: {}", it.state.into_str(), it.reason);
-                    let command = match it.broken_path().filter(|path| path.check.code.starts_with("L4")) {
+                    let command = match it.broken_path().filter(|path| path.check.is_unreachable()) {
                         Some(_) => setup(service, it),
                         None => format!("lvsd explain realserver {}", shell_word(&name)),
                     };
@@ -82,7 +83,7 @@ impl List<'_> {
         let is_up = |it: &&Realserver| matches!(it.state, RealserverState::Up | RealserverState::Failing);
         for it in service.realservers.iter().filter(is_up) {
             let Some(Path { check, .. }) = it.broken_path() else { continue };
-            let object = format!("realserver {}/{}", service.name, it.name);
+            let object = Object::realserver(&service.name, &it.name);
             let what =
                 format!("its checks pass, but its clients get no answer: {} {}", check.code, check.detail);
             self.discover(Kind::BrokenPath, Health::Degraded, object, what, setup(service, it));
@@ -91,16 +92,16 @@ impl List<'_> {
 
     pub(super) fn components(&mut self, snapshot: &Snapshot<'_>) {
         if let Some((since, what)) = snapshot.kernel_error {
-            self.add(Health::Degraded, "kernel".to_owned(), what.clone(), SHOW_LOG, *since);
+            self.add(Health::Degraded, "kernel".into(), what.clone(), SHOW_LOG, *since);
         }
         if let Some((since, error)) = &snapshot.storage_error {
             let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
-            self.add(Health::Degraded, "state".to_owned(), what, SHOW_LOG, *since);
+            self.add(Health::Degraded, "state".into(), what, SHOW_LOG, *since);
         }
         if let Some((since, error)) = &snapshot.nat_error {
             let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
             let what = format!("packets may {effect}leave with a wrong source: {error}");
-            self.add(Health::Degraded, "rules".to_owned(), what, SHOW_LOG, *since);
+            self.add(Health::Degraded, "rules".into(), what, SHOW_LOG, *since);
         }
         if snapshot.is_realserver
             && snapshot.cluster.as_ref().is_some_and(|it| it.report.enforcement_error.is_some())
@@ -109,17 +110,23 @@ impl List<'_> {
             self.discover(
                 Kind::Enforcement,
                 Health::Degraded,
-                format!("node {}", snapshot.node),
+                Object::Node(snapshot.node.to_string()),
                 what,
                 SHOW_LOG,
             );
         }
         if let Some((since, _)) = snapshot.rejected {
             let what = "the changed file was refused; the previous configuration is still active".to_owned();
-            self.add(Health::Degraded, "file".to_owned(), what, "lvsd check", *since);
+            self.add(Health::Degraded, Object::File, what, "lvsd check", *since);
         }
         for (source, since, what) in &snapshot.lookup_problems {
-            self.add(Health::Degraded, format!("source {source}"), what.clone(), "lvsd events", *since);
+            self.add(
+                Health::Degraded,
+                Object::Source(source.to_string()),
+                what.clone(),
+                "lvsd events",
+                *since,
+            );
         }
         for (monitor, record) in snapshot.health.failing_monitors() {
             let result =
@@ -127,7 +134,7 @@ impl List<'_> {
             let what = format!("fails, so vips avoid this director{}", result.unwrap_or_default());
             self.add(
                 Health::Degraded,
-                monitor.to_string(),
+                monitor.object(),
                 what,
                 "lvsd events",
                 snapshot.timestamp(record.since),

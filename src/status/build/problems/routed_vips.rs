@@ -11,6 +11,7 @@ use crate::config::text::shell_word;
 use crate::kernel::InterfaceAddress;
 use crate::status::cluster::{Cluster, Node, NodeState};
 use crate::status::{Health, RouteState, RoutedVip};
+use crate::support::object::Object;
 
 /// How long directors may select different realservers before that is a problem. They detect a failure at different times.
 const MAX_MISMATCH: Duration = Duration::from_secs(10);
@@ -51,7 +52,7 @@ impl List<'_> {
     }
 
     fn route(&mut self, context: &RoutedVipContext<'_>, vip: &RoutedVip) {
-        let object = || format!("vip {}", vip.name);
+        let object = || Object::Vip(vip.name.clone());
         let advertisers = vip.directors.iter().filter(|director| director.advertised == Some(true));
         let serving: Vec<u8> = advertisers.filter_map(|director| director.serving).collect();
         if vip.services > 0 && !serving.is_empty() && serving.iter().all(|serving| *serving == 0) {
@@ -88,7 +89,7 @@ impl List<'_> {
                      a realserver on one of them only"
                 );
                 let command = format!("ssh {node} lvsd status");
-                self.add(Health::Degraded, format!("vip {}", vip.name), what, command, since);
+                self.add(Health::Degraded, Object::Vip(vip.name.clone()), what, command, since);
             }
         }
     }
@@ -110,7 +111,7 @@ impl List<'_> {
                 self.discover(
                     Kind::OnLink(address),
                     Health::Degraded,
-                    format!("vip {}", vip.name),
+                    Object::Vip(vip.name.clone()),
                     what,
                     command,
                 );

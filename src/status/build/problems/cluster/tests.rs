@@ -1,7 +1,7 @@
 //! The problems of a cluster.
 
 use super::*;
-use crate::status::Problem;
+use crate::status::Finding;
 use crate::status::build::ProblemStarts;
 use crate::status::sample::{before, now, rich};
 
@@ -30,7 +30,7 @@ fn without_problems() -> (Cluster, Vec<Vip>) {
     (cluster, vips)
 }
 
-fn cluster_problems(cluster: &Cluster, vips: &[Vip], is_witness: bool) -> Vec<Problem> {
+fn cluster_problems(cluster: &Cluster, vips: &[Vip], is_witness: bool) -> Vec<Finding> {
     let none = ProblemStarts::default();
     let mut list = List::new(&none, now());
     list.cluster(cluster, vips, is_witness, FILE);
@@ -39,7 +39,7 @@ fn cluster_problems(cluster: &Cluster, vips: &[Vip], is_witness: bool) -> Vec<Pr
 
 fn problems(cluster: &Cluster, vips: &[Vip]) -> Vec<String> {
     let problems = cluster_problems(cluster, vips, false);
-    let line = |it: &Problem| format!("{} {}: {}", it.severity.into_str(), it.object, it.what);
+    let line = |it: &Finding| format!("{} {}: {}", it.severity.into_str(), it.object, it.what);
     problems.iter().map(line).collect()
 }
 

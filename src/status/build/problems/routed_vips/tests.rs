@@ -1,7 +1,7 @@
 use super::*;
 use crate::status::build::ProblemStarts;
 use crate::status::sample::{before, now, rich};
-use crate::status::{Problem, RoutedVipDirector};
+use crate::status::{Finding, RoutedVipDirector};
 
 fn director(node: &str, advertised: bool, serving: u8) -> RoutedVipDirector {
     RoutedVipDirector {
@@ -46,7 +46,7 @@ fn problems(vip: RoutedVip, cluster: Option<&Cluster>, mismatch: i64, addresses:
     let none = ProblemStarts::default();
     let mut list = List::new(&none, now());
     list.routed_vips(&[vip], &context);
-    let line = |it: &Problem| format!("{} {}: {}", it.severity.into_str(), it.object, it.what);
+    let line = |it: &Finding| format!("{} {}: {}", it.severity.into_str(), it.object, it.what);
     list.problems.iter().map(line).collect()
 }
 

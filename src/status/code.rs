@@ -2,8 +2,6 @@
 
 use strum::{EnumMessage, EnumString, IntoStaticStr, VariantArray};
 
-use crate::status::Finding;
-
 /// The kind of a finding. Each variant's `message` describes the effect on clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumMessage, EnumString, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case")]
@@ -102,20 +100,5 @@ impl Code {
                 | Self::PeerClock
                 | Self::FileNotLoaded
         )
-    }
-
-    pub(crate) fn finding(
-        self,
-        object: impl Into<String>,
-        what: impl Into<String>,
-        command: impl Into<String>,
-    ) -> Finding {
-        Finding {
-            code: <&str>::from(self).to_owned(),
-            object: object.into(),
-            what: what.into(),
-            effect: self.get_message().unwrap_or_default().to_owned(),
-            command: command.into(),
-        }
     }
 }
