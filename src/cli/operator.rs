@@ -49,6 +49,7 @@ pub(super) enum VipCommand {
         node: Option<String>,
     },
     /// Undo `lvsd vip move`: let the cluster place a VIP again.
+    #[command(visible_alias = "unmove")]
     Release {
         /// The name of the VIP.
         vip: String,
