@@ -49,6 +49,7 @@ use tokio::sync::{mpsc as async_mpsc, watch};
 
 use crate::kernel::nat::Rules;
 use crate::support::events::Events;
+use crate::support::threads;
 use crate::support::watchdog::Watchdog;
 
 pub use driver::DROP_RESETS;
@@ -133,7 +134,7 @@ impl Handle {
         self.resume_sync();
         let place = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
         if let Some(Thread::Prepared(driver)) = place.take() {
-            let thread = thread::Builder::new().name("cluster".into()).spawn(move || driver.run())?;
+            let thread = threads::spawn("cluster", move || driver.run())?;
             *place = Some(Thread::Running(thread));
         }
         Ok(())

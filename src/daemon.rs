@@ -35,6 +35,7 @@ use crate::reconcile::state::{self, Found, Store};
 use crate::status::{Status, history};
 use crate::support::events::{Events, Kind};
 use crate::support::heap;
+use crate::support::threads;
 use crate::support::watchdog::Watchdog;
 
 /// The timeout for delivering the stop request to the director, and again for open API connections to finish.
@@ -260,14 +261,8 @@ async fn start_director(
         drop(ready.send(director.status()));
         director.run(requests).await
     };
-    let until_end = move || {
-        let result = runtime.block_on(run);
-        // Do not join the runtime's blocking threads, which may be stuck in disk I/O.
-        runtime.shutdown_background();
-        result
-    };
-    let thread = thread::Builder::new().name("director".into());
-    let thread = thread.spawn(until_end).context("start the thread of the director")?;
+    let thread =
+        threads::spawn_runtime("director", runtime, run).context("start the thread of the director")?;
     let Ok(status) = status.await else {
         join(thread)?;
         bail!("the director ended at its start");

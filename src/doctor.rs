@@ -34,6 +34,7 @@ use crate::reconcile::paths::RoutingProblem;
 use crate::status::findings::{self, Code, host, services};
 use crate::status::{Diagnosis, Finding, Service, Status};
 use crate::support::object::Object;
+use crate::support::threads;
 
 /// Whether clients of a VIP may lose connections because of a finding, while the VIP moves.
 #[must_use]
@@ -75,7 +76,7 @@ impl DoctorRun {
     #[must_use]
     pub fn run(self) -> Option<Diagnosis> {
         let mut diagnosis = Diagnosis::default();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let runtime = threads::runtime().ok()?;
         runtime.block_on(self.examine_paths(&mut diagnosis));
         self.examine_addresses(&mut diagnosis);
         let findings = &mut diagnosis.findings;
@@ -118,7 +119,7 @@ impl DoctorRun {
                     known.insert(object);
                 }
             }
-            known.extend(is_explained.then(|| Object::Service(service.name.to_string())));
+            known.extend(is_explained.then(|| Object::Service(service.name.clone())));
         }
         // Skip address conflicts, which stay in the status for a while after they have ended.
         let is_conflict = |problem: &Finding| problem.code() == Some(Code::AddressConflict);

@@ -17,6 +17,7 @@
 pub mod address;
 mod bpf;
 mod counters;
+mod error;
 mod expiry;
 #[cfg(test)]
 pub mod fake;
@@ -51,10 +52,12 @@ use ipvs::{Endpoint, ServiceId};
 use tokio::sync::{mpsc, watch};
 
 use crate::config::Interface;
+use crate::support::threads;
 use crate::support::watchdog::{Component, Watchdog};
 use neighbour::watch::{Claim, Transmit};
 
 pub use counters::{Counters, DestinationCounters, ServiceCounters};
+pub use error::{KernelError, error_text};
 pub use expiry::connections;
 pub use host::Host;
 pub use injector::Injector;
@@ -138,32 +141,9 @@ pub struct Applied {
 pub enum Failure {
     /// The kernel may no longer be as it was observed, so a new plan may succeed.
     #[error("{0}")]
-    Raced(String),
+    Raced(KernelError),
     #[error("{0}")]
-    Refused(String),
-}
-
-/// The kernel cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct KernelError(pub String);
-
-impl KernelError {
-    fn new(error: impl std::error::Error) -> Self {
-        Self(error_text(&error))
-    }
-}
-
-/// Formats an error with its sources in one line.
-#[must_use]
-pub fn error_text(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
+    Refused(KernelError),
 }
 
 /// Cryptographically secure random bytes.
@@ -220,16 +200,14 @@ impl Handle {
     pub fn watch(&mut self, watchdog: Watchdog) -> Result<(), KernelError> {
         let Some(notify) = self.notify.take() else { return Ok(()) };
         let kernel = Arc::clone(&self.kernel);
-        let thread = thread::Builder::new().name("kernel".into());
-        thread
-            .spawn(move || poll(&kernel, &notify, &watchdog))
+        threads::spawn("kernel", move || poll(&kernel, &notify, &watchdog))
             .map(drop)
-            .map_err(|error| KernelError(format!("start the thread that looks for changes: {error}")))
+            .map_err(KernelError::during("start the thread that looks for changes"))
     }
 
     /// Locks the kernel, ignoring mutex poisoning: the director learns of a panic in the `kernel` thread from [`changes`](Self::changes),
     /// and exits.
     pub fn lock(&self) -> MutexGuard<'_, dyn Kernel> {
-        self.kernel.lock().unwrap_or_else(PoisonError::into_inner)
+        threads::lock(&self.kernel)
     }
 }

@@ -4,6 +4,7 @@
 //! - `object` names what an event or a finding is about.
 //! - `log` sends `tracing` output to the systemd journal, or to standard error through the `log` thread.
 //! - `watchdog` detects hung components. They report progress to `Watchdog`, and the `watchdog` thread feeds systemd's watchdog.
+//! - `threads` starts named threads and their runtimes.
 //! - `background` runs work that can block on a disk or a name service in dedicated threads.
 //! - `heap` returns free memory to the kernel.
 //! - `format` formats times and rates, and makes untrusted text safe to display.
@@ -14,4 +15,5 @@ pub mod format;
 pub mod heap;
 pub mod log;
 pub mod object;
+pub(crate) mod threads;
 pub mod watchdog;

@@ -68,6 +68,12 @@ pub fn in_table(table: &[(String, Secret)]) -> impl Iterator<Item = Password<'_>
     })
 }
 
+/// Whether a header or an environment variable has a password.
+#[must_use]
+pub fn is_in_entry(entry: &(String, Secret)) -> bool {
+    in_table(std::slice::from_ref(entry)).next().is_some()
+}
+
 /// The passwords among the arguments of a program. An argument can be a whole command for a shell.
 pub fn in_arguments(arguments: &[String]) -> impl Iterator<Item = Password<'_>> {
     let whole = arguments.iter().map(String::as_str);

@@ -1,9 +1,12 @@
 //! The limits of one attempt to deliver a message, and how it can fail.
 
+use std::error::Error;
 use std::time::Duration;
 
 use healthcheck::tls;
 use serde::{Deserialize, Serialize};
+
+use crate::kernel::error_text;
 
 /// The timeout of one delivery attempt. Many mail servers delay their answers on purpose.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,8 +32,15 @@ pub(super) enum Retry {
     After(Duration),
 }
 
+/// Any error of a delivery is retried later, unless the caller knows better.
+impl<E: Error + 'static> From<E> for Undelivered {
+    fn from(error: E) -> Self {
+        Self { why: tls::describe(&error).unwrap_or_else(|| error_text(&error)), retry: Retry::Later }
+    }
+}
+
 impl Undelivered {
-    pub(super) fn new(error: &anyhow::Error, retry: Retry) -> Self {
-        Self { why: tls::describe(error.as_ref()).unwrap_or_else(|| format!("{error:#}")), retry }
+    pub(super) fn later(why: impl Into<String>) -> Self {
+        Self { why: why.into(), retry: Retry::Later }
     }
 }

@@ -49,7 +49,7 @@ pub(super) async fn serve(
             })),
             Err(refusal) => {
                 let text = format!("refused to deliver an alert for this node: {refusal}");
-                events.record(Kind::AlertFailed, Object::Node(caller.to_string()), text, "alert");
+                events.record(Kind::AlertFailed, Object::Node(caller), text, "alert");
                 answer(reply, Err(Retry::Never));
             }
         }

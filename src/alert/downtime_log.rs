@@ -5,6 +5,7 @@ use std::sync::mpsc::{self, SyncSender};
 use std::thread;
 
 use super::outage::Downtime;
+use crate::support::background::AppendWriter;
 use crate::support::events::{Events, Kind};
 
 /// The capacity of the writer's queue, in batches. Each batch has the outages that ended in one second.
@@ -13,16 +14,15 @@ const MAX_WAITING: usize = 3600;
 /// A handle to the writer thread. When the handle is dropped, the thread writes the queued lines and exits.
 pub(super) struct DowntimeLog {
     pub(super) path: PathBuf,
-    lines: SyncSender<Vec<Downtime>>,
+    lines: Option<AppendWriter<Vec<Downtime>>>,
     events: Events,
 }
 
 impl DowntimeLog {
     pub(super) fn start(path: PathBuf, events: Events) -> Self {
-        let (lines, waiting) = mpsc::sync_channel::<Vec<Downtime>>(MAX_WAITING);
-        let log = Self { path: path.clone(), lines, events: events.clone() };
-        let write = move || {
-            for downtime in waiting.into_iter().flatten() {
+        let log = Self { path: path.clone(), lines: None, events: events.clone() };
+        let write = move |downtimes: Vec<Downtime>| {
+            for downtime in downtimes {
                 if let Err(error) = downtime.append_to(&path) {
                     let text = format!("write {}: {error}", path.display());
                     events.record(Kind::AlertFailed, downtime.service.as_str(), text, "check");
@@ -30,12 +30,11 @@ impl DowntimeLog {
             }
         };
         // Without the thread, `append` fails.
-        drop(thread::Builder::new().name("downtime".into()).spawn(write));
-        log
+        Self { lines: AppendWriter::start("downtime", MAX_WAITING, write).ok(), ..log }
     }
 
     pub(super) fn append(&self, downtimes: Vec<Downtime>) {
-        if !downtimes.is_empty() && self.lines.try_send(downtimes).is_err() {
+        if !downtimes.is_empty() && !self.lines.as_ref().is_some_and(|it| it.append(downtimes, 1)) {
             let text = format!("write {}: the disk does not answer", self.path.display());
             self.events.record(Kind::AlertFailed, "downtime", text, "check");
         }

@@ -1,38 +1,30 @@
 //! Looks up the fully qualified domain name (FQDN) of this machine.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
+use tokio::sync::Mutex;
 
 use crate::config::names;
+use crate::support::background::Pending;
 
 /// How long a caller waits for the name service.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a failed lookup is cached.
 const RETRY: Duration = Duration::from_secs(60);
 
-type Lookup = (Instant, watch::Receiver<Option<String>>);
-
 /// Returns the FQDN, or `None` if the host name has no domain, or as long as the name service does not answer.
 pub(crate) async fn qualified() -> Option<String> {
-    let mut name = latest();
-    tokio::time::timeout(TIMEOUT, name.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
-}
-
-fn latest() -> watch::Receiver<Option<String>> {
-    static LOOKUP: Mutex<Option<Lookup>> = Mutex::new(None);
-    let mut lookup = LOOKUP.lock().unwrap_or_else(PoisonError::into_inner);
-    lookup.take_if(|(start, name)| {
-        start.elapsed() > RETRY && name.has_changed().is_err() && name.borrow().is_none()
-    });
-    let (_, name) = lookup.get_or_insert_with(|| {
-        let (sender, name) = watch::channel(None);
-        drop(thread::Builder::new().name("host name".into()).spawn(move || sender.send(look_up())));
-        (Instant::now(), name)
-    });
-    name.clone()
+    static NAME: OnceLock<String> = OnceLock::new();
+    static LAST_LOOKUP: Mutex<Option<Instant>> = Mutex::const_new(None);
+    let mut last = LAST_LOOKUP.lock().await;
+    if NAME.get().is_none() && last.is_none_or(|start| start.elapsed() > RETRY) {
+        *last = Some(Instant::now());
+        // The lookup thread stores the name itself, so that an answer after the deadline serves later callers.
+        Pending::start("host name", TIMEOUT, || look_up().map(|name| NAME.set(name))).result().await;
+    }
+    NAME.get().cloned()
 }
 
 fn look_up() -> Option<String> {

@@ -4,7 +4,6 @@ use std::fmt::Write as _;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 
-use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use healthcheck::percent_decoded;
 use healthcheck::tls::Verifier;
@@ -35,12 +34,14 @@ pub(super) async fn send(
     message: &Message,
     trusted: RootCertStore,
 ) -> Result<(), Undelivered> {
-    transfer(mail, mailbox, node, message, trusted).await.map_err(|error| {
-        // Greylisting answers with 4xx: RFC 6647.
-        let is_permanent = error.downcast_ref().is_some_and(smtp::Error::is_permanent);
-        let failure = Undelivered::new(&error, if is_permanent { Retry::Never } else { Retry::Later });
-        Undelivered { why: publishable(&failure.why, &secrets(mail)), ..failure }
-    })
+    let result = transfer(mail, mailbox, node, message, trusted).await;
+    result.map_err(|failure| Undelivered { why: publishable(&failure.why, &secrets(mail)), ..failure })
+}
+
+fn refused(error: smtp::Error) -> Undelivered {
+    // A mail server that greylists answers with 4xx, which is not permanent: RFC 6647.
+    let retry = if error.is_permanent() { Retry::Never } else { Retry::Later };
+    Undelivered { retry, ..error.into() }
 }
 
 /// The user and the password.
@@ -62,9 +63,9 @@ async fn transfer(
     node: &str,
     message: &Message,
     trusted: RootCertStore,
-) -> anyhow::Result<()> {
+) -> Result<(), Undelivered> {
     let url = mail.server.expose();
-    let to = &mail.to.get(mailbox).context("there is no such recipient")?.email;
+    let to = &mail.to.get(mailbox).ok_or_else(|| Undelivered::later("there is no such recipient"))?.email;
     let host = host_name::qualified().await;
     let from = match &mail.from {
         Some(from) => from.clone(),
@@ -82,9 +83,9 @@ async fn transfer(
     for recipient in &mail.to {
         letter = letter.to(recipient.clone());
     }
-    let letter = letter.body(body(node, message)).context("write the message")?;
+    let letter = letter.body(body(node, message))?;
     let mut server = connect(mail, host, trusted).await?;
-    server.send(&envelope, &letter.formatted()).await?;
+    server.send(&envelope, &letter.formatted()).await.map_err(refused)?;
     server.abort().await;
     Ok(())
 }
@@ -95,7 +96,7 @@ async fn connect(
     mail: &Mail,
     own_name: Option<String>,
     trusted: RootCertStore,
-) -> anyhow::Result<AsyncSmtpConnection> {
+) -> Result<AsyncSmtpConnection, Undelivered> {
     let url = mail.server.expose();
     let host = host(url);
     let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
@@ -118,21 +119,24 @@ async fn connect(
     let address = (host, url.port().unwrap_or(port));
     let first = is_encrypted.then(|| tls.clone());
     let mut connection =
-        AsyncSmtpConnection::connect_tokio1(address, Some(CONNECT_TIMEOUT), &hello, first, None).await?;
+        AsyncSmtpConnection::connect_tokio1(address, Some(CONNECT_TIMEOUT), &hello, first, None)
+            .await
+            .map_err(refused)?;
     if !is_encrypted
         && (starttls.as_deref() == Some("required") || starttls.is_some() && connection.can_starttls())
     {
-        connection.starttls(tls, &hello).await?;
+        connection.starttls(tls, &hello).await.map_err(refused)?;
     }
     if connection.is_encrypted() {
         let chain = connection.certificate_chain()?.into_iter().map(CertificateDer::from).collect::<Vec<_>>();
-        let (certificate, chain) = chain.split_first().context("the server has no certificate")?;
+        let (certificate, chain) =
+            chain.split_first().ok_or_else(|| Undelivered::later("the server has no certificate"))?;
         let name = ServerName::try_from(host)?;
         Verifier::new(trusted).verify_server_cert(certificate, chain, &name, &[], UnixTime::now())?;
     }
     if let Some((user, password)) = login(mail) {
         let credentials = Credentials::new(user, password);
-        connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await?;
+        connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await.map_err(refused)?;
     }
     Ok(connection)
 }
@@ -149,7 +153,7 @@ pub(super) fn default_sender(
     own_name: Option<&str>,
     server: &Url,
     to: &Address,
-) -> anyhow::Result<Address> {
+) -> Result<Address, Undelivered> {
     let is_local =
         host(server) == "localhost" || host(server).parse().is_ok_and(|it: IpAddr| it.is_loopback());
     let domain = if is_local || node.contains('.') {
@@ -159,7 +163,8 @@ pub(super) fn default_sender(
     } else {
         own_name.unwrap_or_else(|| to.domain())
     };
-    Address::new("lvsd", domain).with_context(|| format!("{domain:?} cannot be a domain; set `from`"))
+    Address::new("lvsd", domain)
+        .map_err(|_| Undelivered::later(format!("{domain:?} cannot be a domain; set `from`")))
 }
 
 pub(super) fn body(node: &str, message: &Message) -> String {

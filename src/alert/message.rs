@@ -94,31 +94,31 @@ impl Message {
         // The report about an invalid file begins with its path.
         let what = event.what.strip_prefix(&format!("{}:", event.object)).unwrap_or(&event.what);
         let (summary, detail) = what.split_once('\n').unwrap_or((what, ""));
-        Self {
-            occasion: Occasion::Event(event.kind),
-            service: event.object.to_string(),
-            group: GROUP.to_owned(),
-            services: 0,
-            realservers: Vec::new(),
-            failing: Vec::new(),
-            text: FailureText { summary: summary.to_owned(), detail: detail.to_owned() },
-            at: event.at,
-            is_repetition: false,
-            ends_problem: event.subkind == Some(Subkind::FaultEnded),
-            history: History::default(),
-        }
+        let text = FailureText { summary: summary.to_owned(), detail: detail.to_owned() };
+        let message =
+            Self::without_service(Occasion::Event(event.kind), event.object.to_string(), text, event.at);
+        Self { ends_problem: event.subkind == Some(Subkind::FaultEnded), ..message }
     }
 
     pub(super) fn test(at: Timestamp) -> Self {
         let summary = "an operator has run lvsd alert test; nothing has failed".to_owned();
+        Self::without_service(
+            Occasion::Test,
+            "test".to_owned(),
+            FailureText { detail: String::new(), summary },
+            at,
+        )
+    }
+
+    fn without_service(occasion: Occasion, object: String, text: FailureText, at: Timestamp) -> Self {
         Self {
-            occasion: Occasion::Test,
-            service: "test".to_owned(),
+            occasion,
+            service: object,
             group: GROUP.to_owned(),
             services: 0,
             realservers: Vec::new(),
             failing: Vec::new(),
-            text: FailureText { summary, detail: String::new() },
+            text,
             at,
             history: History::default(),
             is_repetition: false,
@@ -189,17 +189,7 @@ fn digest(messages: &[Message]) -> Option<Message> {
         );
         ("services", summary)
     };
-    Some(Message {
-        occasion: first.occasion,
-        service: format!("{count} {things}"),
-        group: GROUP.to_owned(),
-        services: count,
-        realservers: Vec::new(),
-        failing: Vec::new(),
-        text: FailureText { summary, detail: messages.iter().map(line).collect() },
-        at: first.at,
-        is_repetition: false,
-        ends_problem: false,
-        history: History::default(),
-    })
+    let text = FailureText { summary, detail: messages.iter().map(line).collect() };
+    let message = Message::without_service(first.occasion, format!("{count} {things}"), text, first.at);
+    Some(Message { services: count, ..message })
 }

@@ -118,8 +118,7 @@ impl Recipient {
                 timeout(ATTEMPT_TIMEOUT, send).await
             }
         };
-        let why = "the server did not answer in time".to_owned();
-        sent.unwrap_or(Err(Undelivered { why, retry: Retry::Later }))
+        sent.unwrap_or_else(|_| Err(Undelivered::later("the server did not answer in time")))
     }
 }
 
@@ -154,7 +153,7 @@ fn options(Webhook { format, headers, .. }: &Webhook) -> String {
 /// All that identifies a webhook, except for the headers with tokens.
 fn receiver(webhook: &Webhook) -> String {
     let mut webhook = webhook.clone();
-    webhook.headers.retain(|header| passwords::in_table(slice::from_ref(header)).next().is_none());
+    webhook.headers.retain(|header| !passwords::is_in_entry(header));
     format!("{}{}", webhook.url.expose(), options(&webhook))
 }
 

@@ -17,6 +17,7 @@ use super::{callee, trial};
 use crate::cluster::peers::Calls;
 use crate::config::Config;
 use crate::support::events::{Events, Kind};
+use crate::support::threads;
 
 /// The seconds between the attempts. The last value repeats.
 const PAUSES: [u64; 6] = [1, 5, 15, 30, 60, 120];
@@ -39,15 +40,11 @@ impl Sender {
         // An unbounded channel is safe, because the thread moves messages to its bounded queue at once.
         let (deliveries, inbox) = mpsc::unbounded_channel();
         let (configured, current) = watch::channel(Arc::default());
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = threads::runtime()?;
         runtime.spawn(callee::serve(calls.incoming(), current.clone(), events.clone()));
         let transport = Arc::new(Transport { node: node.to_owned(), events, calls, configured: current });
         let handle = runtime.handle().clone();
-        thread::Builder::new().name("alerts".into()).spawn(move || {
-            runtime.block_on(transport.run(inbox));
-            // Do not wait for the runtime's blocking threads, which may be stuck in the resolver.
-            runtime.shutdown_background();
-        })?;
+        threads::spawn_runtime("alerts", runtime, transport.run(inbox))?;
         Ok(Self { deliveries, configured, runtime: handle })
     }
 

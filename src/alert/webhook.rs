@@ -27,12 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_ANSWER: usize = 4096;
 
 pub(super) async fn post(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> Result<(), Undelivered> {
-    let response = request(webhook, body, trusted).await.map_err(|error| {
-        // After a timeout the receiver may already have the message, and normal retries would send it duplicates for an hour.
-        let is_slow =
-            error.downcast_ref().is_some_and(|it: &reqwest::Error| it.is_timeout() && !it.is_connect());
-        Undelivered::new(&error, if is_slow { Retry::Briefly } else { Retry::Later })
-    })?;
+    let response = request(webhook, body, trusted).await?;
     let status = response.status();
     if status.is_success() {
         return Ok(());
@@ -75,7 +70,7 @@ fn secrets(Webhook { url, format, headers }: &Webhook) -> Vec<String> {
     secrets
 }
 
-async fn request(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> anyhow::Result<Response> {
+async fn request(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> Result<Response, Undelivered> {
     let client = Client::builder()
         .tls_backend_preconfigured(tls::client(trusted)?)
         .connect_timeout(CONNECT_TIMEOUT)
@@ -89,8 +84,12 @@ async fn request(webhook: &Webhook, body: &Value, trusted: RootCertStore) -> any
         value.set_sensitive(true);
         request = request.header(name, value);
     }
-    // The URL may contain a secret.
-    Ok(request.json(body).send().await.map_err(reqwest::Error::without_url)?)
+    request.json(body).send().await.map_err(|error| {
+        // After a timeout the receiver may already have the message, and normal retries would send it duplicates for an hour.
+        let retry = if error.is_timeout() && !error.is_connect() { Retry::Briefly } else { Retry::Later };
+        // The webhook's URL may contain a secret.
+        Undelivered { retry, ..error.without_url().into() }
+    })
 }
 
 /// Chooses the retry policy for an HTTP error. `Retry-After` has seconds or a date: RFC 9110, section 10.2.3.

@@ -33,6 +33,7 @@ use crate::status::history::Range;
 use crate::status::page::{self, Content, View};
 use crate::status::text::{self, Style};
 use crate::support::format::truncated;
+use crate::support::threads;
 
 /// The minimum time between two updates of an open page.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -201,7 +202,7 @@ impl OpenPages {
     }
 
     fn pages(&self) -> MutexGuard<'_, BTreeMap<View, watch::Sender<Arc<Frame>>>> {
-        self.pages.lock().unwrap_or_else(PoisonError::into_inner)
+        threads::lock(&self.pages)
     }
 }
 

@@ -9,12 +9,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::status::StatusApi;
 use crate::director::Request;
 use crate::reconcile::state::write_atomically;
 use crate::status::history::{History, INTERVAL, Sample};
+use crate::support::background::LatestWriter;
 use crate::support::events::{Event, Kind};
 
 /// How often the history is saved, which bounds how much of it a crash loses.
@@ -39,9 +41,15 @@ impl StatusApi {
         drop(spawn_blocking(move || api.load_history(&file)).await);
         let (mut last_step, mut last_event) = (None, 0);
         let (mut last_save, mut saved_status) = (Instant::now(), None);
-        let mut has_error = false;
+        let (api, (failed, mut has_failed)) = (self.clone(), watch::channel(false));
         // Save in the background: sampling also sends the summaries to the other directors, so it must go on while the disk hangs.
-        let mut saving = JoinSet::new();
+        let save = move |(): &()| {
+            api.save_history(&path, &failed);
+            // The history file is too large to retry a failed write each second.
+            true
+        };
+        let writer = LatestWriter::start("history", || save)
+            .inspect_err(|error| tracing::warn!(%error, "the history is not saved"));
         let mut is_ending = false;
         while !is_ending {
             let events = self.events.since(last_event);
@@ -51,33 +59,34 @@ impl StatusApi {
                 () = &mut end => is_ending = true,
                 () = tokio::time::sleep(until_next_step(Timestamp::now())) => {}
             }
-            let saved = if is_ending { saving.join_next().await } else { saving.try_join_next() };
-            has_error = saved.and_then(Result::ok).unwrap_or(has_error);
             let status = last_step.as_ref().map(|(number, _)| *number);
-            let interval =
-                if status == saved_status && !has_error { IDLE_SAVE_INTERVAL } else { SAVE_INTERVAL };
-            if !is_ending && (last_save.elapsed() < interval || !saving.is_empty()) {
-                continue;
+            let interval = if status == saved_status && !*has_failed.borrow() {
+                IDLE_SAVE_INTERVAL
+            } else {
+                SAVE_INTERVAL
+            };
+            if let Ok(writer) = &writer
+                && (is_ending || last_save.elapsed() >= interval)
+            {
+                (last_save, saved_status) = (Instant::now(), status);
+                writer.write(());
             }
-            (last_save, saved_status) = (Instant::now(), status);
-            saving.spawn(self.clone().save_history(path.clone(), has_error));
         }
-        saving.join_all().await;
+        drop(writer);
+        // The channel closes when the writer thread has finished.
+        while has_failed.changed().await.is_ok() {}
     }
 
-    /// Saves the history and returns whether that failed. Only the first of consecutive failures is recorded as an event.
-    async fn save_history(self, path: PathBuf, had_error: bool) -> bool {
-        let (history, file) = (self.history.clone(), path.clone());
-        let saved = spawn_blocking(move || {
-            let bytes = history.read().encode();
-            write_atomically(&file, &bytes)
-        });
-        let error = saved.await.unwrap_or_else(|error| Err(error.into())).err();
-        if let Some(error) = error.as_ref().filter(|_| !had_error) {
+    /// Saves the history, and notes in `failed` whether that has failed. Only the first of consecutive failures is recorded as an event.
+    fn save_history(&self, path: &Path, failed: &watch::Sender<bool>) {
+        let bytes = self.history.read().encode();
+        let result = write_atomically(path, &bytes);
+        if !failed.send_replace(result.is_err())
+            && let Err(error) = result
+        {
             let what = format!("cannot write {}: {error}; its charts end with the daemon", path.display());
             self.events.record(Kind::StateError, CAUSE, what, CAUSE);
         }
-        error.is_some()
     }
 
     /// Samples the status, and returns its snapshot number and the sample. An idle director builds no status; `last` is repeated instead.
@@ -122,8 +131,6 @@ impl StatusApi {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-
-    use tokio::sync::watch;
 
     use super::*;
     use crate::status::history::Range;

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::api::Reply;
+use crate::support::threads;
 
 /// How long the daemon may take to answer with its status.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
@@ -104,7 +105,7 @@ impl Daemon {
 
 /// Runs a future on this thread.
 pub(super) fn block_on<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = threads::runtime();
     runtime.context("start the runtime")?.block_on(future)
 }
 

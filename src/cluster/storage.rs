@@ -146,7 +146,7 @@ impl Storage {
 /// Writes a file, and tells the cluster thread the results.
 #[derive(Debug)]
 pub(super) struct Writer<T> {
-    thread: background::Writer<T>,
+    thread: background::LatestWriter<T>,
     /// Receives each value that is on disk. When writing begins to fail, it receives the error once.
     written: Receiver<io::Result<T>>,
 }
@@ -160,7 +160,7 @@ impl<T: Clone + Send + 'static> Writer<T> {
     ) -> io::Result<Self> {
         let (results, written) = mpsc::channel();
         let waker = waker.clone();
-        let thread = background::Writer::start(name, move || {
+        let thread = background::LatestWriter::start(name, move || {
             // Use real-time priority, since the cluster waits for these writes. The cluster thread already reports a lack of permission.
             let _ = os::raise_priority();
             let (mut write, mut has_failed) = (open(), false);

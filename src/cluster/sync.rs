@@ -43,8 +43,9 @@ use super::peers::{Calls, PeerError, Settings, Summaries, listener};
 use crate::kernel::Destinations;
 use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
 use crate::support::events::Events;
+use crate::support::threads;
 
-pub use daemons::remove;
+pub use daemons::{Error as DaemonError, remove};
 pub use report::{Direction, Moved, PeerProgress, Report, State};
 
 use connections::{Listings, OwnConnections};
@@ -133,7 +134,7 @@ impl SyncThread {
         let (requests, inbox) = mpsc::unbounded_channel();
         let reporter = Reporter::new(events);
         let report = reporter.subscribe();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = threads::runtime()?;
         let worker_reporter = reporter.clone();
         let summaries = Summaries::default();
         let calls = Calls::default();
@@ -155,7 +156,7 @@ impl SyncThread {
             // A thread that reads the connections may take seconds to end.
             runtime.shutdown_background();
         };
-        let thread = Some(thread::Builder::new().name("sync".into()).spawn(run)?);
+        let thread = Some(threads::spawn("sync", run)?);
         Ok(Self {
             settings: Some(settings),
             vips: Vips(requests),
@@ -420,7 +421,7 @@ impl Context {
     }
 
     fn streams(&self) -> MutexGuard<'_, BTreeMap<NodeId, Stream>> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+        threads::lock(&self.streams)
     }
 
     /// Waits until the master daemon has sent all changes of connections until now, and they are in the queues of all peers. Returns

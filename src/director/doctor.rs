@@ -13,6 +13,7 @@ use crate::doctor::DoctorRun;
 use crate::reconcile::Reconciler;
 use crate::status::Diagnosis;
 use crate::support::events::Cause;
+use crate::support::threads;
 
 type Reply = oneshot::Sender<Result<Diagnosis, RequestError>>;
 
@@ -65,7 +66,7 @@ impl Director {
         let (sender, result) = oneshot::channel();
         // Without the thread, the sender is dropped, which ends the examination.
         let run = move || examination.run().map(|diagnosis| sender.send(diagnosis));
-        drop(thread::Builder::new().name("doctor".into()).spawn(run));
+        drop(threads::spawn("doctor", run));
         self.examination =
             Some(Running { result, reply, services, vips: local_vips(&self.config, &self.reconciler) });
     }
@@ -96,7 +97,7 @@ impl Director {
 
     /// Gives the kernel the IPVS services for probing all realservers of these services. The regular checks stay as they are.
     async fn set_examined(&mut self, services: BTreeSet<Name>) -> Result<(), RequestError> {
-        let plan = self.plan(&self.config, services, false, Cause::Start)?;
+        let plan = self.plan(&self.config, services, false)?;
         self.reconciler.apply(plan.kernel, Cause::Operator).await?;
         Ok(())
     }

@@ -17,7 +17,7 @@ use crate::config::{Config, Discovered, Purpose, Server, Source};
 use crate::realservers::discovery::{Lookup, look_up_all};
 use crate::reconcile::state::{Store, StoreError};
 use crate::status::ActiveConfig;
-use crate::support::background;
+use crate::support::background::Pending;
 use crate::support::events::{Cause, Events, Kind};
 
 /// How long it may take to read a file, with all files, users and hosts that it names.
@@ -177,7 +177,7 @@ impl ConfigLoader {
             complete(config.map_err(RequestError::File)?, known, &active, &node, is_discovery).map(Box::new)
         };
         self.running.spawn(async move {
-            let loaded = background::run("config", READ_TIMEOUT, read).await;
+            let loaded = Pending::start("config", READ_TIMEOUT, read).result().await;
             (job, Step::Read(loaded.unwrap_or(Err(unanswered))))
         });
     }

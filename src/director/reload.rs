@@ -82,7 +82,7 @@ impl Director {
 
     /// Makes a plan that is not applied now.
     fn dry_run(&mut self, config: &Config, cut: bool) -> Result<ReloadPlan, RequestError> {
-        let plan = self.plan(config, BTreeSet::new(), cut, Cause::Reload);
+        let plan = self.plan(config, BTreeSet::new(), cut);
         // Planning makes the kernel thread watch the sysctls of the planned configuration. Return to those of the active one.
         self.reconciler.on_change(&self.config, self.realservers.health().decisions());
         plan
@@ -96,10 +96,10 @@ impl Director {
         cut: bool,
         cause: Cause,
     ) -> Result<String, RequestError> {
-        let mut attempt = 1;
+        let (mut attempt, is_reload) = (1, self.reconciler.is_configured());
         let (summary, mut message, overrides, health, service_changes, routed_vips) = loop {
             let ReloadPlan { overrides, health, service_changes, routed_vips, kernel } =
-                self.plan(&config, BTreeSet::new(), cut, cause)?;
+                self.plan(&config, BTreeSet::new(), cut)?;
             let moved_clients = kernel.moved_clients();
             match self.reconciler.apply(kernel, cause).await {
                 Ok(summary) => {
@@ -113,7 +113,7 @@ impl Director {
         for warning in warnings {
             self.events.record(Kind::Warned, path.clone(), warning, cause);
         }
-        if cause == Cause::Reload && config.status != self.config.status {
+        if is_reload && config.status != self.config.status {
             let warning = "the changes of [status] need a restart of the daemon";
             self.events.record(Kind::Warned, path.clone(), warning, cause);
             message.push(warning.to_owned());
@@ -138,10 +138,9 @@ impl Director {
         config: &Config,
         examined: BTreeSet<Name>,
         cut: bool,
-        cause: Cause,
     ) -> Result<ReloadPlan, RequestError> {
         let observed = self.reconciler.observe(config, examined)?;
-        if cause != Cause::Start {
+        if self.reconciler.is_configured() {
             check_interfaces(config, &self.config, &observed.kernel)?;
         }
         let current = Current {

@@ -389,7 +389,9 @@ async fn realservers_of_a_file_are_followed() {
     assert_eq!(machine.table(), desired_table(&[(1, &[1])]));
     assert!(director.loader.lookups.problems().is_empty());
 
-    director.use_lookup((source.clone(), Err(anyhow!("unreadable").into()))).await;
+    director
+        .use_lookup((source.clone(), Err(crate::realservers::discovery::Error::Failed("unreadable".into()))))
+        .await;
     assert_eq!(director.loader.lookups.problems().len(), 1);
     director.use_lookup((source, Ok(servers(&[1])))).await;
     assert!(director.loader.lookups.problems().is_empty());

@@ -158,7 +158,7 @@ fn firewalld(status: &Status) -> Vec<Finding> {
                 let what = format!("firewalld does not open port {port} on {interface}");
                 let command = format!("firewall-cmd {add} && firewall-cmd --permanent {add}");
                 findings.push(Code::FirewalldBlocksPort.finding(
-                    Object::Service(service.name.to_string()),
+                    Object::Service(service.name.clone()),
                     what,
                     command,
                 ));

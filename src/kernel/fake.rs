@@ -70,7 +70,7 @@ impl Fake {
         let mut world = self.world.lock().expect("the lock is not poisoned");
         if world.failing_reads > 0 {
             world.failing_reads -= 1;
-            return Err(KernelError("the read fails".into()));
+            return Err(KernelError::other("the read fails"));
         }
         let mut seen = world.actual.clone();
         seen.sysctls.retain(|sysctl, _| self.watched.contains(sysctl));
@@ -83,7 +83,7 @@ impl World {
     fn change(&mut self, op: &Op) -> Option<Failure> {
         self.writes += 1;
         let refused = |what: String, raced| {
-            let what = format!("cannot {op}: {what}");
+            let what = KernelError::other(format!("cannot {op}: {what}"));
             Some(if raced { Failure::Raced(what) } else { Failure::Refused(what) })
         };
         if let Op::AddService(_, service) | Op::EditService(_, service) = op
@@ -101,7 +101,7 @@ impl World {
         match change {
             KernelChange::Table(ops) => return ops.iter().filter_map(|op| self.change(op)).collect(),
             KernelChange::AddAddress(address) if self.refused_addresses.contains(address) => {
-                return vec![Failure::Refused(format!("cannot add {address}"))];
+                return vec![Failure::Refused(KernelError::other(format!("cannot add {address}")))];
             }
             other => make_change(&mut self.actual, other),
         }
@@ -167,7 +167,7 @@ impl Kernel for Fake {
 
     fn routes(&mut self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError> {
         let interface =
-            self.world().egress.clone().ok_or_else(|| KernelError("there are no routes".into()))?;
+            self.world().egress.clone().ok_or_else(|| KernelError::other("there are no routes"))?;
         Ok(vec![Route::Egress { interface, source: None, gateway: None }; to.len()])
     }
 

@@ -177,7 +177,7 @@ impl Linux {
     /// The current version of the IPVS table. `None` if it is not known.
     fn current_version(&mut self) -> Result<Option<Version>, KernelError> {
         let version = self.ipvs_changes.as_mut().map(ChangeDetector::version).transpose();
-        version.map_err(|error| KernelError(format!("look for changes of the IPVS table: {error}")))
+        version.map_err(KernelError::during("look for changes of the IPVS table"))
     }
 
     /// Drains the rtnetlink notifications, and reads the addresses, links and local routes again if they have changed.
@@ -268,9 +268,7 @@ impl Linux {
             KernelChange::Advertise(address) => self.advertise(*address).map_err(KernelError::new),
             KernelChange::Withdraw(address) => self.withdraw(*address).map_err(KernelError::new),
         };
-        if let Err(KernelError(what)) = result {
-            failures.push(Failure::Refused(what));
-        }
+        failures.extend(result.err().map(Failure::Refused));
         Ok(())
     }
 
@@ -296,7 +294,7 @@ impl Linux {
         tracing::debug!(ops = ops.len(), elapsed = ?start.elapsed(), "changed the table");
         let writes = self.ipvs.writes() - writes;
         failures.extend(refused.iter().map(|failure| {
-            let KernelError(what) = KernelError::new(failure);
+            let what = KernelError::new(failure.clone());
             if failure.refusal.is_race() { Failure::Raced(what) } else { Failure::Refused(what) }
         }));
 
@@ -355,7 +353,7 @@ impl Kernel for Linux {
 
     fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError> {
         let trigger =
-            expiry::trigger(&self.state).ok_or_else(|| KernelError("no firewall mark is free".into()))?;
+            expiry::trigger(&self.state).ok_or_else(|| KernelError::other("no firewall mark is free"))?;
         let buckets = self.ipvs.info().map_err(KernelError::new)?.connection_table_size;
         let clients = Clients::of(destinations);
         let before = self.sysctls.write(&Sysctl::ExpireNodestConn, &true.into()).map_err(KernelError::new)?;
@@ -364,7 +362,7 @@ impl Kernel for Linux {
         thread::sleep(expiry::duration(&self.state, buckets));
         self.write_sysctl(&Sysctl::ExpireNodestConn, &before)?;
         clients.tickle();
-        failures.first().map_or(changed, |failure| Err(KernelError::new(failure)))
+        failures.into_iter().next().map_or(changed, |(Failure::Raced(it) | Failure::Refused(it))| Err(it))
     }
 
     fn has_changed(&mut self) -> Result<bool, KernelError> {

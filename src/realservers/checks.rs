@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use super::health::{HealthTracker, Key, PathMonitors, targets};
 use crate::config::Config;
 use crate::kernel::KernelState;
+use crate::support::threads;
 use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
 
 /// The maximum number of concurrent checks if this process may open enough files.
@@ -49,7 +50,7 @@ impl Checks {
         let report_check = report.clone();
         let (checker, changes, run) =
             healthcheck::CheckerHandle::new(seed, max_checks(), move |address, monitor, held| {
-                let prober = Arc::clone(&current.lock().unwrap_or_else(PoisonError::into_inner));
+                let prober = Arc::clone(&threads::lock(&current));
                 let monitor = with_state_directory(monitor, &files);
                 // Each check also feeds the watchdog: on a busy thread, the periodic task below waits behind all checks.
                 let report = report_check.clone();
@@ -58,7 +59,7 @@ impl Checks {
                     .path
                     .as_ref()
                     .map(|path| (path.vip, path.realserver))
-                    .filter(|path| broken.lock().unwrap_or_else(PoisonError::into_inner).contains(path));
+                    .filter(|path| threads::lock(&broken).contains(path));
                 async move {
                     report();
                     let outcome = prober.check(address, &monitor, held).await;
@@ -85,7 +86,7 @@ impl Checks {
                 tokio::time::sleep(IDLE_REPORT_INTERVAL).await;
             }
         });
-        thread::Builder::new().name("checks".to_owned()).spawn(move || runtime.block_on(run))?;
+        threads::spawn("checks", move || runtime.block_on(run))?;
         Ok(Self { checker, changes, prober, broken_at_owners })
     }
 
@@ -122,13 +123,13 @@ impl Checks {
     }
 
     fn replace_prober(&self, new: impl FnOnce(&Prober) -> Prober) {
-        let mut prober = self.prober.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut prober = threads::lock(&self.prober);
         *prober = Arc::new(new(&prober));
     }
 
     /// Sets the paths that the owners of VIPs report as broken. From now on, checks of these paths also fail on this director.
     pub fn set_broken_at_owners(&self, paths: BrokenPaths) {
-        *self.broken_at_owners.lock().unwrap_or_else(PoisonError::into_inner) = paths;
+        *threads::lock(&self.broken_at_owners) = paths;
     }
 }
 

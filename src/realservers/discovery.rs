@@ -10,10 +10,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::config::{Config, Discovered, Server, Source, names};
+use crate::support::background::Pending;
+use crate::support::threads;
 use found::MAX_SERVERS;
 use srv::Targets;
 
@@ -33,13 +34,13 @@ pub type Lookup = (Source, Result<Found, Error>);
 fn look_up(source: &Source, targets: &mut Targets) -> (Result<Found, Error>, Duration) {
     let (found, interval) = match source {
         Source::Host(name) => (look_up_host(name), HOST_INTERVAL),
-        Source::File(path) => (list::read(path).map(Found::from).map_err(Into::into), FILE_INTERVAL),
+        Source::File(path) => (list::read(path).map(Found::from).map_err(Error::of), FILE_INTERVAL),
         Source::Srv(name) => match srv::look_up(name, targets) {
             Ok((found, valid)) => (Ok(found), valid.clamp(FILE_INTERVAL, HOST_INTERVAL)),
             Err(error) => (Err(error), HOST_INTERVAL),
         },
     };
-    let distinct = found.map_err(Error::from).and_then(|mut found| {
+    let distinct = found.and_then(|mut found| {
         if found.servers.is_empty() {
             return Err(Error::Failed(found.warning.unwrap_or_else(|| "it has no realservers".to_owned())));
         }
@@ -50,38 +51,26 @@ fn look_up(source: &Source, targets: &mut Targets) -> (Result<Found, Error>, Dur
     (distinct, interval)
 }
 
-fn look_up_host(name: &str) -> anyhow::Result<Found> {
-    let addresses = names::addresses(name)?;
-    ensure!(addresses.len() <= MAX_SERVERS, Error::TooMany);
+fn look_up_host(name: &str) -> Result<Found, Error> {
+    let addresses = names::addresses(name).map_err(Error::of)?;
+    if addresses.len() > MAX_SERVERS {
+        return Err(Error::TooMany);
+    }
     Ok(addresses.into_iter().map(|address| Server::new(address, None)).collect::<Vec<_>>().into())
 }
 
 /// Looks up several sources at the same time.
 pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: Duration) -> Vec<Lookup> {
-    let deadline = Instant::now() + timeout;
-    let (results, finished) = mpsc::channel();
-    let mut pending = BTreeSet::new();
-    for source in sources {
-        pending.insert(source);
-        let (source, results) = (source.clone(), results.clone());
-        thread::spawn(move || {
-            let (result, _) = look_up(&source, &mut Targets::new());
-            // Sending fails harmlessly after the deadline, when the receiver is gone.
-            drop(results.send((source, result)));
-        });
-    }
-    drop(results);
-    let mut lookups = Vec::new();
-    while let Ok(lookup) = finished.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-        pending.remove(&lookup.0);
-        lookups.push(lookup);
-    }
-    lookups.extend(
-        pending
-            .into_iter()
-            .map(|source| (source.clone(), Err(Error::Failed(format!("no answer in {timeout:?}"))))),
-    );
-    lookups
+    let start = |source: &Source| {
+        let wanted = source.clone();
+        (
+            source.clone(),
+            Pending::start("discovery", timeout, move || look_up(&wanted, &mut Targets::new()).0),
+        )
+    };
+    let pending: Vec<_> = sources.into_iter().map(start).collect();
+    let unanswered = || Err(Error::Failed(format!("no answer in {timeout:?}")));
+    pending.into_iter().map(|(source, it)| (source, it.wait().unwrap_or_else(unanswered))).collect()
 }
 
 /// Adds the sources that `known` lacks, as far as they are found in time. Returns their lookups.
@@ -138,8 +127,10 @@ impl Discovery {
         {
             let (end, ended) = mpsc::channel();
             let (followed, saved, results) = (source.clone(), saved.clone(), self.results.clone());
-            thread::spawn(move || follow(&followed, saved, &ended, &results));
-            self.threads.insert(source.clone(), end);
+            match threads::spawn("discovery", move || follow(&followed, saved, &ended, &results)) {
+                Ok(_) => drop(self.threads.insert(source.clone(), end)),
+                Err(error) => drop(self.results.send((source.clone(), Err(Error::of(error))))),
+            }
         }
     }
 

@@ -36,6 +36,12 @@ fn texts(failures: &[Failure]) -> Vec<String> {
 }
 
 impl Reconciler {
+    /// Whether this daemon has applied its first configuration.
+    #[must_use]
+    pub const fn is_configured(&self) -> bool {
+        self.rules.is_some()
+    }
+
     /// Saves what a plan will own, and returns whether that is new. [`Self::apply`] or [`Self::discard_plan`] must follow.
     pub fn save_plan(&mut self, plan: &Plan) -> bool {
         if plan.state != *self.planned.as_ref().unwrap_or(&self.state) {
@@ -54,7 +60,7 @@ impl Reconciler {
 
     /// Carries a plan out, or undoes what was done of it. Returns a summary of the changes.
     pub async fn apply(&mut self, plan: Plan, cause: Cause) -> Result<String, ApplyError> {
-        if self.save_plan(&plan) && cause == Cause::Start {
+        if self.save_plan(&plan) && !self.is_configured() {
             // Ignore a write failure: the store reports it, and retries.
             drop(self.store.flushed(START_TIMEOUT).await);
         }
@@ -72,10 +78,10 @@ impl Reconciler {
             applied = self.kernel.lock().apply(addresses);
         }
         // At start-up, an address that cannot be added must not keep the other VIPs from being served.
-        let tolerates_failures = is_ready && cause == Cause::Start;
+        let tolerates_failures = is_ready && !self.is_configured();
         let Applied { actual, mut failures } = applied;
         // If the kernel cannot be read back, it is unknown which changes were made, so treat that as a race.
-        failures.extend(actual.as_ref().err().map(|error| Failure::Raced(error.to_string())));
+        failures.extend(actual.as_ref().err().cloned().map(Failure::Raced));
         let after = match actual {
             Ok(after) if failures.is_empty() || tolerates_failures => after,
             actual => {
@@ -136,7 +142,7 @@ impl Reconciler {
 
     /// Requests `rules`, and waits if this director needs any regardless of VIP ownership. The rules of the cluster's VIPs are installed
     /// with their addresses.
-    pub(super) async fn install_rules(&self, rules: &RuleSet) -> Result<(), String> {
+    pub(super) async fn install_rules(&self, rules: &RuleSet) -> Result<(), KernelError> {
         let is_needed = self.rules.iter().chain([rules]).any(RuleSet::has_permanent_rules);
         let revision = self.nat.configure(rules.clone());
         if is_needed {

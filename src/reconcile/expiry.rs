@@ -11,6 +11,7 @@ use ipvs::{Destination, Endpoint, Op, ServiceId, Weight};
 
 use super::desired::{Desired, Failed};
 use super::{RETRY, Reconciler};
+use crate::kernel::Failure;
 use crate::kernel::{Destinations, KernelChange, KernelError, KernelState, is_path_check};
 use crate::support::events::{Cause, Kind};
 use crate::support::object::Object;
@@ -157,9 +158,10 @@ impl Reconciler {
     fn end_connections(&mut self, observed: &mut Arc<KernelState>) -> Result<(), KernelError> {
         let ops = self.expiry.preparation(observed);
         if !ops.is_empty()
-            && let Some(failure) = self.apply_each(&[KernelChange::Table(ops)], observed)?.first()
+            && let Some(Failure::Raced(error) | Failure::Refused(error)) =
+                self.apply_each(&[KernelChange::Table(ops)], observed)?.first()
         {
-            return Err(KernelError(failure.to_string()));
+            return Err(error.clone());
         }
         let suspended =
             all(&self.expiry.failed).filter(|(_, failed)| *failed != Failed::Expired).map(|(it, _)| it);

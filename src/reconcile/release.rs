@@ -33,7 +33,7 @@ impl Reconciler {
         let changes = plan::changes(&nothing, &self.state, &observed, now);
         let failures = self.apply_each(&changes, &mut observed)?;
         let mut failures: Vec<_> = failures.iter().map(ToString::to_string).collect();
-        failures.extend(self.install_rules(&RuleSet::default()).await.err());
+        failures.extend(self.install_rules(&RuleSet::default()).await.err().map(|error| error.to_string()));
         plan::disown(&mut self.state, &nothing, &observed);
         self.planned = None;
         self.store.save(&self.state);

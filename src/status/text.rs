@@ -125,7 +125,7 @@ pub fn explain(
             vec![
                 Cell::new(""),
                 Cell::new(instant(event.at)),
-                Cell::new(&event.object.to_string()),
+                Cell::new(event.object.to_string()),
                 Cell::new(&event.what),
             ]
         };
@@ -180,7 +180,7 @@ fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option
     writer.line(&[
         Cell::new(""),
         Cell::coloured(problem.severity.level(), problem.severity.into_str()),
-        Cell::new(&problem.object.to_string()),
+        Cell::new(problem.object.to_string()),
         Cell::new(format!("since {} ({})", instant(problem.since), age(now, problem.since))),
     ]);
     writer.line(&[Cell::new(""), Cell::new(""), Cell::new(&problem.what)]);

@@ -1,32 +1,53 @@
 //! Runs work that can block on a disk or a name service in dedicated threads, so that no caller waits without a timeout.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use tokio::sync::oneshot;
 
+use crate::support::threads;
+
 /// The time between two attempts to write to a disk that returns errors.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 
-/// Runs a function in a new thread. Returns `None` if there is no result within `limit`; the thread then ends whenever it can.
+/// A lookup or a disk access that runs in a thread of its own, with a deadline. After the deadline, the thread ends whenever it can.
 ///
 /// Tokio's blocking pool would run out of threads while a disk hangs.
-pub(crate) async fn run<T: Send + 'static>(
-    name: &str,
+pub(crate) struct Pending<T> {
+    result: mpsc::Receiver<T>,
+    finished: oneshot::Receiver<()>,
+    start: Instant,
     limit: Duration,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Option<T> {
-    let (sender, result) = oneshot::channel();
-    thread::Builder::new().name(name.into()).spawn(move || drop(sender.send(work()))).ok()?;
-    tokio::time::timeout(limit, result).await.ok()?.ok()
+}
+
+impl<T: Send + 'static> Pending<T> {
+    pub(crate) fn start(name: &str, limit: Duration, work: impl FnOnce() -> T + Send + 'static) -> Self {
+        let ((sender, result), (finish, finished)) = (mpsc::channel(), oneshot::channel());
+        // If the thread cannot start, both channels close, and there is no result.
+        drop(threads::spawn(name, move || drop((sender.send(work()), finish))));
+        Self { result, finished, start: Instant::now(), limit }
+    }
+
+    /// Blocks until the background work has a result. Returns `None` at the deadline.
+    pub(crate) fn wait(self) -> Option<T> {
+        self.result.recv_timeout(self.limit.saturating_sub(self.start.elapsed())).ok()
+    }
+
+    /// Awaits the result of the background work. Returns `None` at the deadline.
+    pub(crate) async fn result(self) -> Option<T> {
+        drop(tokio::time::timeout(self.limit.saturating_sub(self.start.elapsed()), self.finished).await);
+        self.result.try_recv().ok()
+    }
 }
 
 /// A writer thread that coalesces writes: each value supersedes the previous value, so only the latest in the queue is written.
 #[derive(Debug)]
-pub(crate) struct Writer<T>(Sender<T>);
+pub(crate) struct LatestWriter<T>(Sender<T>);
 
-impl<T: Send + 'static> Writer<T> {
+impl<T: Send + 'static> LatestWriter<T> {
     /// Starts the thread and runs `open` in it. `open` returns the function that stores a value and tells whether it succeeded. A failed
     /// write is retried until a newer value arrives or the writer is dropped.
     pub(crate) fn start<W: FnMut(&T) -> bool>(
@@ -34,7 +55,7 @@ impl<T: Send + 'static> Writer<T> {
         open: impl FnOnce() -> W + Send + 'static,
     ) -> io::Result<Self> {
         let (queue, values) = mpsc::channel();
-        thread::Builder::new().name(name.into()).spawn(move || {
+        threads::spawn(name, move || {
             let mut write = open();
             let mut next = values.recv().ok();
             while let Some(first) = next {
@@ -55,5 +76,44 @@ impl<T: Send + 'static> Writer<T> {
     pub(crate) fn write(&self, value: T) {
         // The thread runs as long as the queue exists.
         let _ = self.0.send(value);
+    }
+}
+
+/// A writer thread for a log, which writes all entries in order. Clones share the bounded queue, and the thread ends after the last clone.
+#[derive(Clone)]
+pub(crate) struct AppendWriter<T> {
+    entries: Sender<(T, usize)>,
+    /// The total size of the log entries that are not written yet.
+    waiting: Arc<AtomicUsize>,
+    capacity: usize,
+}
+
+impl<T: Send + 'static> AppendWriter<T> {
+    pub(crate) fn start(
+        name: &str,
+        capacity: usize,
+        mut write: impl FnMut(T) + Send + 'static,
+    ) -> io::Result<Self> {
+        let (entries, queue) = mpsc::channel();
+        let writer = Self { entries, waiting: Arc::default(), capacity };
+        let waiting = Arc::clone(&writer.waiting);
+        threads::spawn(name, move || {
+            for (entry, size) in queue {
+                write(entry);
+                waiting.fetch_sub(size, Ordering::Release);
+            }
+        })?;
+        Ok(writer)
+    }
+
+    /// Queues a log entry, whose `size` counts towards the capacity. Returns `false` if the queue is full.
+    pub(crate) fn append(&self, entry: T, size: usize) -> bool {
+        let reserve = |waiting| (waiting < self.capacity).then(|| waiting + size);
+        self.waiting.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve).is_ok()
+            && self.entries.send((entry, size)).is_ok()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waiting.load(Ordering::Acquire) == 0
     }
 }

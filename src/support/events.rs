@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tracing::Level;
 
 use crate::support::object::Object;
+use crate::support::threads;
 
 pub use crate::config::Kind;
 
@@ -178,7 +179,7 @@ impl Events {
     }
 
     fn log(&self) -> MutexGuard<'_, EventLog> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        threads::lock(&self.log)
     }
 }
 

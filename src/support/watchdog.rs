@@ -5,6 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fs, io, thread};
 
+use crate::support::threads;
+
 /// How often a component reports if it has nothing else to do.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The idle report interval of a component that also reports when it wakes, so that its work still has the whole [`TIMEOUT`].
@@ -54,7 +56,7 @@ impl Watchdog {
     pub fn start() -> io::Result<Self> {
         let watchdog = Self::default();
         let shared = Arc::downgrade(&watchdog.0);
-        thread::Builder::new().name("watchdog".to_owned()).spawn(move || watch(&shared))?;
+        threads::spawn("watchdog", move || watch(&shared))?;
         Ok(watchdog)
     }
 

@@ -20,6 +20,8 @@ fn status(health: Health) -> Status {
     status.health = health;
     if health != Health::Ok {
         status.problems.push(Finding {
+            code: "status_problem".into(),
+            effect: String::new(),
             severity: health,
             object: "service http".into(),
             what: "\u{1b}]0;owned\u{7}\u{9b}2J".into(),

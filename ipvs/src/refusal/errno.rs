@@ -7,6 +7,22 @@ use crate::Op;
 use crate::wire::Request;
 
 impl Refusal {
+    /// The errno with which the kernel has refused the request. `ERANGE` counts as `EINVAL`.
+    #[must_use]
+    pub const fn errno(&self) -> i32 {
+        match self {
+            Self::Permission => EPERM,
+            Self::NoMemory => ENOMEM,
+            Self::NoFamily => EAFNOSUPPORT,
+            Self::ServiceExists | Self::DestinationExists | Self::DaemonRuns => EEXIST,
+            Self::NoDaemon | Self::NoService => ESRCH,
+            Self::NoEngine { .. } | Self::NoScheduler(_) | Self::NoDestination => ENOENT,
+            Self::NoInterface(_) => ENODEV,
+            Self::Invalid(_) => EINVAL,
+            Self::Other(errno) => *errno,
+        }
+    }
+
     #[must_use]
     pub fn new(request: &Request<'_>, errno: i32) -> Self {
         match (errno, request) {

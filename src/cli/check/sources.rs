@@ -31,13 +31,12 @@ impl Remarks {
     fn add_name(&mut self, lookup: &Lookup) {
         match lookup {
             (Source::File(_), _) | (_, Ok(Found { warning: None, .. })) => {}
-            (name, Ok(Found { warning: Some(why), .. }) | Err(Error::Failed(why))) => {
-                self.warnings.push(format!("{name}: {why}"))
-            }
+            (name, Ok(Found { warning: Some(why), .. })) => self.warnings.push(format!("{name}: {why}")),
             (name, Err(error @ Error::TooMany)) => {
                 self.errors
                     .push(format!("{name}: {error}\n    help: divide the records among several names"));
             }
+            (name, Err(why)) => self.warnings.push(format!("{name}: {why}")),
         }
     }
 

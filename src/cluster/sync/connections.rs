@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 use super::daemons::FLUSH_ADDRESSES;
 use super::{Context, RETRY, schedule};
 use crate::kernel::is_path_check;
+use crate::support::threads;
 
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// The size in bytes at which a batch of sync records is sent. A message still has room for the record that crosses this limit.
@@ -45,7 +46,7 @@ impl Listings {
     /// Reads the kernel's table now.
     pub(super) async fn read(&self) -> anyhow::Result<Arc<Listing>> {
         let connection = Arc::clone(&self.connection);
-        let read = move || connection.lock().unwrap_or_else(PoisonError::into_inner).list();
+        let read = move || threads::lock(&connection).list();
         let listing = Arc::new(tokio::task::spawn_blocking(read).await??);
         self.latest.send_replace(Arc::clone(&listing));
         Ok(listing)

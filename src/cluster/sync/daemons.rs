@@ -9,7 +9,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
 use etherparse::{Ethernet2Header, SlicedPacket, TransportSlice};
 use failover::packet::PacketListener;
 use ipnet::{IpNet, Ipv4Net};
@@ -27,6 +26,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
+use crate::kernel::rtnetlink;
 
 const INTERFACE: &str = "lvsd-sync";
 /// The master daemon needs an address. This one is link-local and has no network, so nothing else uses it.
@@ -59,7 +59,24 @@ const MAX_QUEUED: usize = 32;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The running daemons.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(
+        "another program runs the kernel's {0} synchronisation daemon on {1}; stop it with `ipvsadm --stop-daemon {0}`, or write \
+         enabled = false in [sync]"
+    )]
+    Foreign(Role, ipvs::Interface),
+    #[error("another program has stopped the kernel's synchronisation daemons or removed {INTERFACE}")]
+    Stopped,
+    #[error("start the kernel's {0} synchronisation daemon")]
+    Start(Role, #[source] ipvs::Error),
+    #[error(transparent)]
+    Ipvs(#[from] ipvs::Error),
+    #[error(transparent)]
+    Interface(#[from] rtnetlink::Error),
+}
+
+/// The kernel's running master and backup daemons.
 pub(super) struct Daemons {
     ipvs: Connection,
     addresses: Addresses,
@@ -85,22 +102,18 @@ fn daemon(role: Role) -> SyncDaemon {
 
 impl Daemons {
     /// Starts the daemons, unless an earlier process has left them running.
-    pub(super) fn start() -> anyhow::Result<Self> {
+    pub(super) fn start() -> Result<Self, Error> {
         let (mut ipvs, mut addresses) = (Connection::open()?, Addresses::open()?);
         let name = interface();
         let existed = addresses.links()?.contains_key(&name);
         addresses.add_dummy(&name)?;
-        addresses.add(&name, IpNet::V4(Ipv4Net::new(ADDRESS, 32)?))?;
+        addresses.add(&name, IpNet::V4(ADDRESS.into()))?;
         let running = ipvs.daemons()?;
         for role in [Role::Master, Role::Backup] {
             let wanted = daemon(role);
             if let Some(present) = running.iter().find(|daemon| daemon.role == role) {
                 if present.interface != wanted.interface {
-                    bail!(
-                        "another program runs the kernel's {role} synchronisation daemon on {}; stop it with \
-                         `ipvsadm --stop-daemon {role}`, or write enabled = false in [sync]",
-                        present.interface
-                    );
+                    return Err(Error::Foreign(role, present.interface.clone()));
                 }
                 let has_length = |length| present.max_length == Some(length);
                 if existed && present.sync_id == SYNC_ID && wanted.max_length.is_none_or(has_length) {
@@ -108,11 +121,10 @@ impl Daemons {
                 }
                 ipvs.stop_daemon(role)?;
             }
-            ipvs.start_daemon(&wanted)
-                .with_context(|| format!("start the kernel's {role} synchronisation daemon"))?;
+            ipvs.start_daemon(&wanted).map_err(|error| Error::Start(role, error))?;
         }
         let link = addresses.links()?.get(&name).copied();
-        let interface = link.context("the interface for synchronisation has disappeared")?.index;
+        let interface = link.ok_or(Error::Stopped)?.index;
         Ok(Self { ipvs, addresses, interface })
     }
 
@@ -121,18 +133,18 @@ impl Daemons {
     }
 
     /// Fails if another program has stopped the daemons or removed their interface.
-    pub(super) fn check(&mut self) -> anyhow::Result<()> {
+    pub(super) fn check(&mut self) -> Result<(), Error> {
         let links = self.addresses.links()?;
         let is_present = links.get(&interface()).is_some_and(|link| link.index == self.interface && link.up);
         if !is_present || self.ipvs.daemons()?.len() < 2 {
-            bail!("another program has stopped the kernel's synchronisation daemons or removed {INTERFACE}");
+            return Err(Error::Stopped);
         }
         Ok(())
     }
 }
 
 /// Stops the daemons and removes their interface, if they exist.
-pub fn remove() -> anyhow::Result<()> {
+pub fn remove() -> Result<(), Error> {
     let (name, mut addresses) = (interface(), Addresses::open()?);
     if addresses.links()?.contains_key(&name) {
         let mut ipvs = Connection::open()?;
@@ -153,8 +165,8 @@ pub(super) struct MasterSocket {
 impl MasterSocket {
     /// `interface` is the index of the daemon's interface.
     #[expect(unsafe_code, reason = "tokio has no safe function for sockets of this kind")]
-    pub(super) fn open(interface: u32) -> anyhow::Result<Self> {
-        let listener = PacketListener::outgoing(interface)?;
+    pub(super) fn open(interface: u32) -> io::Result<Self> {
+        let listener = PacketListener::outgoing(interface).map_err(io::Error::other)?;
         let _ = setsockopt(&listener, RcvBufForce, &RECEIVE_BUFFER);
         // SAFETY: the listener owns its file descriptor, and never changes or closes it.
         let listener = unsafe { AsyncFd::register_with_interest(listener, Interest::READABLE) }?;
@@ -248,16 +260,16 @@ impl BackupSocket {
         &mut self,
         services: &Listing,
         last: &mut watch::Receiver<u16>,
-    ) -> anyhow::Result<bool> {
+    ) -> io::Result<bool> {
         let address = flush_address(services);
         let Ok(socket) = UdpSocket::bind((address, 0)).await else { return Ok(false) };
         let ports = self.flush_port..self.flush_port + FLUSH_RECORDS;
         self.flush_port = if ports.end < FLUSH_PORTS.end { ports.end } else { FLUSH_PORTS.start };
-        let source = Endpoint::new(address, socket.local_addr()?.port())?;
+        let endpoint = |port| Endpoint::new(address, port).map_err(io::Error::other);
+        let source = endpoint(socket.local_addr()?.port())?;
         let mut connections = Vec::new();
         for port in ports.clone() {
-            let connection =
-                ConnectionEntry::local_datagrams(source, Endpoint::new(address, port)?, FLUSH_EXPIRY);
+            let connection = ConnectionEntry::local_datagrams(source, endpoint(port)?, FLUSH_EXPIRY);
             connection.append_record(Forward::Local, 0, &mut connections);
         }
         let all = || records(&connections).map_while(Result::ok);

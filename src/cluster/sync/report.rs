@@ -201,7 +201,7 @@ impl Reporter {
             };
         });
         if let Some((kind, name, what)) = event {
-            self.events.record(kind, Object::Node(name.to_string()), what, CAUSE);
+            self.events.record(kind, Object::Node(name), what, CAUSE);
         }
     }
 
@@ -211,7 +211,7 @@ impl Reporter {
         let peer = settings.peers.iter().find(|peer| peer.id == to);
         if let Some((vip, peer)) = vip.zip(peer) {
             let what = format!("{} did not confirm that it has its connections: {error}", peer.name);
-            self.events.record(Kind::SyncFailed, Object::Vip(vip.name.to_string()), what, CAUSE);
+            self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
         }
     }
 
@@ -222,7 +222,7 @@ impl Reporter {
         let to = peer.map_or_else(|| "this director".to_owned(), |peer| peer.name.clone());
         if let Some(vip) = vip {
             let what = format!("{} at {to}", moved.text());
-            self.events.record(Kind::ConnectionsMoved, Object::Vip(vip.name.to_string()), what, CAUSE);
+            self.events.record(Kind::ConnectionsMoved, Object::Vip(vip.name.clone()), what, CAUSE);
         }
         self.modify(|report| {
             report.moved.insert(moved.vip, moved);

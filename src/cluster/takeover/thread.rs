@@ -16,6 +16,7 @@ use super::addresses::Outcome;
 use crate::cluster::settings::TakeoverConfig;
 use crate::kernel::error_text;
 use crate::kernel::lease_filter::Lease;
+use crate::support::threads;
 
 /// How long the thread sleeps if it has nothing to do.
 const IDLE: Duration = Duration::from_secs(3600);
@@ -84,7 +85,7 @@ impl TakeoverThread {
             status: Status::default(),
             error: None,
         };
-        let thread = thread::Builder::new().name("takeover".into()).spawn(move || worker.run())?;
+        let thread = threads::spawn("takeover", move || worker.run())?;
         let (sent, last) = (0, BTreeMap::new());
         Ok(Self { commands: Some(commands), waker, replies, thread: Some(thread), sent, last })
     }

@@ -56,7 +56,7 @@ impl ClusterMember {
     /// Prepares `lvsd vip unmanage` or `lvsd vip manage`, and records `text` as an event.
     pub(in crate::director) fn maintain(&self, vip: &str, text: &str) -> Result<Maintenance, RequestError> {
         let vip = self.vip_name(vip)?;
-        self.events.record(Kind::OperatorCommand, Object::Vip(vip.to_string()), text, Cause::Operator);
+        self.events.record(Kind::OperatorCommand, Object::Vip(vip.clone()), text, Cause::Operator);
         Ok(Maintenance {
             vip,
             proposer: self.handle.proposer(),
@@ -255,7 +255,7 @@ impl ExpectedEffect {
     fn object(&self, names: &Names) -> Object {
         match self {
             Self::Standby { node, .. } => Object::Node(names.node(*node)),
-            Self::Move { vip, .. } | Self::CleanUp { vip } => Object::Vip(vip.to_string()),
+            Self::Move { vip, .. } | Self::CleanUp { vip } => Object::Vip(vip.clone()),
         }
     }
 

@@ -127,7 +127,7 @@ impl Maintenance {
 
     fn pending(&self, node: &str) -> RequestError {
         let why = format!("{node} has not received the new document; repeat the command");
-        RequestError::Pending { object: Object::Vip(self.vip.to_string()), why }
+        RequestError::Pending { object: Object::Vip(self.vip.clone()), why }
     }
 
     fn owner(&self) -> Option<NodeId> {

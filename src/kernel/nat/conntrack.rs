@@ -19,6 +19,7 @@ use nix::libc;
 
 use super::rules::{Action, Match, Rule};
 use crate::config::{Interface, IpProtocol, Traffic};
+use crate::kernel::KernelError;
 use crate::kernel::address::Addresses;
 use crate::kernel::error_text;
 use crate::kernel::netlink::{NetlinkClient, malformed};
@@ -139,9 +140,8 @@ impl Match {
 }
 
 /// Deletes the stale flows from the kernel and returns their number.
-pub fn delete_flows(stale: &StaleFlows) -> Result<usize, String> {
-    let context = |action| move |error: io::Error| format!("{action}: {}", error_text(&error));
-    let address_error = |error| format!("find the flows: {}", error_text(&error));
+pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
+    let (context, address_error) = (KernelError::during::<io::Error>, KernelError::during("find the flows"));
     let mut addresses = Addresses::open().map_err(address_error)?;
     let mut stale = stale.clone();
     stale.local.extend(addresses.list().map_err(address_error)?.iter().map(|address| address.net.addr()));

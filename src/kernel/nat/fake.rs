@@ -8,6 +8,7 @@ use nix::sys::eventfd::EventFd;
 use super::conntrack::StaleFlows;
 use super::nft::{Error, Table, TableChange};
 use super::rules::InstalledRule;
+use crate::kernel::KernelError;
 
 /// Clones share the table.
 #[derive(Clone, Debug, Default)]
@@ -58,12 +59,12 @@ impl Table for Fake {
         Ok(())
     }
 
-    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, String> {
+    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError> {
         self.kernel().stale.push(stale.clone());
         Ok(1)
     }
 
-    fn take_change(&mut self) -> Result<TableChange, String> {
+    fn take_change(&mut self) -> Result<TableChange, KernelError> {
         Ok(std::mem::take(&mut self.kernel().change))
     }
 

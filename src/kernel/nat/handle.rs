@@ -12,6 +12,8 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use tokio::sync::watch;
 
 use super::rules::{Change, InstalledRule, Rule, RuleSet, changes};
+use crate::kernel::KernelError;
+use crate::support::threads;
 
 /// How long `Rules::installed` waits. It covers several runs of `nft`, each of which has its own timeout once it has started.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -27,7 +29,7 @@ pub enum Outcome {
     /// The rules are in the kernel.
     Done,
     /// Installing the rules has failed with this error. The `rules` thread retries until it succeeds.
-    Failed(String),
+    Failed(KernelError),
 }
 
 /// The handle to the [`RulesThread`](super::RulesThread).
@@ -69,7 +71,7 @@ struct Failure {
     revision: Revision,
     /// The time of the first attempt that failed with this error.
     since: Timestamp,
-    error: String,
+    error: KernelError,
 }
 
 /// The current request, as the `rules` thread sees it.
@@ -162,7 +164,7 @@ impl Rules {
     }
 
     /// Waits until the rules are in the kernel, or until the first failure.
-    pub async fn installed(&self, revision: Revision) -> Result<(), String> {
+    pub async fn installed(&self, revision: Revision) -> Result<(), KernelError> {
         let deadline = tokio::time::Instant::now() + INSTALL_TIMEOUT;
         let mut changed = self.0.outcome.subscribe();
         loop {
@@ -171,12 +173,10 @@ impl Rules {
                 Outcome::Failed(error) => return Err(error),
                 Outcome::Pending => {}
             }
-            match tokio::time::timeout_at(deadline, changed.changed()).await {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => return Err("the thread that keeps the rules has ended".to_owned()),
-                Err(_) => {
-                    return Err(format!("nft has no result after {INSTALL_TIMEOUT:?}: its disk may hang"));
-                }
+            // The channel stays open, since `self` has its sender.
+            if tokio::time::timeout_at(deadline, changed.changed()).await.is_err() {
+                let text = format!("nft has no result after {INSTALL_TIMEOUT:?}: its disk may hang");
+                return Err(KernelError::other(text));
             }
         }
     }
@@ -195,7 +195,7 @@ impl Rules {
     /// Why the rules cannot be read or installed at present, and since when.
     #[must_use]
     pub fn error(&self) -> Option<(Timestamp, String)> {
-        self.0.lock().failure.as_ref().map(|failure| (failure.since, failure.error.clone()))
+        self.0.lock().failure.as_ref().map(|failure| (failure.since, failure.error.to_string()))
     }
 
     /// Makes the file descriptor unreadable until the next outcome.
@@ -223,7 +223,7 @@ impl Shared {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        threads::lock(&self.state)
     }
 
     fn wake(&self) {
@@ -249,7 +249,7 @@ impl Shared {
     }
 
     /// Records the end of an attempt, with its error. Returns whether the error differs from that of the last attempt.
-    pub(super) fn finish(&self, revision: Revision, error: Option<String>) -> bool {
+    pub(super) fn finish(&self, revision: Revision, error: Option<KernelError>) -> bool {
         let mut state = self.lock();
         let previous = state.failure.take();
         let is_different = previous.as_ref().map(|failure| &failure.error) != error.as_ref();

@@ -25,6 +25,7 @@ use strum::VariantArray as _;
 use super::chain::Chain;
 use super::conntrack::{self, StaleFlows};
 use super::rules::InstalledRule;
+use crate::kernel::KernelError;
 use crate::kernel::NullKernel;
 use crate::kernel::netlink::{DATAGRAM, datagram, messages};
 
@@ -82,10 +83,10 @@ pub trait Table: Send {
     fn replace(&mut self, rules: &[InstalledRule]) -> Result<(), Error>;
 
     /// Deletes stale flows from conntrack, and returns their number.
-    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, String>;
+    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError>;
 
     /// The last change by any program, including this one, since the last call.
-    fn take_change(&mut self) -> Result<TableChange, String>;
+    fn take_change(&mut self) -> Result<TableChange, KernelError>;
 
     /// Becomes readable when the table changes.
     fn change_fd(&self) -> Option<BorrowedFd<'_>>;
@@ -117,13 +118,13 @@ impl Table for Nft {
         run(&["-f", "-"], &script(rules)).map(drop)
     }
 
-    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, String> {
+    fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError> {
         conntrack::delete_flows(stale)
     }
 
-    fn take_change(&mut self) -> Result<TableChange, String> {
+    fn take_change(&mut self) -> Result<TableChange, KernelError> {
         let change = self.monitor.as_mut().map(Monitor::take_change).transpose();
-        change.map(Option::unwrap_or_default).map_err(|error| format!("watch nftables: {error}"))
+        change.map(Option::unwrap_or_default).map_err(KernelError::during("watch nftables"))
     }
 
     fn change_fd(&self) -> Option<BorrowedFd<'_>> {
@@ -141,11 +142,11 @@ impl Table for NullKernel {
         Ok(())
     }
 
-    fn delete_flows(&mut self, _: &StaleFlows) -> Result<usize, String> {
+    fn delete_flows(&mut self, _: &StaleFlows) -> Result<usize, KernelError> {
         Ok(0)
     }
 
-    fn take_change(&mut self) -> Result<TableChange, String> {
+    fn take_change(&mut self) -> Result<TableChange, KernelError> {
         Ok(TableChange::None)
     }
 

@@ -15,8 +15,10 @@ use super::conntrack::StaleFlows;
 use super::handle::{Rules, Shared, Task};
 use super::nft::{Error, Table, TableChange};
 use super::rules::{Action, Change, InstalledRule, Match, Rule, changes};
+use crate::kernel::KernelError;
 use crate::kernel::error_text;
 use crate::support::events::{Cause, Events, Kind};
+use crate::support::threads;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between two reads of the table, in case another program changes it all the time.
@@ -72,7 +74,7 @@ impl RulesThread {
         let rules = Rules(Arc::clone(&shared));
         let (sender, events) = mpsc::channel(MAX_EVENTS);
         let run = move || Worker::new(&shared, table, sender).run();
-        let thread = thread::Builder::new().name("rules".into()).spawn(run)?;
+        let thread = threads::spawn("rules", run)?;
         Ok(Self { rules, events, thread: Some(thread) })
     }
 }
@@ -140,6 +142,8 @@ impl<'a, T: Table> Worker<'a, T> {
         let Task { rules, revision, is_installed, is_new, is_stopping } = self.shared.task();
         let Some(rules) = rules else {
             self.restore();
+            // Work left from a first configuration that was undone would keep `wait` from sleeping.
+            (self.next_retry, self.check_flows) = (None, false);
             // There is nothing to read before the first configuration.
             self.next_read = Instant::now() + READ_INTERVAL;
             return is_stopping;
@@ -163,7 +167,7 @@ impl<'a, T: Table> Worker<'a, T> {
         self.next_retry = result.is_err().then(|| Instant::now() + RETRY_INTERVAL);
         let error_changed = self.shared.finish(revision, result.as_ref().err().cloned());
         match result {
-            Err(error) if error_changed => self.send(NatEvent::Failed(error)),
+            Err(error) if error_changed => self.send(NatEvent::Failed(error.to_string())),
             Err(_) => {}
             Ok(changes) => {
                 if error_changed {
@@ -180,14 +184,14 @@ impl<'a, T: Table> Worker<'a, T> {
     }
 
     /// Installs the rules if they differ from those in the kernel, and returns the differences.
-    fn install(&mut self, rules: &[Rule]) -> Result<Vec<Change>, String> {
+    fn install(&mut self, rules: &[Rule]) -> Result<Vec<Change>, KernelError> {
         self.former_sources.extend(sources(rules));
         let installed = match self.installed.take() {
             Some(installed) => installed,
             None => match self.table.read() {
                 // A missing `nft` is no error as long as no rules are requested.
                 Err(Error::NotInstalled) if rules.is_empty() => Vec::new(),
-                installed => installed.map_err(|error| error_text(&error))?,
+                installed => installed.map_err(KernelError::new)?,
             },
         };
         self.former_sources.extend(installed.iter().filter_map(installed_source));
@@ -197,7 +201,7 @@ impl<'a, T: Table> Worker<'a, T> {
             return Ok(changes);
         }
         let new: Vec<InstalledRule> = rules.iter().map(InstalledRule::from).collect();
-        self.table.replace(&new).map_err(|error| error_text(&error))?;
+        self.table.replace(&new).map_err(KernelError::new)?;
         self.initial.get_or_insert(installed);
         self.installed = Some(new);
         Ok(changes)
@@ -222,7 +226,7 @@ impl<'a, T: Table> Worker<'a, T> {
         match self.table.delete_flows(&stale) {
             Ok(0) => {}
             Ok(count) => self.send(NatEvent::FlowsDeleted(count)),
-            Err(error) => self.send(NatEvent::Failed(error)),
+            Err(error) => self.send(NatEvent::Failed(error.to_string())),
         }
     }
 

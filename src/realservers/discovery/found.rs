@@ -1,6 +1,9 @@
 //! The result of a lookup.
 
+use domain::base::wire::ParseError;
+
 use crate::config::Server;
+use crate::kernel::error_text;
 
 /// The maximum number of realservers for one DNS name. One answer can name a thousand ports of a thousand addresses.
 pub(super) const MAX_SERVERS: usize = 10_000;
@@ -37,12 +40,22 @@ impl From<Vec<Server>> for Found {
 pub enum Error {
     #[error("it has more realservers than the limit of {MAX_SERVERS} for a name in DNS")]
     TooMany,
+    #[error("the answer is truncated; permit TCP to the name server")]
+    Truncated,
+    #[error("there is no such name; write it with its whole domain")]
+    NoSuchName,
     #[error("{0}")]
     Failed(String),
 }
 
-impl From<anyhow::Error> for Error {
-    fn from(error: anyhow::Error) -> Self {
-        error.downcast().unwrap_or_else(|other| Self::Failed(format!("{other:#}")))
+impl Error {
+    pub(super) fn of(error: impl std::error::Error) -> Self {
+        Self::Failed(error_text(&error))
+    }
+}
+
+impl From<ParseError> for Error {
+    fn from(error: ParseError) -> Self {
+        Self::of(error)
     }
 }

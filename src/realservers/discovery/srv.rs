@@ -5,7 +5,6 @@ use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail, ensure};
 use domain::base::iana::Rcode;
 use domain::base::{Message, Name, ParsedName, Rtype};
 use domain::rdata::{A, Aaaa, Srv};
@@ -15,6 +14,7 @@ use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
 
 use super::found::{Error, Found, MAX_SERVERS};
 use crate::config::{Preference, Server, names};
+use crate::support::threads;
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
@@ -29,22 +29,22 @@ const MAX_NAMED: usize = 5;
 pub(super) type Targets = HashMap<String, Vec<IpAddr>>;
 
 /// Returns the realservers, and for how long the answer is valid.
-pub(super) fn look_up(name: &str, last: &mut Targets) -> anyhow::Result<(Found, Duration)> {
-    let name: Name<Vec<u8>> = name.parse()?;
+pub(super) fn look_up(name: &str, last: &mut Targets) -> Result<(Found, Duration), Error> {
+    let name: Name<Vec<u8>> = name.parse().map_err(Error::of)?;
     let mut conf = ResolvConf::new();
     for line in fs::read_to_string(RESOLV_CONF).unwrap_or_default().lines() {
         // Parse each line separately, since the parser stops at the first line that it does not know.
         drop(conf.parse(&mut line.as_bytes()));
     }
     conf.finalize();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = threads::runtime().map_err(Error::of)?;
     let answer = runtime.block_on(query(&name, &conf))?;
     servers(answer.for_slice_ref(), last, |host| names::addresses(host).ok())
 }
 
 /// Asks one name server after the other, as the system's resolver does. [`StubResolver`] would take any of them, and accept a refusal.
-async fn query(name: &Name<Vec<u8>>, conf: &ResolvConf) -> anyhow::Result<Answer> {
-    let mut result = Err(anyhow!("no name server of {RESOLV_CONF} answers"));
+async fn query(name: &Name<Vec<u8>>, conf: &ResolvConf) -> Result<Answer, Error> {
+    let mut result = Err(Error::Failed(format!("no name server of {RESOLV_CONF} answers")));
     for server in &conf.servers {
         let ask = async |transport| {
             let conf = ResolvConf {
@@ -71,14 +71,12 @@ fn servers(
     answer: Message<&[u8]>,
     last: &mut Targets,
     addresses_of: impl Fn(&str) -> Option<Vec<IpAddr>>,
-) -> anyhow::Result<(Found, Duration)> {
+) -> Result<(Found, Duration), Error> {
     match answer.header().rcode() {
-        Rcode::NOERROR if answer.header().tc() => {
-            bail!("the answer is truncated; permit TCP to the name server")
-        }
+        Rcode::NOERROR if answer.header().tc() => return Err(Error::Truncated),
         Rcode::NOERROR => {}
-        Rcode::NXDOMAIN => bail!("there is no such name; write it with its whole domain"),
-        other => bail!("the name server answers {other}"),
+        Rcode::NXDOMAIN => return Err(Error::NoSuchName),
+        other => return Err(Error::Failed(format!("the name server answers {other}"))),
     }
     let mut known: HashMap<ParsedName<&[u8]>, Vec<IpAddr>> = HashMap::new();
     for record in answer.additional()? {
@@ -110,7 +108,9 @@ fn servers(
                 addresses.dedup();
                 addresses
             });
-        ensure!(servers.len() + addresses.len() <= MAX_SERVERS, Error::TooMany);
+        if servers.len() + addresses.len() > MAX_SERVERS {
+            return Err(Error::TooMany);
+        }
         let preference = Some(Preference { priority: srv.priority(), weight: srv.weight() });
         servers.extend(addresses.iter().map(|&address| Server {
             address,
@@ -157,9 +157,9 @@ mod tests {
         message.finish()
     }
 
-    fn read(answer: &[u8]) -> anyhow::Result<(Found, Duration)> {
+    fn read(answer: &[u8]) -> Result<(Found, Duration), Error> {
         let hosts = |host: &str| (host == "b.example.").then(|| vec![[192, 0, 2, 2].into()]);
-        servers(Message::from_octets(answer)?, &mut Targets::new(), hosts)
+        servers(Message::from_octets(answer).map_err(Error::of)?, &mut Targets::new(), hosts)
     }
 
     #[test]
@@ -198,7 +198,7 @@ mod tests {
         {
             let answer = answer(&vec!["b.example"; records]);
             let result = servers(Message::from_octets(&*answer).unwrap(), &mut Targets::new(), addresses);
-            assert_eq!(result.map(|(found, _)| found.servers.len()).map_err(Error::from), expected);
+            assert_eq!(result.map(|(found, _)| found.servers.len()), expected);
         }
     }
 

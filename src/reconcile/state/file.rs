@@ -16,8 +16,9 @@ use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use sha2::{Digest, Sha256};
 
 use super::StoreError;
-use crate::support::background::Writer;
+use crate::support::background::LatestWriter;
 use crate::support::format::hex;
+use crate::support::threads;
 
 /// A disk that has not finished a write for so long counts as hung.
 const HANG: Duration = Duration::from_secs(5);
@@ -28,7 +29,7 @@ pub(super) type Replace = fn(&Path, &[u8]) -> io::Result<()>;
 #[derive(Debug)]
 pub(super) struct StateFile {
     /// The writer thread, which gets each content with its sequence number.
-    writer: Writer<(u64, Vec<u8>)>,
+    writer: LatestWriter<(u64, Vec<u8>)>,
     shared: Arc<Shared>,
 }
 
@@ -61,7 +62,7 @@ impl StateFile {
             let result = replace(&target.path, content);
             target.record(*number, result)
         };
-        let file = Self { writer: Writer::start(name, || write)?, shared };
+        let file = Self { writer: LatestWriter::start(name, || write)?, shared };
         // A leftover copy on tmpfs has content that the previous process could not write to disk.
         if let Some(Ok(content)) = file.shared.copy.as_ref().map(fs::read) {
             file.write(content);
@@ -111,7 +112,7 @@ impl StateFile {
 
 impl Shared {
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        threads::lock(&self.progress)
     }
 
     /// Notes the result of a write, and returns whether it is a success.

@@ -17,7 +17,7 @@ use super::file::{self, StateFile, write_atomically, write_unsynchronised};
 use super::lock::{is_disk_failure, lock};
 use crate::config::Discovered;
 use crate::realservers::health::SavedHealth;
-use crate::support::background;
+use crate::support::background::Pending;
 
 const STATE: &str = "state";
 const HEALTH: &str = "verdicts";
@@ -138,7 +138,8 @@ impl Store {
     ) -> impl Future<Output = Result<(), StoreError>> + use<> {
         let (store, path) = (Arc::clone(self), path(&self.directory, STATE));
         async move {
-            let result = background::run("flush", Duration::MAX, move || store.state.flush(limit)).await;
+            let result =
+                Pending::start("flush", Duration::MAX, move || store.state.flush(limit)).result().await;
             result.unwrap_or_else(|| Err(StoreError::io("wait for", &path)(io::Error::other("no thread"))))
         }
     }

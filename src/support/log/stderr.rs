@@ -7,6 +7,8 @@ use std::sync::mpsc::{self, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::support::background::AppendWriter;
+
 /// How many bytes of log entries may be queued. Further entries are dropped and counted.
 const MAX_WAITING: usize = 4 << 20;
 /// How long the exiting process waits for queued entries to be written.
@@ -15,38 +17,28 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Each write is one entry of the log. Clones share the queue.
 #[derive(Clone)]
 pub(super) struct Queue {
-    entries: Sender<Vec<u8>>,
-    counts: Arc<Counts>,
-}
-
-#[derive(Default)]
-struct Counts {
-    waiting_bytes: AtomicUsize,
-    dropped: AtomicUsize,
+    entries: AppendWriter<Vec<u8>>,
+    dropped: Arc<AtomicUsize>,
 }
 
 impl Queue {
     pub(super) fn start(mut output: impl Write + Send + 'static) -> io::Result<Self> {
-        let (entries, waiting) = mpsc::channel::<Vec<u8>>();
-        let counts = Arc::<Counts>::default();
-        let shared = Arc::clone(&counts);
-        thread::Builder::new().name("log".into()).spawn(move || {
-            for entry in waiting {
-                // There is no other place to report an error.
-                drop(output.write_all(&entry));
-                if let dropped @ 1.. = shared.dropped.swap(0, Ordering::Relaxed) {
-                    drop(writeln!(output, "standard error was blocked: {dropped} entries are lost"));
-                }
-                shared.waiting_bytes.fetch_sub(entry.len(), Ordering::Release);
+        let dropped = Arc::<AtomicUsize>::default();
+        let lost = Arc::clone(&dropped);
+        let entries = AppendWriter::start("log", MAX_WAITING, move |entry: Vec<u8>| {
+            // There is no other place to report an error.
+            drop(output.write_all(&entry));
+            if let dropped @ 1.. = lost.swap(0, Ordering::Relaxed) {
+                drop(writeln!(output, "standard error was blocked: {dropped} entries are lost"));
             }
         })?;
-        Ok(Self { entries, counts })
+        Ok(Self { entries, dropped })
     }
 
     /// Waits a moment until all entries are written.
     pub(super) fn drain(&self) {
         let deadline = Instant::now() + FLUSH_TIMEOUT;
-        while self.counts.waiting_bytes.load(Ordering::Acquire) > 0 && Instant::now() < deadline {
+        while !self.entries.is_empty() && Instant::now() < deadline {
             thread::sleep(Duration::from_millis(1));
         }
     }
@@ -54,12 +46,8 @@ impl Queue {
 
 impl Write for Queue {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
-        if self.counts.waiting_bytes.load(Ordering::Relaxed) < MAX_WAITING {
-            self.counts.waiting_bytes.fetch_add(entry.len(), Ordering::Relaxed);
-            // The thread runs as long as the queue exists.
-            drop(self.entries.send(entry.to_vec()));
-        } else {
-            self.counts.dropped.fetch_add(1, Ordering::Relaxed);
+        if !self.entries.append(entry.to_vec(), entry.len()) {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
         }
         Ok(entry.len())
     }

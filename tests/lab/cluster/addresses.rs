@@ -25,6 +25,10 @@ prefer = { litsha21 = 200 }
 
 const ADDRESSES: [&str; 3] = [VIP, "192.168.79.9", "fd00:71::205"];
 
+fn file() -> String {
+    config(CLUSTER, VIPS).replace("vip = \"web\"\nport", "address = \"192.168.71.205\"\nport")
+}
+
 fn has_all(cluster: &ThreeDirectors, index: usize) -> bool {
     ADDRESSES.iter().all(|address| cluster.has_address(index, address))
 }
@@ -95,8 +99,7 @@ impl Monitor {
 fn all_addresses_of_a_vip_move_together() {
     let mut cluster = ThreeDirectors::new();
     // The service is only for IPv4, unlike the VIP.
-    let file = config(CLUSTER, VIPS).replace("vip = \"web\"\nport", "address = \"192.168.71.205\"\nport");
-    cluster.start_with(&file);
+    cluster.start_with(&file());
     until("the first director has all addresses", || {
         has_all(&cluster, 0) && has_none(&cluster, 1) && has_none(&cluster, 2)
     });
@@ -188,8 +191,7 @@ fn an_address_on_the_loopback_interface_is_kept() {
 #[test]
 fn the_owner_reports_a_host_that_has_the_address_without_announcing_it() {
     let mut cluster = ThreeDirectors::new();
-    cluster.config = config(CLUSTER, VIPS);
-    cluster.start();
+    cluster.start_with(&file());
     cluster.until_settled();
     let nets = ["192.168.71.205/32", "fd00:71::205/128"];
     for net in nets {

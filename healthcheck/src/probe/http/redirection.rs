@@ -35,7 +35,7 @@ pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Resul
         if is_same_port { address.port() } else { next.port_or_known_default().ok_or_else(invalid)? };
     let is_downgrade = http.tls.is_some() && tls.is_none();
     let mut headers = http.headers.clone();
-    headers.retain(|header| !is_downgrade || passwords::in_table(slice::from_ref(header)).next().is_none());
+    headers.retain(|header| !is_downgrade || !passwords::is_in_entry(header));
     let http = Http {
         tls,
         headers,

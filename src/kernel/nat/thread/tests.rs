@@ -4,7 +4,7 @@ use std::time::Instant;
 use failover::VipId;
 use tokio::sync::mpsc;
 
-use super::{NatEvent, READ_INTERVAL, RulesThread, Shared, Worker};
+use super::{KernelError, NatEvent, READ_INTERVAL, RulesThread, Shared, Worker};
 use crate::kernel::nat::fake::Fake;
 use crate::kernel::nat::nft::TableChange;
 use crate::kernel::nat::rules::tests::rule_set;
@@ -23,7 +23,10 @@ fn the_thread_sleeps_until_there_is_a_configuration() {
     let shared = Shared::new().unwrap();
     let mut worker = Worker::new(&shared, Fake::default(), mpsc::channel(1).0);
     let start = Instant::now();
+    // As after a first configuration that was undone.
+    (worker.next_retry, worker.check_flows) = (Some(start), true);
     assert!(!worker.update());
+    assert_eq!((worker.next_retry, worker.check_flows), (None, false));
     assert!(worker.next_read >= start + READ_INTERVAL);
 }
 
@@ -94,8 +97,8 @@ async fn a_failed_change_is_reported_once_and_retried() {
     let before = installed(&fake);
     fake.kernel().error = Some("no".into());
     let revision = thread.rules.add_vip(VipId::of("web")).unwrap();
-    assert_eq!(thread.rules.installed(revision).await, Err("nft: no".to_owned()));
-    assert_eq!(thread.rules.outcome(revision), Outcome::Failed("nft: no".to_owned()));
+    assert_eq!(thread.rules.installed(revision).await, Err(KernelError::other("nft: no")));
+    assert_eq!(thread.rules.outcome(revision), Outcome::Failed(KernelError::other("nft: no")));
     assert_eq!(installed(&fake), before);
     assert_eq!(thread.rules.error().unwrap().1, "nft: no");
     fake.kernel().error = None;
@@ -116,7 +119,7 @@ async fn nft_is_only_needed_if_there_are_rules() {
     thread.rules.installed(revision).await.unwrap();
     let revision = thread.rules.configure(rule_set());
     let why = thread.rules.installed(revision).await.unwrap_err();
-    assert!(why.contains("install the package nftables"), "{why}");
+    assert!(why.to_string().contains("install the package nftables"), "{why}");
 }
 
 #[tokio::test]

@@ -55,8 +55,8 @@ fn without_via_a_realserver_that_lacks_the_vip_is_only_reported() {
     change_vip(&realservers[1], "add");
     until("there is one", || status(&director).problems.len() == 1);
     let problems = status(&director).problems;
-    let found: Vec<_> = problems.iter().map(|it| (&*it.object, &*it.command)).collect();
-    assert_eq!(found, [("realserver web/rs1", "lvsd realserver setup web rs1")]);
+    let found: Vec<_> = problems.iter().map(|it| (it.object.to_string(), &*it.command)).collect();
+    assert_eq!(found, [("realserver web/rs1".to_owned(), "lvsd realserver setup web rs1")]);
     assert!(problems[0].what.ends_with("via 192.168.71.205:80"), "{problems:?}");
     let seen = realserver_status(&director, "web", "rs1");
     assert_eq!((seen.state, seen.effective_weight), (RealserverState::Up, 1));
