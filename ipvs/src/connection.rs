@@ -69,8 +69,7 @@ pub struct Connection {
 impl Connection {
     /// Opens a connection, and loads the kernel's module `ip_vs` if necessary.
     pub fn open() -> Result<Self, Error> {
-        let socket =
-            Socket::open().map_err(|source| Error::Socket { attempt: "open a netlink socket", source })?;
+        let socket = Socket::open().map_err(failed_to("open a netlink socket"))?;
         let port = socket.port();
         let pending = PendingRequests::new(wire::CONTROLLER, port);
         let mut connection = Self { socket, pending, writes: 0 };
@@ -104,8 +103,10 @@ impl Connection {
         let mut services = self.services(&mut unknown)?;
         let dumps: Vec<_> = services.iter().map(|service| Request::Destinations(service.id)).collect();
         self.request_all(&dumps, |index, object| {
-            if let Some(service) = services.get_mut(index) {
-                add_destination(service, &mut unknown, object);
+            let Some(service) = services.get_mut(index) else { return };
+            match wire::read_destination(service.id, object) {
+                Ok(destination) => service.destinations.push(destination),
+                Err(error) => unknown.push(error),
             }
         })?;
         for service in &mut services {
@@ -176,10 +177,7 @@ impl Connection {
         if let Some(Some(service)) = &mut answer {
             remove_duplicates(&mut service.destinations, |destination| destination.endpoint);
         }
-        match failed {
-            None => answer.ok_or(Error::Overrun),
-            Some(error) => Err(error),
-        }
+        failed.map_or_else(|| answer.ok_or(Error::Overrun), Err)
     }
 
     /// Applies operations in order and returns the refused operations. A refusal does not stop later operations.
@@ -294,14 +292,9 @@ impl Connection {
 
     /// Sends a batch and calls `each` with its replies.
     fn exchange(&mut self, mut each: impl FnMut(Reply<'_>)) -> Result<(), Error> {
-        self.socket
-            .send(self.pending.finish_batch())
-            .map_err(|source| Error::Socket { attempt: "send to the kernel", source })?;
+        self.socket.send(self.pending.finish_batch()).map_err(failed_to("send to the kernel"))?;
         loop {
-            let datagram = self
-                .socket
-                .receive()
-                .map_err(|source| Error::Socket { attempt: "receive from the kernel", source })?;
+            let datagram = self.socket.receive().map_err(failed_to("receive from the kernel"))?;
             match datagram.ok_or(AnswersLost).and_then(|datagram| self.pending.receive(datagram, &mut each)) {
                 Ok(ControlFlow::Continue(())) => {}
                 Ok(ControlFlow::Break(())) => return Ok(()),
@@ -320,21 +313,16 @@ fn remove_duplicates<T, K: Eq + Hash>(objects: &mut Vec<T>, key: impl Fn(&T) -> 
     objects.retain(|object| seen.insert(key(object)));
 }
 
-fn add_destination(service: &mut ServiceListing, unknown: &mut Vec<Unknown>, object: &[u8]) {
-    match wire::read_destination(service.id, object) {
-        Ok(destination) => service.destinations.push(destination),
-        Err(error) => unknown.push(error),
-    }
+fn failed_to(attempt: &'static str) -> impl Fn(io::Error) -> Error {
+    move |source| Error::Socket { attempt, source }
 }
 
 fn refused_to(request: &Request<'_>, refusal: Refusal) -> Error {
-    let attempt = request.to_string();
-    Error::Refused { attempt, refusal }
+    Error::Refused { attempt: request.to_string(), refusal }
 }
 
 fn unreadable(request: &Request<'_>, unknown: Unknown) -> Error {
-    let attempt = request.to_string();
-    Error::Unreadable { attempt, unknown }
+    Error::Unreadable { attempt: request.to_string(), unknown }
 }
 
 impl AsFd for Connection {

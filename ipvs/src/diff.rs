@@ -18,63 +18,39 @@ use crate::{Destination, Endpoint, Op, Refusal, ServiceEntry, ServiceId, Table, 
 /// the same on all directors.
 #[must_use]
 pub fn diff(actual: &Table, wanted: &Table) -> Vec<Op> {
-    let mut raised = Vec::new();
-    let mut lowered = Vec::new();
-    for (&id, entry) in wanted {
-        match actual.get(&id) {
-            None => {
-                raised.push(Op::AddService(id, entry.service.clone()));
-                raised.extend(additions(id, &ServiceEntry::new(entry.service.clone()), entry));
+    let (mut ops, mut quiescing) = (Vec::new(), Vec::new());
+    for (&service, new) in wanted {
+        let old = actual.get(&service);
+        match old {
+            None => ops.push(Op::AddService(service, new.service.clone())),
+            Some(old) if old == new => continue,
+            Some(old) if old.service == new.service => {}
+            Some(_) => ops.push(Op::EditService(service, new.service.clone())),
+        }
+        let mut edits = Vec::new();
+        for (&endpoint, &destination) in &new.destinations {
+            let edit = Op::EditDestination { service, endpoint, destination };
+            match old.and_then(|old| old.destinations.get(&endpoint)) {
+                None => ops.push(Op::AddDestination { service, endpoint, destination }),
+                Some(old) if *old == destination => {}
+                Some(_) if destination.weight == Weight::QUIESCED => quiescing.push(edit),
+                Some(_) => edits.push(edit),
             }
-            Some(old) if old == entry => {}
-            Some(old) => {
-                if old.service != entry.service {
-                    raised.push(Op::EditService(id, entry.service.clone()));
-                }
-                raised.extend(additions(id, old, entry));
-                let (quiesced, edited): (Vec<_>, Vec<_>) =
-                    edits(old, entry).partition(|(_, destination)| destination.weight == Weight::QUIESCED);
-                let edit =
-                    |(endpoint, destination)| Op::EditDestination { service: id, endpoint, destination };
-                raised.extend(edited.into_iter().map(edit));
-                lowered.extend(quiesced.into_iter().map(edit));
+        }
+        ops.append(&mut edits);
+    }
+    ops.append(&mut quiescing);
+    for (&service, old) in actual {
+        match wanted.get(&service) {
+            None => ops.push(Op::DeleteService(service)),
+            Some(new) if new.destinations == old.destinations => {}
+            Some(new) => {
+                let gone = old.destinations.keys().filter(|it| !new.destinations.contains_key(it));
+                ops.extend(gone.map(|&endpoint| Op::DeleteDestination { service, endpoint }));
             }
         }
     }
-    raised.append(&mut lowered);
-    raised.extend(deletions(actual, wanted));
-    raised
-}
-
-fn additions(service: ServiceId, old: &ServiceEntry, new: &ServiceEntry) -> impl Iterator<Item = Op> {
-    new.destinations
-        .iter()
-        .filter(|(endpoint, _)| !old.destinations.contains_key(endpoint))
-        .map(move |(&endpoint, &destination)| Op::AddDestination { service, endpoint, destination })
-}
-
-fn edits(old: &ServiceEntry, new: &ServiceEntry) -> impl Iterator<Item = (Endpoint, Destination)> {
-    new.destinations
-        .iter()
-        .filter(|(endpoint, destination)| {
-            old.destinations.get(endpoint).is_some_and(|old| old != *destination)
-        })
-        .map(|(&endpoint, &destination)| (endpoint, destination))
-}
-
-fn deletions(actual: &Table, wanted: &Table) -> impl Iterator<Item = Op> {
-    actual.iter().flat_map(|(&service, old)| {
-        let new = wanted.get(&service);
-        let gone = new.is_none().then_some(Op::DeleteService(service));
-        let changed = new.filter(|new| new.destinations != old.destinations);
-        let fewer = changed.into_iter().flat_map(move |new| {
-            old.destinations
-                .keys()
-                .filter(|endpoint| !new.destinations.contains_key(endpoint))
-                .map(move |&endpoint| Op::DeleteDestination { service, endpoint })
-        });
-        fewer.chain(gone)
-    })
+    ops
 }
 
 /// Simulates an operation on an in-memory table, with the result or the refusal that the kernel would give.

@@ -74,35 +74,21 @@ impl Op {
 
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let summary = |it: &Destination| format!("{}, weight {}", it.forward.into_str(), it.weight);
         match self {
             Self::AddService(id, service) => write!(f, "add service {id} ({})", service.scheduler),
             Self::EditService(id, service) => write!(f, "edit service {id} ({})", service.scheduler),
             Self::DeleteService(id) => write!(f, "delete service {id}"),
             Self::AddDestination { service, endpoint, destination } => {
-                write!(f, "add destination {endpoint} to {service} ({})", Summary(destination))
+                write!(f, "add destination {endpoint} to {service} ({})", summary(destination))
             }
             Self::EditDestination { service, endpoint, destination } => {
-                write!(f, "edit destination {endpoint} of {service} ({})", Summary(destination))
+                write!(f, "edit destination {endpoint} of {service} ({})", summary(destination))
             }
             Self::DeleteDestination { service, endpoint } => {
                 write!(f, "delete destination {endpoint} of {service}")
             }
         }
-    }
-}
-
-struct Summary<'a>(&'a Destination);
-
-impl fmt::Display for Summary<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let forward = match self.0.forward {
-            Forward::Masquerade => "masquerade",
-            Forward::Local => "local",
-            Forward::Tunnel(_) => "tunnel",
-            Forward::Route => "route",
-            Forward::Bypass => "bypass",
-        };
-        write!(f, "{forward}, weight {}", self.0.weight)
     }
 }
 

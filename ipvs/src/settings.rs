@@ -24,21 +24,13 @@ pub struct Info {
 }
 
 /// The role of a synchronisation daemon.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Role {
     /// Sends the connections of this director.
     Master,
     /// Receives the connections of other directors.
     Backup,
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Master => "master",
-            Self::Backup => "backup",
-        })
-    }
 }
 
 /// The name of a network interface.

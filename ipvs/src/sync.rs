@@ -34,7 +34,6 @@ pub const MAX_MESSAGE: usize = 1472;
 
 const HEADER: usize = 8;
 const VERSION: u8 = 1;
-const MAX_COUNT: usize = 255;
 /// The size of a record without its addresses.
 const FIXED: usize = 24;
 
@@ -257,28 +256,21 @@ pub fn append(records: &mut Vec<u8>, record: Record<'_>) {
 /// Packs records into as few messages to a backup daemon as possible.
 #[must_use]
 pub fn messages<'a>(sync_id: u8, records: impl IntoIterator<Item = Record<'a>>) -> Vec<Vec<u8>> {
-    let mut messages: Vec<Vec<u8>> = Vec::new();
-    let mut count = MAX_COUNT;
-    for record in records {
-        let fits = |message: &&mut Vec<u8>| {
-            count < MAX_COUNT && message.len().next_multiple_of(4) + record.bytes().len() <= MAX_MESSAGE
-        };
-        if let Some(message) = messages.last_mut().filter(fits) {
-            message.resize(message.len().next_multiple_of(4), 0);
-            message.extend(record.bytes());
+    let mut messages = Vec::new();
+    let mut records = records.into_iter().peekable();
+    while let Some(first) = records.next() {
+        let (mut body, mut count) = (first.bytes().to_vec(), 1);
+        while count < u8::MAX {
+            let start = body.len().next_multiple_of(4);
+            let Some(record) = records.next_if(|it| HEADER + start + it.0.len() <= MAX_MESSAGE) else {
+                break;
+            };
+            body.resize(start, 0);
+            body.extend(record.bytes());
             count += 1;
-        } else {
-            let header = [0, sync_id, 0, 0, 0, VERSION, 0, 0];
-            messages.push([&header, record.bytes()].concat());
-            count = 1;
         }
-        if let Some(message) = messages.last_mut() {
-            let size = u16::try_from(message.len()).unwrap_or(u16::MAX).to_be_bytes();
-            let count = u8::try_from(count).unwrap_or(u8::MAX);
-            if let Some(field) = message.get_mut(2..5) {
-                field.copy_from_slice(&[size[0], size[1], count]);
-            }
-        }
+        let [high, low] = u16::try_from(HEADER + body.len()).unwrap_or(u16::MAX).to_be_bytes();
+        messages.push([&[0, sync_id, high, low, count, VERSION, 0, 0], body.as_slice()].concat());
     }
     messages
 }
@@ -303,13 +295,7 @@ impl ConnectionEntry<'_> {
     /// the firewall mark of its service (0 for none). Returns `false` if such connections cannot be synchronised.
     pub fn append_record(&self, forward: Forward, mark: u32, records: &mut Vec<u8>) -> bool {
         let Some((protocol, flags, state)) = self.kind_and_state() else { return false };
-        let forward = match forward {
-            Forward::Masquerade => 0,
-            Forward::Local => 1 | NO_OUTPUT,
-            Forward::Tunnel(_) => 2 | NO_OUTPUT,
-            Forward::Route => 3 | NO_OUTPUT,
-            Forward::Bypass => 4 | NO_OUTPUT,
-        };
+        let forward = forward.number() | if forward == Forward::Masquerade { 0 } else { NO_OUTPUT };
         let endpoints = [self.source, self.virtual_, self.destination];
         let family = self.source.family();
         if endpoints.iter().any(|endpoint| endpoint.family() != family) {
@@ -357,12 +343,8 @@ impl ConnectionEntry<'_> {
         if self.source.port() == 0 {
             // With client port 0, an entry that is not a template matches every client port or none. The listing does not tell which.
             let state = number(&TEMPLATE_STATES)?;
-            let protocol = known.map(|(protocol, ..)| *protocol);
-            return Some((
-                protocol.or_else(|| (self.kind == "IP").then_some(ANY_PROTOCOL))?,
-                TEMPLATE,
-                state,
-            ));
+            let protocol = if self.kind == "IP" { ANY_PROTOCOL } else { known?.0 };
+            return Some((protocol, TEMPLATE, state));
         }
         let (protocol, _, states) = known?;
         let activity = if self.state == ESTABLISHED { 0 } else { INACTIVE };

@@ -106,21 +106,7 @@ impl Request<'_> {
 
     #[must_use]
     pub fn is_write(&self) -> bool {
-        match self {
-            Self::Family
-            | Self::Services
-            | Self::Service(_)
-            | Self::Destinations(_)
-            | Self::Daemons
-            | Self::Timeouts
-            | Self::Info => false,
-            Self::Change(_)
-            | Self::StartDaemon(_)
-            | Self::StopDaemon(_)
-            | Self::SetTimeouts(_)
-            | Self::Zero(_)
-            | Self::Flush => true,
-        }
+        !self.is_dump() && !matches!(self, Self::Family | Self::Service(_) | Self::Timeouts | Self::Info)
     }
 
     /// Appends the request to `buffer`. `family` is the id of IPVS or the [`CONTROLLER`], `number` the sequence number.

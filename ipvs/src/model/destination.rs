@@ -69,19 +69,21 @@ impl Thresholds {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// The checksum option of a GUE tunnel. The numbers are the values of the netlink attribute `IPVS_DEST_ATTR_TUN_FLAGS`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::FromRepr)]
 pub enum GueChecksum {
-    None,
+    None = 0,
     /// The outer UDP header carries a checksum.
-    Full,
+    Full = 1,
     /// Remote checksum offload.
-    Remote,
+    Remote = 2,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// The checksum option of a GRE tunnel. The numbers are the values of the netlink attribute `IPVS_DEST_ATTR_TUN_FLAGS`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::FromRepr)]
 pub enum GreChecksum {
-    None,
-    Full,
+    None = 0,
+    Full = 1,
 }
 
 /// How a tunnel encapsulates packets.
@@ -100,7 +102,8 @@ pub enum Encapsulation {
 }
 
 /// How packets reach a destination (`IP_VS_CONN_F_FWD_MASK`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Forward {
     /// NAT: the director rewrites the destination address. Replies come back through the director.
     Masquerade,
@@ -112,6 +115,19 @@ pub enum Forward {
     Route,
     /// Forwards packets to their original destination (for transparent caches).
     Bypass,
+}
+
+impl Forward {
+    /// The kernel's number of the forwarding method, in netlink messages and in sync records.
+    pub(crate) fn number(self) -> u32 {
+        match self {
+            Self::Masquerade => 0,
+            Self::Local => 1,
+            Self::Tunnel(_) => 2,
+            Self::Route => 3,
+            Self::Bypass => 4,
+        }
+    }
 }
 
 /// The settings of a destination, which an [`Endpoint`](super::Endpoint) identifies.

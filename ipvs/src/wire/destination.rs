@@ -49,7 +49,7 @@ pub(super) fn write(writer: &mut Writer<'_>, endpoint: Endpoint, destination: &D
     writer.nest(DESTINATION, |writer| {
         write_endpoint(writer, endpoint);
         let Destination { forward, weight, thresholds } = destination;
-        writer.bytes(FORWARD, &forward_number(*forward).to_ne_bytes());
+        writer.bytes(FORWARD, &forward.number().to_ne_bytes());
         writer.bytes(WEIGHT, &weight.get().to_ne_bytes());
         writer.bytes(UPPER, &thresholds.upper().to_ne_bytes());
         writer.bytes(LOWER, &thresholds.lower().to_ne_bytes());
@@ -77,35 +77,12 @@ fn write_family(writer: &mut Writer<'_>, endpoint: Endpoint) {
     writer.bytes(FAMILY, &family_number(endpoint.family()).to_ne_bytes());
 }
 
-fn forward_number(forward: Forward) -> u32 {
-    match forward {
-        Forward::Masquerade => 0,
-        Forward::Local => 1,
-        Forward::Tunnel(_) => 2,
-        Forward::Route => 3,
-        Forward::Bypass => 4,
-    }
-}
-
 /// Writes the tunnel attributes, except for IP in IP: the default, and the only tunnel type of kernels before 5.2.
 fn write_encapsulation(writer: &mut Writer<'_>, encapsulation: Encapsulation) {
     let (kind, port, flags): (u8, _, u16) = match encapsulation {
         Encapsulation::Ipip => return,
-        Encapsulation::Gue { port, checksum } => {
-            let flags = match checksum {
-                GueChecksum::None => 0,
-                GueChecksum::Full => 1,
-                GueChecksum::Remote => 2,
-            };
-            (1, Some(port), flags)
-        }
-        Encapsulation::Gre { checksum } => {
-            let flags = match checksum {
-                GreChecksum::None => 0,
-                GreChecksum::Full => 1,
-            };
-            (2, None, flags)
-        }
+        Encapsulation::Gue { port, checksum } => (1, Some(port), checksum as u16),
+        Encapsulation::Gre { checksum } => (2, None, checksum as u16),
     };
     writer.bytes(TUNNEL, &[kind]);
     if let Some(port) = port {
@@ -115,9 +92,7 @@ fn write_encapsulation(writer: &mut Writer<'_>, encapsulation: Encapsulation) {
 }
 
 pub fn read_destination(service: ServiceId, message: &[u8]) -> Result<DestinationListing, Unknown> {
-    let nest = Attributes::parse(message)
-        .and_then(|message| message.nest(DESTINATION)?.ok_or(DecodeError::Missing(DESTINATION)))
-        .map_err(|error| error.at(Some(service), None))?;
+    let nest = Attributes::parse_nest(message, DESTINATION).map_err(|error| error.at(Some(service), None))?;
     let endpoint = read_endpoint(&nest, service).map_err(|error| error.at(Some(service), None))?;
     let read = || {
         let number = |kind| nest.required(kind).map(u32::from_ne_bytes);
@@ -167,21 +142,10 @@ fn read_encapsulation(nest: &Attributes<'_>) -> Result<Encapsulation, DecodeErro
             let port = u16::from_be_bytes(nest.required(TUNNEL_PORT)?);
             Ok(Encapsulation::Gue {
                 port: NonZeroU16::new(port).ok_or(DecodeError::Value("tunnel port", 0))?,
-                checksum: match flags {
-                    0 => GueChecksum::None,
-                    1 => GueChecksum::Full,
-                    2 => GueChecksum::Remote,
-                    _ => return Err(unknown_flags),
-                },
+                checksum: GueChecksum::from_repr(flags.into()).ok_or(unknown_flags)?,
             })
         }
-        2 => Ok(Encapsulation::Gre {
-            checksum: match flags {
-                0 => GreChecksum::None,
-                1 => GreChecksum::Full,
-                _ => return Err(unknown_flags),
-            },
-        }),
+        2 => Ok(Encapsulation::Gre { checksum: GreChecksum::from_repr(flags.into()).ok_or(unknown_flags)? }),
         number => Err(DecodeError::Value("tunnel type", number.into())),
     }
 }

@@ -86,12 +86,9 @@ pub fn messages(mut datagram: &[u8]) -> impl Iterator<Item = Result<Message<'_>,
         if datagram.is_empty() {
             return None;
         }
-        let Some((message, rest)) = split(datagram) else {
-            datagram = &[];
-            return Some(Err(MalformedMessage));
-        };
-        datagram = rest;
-        Some(Ok(message))
+        let (message, rest) = split(datagram).unzip();
+        datagram = rest.unwrap_or_default();
+        Some(message.ok_or(MalformedMessage))
     })
 }
 
@@ -216,6 +213,11 @@ impl<'a> Attributes<'a> {
         Ok(Self(slots))
     }
 
+    /// Parses the nested attribute `kind`, which the netlink message must have.
+    pub(super) fn parse_nest(message: &'a [u8], kind: u16) -> Result<Self, DecodeError> {
+        Self::parse(message)?.nest(kind)?.ok_or(DecodeError::Missing(kind))
+    }
+
     fn get(&self, kind: u16) -> Option<&'a [u8]> {
         self.0.get(usize::from(kind)).copied().flatten()
     }
@@ -232,13 +234,8 @@ impl<'a> Attributes<'a> {
 
     /// The value of a string attribute, up to its first NUL.
     pub(super) fn text(&self, kind: u16) -> Result<Option<&'a str>, DecodeError> {
-        self.get(kind)
-            .map(|value| {
-                let end = value.iter().position(|&byte| byte == 0).unwrap_or(value.len());
-                let text = value.get(..end).unwrap_or_default();
-                std::str::from_utf8(text).map_err(|_| DecodeError::NotText(kind))
-            })
-            .transpose()
+        let text = self.get(kind).and_then(|value| value.split(|&byte| byte == 0).next());
+        text.map(str::from_utf8).transpose().map_err(|_| DecodeError::NotText(kind))
     }
 
     pub(super) fn nest(&self, kind: u16) -> Result<Option<Self>, DecodeError> {

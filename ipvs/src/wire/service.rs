@@ -60,20 +60,15 @@ pub(super) fn family_of(number: u16) -> Result<Family, DecodeError> {
 
 pub(super) fn address_bytes(address: IpAddr) -> [u8; 16] {
     match address {
-        IpAddr::V4(v4) => {
-            let [a, b, c, d] = v4.octets();
-            [a, b, c, d, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]
-        }
+        IpAddr::V4(v4) => (u128::from(v4.to_bits()) << 96).to_be_bytes(),
         IpAddr::V6(v6) => v6.octets(),
     }
 }
 
 pub(super) fn address_of(family: Family, bytes: [u8; 16]) -> IpAddr {
+    let [a, b, c, d, ..] = bytes;
     match family {
-        Family::V4 => {
-            let [a, b, c, d, ..] = bytes;
-            Ipv4Addr::new(a, b, c, d).into()
-        }
+        Family::V4 => Ipv4Addr::new(a, b, c, d).into(),
         Family::V6 => Ipv6Addr::from(bytes).into(),
     }
 }
@@ -110,10 +105,7 @@ pub(super) fn write(writer: &mut Writer<'_>, id: ServiceId, service: &Service) {
     writer.nest(SERVICE, |writer| {
         write_identity(writer, id);
         writer.text(SCHEDULER, service.scheduler.as_str());
-        writer.nest(FLAGS, |writer| {
-            writer.0.extend_from_slice(&flags.to_ne_bytes());
-            writer.0.extend_from_slice(&mask.to_ne_bytes());
-        });
+        writer.bytes(FLAGS, [flags, mask].map(u32::to_ne_bytes).as_flattened());
         writer.bytes(TIMEOUT, &timeout.to_ne_bytes());
         match (service.netmask, id.family()) {
             (Netmask::Host, Family::V4) => writer.bytes(NETMASK, &Ipv4Addr::BROADCAST.octets()),
@@ -132,9 +124,7 @@ pub(super) fn write(writer: &mut Writer<'_>, id: ServiceId, service: &Service) {
 
 /// Reads the message of a service. Its destinations have messages of their own.
 pub fn read_service(message: &[u8]) -> Result<ServiceListing, Unknown> {
-    let nest = Attributes::parse(message)
-        .and_then(|message| message.nest(SERVICE)?.ok_or(DecodeError::Missing(SERVICE)))
-        .map_err(|error| error.at(None, None))?;
+    let nest = Attributes::parse_nest(message, SERVICE).map_err(|error| error.at(None, None))?;
     let id = read_identity(&nest).map_err(|error| error.at(None, None))?;
     let read = || {
         Ok(ServiceListing {
@@ -167,10 +157,7 @@ fn read_settings(nest: &Attributes<'_>, family: Family) -> Result<Service, Decod
     let [f0, f1, f2, f3, ..]: [u8; 8] = nest.required(FLAGS)?;
     let flags = u32::from_ne_bytes([f0, f1, f2, f3]);
     let timeout = u32::from_ne_bytes(nest.required(TIMEOUT)?);
-    let engine = match nest.text(ENGINE)? {
-        None | Some("") => None,
-        Some(name) => Some(EngineName::new(name)?),
-    };
+    let engine = nest.text(ENGINE)?.filter(|name| !name.is_empty()).map(EngineName::new).transpose()?;
     let persistence = if flags & PERSISTENT != 0 {
         let timeout = PersistenceTimeout::from_seconds(timeout)?;
         Some(Persistence { timeout, engine })

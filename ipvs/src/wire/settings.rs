@@ -87,7 +87,7 @@ pub(super) fn write_daemon(writer: &mut Writer<'_>, daemon: &SyncDaemon) {
 
 pub fn read_daemon(message: &[u8]) -> Result<SyncDaemon, Unknown> {
     let read = || {
-        let nest = Attributes::parse(message)?.nest(DAEMON)?.ok_or(DecodeError::Missing(DAEMON))?;
+        let nest = Attributes::parse_nest(message, DAEMON)?;
         let role = match u32::from_ne_bytes(nest.required(STATE)?) {
             1 => Role::Master,
             2 => Role::Backup,
