@@ -202,18 +202,12 @@ impl TargetState {
 
     /// Derives health and findings from the checks again. Returns the former health if either changed.
     fn update<K>(&mut self, now: Instant, checks: &Checks<K>) -> Option<Health> {
-        let verdicts = self.deciding(checks).map(CheckState::verdict);
-        let worst = |(health, findings): (Health, Findings), (other_health, other): (Health, Findings)| {
-            (
-                health.min(other_health),
-                Findings {
-                    death: findings.death.max(other.death),
-                    advice: findings.advice.and(other.advice),
-                    path: None,
-                },
-            )
-        };
-        let (health, mut findings) = verdicts.fold((Health::Up, Findings::default()), worst);
+        let (mut health, mut findings) = (Health::Up, Findings::default());
+        for (its_health, found) in self.deciding(checks).map(CheckState::verdict) {
+            health = health.min(its_health);
+            findings.death = findings.death.max(found.death);
+            findings.advice = findings.advice.and(found.advice);
+        }
         if health != self.health {
             self.since = now;
         }

@@ -3,7 +3,6 @@
 //! setpriv(1) changes the user and removes capabilities. If the standard library did it, this process would fork, which
 //! takes 30 ms with 300 MiB of memory and delays its other threads.
 
-use std::fmt;
 use std::fs;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -215,17 +214,22 @@ impl Run {
 }
 
 /// How a program ended.
-#[derive(Debug)]
+#[derive(Debug, strum::Display)]
 pub enum End {
     /// The program exited with this status.
+    #[strum(to_string = "exit status {0}")]
     Status(i32),
     /// The program was killed by this signal.
+    #[strum(to_string = "killed by signal {0}")]
     Signal(i32),
     /// The program did not end within this timeout, and was killed.
+    #[strum(to_string = "did not end within {0:?}")]
     TimedOut(Duration),
     /// The program was not started, because the limit of concurrent programs left no slot free within this timeout.
+    #[strum(to_string = "no free slot for {0:?}")]
     NoSlot(Duration),
     /// The program could not be started.
+    #[strum(to_string = "could not be started: {0}")]
     NotStarted(io::Error),
 }
 
@@ -239,22 +243,7 @@ impl End {
 
 impl From<ExitStatus> for End {
     fn from(status: ExitStatus) -> Self {
-        match (status.code(), status.signal()) {
-            (Some(code), _) => Self::Status(code),
-            (None, signal) => Self::Signal(signal.unwrap_or_default()),
-        }
-    }
-}
-
-impl fmt::Display for End {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Status(status) => write!(f, "exit status {status}"),
-            Self::Signal(signal) => write!(f, "killed by signal {signal}"),
-            Self::TimedOut(limit) => write!(f, "did not end within {limit:?}"),
-            Self::NoSlot(limit) => write!(f, "no free slot for {limit:?}"),
-            Self::NotStarted(cause) => write!(f, "could not be started: {cause}"),
-        }
+        status.code().map_or_else(|| Self::Signal(status.signal().unwrap_or_default()), Self::Status)
     }
 }
 

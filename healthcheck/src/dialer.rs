@@ -158,12 +158,8 @@ fn identifier_filter(identifier: u16, address: IpAddr) -> [SockFilter; 5] {
     const LOAD_HALF_AFTER_X: u16 = 0x48;
     const JUMP_IF_EQUAL: u16 = 0x15;
     const RETURN: u16 = 0x06;
-    let start = match address {
-        IpAddr::V4(_) => SockFilter::new(LOAD_X_HEADER_LENGTH, 0, 0, 0),
-        IpAddr::V6(_) => SockFilter::new(LOAD_X, 0, 0, 0),
-    };
     [
-        start,
+        SockFilter::new(if address.is_ipv4() { LOAD_X_HEADER_LENGTH } else { LOAD_X }, 0, 0, 0),
         SockFilter::new(LOAD_HALF_AFTER_X, 0, 0, 4),
         SockFilter::new(JUMP_IF_EQUAL, 0, 1, identifier.into()),
         SockFilter::new(RETURN, 0, 0, u32::MAX),
@@ -173,16 +169,12 @@ fn identifier_filter(identifier: u16, address: IpAddr) -> [SockFilter; 5] {
 
 /// Describes an I/O error without the "(os error N)" that the standard library appends.
 pub(crate) fn describe(error: &io::Error) -> String {
-    match error.raw_os_error() {
-        Some(number) => {
-            let mut text = Errno::from_raw(number).desc().to_owned();
-            if let Some(first) = text.get_mut(..1) {
-                first.make_ascii_lowercase();
-            }
-            text
-        }
-        None => error.to_string(),
+    let Some(number) = error.raw_os_error() else { return error.to_string() };
+    let mut text = Errno::from_raw(number).desc().to_owned();
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_lowercase();
     }
+    text
 }
 
 fn open(address: IpAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
@@ -196,7 +188,9 @@ fn bind(socket: &Socket, origin: &Origin) -> io::Result<()> {
         local(format_args!("use the interface {interface}"), bound)?;
     }
     if let Some(address) = origin.address {
-        choose_port_on_connect(socket)?;
+        // Let `connect` choose the source port, so that connections to different addresses can share a port. `bind` would need a
+        // separate port for each socket, and its search becomes slow when few ports are free.
+        setsockopt(socket, sockopt::IpBindAddressNoPort, &true)?;
         let bound = socket.bind(&SocketAddr::new(address, 0).into());
         local(format_args!("send from {address}"), bound)?;
     }
@@ -218,12 +212,6 @@ fn bind_to_slot(socket: &Socket, kind: Type, source: SocketAddr, slot: ProbeMark
         socket.set_freebind_v6(true)?;
     }
     local(format_args!("send from {source}"), socket.bind(&source.into()))
-}
-
-/// Defers the choice of the source port to `connect`, so that connections to different addresses can share a port. `bind` would need a
-/// separate port for each socket, and its search becomes slow when few ports are free.
-fn choose_port_on_connect(socket: &Socket) -> io::Result<()> {
-    Ok(setsockopt(socket, sockopt::IpBindAddressNoPort, &true)?)
 }
 
 /// Makes the kernel report also temporary ICMP errors, such as an unreachable host.

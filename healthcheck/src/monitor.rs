@@ -82,8 +82,9 @@ pub struct CheckTiming {
 }
 
 /// The type of a check, with its settings.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr)]
 #[non_exhaustive]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Check {
     /// Opens a TCP connection.
     Tcp,
@@ -115,17 +116,9 @@ impl Check {
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Exchange(exchange) if exchange.tls.is_some() => "tls",
-            Self::Tcp | Self::Exchange(_) => "tcp",
-            Self::Tls(_) => "tls",
+            Self::Exchange(_) => "tcp",
             Self::Http(http) if http.tls.is_some() => "https",
-            Self::Http(_) => "http",
-            Self::Udp(_) => "udp",
-            Self::Ping => "ping",
-            Self::Dns(_) => "dns",
-            Self::Smtp(_) => "smtp",
-            Self::Exec(_) => "exec",
-            Self::Idle => "idle",
-            Self::Agent(_) => "agent",
+            _ => self.into_str(),
         }
     }
 
@@ -345,21 +338,14 @@ pub struct Dns {
 }
 
 /// The data of a DNS record.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, strum::Display)]
 pub enum Rdata {
     /// The address in an A or AAAA record.
+    #[strum(transparent)]
     Address(IpAddr),
     /// The name in a PTR record. Case and a final dot do not matter.
+    #[strum(transparent)]
     Name(String),
-}
-
-impl fmt::Display for Rdata {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Address(address) => address.fmt(f),
-            Self::Name(name) => name.fmt(f),
-        }
-    }
 }
 
 /// An SMTP greeting (RFC 5321).

@@ -3,7 +3,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::net::SocketAddr;
@@ -22,15 +21,9 @@ use crate::{CheckId, Checker, Code, HealthChange, Monitor, Outcome, Target, Targ
 const QUEUE_LENGTH: usize = 64;
 
 /// A handle to the task that runs checks. The task ends when all handles, or the receiver of changes, are dropped.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct CheckerHandle<K> {
     commands: mpsc::Sender<Command<K>>,
-}
-
-impl<K> Clone for CheckerHandle<K> {
-    fn clone(&self) -> Self {
-        Self { commands: self.commands.clone() }
-    }
 }
 
 /// The health of all targets, and the counters.
@@ -317,10 +310,9 @@ where
     /// Handles the end of a check, and of all others that ended meanwhile.
     fn on_finished(&mut self, result: Result<(CheckId, Outcome), JoinError>) {
         let now = now();
-        let mut next = Some(result);
-        while let Some(result) = next {
+        self.finish(now, result);
+        while let Some(result) = self.running.try_join_next() {
             self.finish(now, result);
-            next = self.running.try_join_next();
         }
     }
 
@@ -355,17 +347,10 @@ where
     /// Merges new health changes into the next batch.
     fn collect_changes(&mut self) {
         while let Some(change) = self.checker.poll_change() {
-            match self.changes.entry(change.key.clone()) {
-                Entry::Vacant(entry) => {
-                    entry.insert(change);
-                }
-                Entry::Occupied(mut entry) if change.from == change.to => {
-                    entry.get_mut().findings = change.findings
-                }
-                Entry::Occupied(mut entry) => {
-                    let from = entry.get().from;
-                    entry.insert(HealthChange { from, ..change });
-                }
+            match self.changes.get_mut(&change.key) {
+                None => drop(self.changes.insert(change.key.clone(), change)),
+                Some(queued) if change.from == change.to => queued.findings = change.findings,
+                Some(queued) => *queued = HealthChange { from: queued.from, ..change },
             }
         }
     }

@@ -13,7 +13,6 @@ mod tests;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::{Duration, Instant};
 
 use crate::slow_start::SlowStart;
@@ -232,45 +231,38 @@ pub enum Status {
 }
 
 /// Why a realserver has its state. Displays as a sentence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display)]
 pub enum Reason {
     /// The realserver's checks pass.
+    #[strum(to_string = "its checks pass")]
     Passing,
     /// The realserver's checks pass, and slow start is still raising its weight.
+    #[strum(to_string = "its checks pass; its weight increases in steps")]
     SlowStart,
     /// The realserver is new, and waits for its first checks while other servers serve.
+    #[strum(to_string = "its first checks have not finished")]
     AwaitingFirstChecks,
     /// The realserver serves before its first checks have a result: no other was up, too few served, or `first_check_grace` has passed.
+    #[strum(to_string = "it serves until its first checks fail")]
     Unchecked,
     /// The realserver's checks fail.
+    #[strum(to_string = "its checks fail")]
     Failing,
     /// The realserver serves despite failing checks, because too few other realservers serve or have been up for `release_delay`.
+    #[strum(to_string = "its checks fail; it serves because too few others do")]
     TooFewOthers,
     /// The realserver serves although its checks through the VIP fail, because no other realserver passes them either.
+    #[strum(to_string = "its checks fail; it serves because no other one passes through the vip")]
     NoPathWorks,
     /// An override has taken the realserver out of service, see [`Member::overridden`].
+    #[strum(to_string = "it was taken out of service")]
     Overridden,
     /// The realserver's full weight is 0.
+    #[strum(to_string = "its weight is 0")]
     NoWeight,
     /// The realserver is an unused backup: enough members with a lower [`Member::priority`] serve.
+    #[strum(to_string = "it is a backup; enough realservers with a better priority serve")]
     Backup,
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Passing => "its checks pass",
-            Self::SlowStart => "its checks pass; its weight increases in steps",
-            Self::AwaitingFirstChecks => "its first checks have not finished",
-            Self::Unchecked => "it serves until its first checks fail",
-            Self::Failing => "its checks fail",
-            Self::TooFewOthers => "its checks fail; it serves because too few others do",
-            Self::NoPathWorks => "its checks fail; it serves because no other one passes through the vip",
-            Self::Overridden => "it was taken out of service",
-            Self::NoWeight => "its weight is 0",
-            Self::Backup => "it is a backup; enough realservers with a better priority serve",
-        })
-    }
 }
 
 /// The realservers of a service that get connections. A decision depends on the one before: a realserver that serves
@@ -285,7 +277,7 @@ pub struct ServingSet<K> {
     timeout: Option<Instant>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct ServingMember {
     /// Whether the member serves although its checks fail.
     held: bool,
@@ -304,10 +296,7 @@ impl<K: Ord + Clone> ServingSet<K> {
     pub fn observe(&mut self, entries: &BTreeMap<K, u32>, substitute: Option<Substitute>) {
         let mut previous = self.serving.take().unwrap_or_default();
         let (serving, quiesced): (Vec<_>, Vec<_>) = entries.iter().partition(|(_, weight)| **weight > 0);
-        let member = |(key, _): (&K, _)| {
-            let unknown = ServingMember { held: false, slow_start: None };
-            (key.clone(), previous.remove(key).unwrap_or(unknown))
-        };
+        let member = |(key, _): (&K, _)| (key.clone(), previous.remove(key).unwrap_or_default());
         self.serving = Some(serving.into_iter().map(member).collect());
         self.quiesced = quiesced.into_iter().map(|(key, _)| key.clone()).collect();
         self.substitute = substitute;
@@ -402,7 +391,7 @@ impl<'a, K: Ord> Selection<'a, K> {
     ) -> Self {
         let mut eligible: Vec<_> = members.iter().filter(|(_, member)| member.is_eligible()).collect();
         let min_serving = policy.min_serving.count(&eligible);
-        let last = [false, true].map(|is_ipv6| {
+        let [last_ipv4, last_ipv6] = [false, true].map(|is_ipv6| {
             let family = eligible.iter().filter(|(_, member)| member.is_ipv6 == is_ipv6);
             // At the first start no member has a result, so unchecked members count as usable. Otherwise the backups would serve too.
             let usable = family.filter(|(key, member)| match member.health {
@@ -413,20 +402,16 @@ impl<'a, K: Ord> Selection<'a, K> {
             priorities.sort_unstable();
             priorities.get(min_serving.saturating_sub(1)).copied().unwrap_or(u16::MAX)
         });
-        let [last_ipv4, last_ipv6] = last;
         eligible.retain(|(_, member)| member.priority <= if member.is_ipv6 { last_ipv6 } else { last_ipv4 });
-        let is_substituted = match substitute {
-            Some(Substitute::Retiring) => true,
-            Some(Substitute::Fallback) => policy.has_fallback,
-            None => false,
-        };
+        let has_substitutes = substitute == Some(Substitute::Retiring);
+        let is_substituted =
+            has_substitutes || substitute == Some(Substitute::Fallback) && policy.has_fallback;
         let serves = |(key, member): &(&K, &Member)| match member.health {
             Health::Up => true,
             Health::Unknown => previous.contains_key(*key),
             Health::Down => false,
         };
         let anybody_serves = is_substituted || eligible.iter().any(serves);
-        let has_substitutes = substitute == Some(Substitute::Retiring);
         let (mut regular, mut waiting, mut failing) = (Vec::new(), Vec::new(), Vec::new());
         for (key, member) in eligible {
             let serves_unchecked = !anybody_serves

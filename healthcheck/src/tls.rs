@@ -7,7 +7,7 @@ use std::sync::Arc;
 use rustls::AlertDescription as Alert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
@@ -41,14 +41,14 @@ pub fn system_store() -> RootCertStore {
 #[derive(Debug)]
 pub struct Verifier {
     trusted: RootCertStore,
-    provider: CryptoProvider,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
     /// Creates a verifier that trusts these certificates and the authorities among them.
     #[must_use]
     pub fn new(trusted: RootCertStore) -> Self {
-        Self { trusted, provider: ring::default_provider() }
+        Self { trusted, algorithms: ring::default_provider().signature_verification_algorithms }
     }
 
     /// Whether the certificate is itself in the trust store, and valid for `name`. A CA certificate with name constraints does not count,
@@ -59,16 +59,12 @@ impl Verifier {
         if !own.roots.iter().all(|it| it.name_constraints.is_none() && self.trusted.roots.contains(it)) {
             return Ok(false);
         }
-        let valid = verify_server_name(&ParsedCertificate::try_from(certificate)?, name);
-        match &valid {
+        let is_named = || own.roots.iter().all(|it| has_common_name(&it.subject, &name.to_str()));
+        match verify_server_name(&ParsedCertificate::try_from(certificate)?, name) {
             Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
                 presented, ..
-            })) if presented.is_empty()
-                && own.roots.iter().all(|it| has_common_name(&it.subject, &name.to_str())) =>
-            {
-                Ok(true)
-            }
-            _ => valid.map(|()| true),
+            })) if presented.is_empty() && is_named() => Ok(true),
+            valid => valid.map(|()| true),
         }
     }
 }
@@ -95,7 +91,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
-        let algorithms = self.provider.signature_verification_algorithms.all;
+        let algorithms = self.algorithms.all;
         match verify_server_cert_signed_by_trust_anchor(&parsed, &self.trusted, chain, now, algorithms) {
             // Accept a certificate that is itself trusted. webpki verifies the validity period before it looks at the issuer or the CA
             // flag.
@@ -115,8 +111,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -125,12 +120,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::cross_checks::{Answer, Failures};
 use super::schedule::Slot;
 use super::{FailureKind, Findings, LastCheck, Target};
-use crate::{AgentReport, Check, CheckTiming, Code, Health, Monitor, Outcome, PathHealth, RiseFall, Via};
+use crate::{AgentReport, Check, Code, Health, Monitor, Outcome, PathHealth, RiseFall, Via};
 
 #[derive(Debug)]
 pub(super) struct CheckState<K> {
@@ -123,14 +123,13 @@ impl<K> CheckState<K> {
                 self.advice = AgentReport::SILENCE;
             }
         }
-        let (passed, pace) = if self.is_agent() {
+        let mut pace = self.monitor.pace;
+        let passed = if self.is_agent() {
             // An agent's `up` or `down` bypasses `rise` and `fall`, and a silent agent does not fail its realserver.
-            (
-                !self.advice.is_down(),
-                CheckTiming { rise: NonZeroU32::MIN, fall: NonZeroU32::MIN, ..self.monitor.pace },
-            )
+            (pace.rise, pace.fall) = (NonZeroU32::MIN, NonZeroU32::MIN);
+            !self.advice.is_down()
         } else {
-            (outcome.code.passed(), self.monitor.pace)
+            outcome.code.passed()
         };
         self.rise_fall.record(&pace, passed);
         self.is_unconfirmed |= passed && self.health() == Health::Up;

@@ -76,36 +76,19 @@ fn examine(dns: &Dns, query: &Message<Vec<u8>>, response: &[u8]) -> Option<Resul
     } else if !response.is_answer(query) {
         Err(ProbeResult::new(Code::L7Response, "answer to another question"))
     } else {
-        match (records(&response, Rtype::from_int(dns.record.0), dns.expect.as_ref()), &dns.expect) {
-            (Err(error), _) => Err(ProbeResult::new(Code::L7Response, format!("malformed answer: {error}"))),
-            (Ok(Records { has_expected: false, .. }), Some(expected)) => {
-                Err(ProbeResult::new(Code::L7Status, format!("answer has no {expected}")))
-            }
-            (Ok(Records { count, .. }), _) => {
-                Ok(ProbeResult::new(Code::L7Ok, format!("{count} {} records", dns.record.1)))
-            }
-        }
+        examine_records(dns, &response).unwrap_or_else(|error| {
+            Err(ProbeResult::new(Code::L7Response, format!("malformed answer: {error}")))
+        })
     })
 }
 
-#[derive(Default)]
-struct Records {
-    /// How many records have the requested type.
-    count: usize,
-    /// Whether the answer section contains the expected record.
-    has_expected: bool,
-}
-
-fn records(
-    response: &Message<&[u8]>,
-    record_type: Rtype,
-    expected: Option<&Rdata>,
-) -> Result<Records, ParseError> {
-    let mut records = Records::default();
+/// Counts the records of the requested type in the answer section of a DNS response, and looks for the expected record.
+fn examine_records(dns: &Dns, response: &Message<&[u8]>) -> Result<Result, ParseError> {
+    let (mut count, mut has_expected) = (0, false);
     for record in response.answer()? {
         let record = record?;
-        records.count += usize::from(record.rtype() == record_type);
-        records.has_expected |= match expected {
+        count += usize::from(record.rtype() == Rtype::from_int(dns.record.0));
+        has_expected |= match dns.expect.as_ref() {
             Some(Rdata::Name(name)) => record.to_record::<Ptr<_>>()?.is_some_and(|record| {
                 record.data().ptrdname().to_string().eq_ignore_ascii_case(name.trim_end_matches('.'))
             }),
@@ -118,7 +101,10 @@ fn records(
             None => false,
         };
     }
-    Ok(records)
+    Ok(match dns.expect.as_ref().filter(|_| !has_expected) {
+        Some(expected) => Err(ProbeResult::new(Code::L7Status, format!("answer has no {expected}"))),
+        None => Ok(ProbeResult::new(Code::L7Ok, format!("{count} {} records", dns.record.1))),
+    })
 }
 
 #[cfg(test)]

@@ -45,11 +45,9 @@ async fn converse(
 ) -> Result {
     let mut answer = Vec::new();
     let conversation = async {
-        let sent = async {
-            stream.write_all(&exchange.payload.expose()).await?;
-            stream.flush().await
-        };
-        sent.await.map_err(|error| ProbeResult::io_error(Code::L7Response, &error))?;
+        let failed = |error| ProbeResult::io_error(Code::L7Response, &error);
+        stream.write_all(&exchange.payload.expose()).await.map_err(failed)?;
+        stream.flush().await.map_err(failed)?;
         search(&mut stream, &exchange.answer, &mut answer).await
     };
     let missing = format!("no {}", exchange.answer);

@@ -157,7 +157,7 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
                 Ok(true) => {}
                 // A body without a declared length ends with the connection, even by a reset, which a script causes if it does not read the
                 // request.
-                Ok(false) | Err(_) if head.body.ends_with_connection() => break,
+                Ok(false) | Err(_) if head.body == Body::UntilClosed => break,
                 Ok(false) => return Err(closed_early()),
                 Err(error) => return Err(error),
             }

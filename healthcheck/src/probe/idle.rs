@@ -52,15 +52,12 @@ async fn wait_until_closed(connection: TcpStream) -> io::Result<()> {
         if connection.ready(Interest::READABLE).await?.is_read_closed() {
             return connection.take_error()?.map_or(Ok(()), Err);
         }
-        match discard(&connection) {
+        // The read buffer is dropped before the next `await`, so that it takes no memory for each idle connection.
+        let read = connection.try_read(&mut [0; READ_SIZE]);
+        match read {
             Ok(_) => sleep(READ_PAUSE).await,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
     }
-}
-
-/// Reads some data. The buffer is not kept in the future, because there may be many connections.
-fn discard(connection: &TcpStream) -> io::Result<usize> {
-    connection.try_read(&mut [0; READ_SIZE])
 }

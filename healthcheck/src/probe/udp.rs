@@ -62,12 +62,10 @@ async fn exchange(attempt: &Attempt<'_>, payload: &[u8]) -> Result<Vec<u8>> {
 
 /// Sends a datagram from a new socket.
 pub(super) async fn send(attempt: &Attempt<'_>, datagram: &[u8]) -> Result<UdpSocket> {
-    let sent = async {
-        let socket = dialer::udp(attempt.address, attempt.origin)?;
-        socket.send(datagram).await?;
-        Ok(socket)
-    };
-    sent.await.map_err(|error| ProbeResult::io_error(Code::L4Connection, &error))
+    let failed = |error| ProbeResult::io_error(Code::L4Connection, &error);
+    let socket = dialer::udp(attempt.address, attempt.origin).map_err(failed)?;
+    socket.send(datagram).await.map_err(failed)?;
+    Ok(socket)
 }
 
 /// Receives one datagram and cuts it at the capacity of `datagram`.

@@ -202,11 +202,6 @@ impl Body {
             }
         })
     }
-
-    /// Whether the body ends when the connection is closed.
-    pub(super) fn ends_with_connection(&self) -> bool {
-        *self == Self::UntilClosed
-    }
 }
 
 #[cfg(test)]
@@ -239,7 +234,7 @@ mod tests {
                 }
             }
         }
-        Ok(body.filter(Body::ends_with_connection).map(|_| read))
+        Ok(body.filter(|body| *body == Body::UntilClosed).map(|_| read))
     }
 
     #[test]
