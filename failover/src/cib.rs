@@ -188,8 +188,9 @@ pub struct Expression {
 }
 
 /// Compares an attribute with a value: numerically if both are integers, otherwise as text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Operation {
     Lt,
     Gt,
@@ -209,16 +210,7 @@ impl Operation {
     /// The operation's name in TOML and XML.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Lt => "lt",
-            Self::Gt => "gt",
-            Self::Lte => "lte",
-            Self::Gte => "gte",
-            Self::Eq => "eq",
-            Self::Ne => "ne",
-            Self::Defined => "defined",
-            Self::NotDefined => "not_defined",
-        }
+        self.into_str()
     }
 
     /// Whether the operation takes a value to compare the attribute with.

@@ -191,7 +191,7 @@ impl Core {
             Event::DocumentStored(id) => self.replica.stored(id, &mut self.out),
             Event::LocalStatus(status) => self.on_local_status(status),
             Event::Propose { ticket, base, document } => {
-                self.replica.propose(&self.env, ticket, base, document, &mut self.out);
+                self.replica.proposals.push(&self.env, ticket, base, document, &mut self.out);
             }
             Event::Leave => {
                 self.leaving = true;

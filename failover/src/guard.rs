@@ -1,7 +1,9 @@
 //! The protocol's safeguards. The simulation removes each of them (cargo feature `disable-guards`) and shows that
 //! something then goes wrong.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+use strum::VariantArray;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub enum Guard {
     /// Prevents a recorded datagram of the present sessions from being accepted again. In `channel.rs`.
     ReplayWindow,
@@ -59,30 +61,5 @@ pub enum Guard {
 }
 
 impl Guard {
-    pub const ALL: [Self; 24] = [
-        Self::ReplayWindow,
-        Self::SessionToken,
-        Self::Order,
-        Self::SendTime,
-        Self::ClockRate,
-        Self::Expiry,
-        Self::ExclusiveGrant,
-        Self::ReadBack,
-        Self::LeaseEpoch,
-        Self::HoldOff,
-        Self::KernelLease,
-        Self::ResumedEnd,
-        Self::OneVote,
-        Self::DurableVote,
-        Self::PreVote,
-        Self::LeaderStickiness,
-        Self::Dampening,
-        Self::LostConnectivity,
-        Self::Majority,
-        Self::Recovery,
-        Self::UpToDate,
-        Self::DurableDocument,
-        Self::CurrentTerm,
-        Self::CompareAndSwap,
-    ];
+    pub const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.first_chunk().expect("equal lengths");
 }

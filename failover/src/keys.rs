@@ -94,7 +94,8 @@ pub struct KeyRing {
 
 impl KeyRing {
     pub fn parse(text: &str) -> Result<Self, KeyError> {
-        let mut auth: Option<Auth> = None;
+        // The position and the key numbers of the `auth` line. As in Heartbeat, the first key signs, and the others only have to exist.
+        let mut auth: Option<(usize, u8, Vec<u8>)> = None;
         let mut keys: Vec<Key> = Vec::new();
         for (line, text) in (1..).zip(text.lines()).map(|(line, text)| (line, text.trim())) {
             let error = |kind| KeyError { line, kind };
@@ -102,10 +103,12 @@ impl KeyRing {
                 ("", _) => {}
                 (comment, _) if comment.starts_with('#') => {}
                 ("auth", numbers) => {
-                    if let Some(first) = &auth {
-                        return Err(error(ErrorKind::DuplicateAuth(first.line)));
+                    if let Some((first, ..)) = auth {
+                        return Err(error(ErrorKind::DuplicateAuth(first)));
                     }
-                    auth = Some(Auth::parse(line, numbers).map_err(error)?);
+                    let (signer, others) = split_word(numbers);
+                    let others: Result<_, _> = others.split_whitespace().map(parse_number).collect();
+                    auth = Some((line, parse_number(signer).map_err(error)?, others.map_err(error)?));
                 }
                 (number, rest) => {
                     let key = Key::parse(line, number, rest).map_err(error)?;
@@ -116,7 +119,7 @@ impl KeyRing {
                 }
             }
         }
-        let Some(Auth { line, signer, others }) = auth else {
+        let Some((line, signer, others)) = auth else {
             let line = keys.first().map_or(1, |key| key.line);
             return Err(KeyError { line, kind: ErrorKind::MissingAuth });
         };
@@ -152,21 +155,6 @@ impl KeyRing {
             )
         };
         short.map(warning).collect()
-    }
-}
-
-/// The `auth` line of the keys file. Heartbeat allows several key numbers there: the first key signs, and the rest only have to exist.
-struct Auth {
-    line: usize,
-    signer: u8,
-    others: Vec<u8>,
-}
-
-impl Auth {
-    fn parse(line: usize, numbers: &str) -> Result<Self, ErrorKind> {
-        let (signer, others) = split_word(numbers);
-        let others = others.split_whitespace().map(parse_number).collect::<Result<_, _>>()?;
-        Ok(Self { line, signer: parse_number(signer)?, others })
     }
 }
 

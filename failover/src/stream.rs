@@ -23,7 +23,7 @@
 //! Each direction between two nodes has its own key, and each stream has new nonces. So a message is valid only on its stream, in
 //! its direction and at its position. Greetings are not authenticated; a node must not act on a stream before its first message.
 
-use crate::keys::{KeyRing, Mac};
+use crate::keys::{Key, KeyRing, Mac};
 use crate::types::{ClusterId, NodeId};
 
 pub const GREETING_BYTES: usize = 32;
@@ -73,9 +73,7 @@ impl Greeting {
         let mut bytes = [0; GREETING_BYTES];
         let nodes = [self.key, self.sender.byte(), self.receiver.byte()];
         let fields = [&MAGIC[..], &[VERSION], &nodes, &self.cluster.bits().to_be_bytes(), &self.nonce];
-        for (byte, value) in bytes.iter_mut().zip(fields.concat()) {
-            *byte = value;
-        }
+        bytes.copy_from_slice(&fields.concat());
         bytes
     }
 
@@ -105,18 +103,12 @@ impl Greeting {
         }
         let key = keys.keys().iter().find(|key| key.number() == other.key);
         let key = key.ok_or(StreamError::UnknownKey(other.key))?;
-        let context = |from: &Self, to: &Self| [LABEL, &from.nonce, &to.nonce].concat();
-        let sealer = Direction {
-            mac: keys.signer().derive(self.cluster, self.sender, self.receiver),
-            context: context(self, other),
+        let direction = |key: &Key, from: &Self, to: &Self| Direction {
+            mac: key.derive(self.cluster, from.sender, to.sender),
+            context: [LABEL, &from.nonce, &to.nonce].concat(),
             messages: 0,
         };
-        let opener = Direction {
-            mac: key.derive(self.cluster, self.receiver, self.sender),
-            context: context(other, self),
-            messages: 0,
-        };
-        Ok((Sealer(sealer), Opener(opener)))
+        Ok((Sealer(direction(keys.signer(), self, other)), Opener(direction(key, other, self))))
     }
 }
 
@@ -159,19 +151,14 @@ pub struct Opener(Direction);
 impl Opener {
     /// Removes the first message from the received bytes and returns its body, if it is complete.
     pub fn open(&mut self, received: &mut Vec<u8>) -> Result<Option<Vec<u8>>, StreamError> {
-        let Some(length) = received.first_chunk().map(|length| u32::from_be_bytes(*length)) else {
-            return Ok(None);
-        };
-        let length = usize::try_from(length).unwrap_or(usize::MAX);
+        let Some(length) = received.first_chunk() else { return Ok(None) };
+        let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
         if length > MAX_BODY {
             return Err(StreamError::Oversized);
         }
         let code_end = LENGTH_BYTES + length + self.0.mac.size();
-        let Some((body, code)) =
-            received.get(LENGTH_BYTES..code_end).and_then(|message| message.split_at_checked(length))
-        else {
-            return Ok(None);
-        };
+        let Some(message) = received.get(LENGTH_BYTES..code_end) else { return Ok(None) };
+        let (body, code) = message.split_at(length);
         let body = body.to_vec();
         let signed = self.0.next(&body);
         if !self.0.mac.verify(&signed, code) {

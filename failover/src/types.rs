@@ -79,9 +79,7 @@ impl NodeSet {
 
 impl FromIterator<NodeId> for NodeSet {
     fn from_iter<T: IntoIterator<Item = NodeId>>(nodes: T) -> Self {
-        let mut set = Self::default();
-        nodes.into_iter().for_each(|node| set.insert(node));
-        set
+        Self(nodes.into_iter().fold(0, |bits, node| bits | 1 << node.0))
     }
 }
 
@@ -144,8 +142,9 @@ impl Term {
 }
 
 /// What a node does in the cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Role {
     /// A node that votes and can own VIPs.
     #[default]
@@ -158,16 +157,14 @@ impl Role {
     /// The role's name in the configuration.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Director => "director",
-            Self::Witness => "witness",
-        }
+        self.into_str()
     }
 }
 
 /// What happens to VIPs without a majority.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum NoQuorumPolicy {
     /// Owners without quorum release their VIPs.
     #[default]
@@ -182,23 +179,15 @@ impl NoQuorumPolicy {
     /// The policy's name in the configuration.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Stop => "stop",
-            Self::Freeze => "freeze",
-            Self::Ignore => "ignore",
-        }
+        self.into_str()
     }
 }
 
 /// The state of a node, as the reporting node sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
 #[cfg_attr(feature = "status", derive(serde::Serialize, Deserialize, schemars::JsonSchema))]
-#[cfg_attr(feature = "status", derive(strum::IntoStaticStr, strum::VariantArray))]
-#[cfg_attr(
-    feature = "status",
-    serde(rename_all = "snake_case"),
-    strum(serialize_all = "snake_case", const_into_str)
-)]
+#[cfg_attr(feature = "status", serde(rename_all = "snake_case"))]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum NodeState {
     Online,
     /// The node votes, but owns no VIP because of `lvsd node standby`.
@@ -236,30 +225,23 @@ pub enum NotReady {
 }
 
 /// Why a node cannot own a VIP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum VipFault {
     /// The interface has no carrier, is down or does not exist.
+    #[strum(to_string = "its interface has no carrier")]
     LinkDown,
     /// A host that is not a director answers for one of the VIP's addresses.
+    #[strum(to_string = "another host uses an address of the vip")]
     AddressInUse,
     /// The VIP has failed `migration_threshold` times on the node.
+    #[strum(to_string = "too many failures of the vip")]
     FailedTooOften,
     /// The node's configuration does not declare the VIP.
+    #[strum(to_string = "its file does not declare the vip")]
     NotConfigured,
     /// Only a later release knows the fault.
+    #[strum(to_string = "only a later version of lvsd knows the reason")]
     Other,
-}
-
-impl fmt::Display for VipFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::LinkDown => "its interface has no carrier",
-            Self::AddressInUse => "another host uses an address of the vip",
-            Self::FailedTooOften => "too many failures of the vip",
-            Self::NotConfigured => "its file does not declare the vip",
-            Self::Other => "only a later version of lvsd knows the reason",
-        })
-    }
 }
 
 /// What a node reports about a routed VIP. Several nodes have such a VIP at the same time, so it has no placement and no lease.

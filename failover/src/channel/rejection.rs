@@ -1,8 +1,11 @@
 //! Why datagrams are rejected, and how many.
 
+use strum::VariantArray;
+
 use crate::wire::WireError;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Rejection {
     Short,
     Oversized,
@@ -25,40 +28,12 @@ pub enum Rejection {
 }
 
 impl Rejection {
-    pub const ALL: [Self; 13] = [
-        Self::Short,
-        Self::Oversized,
-        Self::Magic,
-        Self::FutureVersion,
-        Self::Cluster,
-        Self::NotForMe,
-        Self::UnknownNode,
-        Self::UnknownLink,
-        Self::UnknownKey,
-        Self::BadMac,
-        Self::Malformed,
-        Self::Stale,
-        Self::Replayed,
-    ];
+    pub const ALL: [Self; Self::VARIANTS.len()] = *Self::VARIANTS.first_chunk().expect("equal lengths");
 
     /// The rejection reason as a label value in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Short => "short",
-            Self::Oversized => "oversized",
-            Self::Magic => "magic",
-            Self::FutureVersion => "future_version",
-            Self::Cluster => "cluster",
-            Self::NotForMe => "not_for_me",
-            Self::UnknownNode => "unknown_node",
-            Self::UnknownLink => "unknown_link",
-            Self::UnknownKey => "unknown_key",
-            Self::BadMac => "bad_mac",
-            Self::Malformed => "malformed",
-            Self::Stale => "stale",
-            Self::Replayed => "replayed",
-        }
+        self.into_str()
     }
 }
 

@@ -159,7 +159,7 @@ impl Peer {
 /// A sliding anti-replay window over the highest sequence number received and the 63 below. Older numbers count as received.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReplayWindow {
-    highest: Option<u64>,
+    highest: u64,
     /// A bitmap in which bit n is set if sequence number `highest - n` was received.
     received: u64,
 }
@@ -167,16 +167,11 @@ pub(super) struct ReplayWindow {
 impl ReplayWindow {
     /// Marks a sequence number as received. Returns `false` for a duplicate, or for a number older than the window.
     pub(super) fn insert(&mut self, number: u64) -> bool {
-        let ahead = match self.highest {
-            None => Some(0),
-            Some(highest) => number.checked_sub(highest).filter(|&ahead| ahead > 0),
-        };
-        if let Some(ahead) = ahead {
-            self.received = shift(self.received, ahead) | 1;
-            self.highest = Some(number);
-            return true;
+        if number > self.highest {
+            self.received = shift(self.received, number - self.highest);
+            self.highest = number;
         }
-        let bit = shift(1, self.highest.unwrap_or_default() - number);
+        let bit = shift(1, self.highest - number);
         let is_new = bit != 0 && self.received & bit == 0;
         self.received |= bit;
         is_new

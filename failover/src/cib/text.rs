@@ -34,11 +34,8 @@ const INTERFACE: Kind =
 
 fn is_address(text: &str) -> bool {
     let Some((address, length)) = text.split_once('/') else { return false };
-    let max = match address.parse() {
-        Ok(IpAddr::V4(_)) => 32,
-        Ok(IpAddr::V6(_)) => 128,
-        Err(_) => return false,
-    };
+    let Ok(address) = address.parse::<IpAddr>() else { return false };
+    let max = if address.is_ipv4() { 32 } else { 128 };
     length.bytes().all(|byte| byte.is_ascii_digit()) && length.parse().is_ok_and(|length: u8| length <= max)
 }
 
@@ -68,14 +65,11 @@ struct DocumentText {
 }
 
 /// The constraint sections of a document. serde cannot flatten this type into [`DocumentText`] without losing the spans.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 struct ConstraintsText {
-    #[serde(default)]
     location: Vec<Spanned<LocationText>>,
-    #[serde(default)]
     colocation: Vec<Spanned<ColocationText>>,
-    #[serde(default)]
     order: Vec<Spanned<OrderText>>,
 }
 

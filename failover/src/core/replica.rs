@@ -30,7 +30,7 @@ pub(super) struct Replica {
     writing: Option<Document>,
     committed: Document,
     download: Option<Download>,
-    proposals: Proposals,
+    pub(super) proposals: Proposals,
     /// On the DC: the author and digest of the proposal being replicated, kept to send the outcome.
     proposer: Option<(NodeId, Digest)>,
     /// The last document that this node could not read.
@@ -197,20 +197,25 @@ impl Replica {
             DocumentMessage::Chunk { digest, length, offset, ref bytes } => {
                 let is_expected = |it: &&mut Download| (it.from, it.digest) == (from, digest);
                 let Some(download) = self.download.as_mut().filter(is_expected) else { return };
-                if let Some(text) = download.receive(env, (length, offset), bytes, out) {
-                    let purpose = download.purpose;
-                    self.download = None;
-                    // A corrupt document is fetched again when the sender next announces its digest.
-                    if std::str::from_utf8(&text).map(Digest::of) == Ok(digest) {
-                        match purpose {
-                            Purpose::Replicate(id) => {
-                                self.on_replicated(env, id, &text, leadership.term, out);
-                            }
-                            Purpose::Propose(base) => {
-                                self.on_proposed(env, from, base, (digest, &text), leadership, out);
-                            }
-                        }
+                let Some(text) = download.receive(env, (length, offset), bytes, out) else { return };
+                let purpose = download.purpose;
+                self.download = None;
+                // A corrupt document is fetched again when the sender next announces its digest.
+                if std::str::from_utf8(&text).map(Digest::of) != Ok(digest) {
+                    return;
+                }
+                let base = match purpose {
+                    Purpose::Replicate(id) => {
+                        return self.on_replicated(env, id, &text, leadership.term, out);
                     }
+                    Purpose::Propose(base) => base,
+                };
+                let outcome = match Document::read(leadership.term, &text) {
+                    Ok(document) => self.accept_proposal(env, Some(from), base, &document, leadership, out),
+                    Err(_) => Some(ProposalOutcome::Invalid),
+                };
+                if let Some(outcome) = outcome {
+                    answer(from, digest, outcome, out);
                 }
             }
             DocumentMessage::Outcome { digest, outcome } if leadership.leader == Some(from) => {
@@ -252,37 +257,6 @@ impl Replica {
         };
         self.rejected = Some(id);
         out.notify(Notice::DocumentRejected(id, error));
-    }
-
-    /// As the DC, handles a proposed document that was downloaded from a peer.
-    fn on_proposed(
-        &mut self,
-        env: &Env,
-        from: NodeId,
-        base: Version,
-        (digest, text): (Digest, &[u8]),
-        leadership: Leadership,
-        out: &mut Outbox,
-    ) {
-        let outcome = match Document::read(leadership.term, text) {
-            Ok(document) => self.accept_proposal(env, Some(from), base, &document, leadership, out),
-            Err(_) => Some(ProposalOutcome::Invalid),
-        };
-        if let Some(outcome) = outcome {
-            answer(from, digest, outcome, out);
-        }
-    }
-
-    /// Queues a document that this node's daemon proposes.
-    pub(super) fn propose(
-        &mut self,
-        env: &Env,
-        ticket: u64,
-        base: Version,
-        document: Document,
-        out: &mut Outbox,
-    ) {
-        self.proposals.push(env, ticket, base, document, out);
     }
 
     /// The DC's decision about a proposal, if it does not depend on the content.

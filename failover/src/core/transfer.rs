@@ -76,12 +76,8 @@ impl Download {
         bytes: &[u8],
         out: &mut Outbox,
     ) -> Option<Vec<u8>> {
-        let (Ok(length), Ok(offset)) = (usize::try_from(length), usize::try_from(offset)) else {
-            return None;
-        };
-        if length > MAX_BYTES {
-            return None;
-        }
+        let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BYTES)?;
+        let offset = usize::try_from(offset).ok()?;
         let requests = self.insert(length, offset, bytes);
         if !requests.is_empty() {
             self.last_request = env.now;

@@ -143,27 +143,14 @@ impl Core {
 
     fn node_view(&self, node: NodeId, now: BootTime) -> NodeView {
         let settings = &self.env.settings;
-        let (name, role) = (settings.name(node).to_owned(), settings.role(node));
-        if node == settings.me {
-            let status = self.node_status();
-            return NodeView {
-                name,
-                role,
-                state: self.node_state(node, Some(&status), Some(Duration::ZERO)),
-                silence: Some(Duration::ZERO),
-                connected_since: None,
-                distrusted_until: self.trust.distrusted_until(now, node),
-                late: 0,
-                status,
-                lease: Some(settings.deadtime),
-                document: Some(self.replica.status()),
-                links: Vec::new(),
-            };
-        }
-        let peer = self.membership.peer(node);
-        let heartbeat = self.membership.last_heartbeat(node);
-        let status = heartbeat.map(|heartbeat| &heartbeat.status);
-        let silence = peer.and_then(|peer| peer.heard).map(|heard| now.since(heard));
+        let is_me = node == settings.me;
+        let peer = self.membership.peer(node).filter(|_| !is_me);
+        let own = is_me.then(|| (self.node_status(), settings.deadtime, self.replica.status()));
+        let reported = own.or_else(|| {
+            self.membership.last_heartbeat(node).map(|it| (it.status.clone(), it.lease, it.document))
+        });
+        let heard = if is_me { Some(now) } else { peer.and_then(|peer| peer.heard) };
+        let silence = heard.map(|heard| now.since(heard));
         let links = peer.map(|peer| &peer.links[..]).unwrap_or_default().iter();
         let links = links.map(|link| LinkView {
             up: link.is_up(now, settings.deadtime),
@@ -171,16 +158,16 @@ impl Core {
             lost: link.lost,
         });
         NodeView {
-            name,
-            role,
-            state: self.node_state(node, status, silence),
+            name: settings.name(node).to_owned(),
+            role: settings.role(node),
+            state: self.node_state(node, reported.as_ref().map(|(status, ..)| status), silence),
             silence,
             connected_since: self.connected_since(node),
             distrusted_until: self.trust.distrusted_until(now, node),
             late: peer.map_or(0, |peer| peer.late),
-            status: status.cloned().unwrap_or_default(),
-            lease: heartbeat.map(|heartbeat| heartbeat.lease),
-            document: heartbeat.map(|heartbeat| heartbeat.document),
+            lease: reported.as_ref().map(|(_, lease, _)| *lease),
+            document: reported.as_ref().map(|(.., document)| *document),
+            status: reported.map(|(status, ..)| status).unwrap_or_default(),
             links: links.collect(),
         }
     }

@@ -221,10 +221,8 @@ impl NodeAttributes<'_> {
 
     /// The value of an attribute as a score, if it is known and a number.
     pub(super) fn score(&self, attribute: &str) -> Option<Score> {
-        match self.get(attribute)? {
-            Value::Text(_) => None,
-            Value::Number(number) => Some(i32::try_from(number).map_or(Score::INFINITY, Score::new)),
-        }
+        let Value::Number(number) = self.get(attribute)? else { return None };
+        Some(i32::try_from(number).map_or(Score::INFINITY, Score::new))
     }
 
     pub(super) fn matches(&self, rule: &Rule) -> bool {

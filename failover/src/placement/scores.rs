@@ -5,9 +5,7 @@ use std::fmt;
 use super::constraints::Constraints;
 use crate::cib::LocationScore;
 use crate::score::Score;
-use crate::types::{NodeId, VipId};
-use crate::types::{NodeState, Role};
-use crate::types::{NotReady, VipFault};
+use crate::types::{NodeId, NodeState, NotReady, Role, VipFault, VipId};
 
 /// The current state of the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -42,24 +40,33 @@ impl NodeFacts<'_> {
 
 /// Whether a node could serve a VIP at once after a takeover, ordered from worst to best. A node that is not ready gets only the VIPs that
 /// no better node can own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
 pub enum Readiness {
     /// A part of the node's daemon hangs.
+    #[strum(to_string = "a part of its daemon hangs")]
     Hung,
     /// The node does not hear a majority, so it gets no lease.
+    #[strum(to_string = "it hears no majority of the nodes")]
     Minority,
     /// The node is not ready, for a reason that only a later release knows.
+    #[strum(to_string = "only a later version of lvsd knows why it is not ready")]
     Other,
     /// The node's IPVS table lacks the configured services. Earlier releases also report missing connections with this value.
+    #[strum(to_string = "its kernel lacks services or connections")]
     Ipvs,
     /// The node does not know yet which realservers are up, or lacks connections of the current owner.
+    #[strum(to_string = "it does not have all connections and results of checks yet")]
     Checks,
     /// A part of the node's daemon hangs, but the node owns the VIP, and its kernel continues to balance.
+    #[strum(to_string = "a part of its daemon hangs")]
     HungOwner,
     /// Flap damping holds the node back after repeated recent failures.
+    #[strum(to_string = "it has failed repeatedly")]
     Distrusted,
     /// The node's configuration differs from the majority's.
+    #[strum(to_string = "its file differs from that of most nodes")]
     Config,
+    #[strum(to_string = "it is ready")]
     Ready,
 }
 
@@ -82,21 +89,6 @@ impl Readiness {
         let limits =
             [(hears_majority, Self::Minority), (hears_owner, Self::Checks), (is_trusted, Self::Distrusted)];
         limits.into_iter().filter(|(is_met, _)| !is_met).fold(self, |it, (_, limit)| it.min(limit))
-    }
-}
-
-impl fmt::Display for Readiness {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Ipvs => "its kernel lacks services or connections",
-            Self::Minority => "it hears no majority of the nodes",
-            Self::Other => "only a later version of lvsd knows why it is not ready",
-            Self::Hung | Self::HungOwner => "a part of its daemon hangs",
-            Self::Checks => "it does not have all connections and results of checks yet",
-            Self::Distrusted => "it has failed repeatedly",
-            Self::Config => "its file differs from that of most nodes",
-            Self::Ready => "it is ready",
-        })
     }
 }
 

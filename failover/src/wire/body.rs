@@ -147,27 +147,19 @@ pub(super) fn write_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
 pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
     let mut heartbeat = Heartbeat {
         term: Term(reader.u64()?),
-        leader: read_optional_node(reader)?,
+        leader: optional_node(reader.u8()?)?,
         lease: Duration::from_nanos(reader.u64()?),
         status: read_status(reader)?,
         placements: read_placements(reader)?,
         lease_requests: reader.list(Reader::vip)?,
         election: read_election(reader)?,
         document: read_replica_status(reader)?,
-        fail_count: if reader.bool()? {
-            Some(FailCount { vip: reader.vip()?, count: reader.u16()? })
-        } else {
-            None
-        },
+        fail_count: reader.optional(|it| Ok(FailCount { vip: it.vip()?, count: it.u16()? }))?,
         wants_ack: reader.bool()?,
-        ack: if reader.bool()? {
-            Some(Ack { sequence: reader.u64()?, vips: reader.list(Reader::vip)? })
-        } else {
-            None
-        },
+        ack: reader.optional(|it| Ok(Ack { sequence: it.u64()?, vips: it.list(Reader::vip)? }))?,
     };
     if !reader.0.is_empty() {
-        heartbeat.status.routed_vips = read_routed_vips(reader)?;
+        heartbeat.status.routed_vips = reader.list(read_routed_vip)?;
     }
     Ok(heartbeat)
 }
@@ -225,14 +217,12 @@ fn write_routed_vips(out: &mut Vec<u8>, vips: &[RoutedVip]) {
     });
 }
 
-fn read_routed_vips(reader: &mut Reader<'_>) -> Result<Vec<RoutedVip>> {
-    reader.list(|reader| {
-        Ok(RoutedVip {
-            vip: reader.vip()?,
-            advertised: reader.bool()?,
-            serving: reader.u8()?,
-            selection: reader.u32()?,
-        })
+fn read_routed_vip(reader: &mut Reader<'_>) -> Result<RoutedVip> {
+    Ok(RoutedVip {
+        vip: reader.vip()?,
+        advertised: reader.bool()?,
+        serving: reader.u8()?,
+        selection: reader.u32()?,
     })
 }
 
@@ -262,7 +252,7 @@ fn write_placement(out: &mut Vec<u8>, placement: Placement) {
 
 fn read_placement(reader: &mut Reader<'_>) -> Result<Placement> {
     let vip = reader.vip()?;
-    let owner = read_optional_node(reader)?;
+    let owner = optional_node(reader.u8()?)?;
     let byte = reader.u8()?;
     let reason = match (byte >> 4, optional_node(byte & 15)?) {
         (0, None) => PlacementReason::Unowned,
@@ -431,8 +421,4 @@ fn optional_node(byte: u8) -> Result<Option<NodeId>> {
         NO_NODE => Ok(None),
         index => NodeId::new(index.into()).map(Some).ok_or(WireError::UnknownNode),
     }
-}
-
-fn read_optional_node(reader: &mut Reader<'_>) -> Result<Option<NodeId>> {
-    optional_node(reader.u8()?)
 }

@@ -33,9 +33,7 @@ pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
     pub(super) fn bytes(&mut self, count: usize) -> Result<&'a [u8]> {
-        let (field, rest) = self.0.split_at_checked(count).ok_or(WireError::Short)?;
-        self.0 = rest;
-        Ok(field)
+        self.0.split_off(..count).ok_or(WireError::Short)
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
@@ -66,6 +64,11 @@ impl<'a> Reader<'a> {
             1 => Ok(true),
             _ => Err(WireError::Malformed),
         }
+    }
+
+    /// Reads an optional field of a datagram: a byte that says whether the field is present, and then the field.
+    pub(super) fn optional<T>(&mut self, item: impl FnOnce(&mut Self) -> Result<T>) -> Result<Option<T>> {
+        self.bool()?.then(|| item(self)).transpose()
     }
 
     pub(super) fn vip(&mut self) -> Result<VipId> {
