@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 pub struct BootTime(Duration);
 
 impl BootTime {
-    /// Later than any other time.
+    /// The latest possible instant, which stands for a deadline that never expires.
     pub const MAX: Self = Self(Duration::MAX);
 
-    /// Reads the clock. The core gets the time as an argument instead.
+    /// Reads `CLOCK_BOOTTIME`. The failover state machine never calls this, but gets the time as an argument.
     #[cfg(feature = "io")]
     #[must_use]
     pub fn now() -> Self {

@@ -75,33 +75,33 @@ pub struct Channel {
     cluster: ClusterId,
     links: u8,
     session: u64,
-    /// Generates the tokens for the sessions of peers.
+    /// The secret HMAC key from which this node derives the anti-replay token for each session of a peer.
     secret: Mac,
-    /// Number of hellos sent.
+    /// The number of handshake datagrams (hellos) that this node has sent.
     hellos: u64,
-    /// The keys for each peer, indexed by node id.
+    /// The HMAC keys for each peer, indexed by node id.
     keys: Vec<Keys>,
     peers: Vec<Peer>,
     rejections: Counters,
-    /// The guard that the simulation removed.
+    /// The safeguard of the protocol that a test has disabled, to show that it is needed. `None` in production.
     disabled: Option<Guard>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Received {
     Message(Origin, Message),
-    /// A hello, or a message without a valid token, which also counts as [`Rejection::Stale`]. It may be a recorded datagram,
-    /// so it does not show that its sender is alive.
+    /// A handshake datagram (hello), or a message without a valid session token, which also counts as [`Rejection::Stale`]. It may be a
+    /// recorded datagram, so it does not show that its sender is alive.
     Hello {
         from: NodeId,
         link: LinkId,
-        /// A hello response that the caller must send to `from` on `link`.
+        /// The response of the session handshake, which the caller must send to the peer `from` on the heartbeat link `link`.
         reply: Option<Vec<u8>>,
     },
 }
 
 impl Channel {
-    /// `session` and `secret` have to be random, and generated anew at each start.
+    /// Creates this node's authenticated channel to its peers. `session` and `secret` have to be random, and generated anew at each start.
     #[must_use]
     pub fn new(
         me: NodeId,
@@ -128,13 +128,13 @@ impl Channel {
         channel
     }
 
-    /// Replaces the keys. Sessions and tokens stay valid.
+    /// Replaces the keys that authenticate cluster datagrams. The sessions with peers and their tokens stay valid.
     pub fn set_keys(&mut self, ring: &KeyRing) {
         let nodes = (0..self.peers.len()).map_while(NodeId::new);
         self.keys = nodes.map(|peer| Keys::derive(ring, self.cluster, self.me, peer)).collect();
     }
 
-    /// Removes a guard, so that the simulation can show that it is needed.
+    /// Removes a safeguard of the failover protocol, so that the simulation can show that it is needed.
     #[cfg(any(test, feature = "disable-guards"))]
     pub const fn without(&mut self, guard: Guard) {
         self.disabled = Some(guard);

@@ -30,19 +30,20 @@ pub use text::{MAX_BYTES, Problems};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cib {
     pub version: Version,
-    /// The part of the document that changes only through `lvsd.toml`.
+    /// The part of the CIB document that changes only through `lvsd.toml`.
     pub declaration: Declaration,
     /// The names of the declared nodes that are in standby.
     pub standby: BTreeSet<String>,
-    /// The operators' constraints, by constraint id.
+    /// The operators' constraints on the placement of VIPs, by constraint id.
     pub constraints: BTreeMap<String, Constraint>,
     /// The node to which an operator moved a VIP, by VIP.
     pub moves: BTreeMap<String, String>,
     /// How often a VIP failed recently on a node, by VIP and node.
     pub failures: BTreeMap<(String, String), u32>,
-    /// The reservations, by VIP name.
+    /// The VIPs that only one chosen node may own, by VIP name.
     pub reservations: BTreeMap<String, Reservation>,
-    /// The overrides of realservers and what later releases add, as a TOML table in one line. Empty if there is nothing.
+    /// The operators' overrides of realservers, and data that later releases add to the CIB, as an inline TOML table. Empty if there are
+    /// none.
     pub extensions: String,
 }
 
@@ -55,7 +56,7 @@ pub struct Reservation {
 }
 
 impl Cib {
-    /// The location constraints with their ids.
+    /// The CIB's location constraints, which score nodes for a VIP, with their ids.
     pub fn locations(&self) -> impl Iterator<Item = (&str, &Location)> {
         self.constraints.iter().filter_map(|(id, constraint)| match constraint {
             Constraint::Location(location) => Some((id.as_str(), location)),
@@ -63,7 +64,7 @@ impl Cib {
         })
     }
 
-    /// The colocation constraints with their ids.
+    /// The CIB's colocation constraints, which keep VIPs together or apart, with their ids.
     pub fn colocations(&self) -> impl Iterator<Item = (&str, &Colocation)> {
         self.constraints.iter().filter_map(|(id, constraint)| match constraint {
             Constraint::Colocation(colocation) => Some((id.as_str(), colocation)),
@@ -71,7 +72,7 @@ impl Cib {
         })
     }
 
-    /// The order constraints with their ids.
+    /// The CIB's order constraints, which make one VIP wait for another, with their ids.
     pub fn orders(&self) -> impl Iterator<Item = (&str, &Order)> {
         self.constraints.iter().filter_map(|(id, constraint)| match constraint {
             Constraint::Order(order) => Some((id.as_str(), order)),
@@ -79,8 +80,8 @@ impl Cib {
         })
     }
 
-    /// Replaces the declaration, and removes standbys, moves and failures of nodes and VIPs that are no longer declared.
-    /// Reservations stay, since a VIP can still be on the interface of a node whose daemon is stopped.
+    /// Replaces the nodes, VIPs and settings that the CIB takes from `lvsd.toml`, and removes standbys, moves and failures of nodes and
+    /// VIPs that are no longer declared. Reservations stay, since a VIP can still be on the interface of a node whose daemon is stopped.
     pub fn declare(&mut self, declaration: Declaration) {
         let has_node = |name: &String| declaration.nodes.iter().any(|(known, _)| known == name);
         let has_vip = |name: &String| declaration.vips.iter().any(|known| known.name == *name);
@@ -91,20 +92,20 @@ impl Cib {
     }
 }
 
-/// The size of the largest file from which a document is imported.
+/// The size of the largest file from which a CIB document is imported.
 pub const MAX_FILE_BYTES: usize = 10 << 20;
 
-/// A document from an operator's file.
+/// A CIB document from an operator's file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Imported {
     pub cib: Cib,
-    /// Whether the file was a whole `<cib>`, rather than a fragment as `cibadmin -x` takes.
+    /// Whether the imported XML file was a whole `<cib>`, rather than a fragment as `cibadmin -x` takes.
     pub whole: bool,
     /// Notes on the parts of the file that the import ignored.
     pub notes: Vec<String>,
 }
 
-/// What `lvsd.toml` declares.
+/// The part of the CIB that comes from `lvsd.toml`: nodes, VIPs, the no-quorum policy and the ping multiplier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Declaration {
     pub policy: NoQuorumPolicy,
@@ -137,7 +138,7 @@ pub struct Resource {
     pub stickiness: Score,
     /// The fail count at which the VIP leaves a node; 0 means never.
     pub migration_threshold: u32,
-    /// The fail count expires after this time without a new failure.
+    /// A VIP's fail count on a node expires after this time without a new failure.
     #[serde(deserialize_with = "duration::deserialize")]
     pub failure_timeout: Duration,
     /// For how long another node has to be preferred before the VIP leaves an owner that works.
@@ -164,30 +165,30 @@ pub struct Location {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LocationScore {
     Score(Score),
-    /// The score is the value of the named node attribute.
+    /// The score of a location constraint is the value of the named node attribute.
     Attribute(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// A node must satisfy all expressions. Every node matches an empty list.
+    /// A node must satisfy all expressions of the location rule. Every node matches an empty list.
     All(Vec<Expression>),
-    /// A node must satisfy at least one expression. No node matches an empty list.
+    /// A node must satisfy at least one expression of the location rule. No node matches an empty list.
     Any(Vec<Expression>),
 }
 
-/// A condition on an attribute of a node.
+/// A location rule's condition on an attribute of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Expression {
     pub attribute: String,
     pub operation: Operation,
-    /// The value to compare the attribute with. Empty for `defined` and `not_defined`.
+    /// The value to compare a node's attribute with. Empty for `defined` and `not_defined`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub value: String,
 }
 
-/// Compares an attribute with a value: numerically if both are integers, otherwise as text.
+/// How a location rule compares a node's attribute with a value: numerically if both are integers, otherwise as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", const_into_str)]
@@ -198,7 +199,7 @@ pub enum Operation {
     Gte,
     Eq,
     Ne,
-    /// The node has the attribute.
+    /// The location rule's condition holds if the node has the attribute, whatever its value.
     Defined,
     NotDefined,
 }
@@ -207,30 +208,30 @@ impl Operation {
     pub const ALL: [Self; 8] =
         [Self::Lt, Self::Gt, Self::Lte, Self::Gte, Self::Eq, Self::Ne, Self::Defined, Self::NotDefined];
 
-    /// The operation's name in TOML and XML.
+    /// The name of the comparison operator in TOML and XML, such as `lte`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.into_str()
     }
 
-    /// Whether the operation takes a value to compare the attribute with.
+    /// Whether a location rule's operator needs a value to compare with, unlike `defined` and `not_defined`.
     #[must_use]
     pub const fn compares(self) -> bool {
         !matches!(self, Self::Defined | Self::NotDefined)
     }
 }
 
-/// Adds a score for `vip` on the node where the VIP `with` is placed.
+/// A colocation constraint: adds a score for `vip` on the node where the VIP `with` is placed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Colocation {
     pub vip: String,
-    /// The VIP that is placed first, independently of `vip`.
+    /// The VIP that a colocated VIP follows or avoids. It is placed first, regardless of the colocation.
     pub with: String,
     /// An infinite score makes the colocation mandatory: the VIPs are always together, or never.
     pub score: Score,
 }
 
-/// Places `then` only while `first` has an owner.
+/// An order constraint: the VIP `then` is placed on a node only while the VIP `first` has an owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     pub first: String,

@@ -77,7 +77,7 @@ pub struct Core {
     leaving: bool,
     /// The VIPs in this node's configuration.
     configured: BTreeSet<VipId>,
-    /// The committed document, with names resolved.
+    /// The placement rules of the committed CIB document, with the names of nodes and VIPs resolved to ids.
     constraints: Constraints,
     placements: LatestPlacements,
     membership: Membership,
@@ -87,19 +87,19 @@ pub struct Core {
     grantor: Grantor,
     replica: Replica,
     fail_counts: FailCounts,
-    /// The fault of each VIP in its last [`Notice::VipFault`].
+    /// The fault that was last reported for each VIP, kept so that only changes are reported.
     notified_faults: BTreeMap<VipId, VipFault>,
     trust: FlapDamping,
     coordinator: Coordinator,
     out: Outbox,
-    /// When [`Event::Timeout`] is due.
+    /// When the earliest timer of the failover state machine expires.
     timeout: Option<BootTime>,
 }
 
 impl Core {
     /// Starts a node from its stored state. The node grants no lease until its earlier grants have expired, or for at least `initdead` if
-    /// the hard state or the accepted document was lost. Only VIPs that it [resumes](Self::resume) may be on its interfaces. The seed
-    /// `random` has to differ between nodes and between starts.
+    /// the stored term and vote or the accepted CIB document was lost. Only VIPs that it [resumes](Self::resume) may be on its interfaces.
+    /// The seed `random` has to differ between nodes and between starts.
     #[must_use]
     pub fn new(
         settings: Settings,
@@ -108,7 +108,8 @@ impl Core {
         documents: StoredDocuments,
         random: u64,
     ) -> Self {
-        // How long earlier grants last at most. The clock may have run slower before the restart than after it.
+        // How long the leases that this node granted before its restart last at most. The clock may have run slower before the restart than
+        // after it.
         let longest = |lease| grantor_lease(grantor_lease(lease));
         let hold_off = match stored.filter(|_| documents.accepted.is_some()) {
             Some(stored) => longest(stored.lease.max(settings.deadtime)),
@@ -116,7 +117,7 @@ impl Core {
         };
         let replica = Replica::new(documents);
         let mut stored = stored.unwrap_or_default();
-        // The accepted document may have reached the disk before the hard state with its term did.
+        // The accepted CIB document may have reached the disk before its election term did.
         if replica.accepted().term > stored.term {
             stored = HardState { term: replica.accepted().term, vote: None, ..stored };
         }
@@ -151,7 +152,7 @@ impl Core {
         self.leases.resume(&self.env, vip, end);
     }
 
-    /// Removes a guard, so that the simulation can show that it is needed.
+    /// Removes a safeguard of the failover protocol, so that the simulation can show that it is needed.
     #[cfg(feature = "disable-guards")]
     #[must_use]
     pub fn without(mut self, guard: Guard) -> Self {
@@ -164,7 +165,7 @@ impl Core {
 
     pub fn handle(&mut self, now: BootTime, event: Event) {
         self.env.now = self.env.now.max(now);
-        // Expired state must not influence how the event is handled.
+        // End expired VIP leases and expired leadership first, so that they cannot influence how the event is handled.
         self.expire();
         match event {
             Event::Timeout => {}
@@ -227,7 +228,7 @@ impl Core {
         self.out.pop()
     }
 
-    /// When [`Event::Timeout`] is due.
+    /// When the earliest timer of the failover state machine expires. The caller must then pass in [`Event::Timeout`].
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<BootTime> {
         self.timeout
@@ -283,7 +284,7 @@ impl Core {
         self.placements.owner(vip).filter(|owner| is_releasing && *owner != self.env.settings.me)
     }
 
-    /// Whether this node has handed over everything after [`Event::Leave`].
+    /// Whether this stopping node has given up its managed VIPs and the cluster's leadership, so that the daemon can exit.
     #[must_use]
     pub fn has_left(&self) -> bool {
         self.leaving && self.leases.are_unmanaged() && !self.election.is_dc()
@@ -324,7 +325,7 @@ impl Core {
         }
     }
 
-    /// Whether the placements leave this node no managed VIP, and all live nodes have seen these placements.
+    /// Whether the VIP placements leave this node no managed VIP, and all live nodes have seen these placements.
     fn is_handed_over(&self) -> bool {
         let me = self.env.settings.me;
         let knows = |node: NodeId| {
@@ -358,8 +359,8 @@ impl Core {
         }
         // Even a heartbeat that arrives out of order is acknowledged, and the acknowledgement that it carries counts.
         if heartbeat.wants_ack {
-            // Delay the acknowledgement if the sender is a DC without VIPs that is answering this node and has a majority without it. The
-            // acknowledgement is then piggybacked on the next heartbeat, which is due after `keepalive`.
+            // Delay the acknowledgement if the sender is a cluster leader (DC) without VIPs that is answering this node and has a majority
+            // without it. The acknowledgement is then piggybacked on the next heartbeat, which is due after `keepalive`.
             let can_wait = heartbeat.ack.is_some()
                 && heartbeat.lease_requests.is_empty()
                 && heartbeat.status.peers_heard.len() > self.quorum().acquire;
@@ -406,7 +407,7 @@ impl Core {
         self.leases.granted(&self.env, from, sent.number, &ack.vips, until);
     }
 
-    /// Announces this node's VIPs again if a peer acts in an old term, since the peer may have announced the same VIPs.
+    /// Announces this node's VIPs again if a peer acts in an old election term, since the peer may have announced the same VIPs.
     fn announce_to_outdated(&mut self, from: NodeId, heartbeat: &Heartbeat) {
         let Leadership { term, leader, .. } = self.leadership();
         let has_other_dc = heartbeat.leader.is_some_and(|other| Some(other) != leader);
@@ -472,7 +473,7 @@ impl Core {
         let leadership = self.leadership();
         let has_accepted = |node: &NodeId| {
             let heartbeat = self.membership.heartbeat(&self.env, *node);
-            // A peer that has entered a later term does not count: it may have accepted the document too late.
+            // A peer that has entered a later election term does not count: it may have accepted the CIB document too late.
             let accepted = heartbeat.map(|it| (it.term, it.document.id));
             accepted == Some((leadership.term, self.replica.accepted()))
         };
@@ -483,7 +484,7 @@ impl Core {
         }
     }
 
-    /// Applies a newly committed document to the constraints, flap damping and fail counts.
+    /// Applies a newly committed CIB document to the constraints, flap damping and fail counts.
     fn on_committed(&mut self) {
         let constraints =
             Constraints::new(self.replica.committed().cib(), &self.env.settings.declaration.nodes);
@@ -501,7 +502,7 @@ impl Core {
         self.fail_counts.committed(&self.env, &self.constraints, &mut self.out);
     }
 
-    /// As the DC, revises the document and places the VIPs.
+    /// As the cluster leader (DC), revises the CIB document and places the VIPs.
     fn coordinate(&mut self) {
         let leadership = self.leadership();
         if !leadership.is_dc {
@@ -529,10 +530,11 @@ impl Core {
         }
     }
 
-    /// Requests, acquires and releases VIPs as they are placed.
+    /// Requests leases on the VIPs that are placed on this node, acquires the granted ones, and releases VIPs that this node should not
+    /// own.
     fn update_leases(&mut self) {
         let (me, lease) = (self.env.settings.me, self.env.settings.deadtime);
-        // A node that is leaving waits for the DC to place its VIPs elsewhere, if there is one.
+        // A node that is leaving waits for the cluster leader (DC) to place its VIPs elsewhere, if there is one.
         let may_own = !self.leaving || self.leadership().leader.is_some();
         let is_wanted = |vip: &VipId| {
             self.configured.contains(vip)
@@ -542,7 +544,7 @@ impl Core {
         let placed = self.placements.vips.iter().filter(|it| may_own && it.owner == Some(me));
         let mut wanted: Vec<VipId> = placed.map(|placement| placement.vip).collect();
         if self.placements.revision == PlacementRevision::default() {
-            // Resumed VIPs stay until another node sends placements.
+            // After a restart, keep the VIPs inherited from the previous process until this node knows the cluster's VIP placements.
             wanted = self.leases.requests();
         }
         wanted.retain(is_wanted);
@@ -643,7 +645,8 @@ impl Core {
         let interval = if awaits_answers {
             settings.keepalive / 4
         } else if self.leases.is_empty() && self.placements.vips.iter().any(|it| it.owner.is_some()) {
-            // A DC without VIPs waits longer, so that its heartbeat can be combined with the acknowledgement of an owner's heartbeat.
+            // A cluster leader (DC) without VIPs waits longer, so that its heartbeat can be combined with the acknowledgement of an owner's
+            // heartbeat.
             settings.keepalive * 5 / 4
         } else {
             settings.keepalive

@@ -32,14 +32,14 @@ pub enum Guard {
     KernelLease,
     /// Prevents a restarted node from holding a VIP for longer than its previous process could. In `core/lease.rs`.
     ResumedEnd,
-    /// Prevents two DCs in one term: a node votes once in a term. In `core/election.rs`.
+    /// Prevents two cluster leaders (DCs) in one term: a node votes once in a term. In `core/election.rs`.
     OneVote,
     /// Prevents a restarted node from voting again in a term: its vote is on disk before it is sent. In
     /// `core/election.rs`.
     DurableVote,
-    /// Prevents a node that was isolated from deposing a working DC with its higher term. In `core/election.rs`.
+    /// Prevents a node that was isolated from deposing a working cluster leader (DC) with its higher term. In `core/election.rs`.
     PreVote,
-    /// Prevents nodes that hear the DC from electing another DC. In `core/election.rs`.
+    /// Prevents nodes that hear the cluster leader (DC) from electing another DC. In `core/election.rs`.
     LeaderStickiness,
     /// Prevents VIPs from moving when nodes notice the same failure at different times. In `core/reach.rs`.
     Dampening,
@@ -49,11 +49,11 @@ pub enum Guard {
     Majority,
     /// Prevents a node that returns from getting a VIP before it has the connections of the owner. In `core/recovery.rs`.
     Recovery,
-    /// Prevents a node that lacks the committed document from becoming DC. In `core/election.rs`.
+    /// Prevents a node that lacks the committed CIB document from becoming cluster leader (DC). In `core/election.rs`.
     UpToDate,
-    /// Prevents a node from losing an accepted document: the document is written to disk first. In `core/replica.rs`.
+    /// Prevents a node from losing an accepted CIB document: the document is written to disk first. In `core/replica.rs`.
     DurableDocument,
-    /// Prevents a DC from committing a document of an earlier term that a later DC can still replace (Raft, section
+    /// Prevents a cluster leader (DC) from committing a CIB document of an earlier term that a later DC can still replace (Raft, section
     /// 5.4.2). In `core/replica.rs`.
     CurrentTerm,
     /// Prevents a proposal from overwriting a change that its author has not seen. In `core/replica.rs`.

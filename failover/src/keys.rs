@@ -132,7 +132,7 @@ impl KeyRing {
         Ok(Self { signer, keys })
     }
 
-    /// The key that signs.
+    /// The key with which this node signs its messages to peers.
     #[must_use]
     pub const fn signer(&self) -> &Key {
         &self.signer
@@ -158,7 +158,7 @@ impl KeyRing {
     }
 }
 
-/// Splits off the first word.
+/// Splits a line of the keys file into its first word and the rest.
 fn split_word(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
     (word, rest.trim_start())

@@ -10,12 +10,12 @@ const CLOCK_DRIFT: u32 = 100;
 /// The share of a lease that is reserved for removing addresses from an interface, as a divisor: 10 %.
 const RELEASE_TIME: u32 = 10;
 
-/// How long a node keeps a grant, counted from the receipt of the request.
+/// How long a node that grants a lease keeps it reserved for the holder, counted from the receipt of the request.
 pub(crate) fn grantor_lease(lease: Duration) -> Duration {
     lease + lease / CLOCK_DRIFT
 }
 
-/// How long a node may rely on a grant, counted from the sending of its request.
+/// How long a node may rely on a lease that it was granted, counted from the sending of its request.
 pub(crate) fn holder_lease(lease: Duration) -> Duration {
     lease.saturating_sub(lease / CLOCK_DRIFT)
 }
@@ -26,7 +26,7 @@ pub(crate) fn address_lease(lease: Duration) -> Duration {
     holder_lease(lease).saturating_sub(lease / RELEASE_TIME)
 }
 
-/// How long a voter waits after the DC's last heartbeat before it votes for another node.
+/// How long a voter waits after the cluster leader's last heartbeat before it votes for another node.
 ///
 /// The leader lease is shorter than a VIP lease, so that a new DC is in place when the old DC's VIPs become free. But it outlasts two lost
 /// heartbeats, unless that would exceed the VIP lease.

@@ -10,7 +10,7 @@ use crate::types::{
     Connectivity, LinkId, NodeId, NodeSet, NotReady, Placements, RoutedVip, Term, VipFault, VipId,
 };
 
-/// Where a message comes from.
+/// The origin of a cluster message: its sender, heartbeat link, session and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
     pub from: NodeId,
@@ -41,21 +41,21 @@ impl From<DocumentMessage> for Message {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The latest term that the sender knows.
+    /// The latest election term that the heartbeat's sender knows.
     pub term: Term,
-    /// The DC of `term`, if known to the sender.
+    /// The cluster leader (DC) of the current election term, if the heartbeat's sender knows one.
     pub leader: Option<NodeId>,
     /// The sender's `deadtime`: the length of the leases that it requests.
     pub lease: Duration,
     pub status: NodeStatus,
-    /// The latest placements that the sender knows.
+    /// The latest assignment of VIPs to nodes that the heartbeat's sender knows.
     pub placements: Placements,
     /// The VIPs that the sender owns or wants to own. The sender answers for no other VIP, and no acknowledgement of an earlier heartbeat
     /// can give such a VIP back to it.
     pub lease_requests: Vec<VipId>,
     pub election: Option<ElectionMessage>,
     pub document: ReplicaStatus,
-    /// A failure at the sender that the document does not have yet.
+    /// A VIP's fail count at the heartbeat's sender that the committed CIB document does not have yet.
     pub fail_count: Option<FailCount>,
     /// The sender needs an acknowledgement of this heartbeat.
     pub wants_ack: bool,
@@ -74,7 +74,7 @@ impl Heartbeat {
     }
 }
 
-/// What a node reports about itself.
+/// What a node reports about itself in its heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
     /// The node is about to stop.
@@ -102,16 +102,16 @@ pub enum ElectionMessage {
     Vote(Term, NodeId),
 }
 
-/// The document that a node has on disk.
+/// The CIB document that a node has on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaStatus {
     pub id: DocumentId,
     pub digest: Digest,
-    /// The node knows that a majority has accepted the document.
+    /// The node knows that a majority has accepted the CIB document.
     pub committed: bool,
 }
 
-/// A node's total fail count for a VIP, for the DC to record in the document.
+/// A node's total fail count for a VIP, for the cluster leader (DC) to record in the CIB document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailCount {
     pub vip: VipId,
@@ -120,19 +120,19 @@ pub struct FailCount {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DocumentMessage {
-    /// Asks the DC to fetch the document with `digest` and to commit it in place of version `base`.
+    /// Asks the cluster leader (DC) to fetch the CIB document with `digest` and to commit it in place of version `base`.
     Propose { base: cib::Version, digest: Digest },
-    /// Requests the chunk of a document that begins at byte `offset`.
+    /// Requests the chunk of a CIB document that begins at byte `offset`.
     FetchChunk { digest: Digest, offset: u32 },
-    /// At most [`CHUNK_BYTES`] of a document.
+    /// One piece of a CIB document in transfer, of at most [`CHUNK_BYTES`] bytes.
     Chunk {
         digest: Digest,
-        /// Length of the whole document.
+        /// The length in bytes of the whole CIB document to which the chunk belongs.
         length: u32,
         offset: u32,
         bytes: Vec<u8>,
     },
-    /// From the DC: the result of a proposal.
+    /// The cluster leader's answer to a proposed CIB change.
     Outcome { digest: Digest, outcome: ProposalOutcome },
 }
 
@@ -140,11 +140,11 @@ pub const CHUNK_BYTES: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposalOutcome {
-    /// A majority has accepted the proposed document.
+    /// A majority has accepted the proposed CIB document.
     Committed,
-    /// Another change was committed first, and produced the given version.
+    /// Another CIB change was committed first, and produced the given version.
     Conflict(cib::Version),
-    /// The DC cannot read the proposed document, or its version is not newer than the committed version.
+    /// The cluster leader (DC) cannot read the proposed CIB document, or its version is not newer than the committed version.
     Invalid,
 }
 

@@ -26,8 +26,8 @@ pub use scores::{AllocationInput, NodeFacts, Readiness, Reason, ScoreTerm};
 pub struct Priority {
     /// The node has its virtual services in IPVS, and reaches clients and realservers.
     pub serves: bool,
-    /// An owner counts as ready unless it hangs or gets no lease: it loses nothing when it reloads its configuration or restarts its
-    /// checks.
+    /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs or gets no lease, so that it keeps the VIP when it
+    /// reloads its configuration or restarts its checks.
     pub readiness: Readiness,
     /// An operator moved the VIP to the node.
     pub moved: bool,
@@ -36,7 +36,7 @@ pub struct Priority {
     /// The node's total score for the VIP; [`Score::NEG_INFINITY`] if the node cannot own the VIP.
     pub score: Score,
     pub is_owner: bool,
-    /// How many VIPs this round has already allocated to the node; fewer is better.
+    /// How many VIPs this run of the placement has already allocated to the node; fewer is better.
     pub vips: Reverse<usize>,
     pub node: Reverse<NodeId>,
 }
@@ -47,7 +47,7 @@ impl Priority {
         self.score > Score::NEG_INFINITY
     }
 
-    /// The priority that the node will have once it is ready and able to serve.
+    /// The rank as a VIP's owner that the node will have once it is ready and able to serve.
     #[must_use]
     pub const fn once_ready(self) -> Self {
         Self { serves: true, readiness: Readiness::Ready, ..self }
@@ -59,7 +59,7 @@ impl Priority {
 pub struct Allocation<'a> {
     pub vip: &'a Vip,
     pub owner: Option<NodeId>,
-    /// The new owner.
+    /// The node that is chosen to own the VIP, which may be its current owner. `None` if no node gets the VIP.
     pub node: Option<NodeId>,
     /// The VIP stays on its owner, although other nodes may have a higher priority, because no node has connectivity.
     pub unconnected: bool,
@@ -72,7 +72,7 @@ pub struct Allocation<'a> {
 
 impl Constraints {
     /// Allocates each VIP after the VIPs that its constraints refer to. Returns the allocations mapped through `result`, in the order of
-    /// the document.
+    /// the CIB document.
     ///
     /// `nodes` returns the node facts that apply to the VIPs of a given owner. While the cluster is `starting`, a VIP without an owner is
     /// not allocated until all eligible nodes have set up their services and checked the realservers. `may_preempt` returns whether a
@@ -153,7 +153,7 @@ impl Constraints {
         results.into_iter().map(|(_, result)| result).collect()
     }
 
-    /// As the DC, decides which node owns each VIP. The placements are in the order of the VIP ids.
+    /// As the cluster leader (DC), decides which node owns each VIP. The placements are in the order of the VIP ids.
     pub(crate) fn place<'a>(
         &'a self,
         nodes: impl Fn(Option<NodeId>) -> &'a [NodeFacts<'a>],
@@ -173,7 +173,7 @@ impl Constraints {
 }
 
 impl<'a> Allocation<'a> {
-    /// The terms of a node's score.
+    /// The summands of a node's placement score for the VIP, each with its reason.
     pub fn terms(&self, node: NodeId) -> impl Iterator<Item = ScoreTerm<'a>> + use<'a> {
         self.constraints.terms(self.index, node, &self.input)
     }
@@ -238,7 +238,7 @@ pub const fn file_digest(config: u64) -> u64 {
 }
 
 /// The most common configuration digest among the `heard` nodes. A tie goes to the most common digest among all `known` nodes, and then to
-/// the DC's digest.
+/// the cluster leader's digest.
 #[must_use]
 pub fn majority_config(heard: &[u64], known: &[u64], of_dc: Option<u64>) -> Option<u64> {
     let count = |digests: &[u64], digest: u64| digests.iter().filter(|known| **known == digest).count();

@@ -14,12 +14,12 @@ use toml::Value;
 pub struct Score(i32);
 
 impl Score {
-    /// Outweighs every score but [`NEG_INFINITY`](Self::NEG_INFINITY).
+    /// The placement score "always", which outweighs every score but [`NEG_INFINITY`](Self::NEG_INFINITY).
     pub const INFINITY: Self = Self(1_000_000);
-    /// Outweighs every other score.
+    /// The placement score "never", which outweighs every other score.
     pub const NEG_INFINITY: Self = Self(-Self::INFINITY.0);
 
-    /// Creates a score, clamped to the range from `NEG_INFINITY` to `INFINITY`.
+    /// Creates a placement score, clamped to the range from `NEG_INFINITY` to `INFINITY`.
     #[must_use]
     pub fn new(number: i32) -> Self {
         Self(number).clamp(Self::NEG_INFINITY, Self::INFINITY)
@@ -31,7 +31,7 @@ impl Score {
     }
 }
 
-/// The order of the scores does not matter, because only the final sum is clamped.
+/// Adds up placement scores. Their order does not matter, because only the final sum is clamped.
 impl Sum for Score {
     fn sum<I: Iterator<Item = Self>>(scores: I) -> Self {
         let (mut finite, mut has_infinity) = (0_i64, false);

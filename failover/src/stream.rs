@@ -35,7 +35,7 @@ const VERSION: u8 = 1;
 const LABEL: &[u8] = b"stream";
 const LENGTH_BYTES: usize = 4;
 
-/// Why a stream has to be closed.
+/// Why an authenticated stream between two nodes has to be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
     #[error("the other end is not lvsd")]
@@ -96,7 +96,7 @@ impl Greeting {
         })
     }
 
-    /// Begins to exchange messages with the node that sent `other`.
+    /// Completes the handshake of a stream: checks the peer's greeting `other`, and derives the keys for both directions.
     pub fn begin(&self, other: &Self, keys: &KeyRing) -> Result<(Sealer, Opener), StreamError> {
         if (other.cluster, other.sender, other.receiver) != (self.cluster, self.receiver, self.sender) {
             return Err(StreamError::Stranger);
@@ -130,7 +130,7 @@ impl Direction {
     }
 }
 
-/// Signs the messages of this node.
+/// Signs the messages that this node sends to a peer on a stream.
 #[derive(Debug)]
 pub struct Sealer(Direction);
 
@@ -144,7 +144,7 @@ impl Sealer {
     }
 }
 
-/// Verifies the messages of the other node.
+/// Verifies the MACs of the messages that a peer sends on a stream.
 #[derive(Debug)]
 pub struct Opener(Direction);
 

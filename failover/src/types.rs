@@ -1,4 +1,4 @@
-//! The vocabulary that the core, the document and the wire format share.
+//! The types that the failover state machine, the CIB and the wire format share.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ pub const MAX_VIPS: usize = 64;
 pub struct NodeId(u8);
 
 impl NodeId {
-    /// Returns `None` if `index` is [`MAX_NODES`] or greater.
+    /// Converts an index in the list of nodes to a node id. Returns `None` if `index` is [`MAX_NODES`] or greater.
     #[must_use]
     pub fn new(index: usize) -> Option<Self> {
         u8::try_from(index).ok().filter(|_| index < MAX_NODES).map(Self)
@@ -42,7 +42,7 @@ impl fmt::Display for NodeId {
 pub struct NodeSet(u16);
 
 impl NodeSet {
-    /// Creates a set from a bitmap, ignoring the bits beyond `MAX_NODES`.
+    /// Creates a set of nodes from a bitmap, ignoring the bits beyond `MAX_NODES`.
     #[must_use]
     pub const fn from_bits(bits: u16) -> Self {
         Self(bits & ((1 << MAX_NODES) - 1))
@@ -154,14 +154,14 @@ pub enum Role {
 }
 
 impl Role {
-    /// The role's name in the configuration.
+    /// The name of a node's role in the configuration: `director` or `witness`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.into_str()
     }
 }
 
-/// What happens to VIPs without a majority.
+/// What happens to VIPs on nodes that have lost quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "snake_case", const_into_str)]
@@ -176,7 +176,7 @@ pub enum NoQuorumPolicy {
 }
 
 impl NoQuorumPolicy {
-    /// The policy's name in the configuration.
+    /// The no-quorum policy's name in the configuration.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.into_str()
@@ -220,7 +220,7 @@ pub enum NotReady {
     Checks,
     /// A part of the node's daemon hangs.
     Hung,
-    /// Only a later release knows the reason.
+    /// The node is not ready, for a reason that only a later release of lvsd knows.
     Other,
 }
 
@@ -239,7 +239,7 @@ pub enum VipFault {
     /// The node's configuration does not declare the VIP.
     #[strum(to_string = "its file does not declare the vip")]
     NotConfigured,
-    /// Only a later release knows the fault.
+    /// The node cannot own the VIP, because of a fault that only a later release of lvsd knows.
     #[strum(to_string = "only a later version of lvsd knows the reason")]
     Other,
 }
@@ -275,18 +275,18 @@ impl Connectivity {
     }
 }
 
-/// Orders the placements of all DCs.
+/// The version of an assignment of VIPs to nodes: the election term and a counter. The higher version wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PlacementRevision {
     pub term: Term,
     pub number: u64,
 }
 
-/// The DC's decision which node is to own which VIP.
+/// The cluster leader's decision which node is to own which VIP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placements {
     pub revision: PlacementRevision,
-    /// The placements, sorted by VIP id for binary search.
+    /// The owners assigned to the VIPs, sorted by VIP id for binary search.
     pub vips: Vec<Placement>,
 }
 
@@ -310,7 +310,7 @@ pub struct Placement {
     pub reason: PlacementReason,
 }
 
-/// Why the DC gave a VIP to its owner. A node in a reason is the previous owner.
+/// Why the cluster leader (DC) gave a VIP to its owner. A node in a reason is the previous owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlacementReason {
     /// The VIP had no owner.
@@ -319,9 +319,9 @@ pub enum PlacementReason {
     Left(NodeId),
     Standby(NodeId),
     Fault(NodeId, VipFault),
-    /// The previous owner has worse connectivity.
+    /// The VIP moved because its previous owner has worse connectivity.
     Connectivity(NodeId),
-    /// The new owner has the higher score.
+    /// The VIP moved because its new owner ranks higher, for example by its placement score.
     Preferred,
     /// An operator moved the VIP.
     Moved,

@@ -76,12 +76,12 @@ const HELLO: u8 = 0;
 const HEARTBEAT: u8 = 1;
 const DOCUMENT: u8 = 2;
 
-/// The format level that this release can read; see the module documentation.
+/// The level of optional protocol features (format level) that this release can read, and announces to its peers.
 pub(crate) const FORMAT_LEVEL: u8 = 3;
-/// The initial sequence counter, with the format level in its top byte. The first message of a session has this value plus 1.
+/// The initial sequence counter, with the protocol feature level in its top byte. The first message of a session has this value plus 1.
 pub(crate) const SEQUENCE_START: u64 = u64::from_be_bytes([FORMAT_LEVEL, 0, 0, 0, 0, 0, 0, 0]);
 
-/// The format level of a message's sender.
+/// The protocol feature level (format level) of a message's sender, which is the top byte of the sequence number.
 pub(crate) const fn format_level(sequence: u64) -> u8 {
     let [level, ..] = sequence.to_be_bytes();
     level

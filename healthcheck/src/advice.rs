@@ -1,4 +1,4 @@
-//! The weight and state that a realserver reports about itself ("advice"), in the protocol of HAProxy's agent check.
+//! The weight and state that a realserver reports about itself, in the protocol of HAProxy's agent check.
 
 use std::fmt;
 
@@ -16,14 +16,15 @@ pub enum Share {
     Weight(u32),
 }
 
-/// One reply of an agent. A field is `None` if the reply does not mention it, and the previous value then stays in effect.
+/// One reply of a realserver's agent (HAProxy's agent check). A field is `None` if the reply does not mention it, and the previous value
+/// then stays in effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reply {
-    /// The requested weight: `75%`, `weight:75%` or `weight:10`.
+    /// The weight that a realserver's agent requests: `75%`, `weight:75%` or `weight:10`.
     pub share: Option<Share>,
-    /// The requested administrative state: `ready`, `drain` or `maint`.
+    /// The administrative state that a realserver's agent requests: `ready`, `drain` or `maint`.
     pub state: Option<State>,
-    /// The reported health: true for `up`, false for `down`, `fail`, `failed` and `stopped`.
+    /// The health that a realserver's agent reports: true for `up`, false for `down`, `fail`, `failed` and `stopped`.
     pub is_up: Option<bool>,
 }
 
@@ -82,21 +83,21 @@ fn number(text: &str) -> Option<u32> {
     is_number.then(|| whole.parse().unwrap_or(u32::MAX).saturating_add(has_fraction.into()))
 }
 
-/// The accumulated effect of an agent's replies. Displays as a single reply with the same effect.
+/// The weight and state that follow from all replies of a realserver's agent so far. Displays as a single reply with the same effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AgentReport {
     share: Option<Share>,
     state: State,
     is_down: bool,
-    /// The agent does not answer.
+    /// Whether the agent on the realserver has stopped answering its agent check.
     is_silent: bool,
 }
 
 impl AgentReport {
-    /// The advice of an agent that has stopped replying: the configuration and the other checks alone decide.
+    /// The report of a realserver's agent that has stopped replying: the configuration and the other checks alone decide.
     pub const SILENCE: Self = Self { share: None, state: State::Ready, is_down: false, is_silent: true };
 
-    /// Returns this advice, updated with the fields that `reply` mentions.
+    /// Returns the weight and state that a realserver's agent has reported, updated with the fields that `reply` mentions.
     #[must_use]
     pub fn after(self, reply: Reply) -> Self {
         Self {
@@ -107,7 +108,8 @@ impl AgentReport {
         }
     }
 
-    /// Combines the advice of two checks, taking the more cautious value of each field. A percentage wins over an absolute weight.
+    /// Combines what two agents or monitor programs report about a realserver, taking the more cautious value of each field. A percentage
+    /// wins over an absolute weight.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -124,7 +126,8 @@ impl AgentReport {
         self.is_down
     }
 
-    /// Applies the advice to the configured weight. A realserver configured with weight 0 stays quiesced.
+    /// Applies the weight or percentage that an agent has reported to the configured weight. A realserver configured with weight 0 stays
+    /// quiesced.
     #[must_use]
     pub fn weight(self, configured: u32) -> u32 {
         let wanted = match self.share.filter(|_| configured > 0) {

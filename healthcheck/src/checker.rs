@@ -5,11 +5,11 @@
 //! `HealthChange` on to the daemon.
 //!
 //! - `schedule` spreads the start times of checks over their intervals.
-//! - `check_state` accumulates the results of one check: the `rise` and `fall` count, and an agent's advice.
+//! - `check_state` accumulates the results of one check: the `rise` and `fall` count, and an agent's report.
 //! - `cross_checks` probes other realservers after a failure, to tell a dead realserver from an isolated director.
 //!
-//! A target is down as soon as one of its checks has failed `fall` times in a row. It is also dead (`FailureKind`) if another realserver has
-//! answered a cross-check since. The `expiry` module ends connections only for dead realservers.
+//! A target is down as soon as one of its checks has failed `fall` times in a row. It is also dead (`FailureKind`) if another realserver
+//! has answered a cross-check since. The `expiry` module ends connections only for dead realservers.
 //!
 //! A check through the VIP is advisory unless its monitor asks for `Via::Vip`: it affects the target's `PathHealth`, but not its health.
 
@@ -35,7 +35,7 @@ use crate::{AgentReport, Check, Health, Monitor, Outcome, PathHealth, Streak};
 pub struct CheckId(u64);
 
 impl CheckId {
-    /// Returns the current ID and increments the counter.
+    /// Allocates the next health check ID from this counter.
     const fn take(&mut self) -> Self {
         mem::replace(self, Self(self.0 + 1))
     }
@@ -44,23 +44,23 @@ impl CheckId {
 /// A realserver, or another host, to check.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// The address and port at which the target serves.
+    /// The address and port at which the checked host serves.
     pub address: SocketAddr,
-    /// The monitors that must all pass. A target without monitors is up.
+    /// The monitors that must all pass. A checked host without monitors is up.
     pub monitors: Vec<Arc<Monitor>>,
-    /// The target's health before the daemon restarted or the monitors changed. New checks start from this value.
+    /// The checked host's health before the daemon restarted or the monitors changed. New checks start from this value.
     pub initial: Health,
-    /// The target's advice before the daemon restarted or the monitors changed.
+    /// The weight and state that the realserver had reported about itself before the daemon restarted or the monitors changed.
     pub advice: AgentReport,
-    /// The service of a realserver. The targets of a group share [`Counters::durations`](crate::Counters::durations), and confirm each
-    /// other's [`FailureKind`].
+    /// The virtual service of a realserver. The realservers of a service share a histogram of check durations, and are probed to confirm
+    /// each other's failures.
     pub group: Option<Arc<str>>,
-    /// Whether the target is this machine, which answers even without a network and so is of no use for cross-checks.
+    /// Whether the checked host is this machine, whose answer does not show that the director's network works.
     pub is_local: bool,
 }
 
 impl Target {
-    /// A host of unknown health, without a group.
+    /// Creates a host to check whose health is unknown, and that belongs to no virtual service.
     #[must_use]
     pub fn new(address: SocketAddr, monitors: Vec<Arc<Monitor>>) -> Self {
         Self {
@@ -83,12 +83,13 @@ pub enum FailureKind {
     Unreachable,
 }
 
-/// What the checks of a target have found besides its health.
+/// What health checks have found about a host besides up or down: the kind of failure, its agent's report, and whether it works through the
+/// VIP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// How the target has failed, while it is down and a cross-check has confirmed the failure.
+    /// How the checked host has failed, while it is down and another realserver's answer has shown that the director's network works.
     pub death: Option<FailureKind>,
-    /// The weight and state that the target reports through an agent or monitor program.
+    /// The weight and state that the checked host reports through an agent or monitor program.
     pub advice: AgentReport,
     /// The health of the path through the VIP. `None` if no check takes that path, or if the results are inconclusive.
     pub path: Option<PathHealth>,
@@ -99,9 +100,9 @@ pub struct Findings {
 pub struct DueCheck {
     /// Identifies the check in [`Checker::report`] and [`Checker::finish`].
     pub id: CheckId,
-    /// The address to check.
+    /// The address and port that the health check probes.
     pub address: SocketAddr,
-    /// The monitor to run against `address`.
+    /// The settings of the health check that is due.
     pub monitor: Arc<Monitor>,
     /// The scheduled start time of the check.
     pub due: Instant,
@@ -110,41 +111,41 @@ pub struct DueCheck {
 /// The latest result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastCheck {
-    /// The monitor that produced the result.
+    /// The settings of the health check that produced the result.
     pub monitor: Arc<Monitor>,
     /// The result code, detail and duration of the check.
     pub outcome: Arc<Outcome>,
     /// The current run of consecutive passes or failures.
     pub streak: Streak,
-    /// When the result came.
+    /// When the health check's result arrived.
     pub at: Instant,
 }
 
-/// A change in the health or the findings of a target.
+/// A change in a checked host's health, kind of failure, agent report or reachability through the VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HealthChange<K> {
-    /// The key of the target that changed.
+    /// Identifies the checked host whose health has changed.
     pub key: K,
-    /// The target's health before the change.
+    /// The checked host's health before the change.
     pub from: Health,
-    /// The target's health after the change.
+    /// The checked host's health after the change.
     pub to: Health,
-    /// The target's findings after the change.
+    /// The checked host's kind of failure, agent report and reachability through the VIP after the change.
     pub findings: Findings,
-    /// The check result that caused the change. `None` if the target has new monitors, which have no result yet.
+    /// The check result that caused the change. `None` if the checked host has new monitors, which have no result yet.
     pub cause: Option<LastCheck>,
 }
 
-/// The health of a target.
+/// The health of a checked host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetHealth {
-    /// Whether the target can serve.
+    /// Whether the checked host can serve.
     pub health: Health,
-    /// When `health` last changed.
+    /// When the checked host's health last changed.
     pub since: Instant,
-    /// The result that explains `health`: of the first check that is down or failing, otherwise the latest.
+    /// The check result that explains a host's health: of the first check that is down or failing, otherwise the latest.
     pub last_check: Option<LastCheck>,
-    /// The result that explains [`Findings::path`].
+    /// The check result that shows whether the realserver is reachable through the VIP.
     pub path_check: Option<LastCheck>,
 }
 
@@ -167,10 +168,10 @@ pub struct Checker<K> {
     next_id: CheckId,
     schedule: Schedule,
     cross_checks: CrossChecks,
-    /// The cross-checks that [`poll`](Self::poll) returns next.
+    /// The extra probes of other realservers (cross-checks) that a failure has triggered, and that are about to start.
     starting: VecDeque<DueCheck>,
     changes: VecDeque<HealthChange<K>>,
-    /// The checks that [`renew`](Self::renew) waits for.
+    /// The health checks that have not yet confirmed or changed their verdict since this machine's network may have changed.
     unconfirmed: BTreeSet<CheckId>,
 }
 
@@ -195,12 +196,12 @@ impl TargetState {
         self.checks.iter().filter_map(|id| all.get(id)).map(AsRef::as_ref)
     }
 
-    /// The checks that determine the target's health: all but the advisory checks.
+    /// The checks that determine the checked host's health: all but the checks through the VIP that are only reported.
     fn deciding<'a, K>(&self, all: &'a Checks<K>) -> impl DoubleEndedIterator<Item = &'a CheckState<K>> {
         self.checks(all).filter(|check| !check.is_advisory())
     }
 
-    /// Derives health and findings from the checks again. Returns the former health if either changed.
+    /// Recomputes a host's health and its details (`Findings`) from its checks. Returns the former health if either changed.
     fn update<K>(&mut self, now: Instant, checks: &Checks<K>) -> Option<Health> {
         let (mut health, mut findings) = (Health::Up, Findings::default());
         for (its_health, found) in self.deciding(checks).map(CheckState::verdict) {
@@ -229,7 +230,7 @@ impl TargetState {
 }
 
 impl<K: Ord + Clone> Checker<K> {
-    /// Creates a checker without targets. `seed` determines how the checks are spread over time.
+    /// Creates a scheduler of health checks without any hosts to check. `seed` determines how the checks are spread over time.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
@@ -244,8 +245,8 @@ impl<K: Ord + Clone> Checker<K> {
         }
     }
 
-    /// Replaces the targets. A check that existed before, for whatever target, keeps its health, its schedule and its running probe. A new
-    /// check starts with the `initial` health of its targets.
+    /// Replaces the hosts to check (targets). A check that existed before, for whatever target, keeps its health, its schedule and its
+    /// running probe. A new check starts with the `initial` health of its targets.
     #[expect(
         clippy::mutable_key_type,
         reason = "the mutable cache of a regular expression is not part of its hash"
@@ -276,8 +277,8 @@ impl<K: Ord + Clone> Checker<K> {
             }
             let checks = checks.into_boxed_slice();
             if let Some(state) = self.targets.get_mut(&key) {
-                // A target that moved may now share checks that already have results. Reset its health, so that these results are reported
-                // as a change.
+                // A checked host that moved may now share checks that already have results. Reset its health, so that these results are
+                // reported as a change.
                 let is_known = |id| self.checks.get(id).is_some_and(|it| it.health() != Health::Unknown);
                 let has_moved = state.address != target.address || state.checks != checks;
                 if target.initial == Health::Unknown && has_moved && checks.iter().any(is_known) {
@@ -309,7 +310,8 @@ impl<K: Ord + Clone> Checker<K> {
         self.cross_checks.watch(self.targets.values().filter_map(|target| {
             let checks = target.checks.iter().filter_map(|id| Some((self.checks.get(id)?, *id)));
             let remote = checks.filter(|(check, _)| !target.is_local && !check.address.ip().is_loopback());
-            // For cross-checks, prefer a check through the VIP: only its answer shows that this machine can test that path.
+            // To confirm another realserver's failure, prefer a check through the VIP: only its answer shows that this machine can test
+            // that path.
             let member = remote
                 .filter(|(check, _)| !check.is_advisory())
                 .min_by_key(|(check, _)| (check.is_agent(), check.vip().is_none()))
@@ -325,26 +327,26 @@ impl<K: Ord + Clone> Checker<K> {
         id
     }
 
-    /// Marks the health of all non-advisory checks as unconfirmed, because this machine's network may have changed. `is_renewed` is false
-    /// until new results have confirmed or changed the health of each check.
+    /// Marks the verdicts of all checks that decide a host's health as unconfirmed, because this machine's network may have changed.
+    /// `is_renewed` is false until new results have confirmed or changed the health of each check.
     pub fn renew(&mut self) {
         let deciding = self.checks.iter().filter(|(_, check)| !check.is_advisory());
         self.unconfirmed = deciding.map(|(id, _)| *id).collect();
     }
 
-    /// Whether every non-advisory check has confirmed or changed its health since the last call of `renew`.
+    /// Whether every check that decides a host's health has confirmed or changed its verdict since `renew` asked for fresh results.
     #[must_use]
     pub fn is_renewed(&self) -> bool {
         self.unconfirmed.is_empty()
     }
 
-    /// Whether the check still has a target. If not, its running execution can be aborted.
+    /// Whether the health check is still needed. If not, its running execution can be aborted.
     #[must_use]
     pub fn has(&self, id: CheckId) -> bool {
         self.checks.contains_key(&id) || self.cross_checks.is_running(id)
     }
 
-    /// The group of each target whose health depends on the check.
+    /// The virtual service of each realserver whose health depends on the check.
     pub fn groups(&self, id: CheckId) -> impl Iterator<Item = &Arc<str>> {
         let check = self.checks.get(&id).filter(|check| !check.is_advisory());
         let targets = check.into_iter().flat_map(|check| &check.targets);
@@ -416,7 +418,7 @@ impl<K: Ord + Clone> Checker<K> {
         check.slot = self.schedule.add_next(now, id, check.slot, check.interval());
     }
 
-    /// Updates the targets of a check whose health or findings may have changed.
+    /// Updates the checked hosts of a check whose health or findings may have changed.
     fn update_targets(&mut self, now: Instant, id: CheckId) {
         let Some(check) = self.checks.get(&id) else { return };
         for key in &check.targets {
@@ -433,20 +435,20 @@ impl<K: Ord + Clone> Checker<K> {
         self.changes.pop_front()
     }
 
-    /// When [`poll`](Self::poll) will return the next check.
+    /// When the next health check is due to start.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let starting = self.starting.front().map(|check| check.due);
         [starting, self.cross_checks.timeout(), self.schedule.timeout()].into_iter().flatten().min()
     }
 
-    /// The health of a target.
+    /// The health of a checked host.
     #[must_use]
     pub fn target_health(&self, key: &K) -> Option<TargetHealth> {
         self.targets.get(key).map(|target| self.health_of(target))
     }
 
-    /// The health of all targets.
+    /// The health of all checked hosts.
     pub fn targets(&self) -> impl Iterator<Item = (&K, TargetHealth)> {
         self.targets.iter().map(|(key, target)| (key, self.health_of(target)))
     }

@@ -22,10 +22,10 @@ use tokio::time::{self, Instant, timeout_at};
 
 use crate::User;
 
-/// How many bytes of the output are kept. The rest is read and discarded.
+/// How many bytes of a child process's output are kept. The rest is read and discarded.
 pub const MAX_OUTPUT: usize = 64 * 1024;
 
-/// The `PATH` of a program.
+/// The `PATH` environment variable of monitor and alert programs.
 const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 const SETPRIV: &str = "/usr/bin/setpriv";
@@ -81,10 +81,10 @@ fn with_groups_of(loaded: &User, mut found: User) -> User {
     found
 }
 
-/// A program to run.
+/// An external program to run as a child process, such as a monitor or an alert program.
 #[derive(Clone, Copy, Debug)]
 pub struct Program<'a> {
-    /// The executable.
+    /// The path of the program's executable file.
     pub path: &'a Path,
     /// The program's arguments.
     pub arguments: &'a [String],
@@ -180,7 +180,7 @@ fn is_protected_from_oom_killer() -> bool {
     fs::read_to_string("/proc/self/oom_score_adj").is_ok_and(|score| score.starts_with('-'))
 }
 
-/// The result of a program.
+/// How a child process ended, and what it printed.
 #[derive(Debug)]
 pub struct Run {
     /// How the program ended.
@@ -190,7 +190,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Returns an error that quotes the first line of the output, unless the exit status is 0.
+    /// Returns an error that quotes the first line of the program's output, unless the exit status is 0.
     pub fn into_result(self) -> Result<(), String> {
         let Self { end, output } = self;
         match String::from_utf8_lossy(&output).trim().lines().next() {
@@ -247,7 +247,7 @@ impl From<ExitStatus> for End {
     }
 }
 
-/// Runs a program, which occupies one of the slots until it has ended.
+/// Runs a program, which occupies one of the limited slots for concurrent programs until it has ended.
 ///
 /// After `timeout`, which includes the wait for a slot, the whole process group gets SIGTERM, and one second later
 /// SIGKILL. Processes that the program left behind may write to its output until then, and are killed as well. If the
@@ -324,7 +324,7 @@ impl Running {
         Run { end, output: self.output }
     }
 
-    /// Waits until the leader has ended and its output is closed.
+    /// Waits until the leader of the process group has ended and its output is closed.
     async fn wait(&mut self) -> io::Result<ExitStatus> {
         tokio::join!(read_output(&mut self.pipe, &mut self.output), self.leader.wait()).1
     }
@@ -340,14 +340,14 @@ impl Running {
     }
 }
 
-/// Writes the input. The program may ignore it.
+/// Writes to the standard input of a child process, which may ignore it.
 async fn write_input(stdin: Option<ChildStdin>, input: &[u8]) {
     if let Some(mut stdin) = stdin {
         drop(stdin.write_all(input).await);
     }
 }
 
-/// Reads the whole output and keeps the first [`MAX_OUTPUT`] bytes.
+/// Reads the whole output of a child process and keeps the first [`MAX_OUTPUT`] bytes.
 async fn read_output(pipe: &mut Receiver, kept: &mut Vec<u8>) {
     let mut chunk = [0; 4096];
     while let Ok(count @ 1..) = pipe.read(&mut chunk).await {

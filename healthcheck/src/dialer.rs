@@ -21,7 +21,7 @@ const MAX_CLOSE: Duration = Duration::from_secs(1);
 /// How many unread bytes of a response are drained before closing. If the server sends more, the connection is reset.
 const MAX_REST: usize = 64 * 1024;
 
-/// Connects over TCP.
+/// Opens the TCP connection of a health check, with the monitor's source address and interface.
 pub(crate) async fn connect(address: SocketAddr, origin: &Origin) -> io::Result<TcpStream> {
     connect_tcp(address, origin, |_| Ok(())).await
 }
@@ -104,7 +104,7 @@ async fn discard_rest(connection: &TcpStream) -> io::Result<()> {
     let mut rest = MAX_REST;
     while rest > 0 {
         connection.readable().await?;
-        // The buffer is not kept in the future, because there may be many connections.
+        // The read buffer is dropped before the next `await`, so that it takes no memory for each waiting connection.
         match connection.try_read(&mut [0; 16 * 1024]) {
             Ok(0) => break,
             Ok(length) => rest = rest.saturating_sub(length),
@@ -197,7 +197,7 @@ fn bind(socket: &Socket, origin: &Origin) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives a socket the firewall mark and a source port of a slot, so that IPVS forwards its packets to the slot's realserver.
+/// Gives a health check's socket the firewall mark and a source port of one realserver, so that IPVS forwards its packets there.
 fn bind_to_slot(socket: &Socket, kind: Type, source: SocketAddr, slot: ProbeMark) -> io::Result<()> {
     local("set a firewall mark", socket.set_mark(slot.mark().get()))?;
     let hops = ProbeMark::HOP_LIMIT.into();

@@ -7,10 +7,11 @@ use crate::{FailureKind, TableEntry};
 /// How long a dead realserver keeps its IPVS connections. With `None`, the connections are left to end by themselves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expiry {
-    /// The delay for a realserver that was removed from IPVS and is [responding wrongly](FailureKind::BadResponse). An unreachable realserver loses its
-    /// connections at once, unless this is `None`.
+    /// The delay before connections are expired for a realserver that was removed from IPVS and is
+    /// [responding wrongly](FailureKind::BadResponse). An unreachable realserver loses its connections at once, unless this is `None`.
     pub removed: Option<Duration>,
-    /// The delay for a realserver that is quiesced and unreachable. A faulty realserver keeps its connections, as it may still serve them.
+    /// The delay before connections are expired for a realserver that is quiesced and unreachable. A faulty realserver keeps its
+    /// connections, as it may still serve them.
     pub quiesced: Option<Duration>,
 }
 

@@ -58,7 +58,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// The VIP and the slot (firewall mark and source ports), if the check goes through the VIP.
+    /// The VIP and the firewall mark with its source ports, if the check goes through the VIP.
     #[must_use]
     pub fn through(&self) -> Option<(SocketAddr, ProbeMark)> {
         let path = self.path.as_ref()?;
@@ -86,27 +86,27 @@ pub struct CheckTiming {
 #[non_exhaustive]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Check {
-    /// Opens a TCP connection.
+    /// A health check that opens a TCP connection.
     Tcp,
-    /// Completes a TLS handshake.
+    /// A health check that completes a TLS handshake.
     Tls(Tls),
-    /// Sends bytes over TCP or TLS, and expects an answer.
+    /// A health check that sends bytes over TCP or TLS, and expects an answer.
     Exchange(Box<Exchange>),
-    /// Sends an HTTP or HTTPS request.
+    /// A health check that sends an HTTP or HTTPS request.
     Http(Box<Http>),
-    /// Sends a datagram. An ICMP error is a failure; so is a missing reply if one is expected.
+    /// A health check that sends a UDP datagram. An ICMP error is a failure; so is a missing reply if one is expected.
     Udp(Udp),
-    /// Sends an ICMP echo request.
+    /// A health check that sends an ICMP echo request.
     Ping,
-    /// Sends a DNS query.
+    /// A health check that sends a DNS query.
     Dns(Dns),
-    /// Exchanges greetings with an SMTP server.
+    /// A health check that exchanges greetings with an SMTP server.
     Smtp(Smtp),
-    /// Runs a program.
+    /// A health check that runs an external monitor program.
     Exec(Exec),
-    /// Holds a TCP connection and notices at once when it is lost.
+    /// A health check that holds a TCP connection and notices at once when it is lost.
     Idle,
-    /// Asks an agent on the realserver for [`AgentReport`](crate::AgentReport). The realserver fails only if the agent reports it down.
+    /// Asks an agent on the realserver for its weight and state. The realserver fails only if the agent reports it down.
     Agent(Agent),
 }
 
@@ -161,16 +161,16 @@ pub struct Tls {
     /// The name that is requested (server name indication, RFC 6066) and that the certificate must have. `None`: the
     /// realserver's address.
     pub server_name: Option<String>,
-    /// Which authorities are trusted.
+    /// The certificate authorities that a TLS check trusts.
     pub trust: Trust,
 }
 
 /// Which certificate authorities are trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Trust {
-    /// The authorities in this machine's trust store.
+    /// Trusts the certificate authorities in this machine's trust store.
     System,
-    /// The authorities in this PEM file.
+    /// Trusts the certificate authorities in this PEM file.
     Authorities(PathBuf),
     /// Any certificate is accepted: neither its issuer nor its name nor its validity period is verified.
     Anybody,
@@ -179,11 +179,11 @@ pub enum Trust {
 /// Bytes that are sent over a connection, and the expected answer. Many servers send a greeting without being asked.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Exchange {
-    /// Present if the connection uses TLS.
+    /// The TLS settings of a send/expect check; `None` for plain TCP.
     pub tls: Option<Tls>,
-    /// The bytes to send after connecting.
+    /// The bytes that the health check sends after connecting.
     pub payload: Payload,
-    /// What the first 4096 bytes of the answer must have.
+    /// The content that a health check expects in the first 4096 bytes of the server's answer.
     pub answer: Expected,
 }
 
@@ -196,11 +196,11 @@ pub struct Http {
     pub version: HttpVersion,
     /// The request method, such as `GET`.
     pub method: String,
-    /// The path and the query, starting with a slash. It is sent as it is.
+    /// The path and the query of the HTTP request, starting with a slash. It is sent as it is.
     pub path: String,
     /// The Host header. `None`: the realserver's address, with its port unless that is the scheme's default.
     pub host: Option<String>,
-    /// Additional headers, in this order.
+    /// Additional headers of the HTTP request, in the order in which they are sent.
     pub headers: Vec<(String, Secret)>,
     /// The credentials for Basic authentication (RFC 7617).
     pub credentials: Option<Credentials>,
@@ -208,36 +208,33 @@ pub struct Http {
     pub statuses: Statuses,
     /// The content expected in the response body. `None`: any body passes.
     pub body: Option<Expected>,
-    /// How many bytes of the body are read. The expected text must be among them.
+    /// How many bytes of the HTTP response body are read. The expected text must be among them.
     pub max_body: usize,
     /// How many redirections are followed. All requests go to the realserver, whichever host they name.
     pub redirects: u32,
 }
 
-/// The version of HTTP.
+/// The HTTP version of a health check's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum HttpVersion {
-    /// HTTP/1.0.
     Http10,
-    /// HTTP/1.1, with `Connection: close`.
+    /// The health check sends an HTTP/1.1 request with `Connection: close`.
     Http11,
 }
 
-/// A user name and a password.
+/// The user name and password for HTTP Basic authentication.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Credentials {
-    /// The user name.
     pub user: String,
-    /// The password.
     pub password: Secret,
 }
 
-/// Ranges of HTTP statuses.
+/// The ranges of HTTP status codes with which a health check passes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Statuses(pub Vec<RangeInclusive<u16>>);
 
 impl Statuses {
-    /// Whether a status is in one of the ranges.
+    /// Whether an HTTP status code is in one of the accepted ranges.
     #[must_use]
     pub fn contain(&self, status: u16) -> bool {
         self.0.iter().any(|range| range.contains(&status))
@@ -245,7 +242,7 @@ impl Statuses {
 }
 
 impl Default for Statuses {
-    /// 200 to 399: a redirection may be what the server is set up to send.
+    /// By default, the HTTP status codes 200 to 399 pass: a redirection may be what the server is set up to send.
     fn default() -> Self {
         Self(vec![200..=399])
     }
@@ -309,7 +306,7 @@ impl Hash for Expected {
     }
 }
 
-/// A datagram and the expected reply.
+/// The settings of a UDP check: the datagram to send and the expected reply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Udp {
     /// The payload of the datagram to send.
@@ -329,11 +326,11 @@ pub struct Agent {
 /// A DNS query (RFC 1035).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Dns {
-    /// The name to look up.
+    /// The domain name that a DNS check looks up.
     pub name: String,
-    /// The record type: its number and its name.
+    /// The DNS record type to query: its number and its name.
     pub record: (u16, &'static str),
-    /// What a record of the response must have. `None`: any response without an error passes.
+    /// The data that a record of the DNS response must have. `None`: any response without an error passes.
     pub expect: Option<Rdata>,
 }
 
@@ -361,9 +358,9 @@ pub struct Smtp {
 pub struct Exec {
     /// The absolute path of the program.
     pub program: PathBuf,
-    /// The arguments before the host.
+    /// The monitor program's arguments, which precede the addresses of the hosts to check.
     pub arguments: Vec<String>,
-    /// Which host addresses are appended to the arguments.
+    /// Which host addresses are appended to the monitor program's arguments.
     pub hosts: Hosts,
     /// Additional environment variables, such as `MON_GROUP` and `MON_SERVICE`.
     pub environment: Vec<(String, Secret)>,
@@ -385,20 +382,18 @@ pub enum WeightSource {
 /// The host addresses that a monitor program gets as its last arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Hosts {
-    /// No address is passed, like `;;` in mon.
+    /// The monitor program gets no host address as an argument, like `;;` in mon.
     None,
-    /// The address of the realserver being checked.
+    /// The monitor program gets the address of the realserver being checked.
     Own,
     /// The addresses of all realservers. The program runs once for all of them, and its first line of output names the failed hosts.
     All(BTreeSet<IpAddr>),
 }
 
-/// A user that runs programs.
+/// The Unix account under which monitor or alert programs run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct User {
-    /// The login name.
     pub name: String,
-    /// The numeric user ID.
     pub uid: u32,
     /// The user's primary group.
     pub group: Group,
@@ -406,10 +401,9 @@ pub struct User {
     pub other_groups: Vec<Group>,
 }
 
-/// A group of users.
+/// A Unix group of the account under which a program runs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Group {
-    /// The numeric group ID.
     pub gid: u32,
     /// The group's name, if the group is in `/etc/group` and setpriv accepts a name for it.
     pub name: Option<String>,

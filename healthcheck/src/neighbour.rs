@@ -18,10 +18,10 @@ use tokio::sync::oneshot;
 
 use crate::Origin;
 
-/// A neighbour that has answered within this time is not asked again.
+/// A neighbour that has answered within this time is not probed again by ARP or neighbour discovery.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// The unit of the ages that the kernel reports (`USER_HZ`).
+/// The unit of the ages of neighbour table entries that the kernel reports (`USER_HZ`).
 const TICK: Duration = Duration::from_millis(10);
 
 /// The size of the receive buffer in bytes: more than any netlink reply about one route or neighbour.
@@ -42,7 +42,7 @@ static REQUESTS: LazyLock<mpsc::Sender<Request>> = LazyLock::new(|| {
 pub(crate) fn spawn<T: Send + 'static>(request: impl FnOnce() -> T + Send + 'static) -> oneshot::Receiver<T> {
     let (sender, result) = oneshot::channel();
     let _ = REQUESTS.send(Box::new(move || {
-        // The check may have ended meanwhile.
+        // Skip the neighbour table request if the health check that queued it has ended meanwhile.
         if !sender.is_closed() {
             drop(sender.send(request()));
         }
@@ -75,7 +75,7 @@ pub(crate) fn absent(address: IpAddr, origin: &Origin, waited: Duration) -> io::
 fn is_absent(entry: &NeighbourMessage, waited: Duration) -> bool {
     match entry.header.state {
         NeighbourState::Incomplete | NeighbourState::Failed => true,
-        // The probe state alone proves nothing: another check may have triggered the probe just now.
+        // The neighbour state `NUD_PROBE` alone proves nothing: another check may have triggered the probe just now.
         NeighbourState::Probe => age(entry) > waited + FRESH,
         _ => false,
     }
@@ -143,7 +143,7 @@ fn family(address: IpAddr) -> AddressFamily {
     if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 }
 }
 
-/// Sends a request that is answered by one message.
+/// Sends an rtnetlink request that is answered by one message.
 fn request(socket: &Socket, message: RouteNetlinkMessage) -> io::Result<RouteNetlinkMessage> {
     send(socket, message)?;
     let mut answer = Vec::with_capacity(MAX_ANSWER);

@@ -1,7 +1,7 @@
 //! Checks on the path of the clients: through a VIP and this machine's IPVS to one realserver.
 //!
-//! The daemon gives each `Path` a `ProbeMark`, which is a firewall mark with its own source ports, and creates an IPVS service for the mark with
-//! only that realserver. `dialer` connects to the VIP from a socket with this mark, and the checker reports a `PathHealth`.
+//! The daemon gives each `Path` a `ProbeMark`, which is a firewall mark with its own source ports, and creates an IPVS service for the mark
+//! with only that realserver. `dialer` connects to the VIP from a socket with this mark, and the checker reports a `PathHealth`.
 //!
 //! The daemon keeps a realserver that fails only through the VIP in service unless another realserver has passed since, because the fault
 //! may be on this director.
@@ -37,10 +37,10 @@ pub struct Path {
     pub slot: Option<ProbeMark>,
 }
 
-/// What the checks on the path of the clients have found.
+/// Whether a realserver is reachable through the VIP, as clients reach it, according to the health checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathHealth {
-    /// The checks through the VIP are up, and so are the target's direct checks.
+    /// The checks through the VIP are up, and so are the checked host's direct checks.
     Works,
     /// A check through the VIP is down, while no direct check is.
     Broken {
@@ -51,45 +51,47 @@ pub enum PathHealth {
     },
 }
 
-/// A firewall mark with its source ports.
+/// A firewall mark with its source ports, which steers health checks through IPVS to one realserver.
 ///
 /// IPVS finds a connection by addresses and ports before it looks at the mark. So two marks never share a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProbeMark(u16);
 
 impl ProbeMark {
-    /// The number of source ports per slot, which limits its concurrent connections to one address and port of a VIP.
+    /// The number of source ports per firewall mark of health checks, which limits the mark's concurrent connections to one address and
+    /// port of a VIP.
     const PORTS: u16 = 8;
-    /// The number of slots. Together they use all ports from 1024 up.
+    /// The number of firewall marks for health checks through a VIP. Together they use all source ports from 1024 up.
     pub const COUNT: u16 = (u16::MAX - 1023) / Self::PORTS;
-    /// The firewall mark of slot 0; 0x6c76 is "lv" in ASCII. No mark has the bits 0x4000 and 0x8000, which kube-proxy uses.
+    /// The first firewall mark for health checks; 0x6c76 is "lv" in ASCII. No mark has the bits 0x4000 and 0x8000, which kube-proxy uses.
     const FIRST_MARK: u32 = 0x6c76_0000;
     /// The TTL or hop limit of checks through the VIP. A director that is also the realserver uses it to tell checks from client traffic
     /// (RFC 5082).
     pub const HOP_LIMIT: u8 = u8::MAX;
-    /// The marks of all slots.
+    /// The range of firewall marks that is reserved for health checks through a VIP.
     pub const MARKS: RangeInclusive<u32> = Self::FIRST_MARK..=Self::FIRST_MARK + Self::COUNT as u32 - 1;
 
-    /// Returns the slot with this number, or `None` unless the number is below [`Self::COUNT`].
+    /// Returns the health checks' firewall mark with this index, or `None` unless the index is below [`Self::COUNT`].
     #[must_use]
     pub fn new(number: u16) -> Option<Self> {
         (number < Self::COUNT).then_some(Self(number))
     }
 
-    /// The slot's firewall mark.
+    /// The firewall mark as the value that a health check's socket sets with `SO_MARK`.
     #[must_use]
     pub fn mark(self) -> NonZeroU32 {
         NonZeroU32::MIN.saturating_add(Self::FIRST_MARK - 1 + u32::from(self.0))
     }
 
-    /// The slot's range of source ports.
+    /// The range of source ports that health checks with this firewall mark use.
     #[must_use]
     pub const fn range(self) -> RangeInclusive<u16> {
         let last = u16::MAX - self.0 * Self::PORTS;
         last - (Self::PORTS - 1)..=last
     }
 
-    /// All source ports of the slot, in an order that `random` determines. The first slots have the highest ports.
+    /// All source ports for health checks with this firewall mark, in an order that `random` determines. The first marks have the highest
+    /// ports.
     pub fn ports(self, random: u16) -> impl Iterator<Item = u16> {
         let last = *self.range().end();
         (0..Self::PORTS).map(move |index| last - index.wrapping_add(random) % Self::PORTS)

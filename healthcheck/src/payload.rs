@@ -7,9 +7,9 @@ use crate::Secret;
 /// The bytes that a check sends, which may contain credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Payload {
-    /// The parts that are concatenated for sending. A password from a file is a part of its own.
+    /// The parts of a health check's payload that are concatenated for sending. A password from a file is a part of its own.
     pub parts: Vec<Secret<Vec<u8>>>,
-    /// Whether the files of the parts have hexadecimal digits instead of text.
+    /// Whether the files from which parts of a check's payload are read contain hexadecimal digits instead of text.
     pub is_hexadecimal: bool,
 }
 
@@ -23,7 +23,7 @@ impl Payload {
         }
     }
 
-    /// Whether a part comes from a file of its own.
+    /// Whether a part of a check's payload, such as a password, was read from a separate file.
     #[must_use]
     pub fn has_files(&self) -> bool {
         self.parts.iter().any(|part| part.file().is_some())

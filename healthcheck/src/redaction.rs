@@ -15,10 +15,10 @@ const MIN_FRAGMENT: usize = 4;
 const PUBLIC: [&str; 10] =
     ["alerts", "api", "basic", "bearer", "enqueue", "hooks", "services", "triggers", "webhook", "workflows"];
 
-/// What stands in place of a secret.
+/// The placeholder that replaces a password or another secret in output.
 pub const REDACTED: &str = "REDACTED";
 
-/// Replaces the words of the secrets in an answer.
+/// Redacts a server's or program's answer: replaces each word that stems from one of the secrets with a placeholder.
 pub fn redact(answer: &str, secrets: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let secrets = secrets.into_iter().fold(String::new(), |all, secret| all + " " + secret.as_ref());
     if secrets.is_empty() {

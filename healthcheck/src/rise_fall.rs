@@ -1,4 +1,4 @@
-//! How many equal results in a row change the health of a target (`rise` and `fall`).
+//! How many equal results in a row change the health of a checked host (`rise` and `fall`).
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -6,26 +6,26 @@ use std::time::Duration;
 
 use crate::CheckTiming;
 
-/// Whether a target can serve, according to its checks. Ordered from worst to best.
+/// Whether a checked host can serve, according to its checks. Ordered from worst to best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Health {
-    /// The target cannot serve.
+    /// The checked host cannot serve.
     Down,
     /// The checks have too few results to decide the health.
     #[default]
     Unknown,
-    /// The target can serve.
+    /// The checked host can serve.
     Up,
 }
 
 /// A run of consecutive passes or failures. Displays like `2 of 3 failures`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Streak {
-    /// Whether the checks passed.
+    /// Whether the consecutive check results are passes, rather than failures.
     pub passed: bool,
     /// The number of consecutive passes or failures so far.
     pub length: u32,
-    /// The length at which the streak changes the health.
+    /// How many consecutive equal check results change the health: the `rise` or `fall` threshold.
     pub of: NonZeroU32,
 }
 
@@ -52,13 +52,13 @@ pub struct RiseFall {
 }
 
 impl RiseFall {
-    /// Starts with a known health, but without results.
+    /// Creates a `rise` and `fall` counter with a known health, but without check results.
     #[must_use]
     pub const fn new(health: Health) -> Self {
         Self { health, streak: None }
     }
 
-    /// Records the next result.
+    /// Counts a check result, and changes the health once `rise` passes or `fall` failures have occurred in a row.
     pub fn record(&mut self, pace: &CheckTiming, passed: bool) {
         let of = match (self.health, passed) {
             (Health::Unknown, true) => NonZeroU32::MIN,
@@ -75,7 +75,6 @@ impl RiseFall {
         }
     }
 
-    /// The current health.
     #[must_use]
     pub const fn health(&self) -> Health {
         self.health

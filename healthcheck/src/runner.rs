@@ -26,36 +26,36 @@ pub struct CheckerHandle<K> {
     commands: mpsc::Sender<Command<K>>,
 }
 
-/// The health of all targets, and the counters.
+/// A snapshot of the health of all checked hosts, with the statistics of the checks.
 #[derive(Clone, Debug)]
 pub struct Overview<K> {
-    /// The health of each target.
+    /// The health of each checked host.
     pub targets: BTreeMap<K, TargetHealth>,
-    /// The counters since the start of the task.
+    /// The statistics of the health checks since their task started.
     pub counters: Counters,
 }
 
 /// Counters of the checks since the start of the task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// How many checks ended with each code.
+    /// How many checks ended with each result code, such as `L4OK`.
     pub made: BTreeMap<Code, u64>,
     /// How long after their scheduled time the checks started.
     pub lateness: Histogram,
-    /// How long the checks took, by [`Target::group`]. A check shared by several targets counts once for each target.
+    /// How long the health checks took, by virtual service. A check shared by several realservers counts once for each of them.
     pub durations: BTreeMap<Arc<str>, Histogram>,
     /// How many checks are running, not counting idle checks that hold a connection.
     pub in_flight: usize,
     /// How many idle checks hold a connection.
     pub held: usize,
-    /// Whether `in_flight` has reached the limit, so that further checks start late.
+    /// Whether the number of running health checks has reached the limit, so that further checks start late.
     pub is_at_limit: bool,
 }
 
-/// A histogram of times.
+/// A histogram of the durations or start delays of health checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
-    /// The number of checks.
+    /// The number of health checks that the histogram has recorded.
     pub count: u64,
     /// The sum of all recorded durations.
     pub sum: Duration,
@@ -63,7 +63,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// The upper bounds of the buckets.
+    /// The upper bounds of the histogram's buckets.
     pub const BOUNDS: [Duration; 13] = [
         Duration::from_millis(1),
         Duration::from_millis(2),
@@ -109,7 +109,7 @@ pub struct HeldConnection {
 }
 
 impl HeldConnection {
-    /// Creates the reporting side of a check. The results are sent to `reports`.
+    /// Creates the handle by which a health check that holds a connection open sends interim results to `reports`.
     #[must_use]
     pub const fn new(id: CheckId, reports: mpsc::Sender<(CheckId, Outcome)>) -> Self {
         Self { id, reports }
@@ -141,7 +141,7 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
         F: Future<Output = Outcome> + Send + 'static,
     {
         let (commands, command_receiver) = mpsc::channel(QUEUE_LENGTH);
-        // One batch waits in the channel while the task collects the next one.
+        // One batch of health changes waits in the channel while the task collects the next one.
         let (batches, batch_receiver) = mpsc::channel(1);
         let (report_sender, reports) = mpsc::channel(QUEUE_LENGTH);
         let runner = Runner {
@@ -160,13 +160,13 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
         (Self { commands }, batch_receiver, runner.run(command_receiver, batches))
     }
 
-    /// Replaces the targets, see [`Checker::watch`]. Running checks that are no longer needed are aborted.
+    /// Replaces the hosts to check, see [`Checker::watch`]. Running checks that are no longer needed are aborted.
     pub async fn watch(&self, targets: Vec<(K, Target)>) {
         // Sending fails only if the task has ended, which the caller learns from the closed channel of health changes.
         drop(self.commands.send(Command::Watch(targets)).await);
     }
 
-    /// Returns the health of all targets and the counters, or `None` if the task has ended.
+    /// Returns the health of all checked hosts and the counters, or `None` if the task has ended.
     pub async fn overview(&self) -> Option<Overview<K>> {
         let (sender, overview) = oneshot::channel();
         self.commands.send(Command::Overview(sender)).await.ok()?;
@@ -190,13 +190,13 @@ struct Runner<K, P> {
     probe: P,
     limit: usize,
     running: JoinSet<(CheckId, Outcome)>,
-    /// The abort handles of the running checks that still have a target.
+    /// The abort handles of the running checks that are still needed.
     abort_handles: BTreeMap<CheckId, AbortHandle>,
     /// The running checks that hold a connection.
     held: BTreeSet<CheckId>,
     report_sender: mpsc::Sender<(CheckId, Outcome)>,
     reports: mpsc::Receiver<(CheckId, Outcome)>,
-    /// The next batch of health changes to send, merged per target.
+    /// The next batch of health changes to send, merged per checked host.
     changes: BTreeMap<K, HealthChange<K>>,
     /// Wakes the caller of `renew` once all checks have confirmed or changed their health.
     renewal: Option<oneshot::Sender<()>>,
@@ -218,7 +218,7 @@ where
         let mut timer = pin!(sleep_until(now().into()));
         loop {
             self.collect_changes();
-            // Complete a renewal only after all health changes are sent, or the caller would act on stale health.
+            // Report that all checks have fresh results only after all health changes are sent, or the caller would act on stale health.
             if self.changes.is_empty()
                 && self.checker.is_renewed()
                 && let Some(renewal) = self.renewal.take()
@@ -245,7 +245,7 @@ where
         }
     }
 
-    /// How many running checks count towards the limit.
+    /// How many running checks count towards the limit of concurrent checks.
     fn in_flight(&self) -> usize {
         self.running.len().saturating_sub(self.held.len())
     }
@@ -288,7 +288,7 @@ where
                     is_at_limit: in_flight >= self.limit,
                     ..self.counters.clone()
                 };
-                // The caller may have been cancelled.
+                // Ignore a failure to send the health overview: the task that asked for it may have been cancelled.
                 drop(sender.send(Overview { targets, counters }));
             }
             Command::Renew(sender) => {

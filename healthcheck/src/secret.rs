@@ -11,7 +11,7 @@ pub struct Secret<T = String> {
 }
 
 impl<T> Secret<T> {
-    /// A secret without a file of its own.
+    /// Wraps a secret that was given directly, rather than read from a separate file.
     pub const fn new(value: T) -> Self {
         Self { value, file: None }
     }

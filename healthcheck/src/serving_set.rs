@@ -40,7 +40,7 @@ pub struct Policy {
 /// The servers that stand in for a service's realservers while too few of them serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Substitute {
-    /// Realservers that left the service. They serve until enough members do.
+    /// Realservers that were removed from the service, but keep serving until enough of its current realservers do.
     Retiring,
     /// No realserver serves, so the fallback server does, if the service has one.
     Fallback,
@@ -56,12 +56,12 @@ pub enum OnFailure {
     Quiesce,
 }
 
-/// How many realservers serve at least.
+/// The minimum number of a service's realservers that stay in service, even if their checks fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MinServing {
-    /// An absolute number of realservers.
+    /// The minimum of serving realservers as an absolute number.
     Count(u32),
-    /// This percentage of the realservers that are enabled, have a weight and are no backups, rounded up.
+    /// The minimum of serving realservers as a percentage of those that are enabled, have a weight and are no backups, rounded up.
     Percent(u8),
 }
 
@@ -85,7 +85,7 @@ impl MinServing {
     }
 }
 
-/// What an operator, or a realserver itself, has asked for. It takes precedence over the health checks.
+/// The administrative state that an operator, or a realserver itself, has asked for. It takes precedence over the health checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Override {
     /// The realserver is quiesced: it keeps its connections, but gets no new ones.
@@ -101,7 +101,7 @@ pub enum Override {
 pub struct Member {
     /// The realserver's full weight. With weight 0 it gets no new connections and does not count as serving.
     pub weight: u32,
-    /// The realserver serves only while too few members with a lower priority number do (RFC 2782).
+    /// The realserver serves only while too few realservers with a lower priority number do (RFC 2782).
     pub priority: u16,
     /// Whether the realserver serves only IPv6 clients. Each address family has its own backups.
     pub is_ipv6: bool,
@@ -109,7 +109,7 @@ pub struct Member {
     pub overridden: Option<Override>,
     /// The realserver's health according to its checks.
     pub health: Health,
-    /// When `health` last changed. `None` if the realserver has no checks, so that its health cannot change.
+    /// When the realserver's health last changed. `None` if the realserver has no checks, so that its health cannot change.
     pub since: Option<Instant>,
     /// How the realserver has failed and when that was confirmed, if it is dead.
     pub death: Option<(FailureKind, Instant)>,
@@ -125,29 +125,29 @@ impl Member {
         self.since.is_none_or(|since| now.saturating_duration_since(since) >= duration)
     }
 
-    /// Whether the realserver has been up for `release_delay`, so that it can replace a failing member.
+    /// Whether the realserver has been up for `release_delay`, so that it can replace a failing realserver.
     fn is_proven(&self, policy: &Policy, now: Instant) -> bool {
         self.health == Health::Up && self.is_unchanged_for(policy.release_delay, now)
     }
 }
 
-/// What was decided about the realservers of a service.
+/// The decision which realservers of a service get connections, and with which weights.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision<K> {
     /// The state of each realserver.
     pub members: BTreeMap<K, MemberState>,
     /// How many realservers serve at least, even if their checks fail.
     pub min_serving: usize,
-    /// The servers that stand in because too few members serve, or none.
+    /// The servers that stand in because too few realservers serve, or none.
     pub substitute: Option<Substitute>,
 }
 
-/// What was decided about a realserver.
+/// The IPVS entry and the status that were decided for a realserver, with the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberState {
     /// The realserver's entry in the IPVS table.
     pub entry: TableEntry,
-    /// The status that users see.
+    /// The realserver's status as users see it, such as up, down or draining.
     pub status: Status,
     /// Why the realserver has this entry and status.
     pub reason: Reason,
@@ -158,7 +158,7 @@ pub struct MemberState {
 }
 
 impl MemberState {
-    /// The state of a member that serves, with `reduced_weight` during its slow start.
+    /// The state of a realserver that serves, with `reduced_weight` during its slow start.
     fn serving(member: &Member, reduced_weight: Option<u32>) -> Self {
         let (status, reason) = match member.health {
             Health::Up if reduced_weight.is_some() => (Status::Up, Reason::SlowStart),
@@ -175,8 +175,8 @@ impl MemberState {
         }
     }
 
-    /// The state of a member that does not serve. A backup, or a member that awaits its first checks, is quiesced if it already has an IPVS
-    /// entry, so that it keeps its connections.
+    /// The state of a realserver that does not serve. A backup, or a realserver that awaits its first checks, is quiesced if it already has
+    /// an IPVS entry, so that it keeps its connections.
     fn not_serving(member: &Member, on_failure: OnFailure, has_entry: bool) -> Self {
         let failed = match on_failure {
             OnFailure::Remove => TableEntry::Absent,
@@ -260,7 +260,7 @@ pub enum Reason {
     /// The realserver's full weight is 0.
     #[strum(to_string = "its weight is 0")]
     NoWeight,
-    /// The realserver is an unused backup: enough members with a lower [`Member::priority`] serve.
+    /// The realserver is an unused backup: enough realservers with a lower [`Member::priority`] serve.
     #[strum(to_string = "it is a backup; enough realservers with a better priority serve")]
     Backup,
 }
@@ -269,9 +269,9 @@ pub enum Reason {
 /// continues to until there is a reason against it.
 #[derive(Clone, Debug)]
 pub struct ServingSet<K> {
-    /// The members that serve by the latest decision, or by the IPVS table; `None` before either is known.
+    /// The realservers that serve by the latest decision, or by the IPVS table; `None` before either is known.
     serving: Option<BTreeMap<K, ServingMember>>,
-    /// The members that have an entry with weight 0.
+    /// The realservers that have an IPVS entry with weight 0.
     quiesced: BTreeSet<K>,
     substitute: Option<Substitute>,
     timeout: Option<Instant>,
@@ -279,7 +279,7 @@ pub struct ServingSet<K> {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct ServingMember {
-    /// Whether the member serves although its checks fail.
+    /// Whether the realserver serves although its checks fail.
     held: bool,
     slow_start: Option<SlowStart>,
 }
@@ -291,8 +291,8 @@ impl<K> Default for ServingSet<K> {
 }
 
 impl<K: Ord + Clone> ServingSet<K> {
-    /// Learns from the IPVS table which members serve now, after a start or when realservers were replaced. `entries` has the weight of
-    /// each member that is in the table.
+    /// Learns from the IPVS table which realservers serve now, after a start or when realservers were replaced. `entries` has the weight of
+    /// each realserver that is in the table.
     pub fn observe(&mut self, entries: &BTreeMap<K, u32>, substitute: Option<Substitute>) {
         let mut previous = self.serving.take().unwrap_or_default();
         let (serving, quiesced): (Vec<_>, Vec<_>) = entries.iter().partition(|(_, weight)| **weight > 0);
@@ -302,12 +302,12 @@ impl<K: Ord + Clone> ServingSet<K> {
         self.substitute = substitute;
     }
 
-    /// Records that neither retiring realservers nor the fallback stand in for the members any more.
+    /// Records that neither removed realservers nor the fallback server stand in for the service's realservers any more.
     pub fn forget_substitute(&mut self) {
         self.substitute = None;
     }
 
-    /// Decides which members serve. A repeated call with the same arguments returns the same decision.
+    /// Decides which realservers serve. A repeated call with the same arguments returns the same decision.
     pub fn decide(
         &mut self,
         now: Instant,
@@ -361,23 +361,24 @@ impl<K: Ord + Clone> ServingSet<K> {
         Decision { members, min_serving, substitute }
     }
 
-    /// When [`decide`](Self::decide) may return another decision although its members are the same.
+    /// When a timer may next change which realservers serve, their weights or the expiry of their connections, without any new check
+    /// result.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.timeout
     }
 }
 
-/// The eligible members of a service, by whether and why they serve.
+/// The eligible realservers of a service, by whether and why they serve.
 struct Selection<'a, K> {
     min_serving: usize,
     /// Whether realservers that left the service still serve.
     has_retiring: bool,
-    /// The members that serve because they are up, or not known to be down.
+    /// The realservers that serve because they are up, or not known to be down.
     regular: Vec<(&'a K, &'a Member)>,
-    /// The members that serve although their checks fail, to satisfy `min_serving`.
+    /// The realservers that serve although their checks fail, to satisfy `min_serving`.
     held: Vec<(&'a K, &'a Member)>,
-    /// The members that do not serve until their first checks have a result.
+    /// The realservers that do not serve until their first checks have a result.
     waiting: Vec<(&'a K, &'a Member)>,
 }
 
@@ -393,7 +394,8 @@ impl<'a, K: Ord> Selection<'a, K> {
         let min_serving = policy.min_serving.count(&eligible);
         let [last_ipv4, last_ipv6] = [false, true].map(|is_ipv6| {
             let family = eligible.iter().filter(|(_, member)| member.is_ipv6 == is_ipv6);
-            // At the first start no member has a result, so unchecked members count as usable. Otherwise the backups would serve too.
+            // At the first start no realserver has a result, so unchecked realservers count as usable. Otherwise the backups would serve
+            // too.
             let usable = family.filter(|(key, member)| match member.health {
                 Health::Unknown => previous.is_empty() || previous.contains_key(*key),
                 health => health == Health::Up,
@@ -426,8 +428,8 @@ impl<'a, K: Ord> Selection<'a, K> {
             class.push((key, member));
         }
 
-        // Realservers that left worked until then, so they are better than failing members. But they are not checked any more: without
-        // `min_serving`, a fallback replaces them.
+        // Realservers that were removed from the service worked until then, so they are better than failing realservers. But they are not
+        // checked any more: without `min_serving`, a fallback replaces them.
         let has_retiring = has_substitutes
             && regular.len() < min_serving.max(1)
             && (!waiting.is_empty() || !failing.is_empty() && (min_serving > 0 || !policy.has_fallback));
@@ -435,7 +437,8 @@ impl<'a, K: Ord> Selection<'a, K> {
             return Self { min_serving, has_retiring, regular, held: Vec::new(), waiting };
         }
 
-        // An unchecked member is more likely to work than a failing one, but does not replace one that is held already.
+        // An unchecked realserver is more likely to work than a failing one, but does not replace one that is already kept in service for
+        // `min_serving`.
         let was_held = |key: &K| previous.get(key).map(|member| member.held);
         let held_before = failing.iter().filter(|(key, _)| was_held(key) == Some(true)).count();
         let proven = regular.iter().filter(|(_, member)| member.is_proven(policy, now)).count();
@@ -443,21 +446,22 @@ impl<'a, K: Ord> Selection<'a, K> {
         waiting.sort_by_key(|(_, member)| member.since);
         regular.extend(waiting.drain(..missing.min(waiting.len())));
 
-        // Failing members are held in service as soon as too few members serve, and released when enough members are proven. The order of
-        // preference: members already held, then members that served until now, then the last to fail.
+        // Failing realservers are held in service as soon as too few realservers serve, and released when enough realservers have been up
+        // for `release_delay`. The order of preference: realservers already held, then realservers that served until now, then the last to
+        // fail.
         let (fewest, most) = (min_serving.saturating_sub(regular.len()), min_serving.saturating_sub(proven));
         failing.sort_by_key(|(key, member)| Reverse((was_held(key), member.since)));
         failing.truncate(held_before.min(most).max(fewest));
         Self { min_serving, has_retiring, regular, held: failing, waiting }
     }
 
-    /// The members that serve, and whether they are held.
+    /// The realservers that serve, and whether each is kept in service despite failing checks.
     fn serving(&self) -> impl Iterator<Item = (&'a K, &'a Member, bool)> {
         let regular = self.regular.iter().map(|&(key, member)| (key, member, false));
         regular.chain(self.held.iter().map(|&(key, member)| (key, member, true)))
     }
 
-    /// When time alone may change the selection.
+    /// When time alone may change which realservers of the service serve.
     fn timeout(&self, now: Instant, policy: &Policy) -> Option<Instant> {
         let waiting = self.waiting.iter().filter(|_| !self.has_retiring);
         let grace_ends = waiting.map(|(_, member)| member.since?.checked_add(policy.first_check_grace));

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// How many steps the weight rises in, if it is large enough.
+/// The maximum number of steps in which slow start raises a realserver's weight.
 const MAX_STEPS: u32 = 10;
 
 /// The slow start of one realserver: its weight rises from 1 to the full weight in even steps.
@@ -24,7 +24,7 @@ impl SlowStart {
         full_weight - u32::try_from(missing).unwrap_or(0)
     }
 
-    /// When the weight rises next. `None` if it is full.
+    /// When slow start next raises the realserver's weight. `None` if the full weight is reached.
     pub(crate) fn next_step(
         self,
         now: Instant,

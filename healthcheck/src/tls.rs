@@ -71,7 +71,8 @@ impl Verifier {
 
 /// Whether a DER-encoded subject has this common name. As in OpenSSL, the common name counts only without a `subjectAltName`.
 fn has_common_name(subject: &[u8], name: &str) -> bool {
-    /// The object identifier 2.5.4.3. The type, the length and the bytes of the name follow.
+    /// The DER encoding of the object identifier 2.5.4.3, a certificate's common name. The type, the length and the bytes of the name
+    /// follow.
     const COMMON_NAME: [u8; 5] = [6, 3, 0x55, 4, 3];
     subject.windows(COMMON_NAME.len() + 2 + name.len()).any(|window| {
         let (kind, value) = window.split_at(COMMON_NAME.len());
@@ -128,7 +129,7 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Describes a failed handshake, if that is the cause of an error.
+/// Describes a failed TLS handshake, if that is the cause of an error.
 #[must_use]
 pub fn describe(error: &(dyn StdError + 'static)) -> Option<String> {
     let causes = std::iter::successors(Some(error), |&error| error.source());

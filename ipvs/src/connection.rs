@@ -42,7 +42,7 @@ pub enum Error {
     Unreadable { attempt: String, unknown: Unknown },
 }
 
-/// An operation that the kernel refused.
+/// A change of the IPVS table that the kernel refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {op}")]
 pub struct Failure {
@@ -53,7 +53,8 @@ pub struct Failure {
     pub refusal: Refusal,
 }
 
-/// The limit on service dumps per listing. If no two consecutive dumps agree, the listing uses the union of all dumps.
+/// The limit on netlink dumps of the services per listing of the IPVS table. If no two consecutive dumps agree, the listing uses the union
+/// of all dumps.
 const MAX_DUMPS: usize = 8;
 
 /// A connection to IPVS in the network namespace in which it was opened.
@@ -67,7 +68,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Opens a connection, and loads the kernel's module `ip_vs` if necessary.
+    /// Opens a netlink connection to IPVS, and loads the kernel's module `ip_vs` if necessary.
     pub fn open() -> Result<Self, Error> {
         let socket = Socket::open().map_err(failed_to("open a netlink socket"))?;
         let port = socket.port();
@@ -91,7 +92,7 @@ impl Connection {
         }
     }
 
-    /// The number of modifying requests issued on this connection, including refused requests.
+    /// The number of modifying requests issued on this netlink connection, including refused requests.
     #[must_use]
     pub fn writes(&self) -> u64 {
         self.writes
@@ -156,7 +157,7 @@ impl Connection {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Reads one service and its destinations.
+    /// Reads one IPVS service and its destinations.
     pub fn list_service(&mut self, id: ServiceId) -> Result<Option<ServiceListing>, Error> {
         let requests = [Request::Service(id), Request::Destinations(id)];
         let mut answer = None;
@@ -180,7 +181,7 @@ impl Connection {
         failed.map_or_else(|| answer.ok_or(Error::Overrun), Err)
     }
 
-    /// Applies operations in order and returns the refused operations. A refusal does not stop later operations.
+    /// Applies operations to the IPVS table in order and returns the refused operations. A refusal does not stop later operations.
     pub fn apply(&mut self, ops: &[Op]) -> Result<Vec<Failure>, Error> {
         module::load_schedulers(ops);
         let requests: Vec<_> = ops.iter().map(Request::Change).collect();
@@ -207,7 +208,7 @@ impl Connection {
         self.request_objects(Request::Zero(id), |_| {})
     }
 
-    /// Deletes all services. The kernel resets their connections.
+    /// Deletes all IPVS services. The kernel resets their connections.
     pub fn flush(&mut self) -> Result<(), Error> {
         self.request_objects(Request::Flush, |_| {})
     }
@@ -251,7 +252,8 @@ impl Connection {
         self.request_all(&[request], |_, object| each(object))
     }
 
-    /// Calls `each` with every object in the answers and the position of its request. A refused request is an error.
+    /// Sends netlink requests, and calls `each` with every object in the answers and the position of its request. A refused request is an
+    /// error.
     fn request_all(
         &mut self,
         requests: &[Request<'_>],
@@ -265,7 +267,7 @@ impl Connection {
         refused.map_or(Ok(()), Err)
     }
 
-    /// Sends requests in batches. Calls `each` with every answer, its request and the request's position.
+    /// Sends netlink requests in batches. Calls `each` with every answer, its request and the request's position.
     fn send_all<'r>(
         &mut self,
         requests: &[Request<'r>],
@@ -290,7 +292,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends a batch and calls `each` with its replies.
+    /// Sends a batch of netlink requests and calls `each` with its replies.
     fn exchange(&mut self, mut each: impl FnMut(Reply<'_>)) -> Result<(), Error> {
         self.socket.send(self.pending.finish_batch()).map_err(failed_to("send to the kernel"))?;
         loop {

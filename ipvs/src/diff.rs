@@ -1,4 +1,4 @@
-//! The operations that turn one table into another.
+//! The operations that turn one IPVS table into another.
 
 #[cfg(test)]
 mod tests;
@@ -8,7 +8,7 @@ use std::collections::btree_map::Entry;
 
 use crate::{Destination, Endpoint, Op, Refusal, ServiceEntry, ServiceId, Table, Weight};
 
-/// The operations that turn `actual` into `wanted`.
+/// The operations that turn the IPVS table `actual` into `wanted`.
 ///
 /// Additions and edits come first, then edits to weight 0, then deletions. So a service that has destinations before
 /// and after never lacks a destination in between. Likewise, an address family never lacks a service: when the kernel
@@ -53,7 +53,7 @@ pub fn diff(actual: &Table, wanted: &Table) -> Vec<Op> {
     ops
 }
 
-/// Simulates an operation on an in-memory table, with the result or the refusal that the kernel would give.
+/// Simulates an operation on an in-memory IPVS table, with the result or the refusal that the kernel would give.
 pub fn apply(table: &mut Table, op: &Op) -> Result<(), Refusal> {
     if let Some(reason) = op.invalid_reason() {
         return Err(Refusal::Invalid(reason));

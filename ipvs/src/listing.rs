@@ -1,4 +1,4 @@
-//! The kernel's table with its counters.
+//! The kernel's IPVS table with its counters.
 
 use std::fmt;
 
@@ -55,13 +55,13 @@ impl ServiceListing {
     }
 }
 
-/// A service or a destination that [`model`](crate::model) cannot represent.
+/// An IPVS service or destination in the kernel that lvsd cannot decode or represent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Unknown {
-    /// The affected service, or the service of the affected destination, if its ID could be decoded.
+    /// The IPVS service that cannot be represented, or to which such a destination belongs, if its ID could be decoded.
     pub service: Option<ServiceId>,
     pub endpoint: Option<Endpoint>,
-    /// Why the object cannot be represented, in one line.
+    /// Why lvsd cannot represent the kernel's IPVS service or destination, in one line.
     pub description: String,
 }
 

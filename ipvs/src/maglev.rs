@@ -18,25 +18,25 @@ use siphasher::sip::SipHasher13;
 
 use crate::{Destination, Endpoint, Family, Flags, ServiceEntry, ServiceId, Weight};
 
-/// The number of slots in the lookup table, a prime.
+/// The number of slots in the Maglev lookup table, a prime.
 const SLOTS: u32 = 4093;
-/// A destination gets fewer than 2^6 slots in a row.
+/// While the Maglev lookup table is filled, a destination gets fewer than 2^6 slots per turn.
 const MAX_TURN_BITS: u32 = 6;
 
-/// The keys of the kernel's two hash functions.
+/// The keys of the two hash functions of the kernel's `mh` scheduler.
 const FIRST_KEY: u64 = 2_654_435_761;
 const SECOND_KEY: u64 = 2_654_446_892;
 
-/// The lookup table of a service whose destinations were added in the order of their addresses.
+/// The Maglev lookup table of a service whose destinations were added in the order of their addresses.
 ///
 /// Connection thresholds are not modelled, although the kernel treats a destination at its upper threshold as unavailable.
 #[derive(Clone, Debug)]
 pub struct Maglev {
     family: Family,
     flags: Flags,
-    /// The destinations that take part in filling the lookup table.
+    /// The destinations that take part in filling the Maglev lookup table.
     destinations: Vec<Candidate>,
-    /// For each slot, an index into `destinations`. Empty if no destination is available.
+    /// For each slot of the Maglev lookup table, an index into `destinations`. Empty if no destination is available.
     slots: Vec<usize>,
 }
 
@@ -49,7 +49,8 @@ struct Candidate {
 }
 
 impl Maglev {
-    /// `last_weights` has the last non-zero weight of each quiesced destination. A destination whose weight was always 0 gets no slots.
+    /// Builds the Maglev lookup table of a service. `last_weights` has the last non-zero weight of each quiesced destination. A destination
+    /// whose weight was always 0 gets no slots.
     #[must_use]
     pub fn new(id: ServiceId, entry: &ServiceEntry, last_weights: &BTreeMap<Endpoint, u32>) -> Self {
         let candidate = |(&endpoint, destination): (&Endpoint, &Destination)| {
@@ -58,7 +59,7 @@ impl Maglev {
             let weight = if is_available { destination.weight.get() } else { last_weight() };
             Candidate { endpoint, is_available, weight }
         };
-        // The kernel fills the lookup table starting with the newest destination.
+        // The kernel fills the Maglev lookup table starting with the newest destination.
         let candidates = entry.destinations.iter().rev().map(candidate);
         let mut destinations: Vec<_> = candidates.filter(|candidate| candidate.weight > 0).collect();
         if !destinations.iter().any(|destination| destination.is_available) {
@@ -76,7 +77,7 @@ impl Maglev {
         self.select_by_key(key(self.family, client, port))
     }
 
-    /// How many of 10,000 sample clients lose or change their destination when `next` replaces this lookup table.
+    /// How many of 10,000 sample clients lose or change their destination when `next` replaces this Maglev lookup table.
     #[must_use]
     pub fn moved_clients(&self, next: &Self) -> usize {
         let is_moved = |client: &u32| {
@@ -147,7 +148,7 @@ fn greatest_common_divisor(a: u32, b: u32) -> u32 {
     if b == 0 { a } else { greatest_common_divisor(b, a % b) }
 }
 
-/// What the kernel hashes of an address and a port. `family` is that of the service.
+/// Folds an address and a port into the 32 bits that the kernel's `mh` scheduler hashes. `family` is that of the service.
 fn key(family: Family, address: IpAddr, port: u16) -> u32 {
     let address = match address {
         IpAddr::V4(v4) => v4.to_bits(),
@@ -155,7 +156,7 @@ fn key(family: Family, address: IpAddr, port: u16) -> u32 {
             let octets = v6.octets();
             let mut words = octets.as_chunks().0.iter().map(|word| u32::from_be_bytes(*word));
             match family {
-                // A tunnel leads from an IPv4 service to an IPv6 destination.
+                // For an IPv6 tunnel destination of an IPv4 service, the kernel hashes only the first 32 bits of the address.
                 Family::V4 => words.next().unwrap_or_default(),
                 Family::V6 => words.fold(0, BitXor::bitxor),
             }

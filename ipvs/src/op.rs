@@ -1,11 +1,11 @@
-//! Operations that change the table.
+//! Operations that change the IPVS table.
 
 use std::fmt;
 use std::net::IpAddr;
 
 use crate::{Destination, Endpoint, Family, Forward, Netmask, Service, ServiceId};
 
-/// A change of one service or destination.
+/// A change of one IPVS service or destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     /// Adds a virtual service without destinations.

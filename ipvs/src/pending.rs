@@ -11,33 +11,34 @@ use std::ops::ControlFlow;
 
 use crate::wire::{self, Content, Message, Request};
 
-/// Answers were lost. Which requests succeeded is unknown, so the table has to be read again.
+/// Netlink answers were lost. Which requests succeeded is unknown, so the table has to be read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AnswersLost;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reply<'a> {
-    /// The position of the request in its batch.
+    /// The position of the answered netlink request in its batch.
     pub index: usize,
-    /// The attributes of a requested object, or the errno of a failed request.
+    /// The netlink attributes of a requested object, or the errno of a failed request.
     pub outcome: Result<&'a [u8], i32>,
 }
 
-/// The requests of the current batch.
+/// The batch of netlink requests that is being built or awaits the kernel's answers.
 #[derive(Debug)]
 pub struct PendingRequests {
     family: u16,
     port: u32,
     first: u32,
     count: u32,
-    /// The start of the last request in `bytes`.
+    /// The byte offset of the last netlink request in the batch, which gets `NLM_F_ACK`.
     last: usize,
     full: bool,
     bytes: Vec<u8>,
 }
 
 impl PendingRequests {
-    /// The limit on requests per batch. Larger batches are not faster, and a socket's default receive buffer holds 256 error messages.
+    /// The limit on netlink requests per batch. Larger batches are not faster, and a socket's default receive buffer holds 256 error
+    /// messages.
     pub const MAX_REQUESTS: u32 = 200;
 
     /// `family` is the generic netlink family ID, and `port` the netlink port ID of the socket.
@@ -46,7 +47,7 @@ impl PendingRequests {
         Self { family, port, first: 1, count: 0, last: 0, full: false, bytes: Vec::new() }
     }
 
-    /// Starts a new batch. Late answers to earlier batches are ignored from now on.
+    /// Starts a new batch of netlink requests. Late answers to earlier batches are ignored from now on.
     pub fn start_batch(&mut self) {
         self.first = self.first.wrapping_add(self.count);
         self.count = 0;
@@ -54,7 +55,7 @@ impl PendingRequests {
         self.bytes.clear();
     }
 
-    /// Adds a request, or returns `false` if the batch is full.
+    /// Adds a netlink request to the batch, or returns `false` if the batch is full.
     pub fn push(&mut self, request: &Request<'_>) -> bool {
         if self.full {
             return false;
@@ -66,13 +67,13 @@ impl PendingRequests {
         true
     }
 
-    /// Completes the batch and returns the datagram to send.
+    /// Completes the batch of netlink requests and returns the datagram to send.
     pub fn finish_batch(&mut self) -> &[u8] {
         wire::request_ack(&mut self.bytes, self.last);
         &self.bytes
     }
 
-    /// Calls `each` with the replies in a datagram. Breaks at the end of the batch.
+    /// Calls `each` with the replies in a netlink datagram. Breaks at the end of the batch.
     pub fn receive(
         &self,
         datagram: &[u8],

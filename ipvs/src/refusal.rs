@@ -1,4 +1,4 @@
-//! Why the kernel refuses a request.
+//! Why the kernel refuses an IPVS request.
 
 #[cfg(feature = "io")]
 mod errno;
@@ -45,7 +45,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Whether another program has probably changed the table in the meantime.
+    /// Whether the kernel's error suggests that another program has changed the IPVS table in the meantime.
     #[must_use]
     pub fn is_race(&self) -> bool {
         matches!(self, Self::ServiceExists | Self::NoService | Self::DestinationExists | Self::NoDestination)

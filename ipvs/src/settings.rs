@@ -27,9 +27,9 @@ pub struct Info {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub enum Role {
-    /// Sends the connections of this director.
+    /// The master sync daemon, which sends the connections of this director.
     Master,
-    /// Receives the connections of other directors.
+    /// The backup sync daemon, which receives the connections of other directors.
     Backup,
 }
 
@@ -87,7 +87,7 @@ pub struct SyncDaemon {
     pub interface: Interface,
     /// The sync ID identifies a group of directors. A backup daemon with ID 0 accepts the messages of all groups.
     pub sync_id: u8,
-    /// The largest datagram in bytes. The default depends on the MTU of the interface.
+    /// The largest sync datagram in bytes. The default depends on the MTU of the interface.
     pub max_length: Option<u16>,
     /// The multicast group of sync messages, 224.0.0.81 by default.
     pub group: Option<Group>,

@@ -34,7 +34,7 @@ pub const MAX_MESSAGE: usize = 1472;
 
 const HEADER: usize = 8;
 const VERSION: u8 = 1;
-/// The size of a record without its addresses.
+/// The size of an IPVS sync record in bytes, without its addresses.
 const FIXED: usize = 24;
 
 const NO_OUTPUT: u32 = 0x80;
@@ -45,7 +45,7 @@ const ONE_PACKET: u32 = 0x2000;
 
 const OPTION_ENGINE_DATA: u8 = 2;
 const OPTION_ENGINE_NAME: u8 = 3;
-/// The permitted lengths of the options 1 (sequence numbers), 2 (data of a persistence engine) and 3 (its name).
+/// The permitted lengths of a sync record's options 1 (sequence numbers), 2 (data of a persistence engine) and 3 (its name).
 const OPTIONS: [std::ops::RangeInclusive<usize>; 3] = [24..=24, 1..=255, 1..=16];
 
 /// Protocols with their names in the listing of connections and the names of their states, which are numbered from 0.
@@ -91,7 +91,7 @@ const STATES: [(u8, &str, &[&str]); 3] = [
 ];
 const TEMPLATE_STATES: [&str; 2] = ["NONE", "ASSURED"];
 const ESTABLISHED: &str = "ESTABLISHED";
-/// The protocol number of templates of services with a firewall mark.
+/// The protocol number of the persistence templates of services with a firewall mark.
 const ANY_PROTOCOL: u8 = 0;
 
 /// A sync message or record is invalid, so the kernel's backup daemon could misread it.
@@ -99,21 +99,21 @@ const ANY_PROTOCOL: u8 = 0;
 #[error("malformed record of a connection")]
 pub struct MalformedRecord;
 
-/// A valid record of a connection or of a persistence template.
+/// A valid IPVS sync record of a connection or of a persistence template.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a>(&'a [u8]);
 
 impl<'a> Record<'a> {
-    /// Splits off the first record, which may be invalid. Returns `None` if its end is unknown.
+    /// Splits off the first IPVS sync record of a buffer, which may be invalid. Returns `None` if its end is unknown.
     fn split(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let [_, _, high, low, ..] = bytes else { return None };
         let size = usize::from(u16::from_be_bytes([*high, *low]));
-        // The upper 4 bits are the version of the record, which is 0.
+        // The upper 4 bits of a sync record's size field are the record's version, which must be 0.
         let record = bytes.get(..size).filter(|_| (FIXED..1 << 12).contains(&size))?;
         Some((Self(record), bytes.get(size.next_multiple_of(4)..).unwrap_or_default()))
     }
 
-    /// Rejects records that the backup daemon could misread, or that would match packets of other connections.
+    /// Rejects sync records that the backup daemon could misread, or that would match packets of other connections.
     fn validate(self) -> Result<Self, MalformedRecord> {
         let is_valid = matches!(self.0.first(), Some(0 | 1))
             && self.has_valid_state()
@@ -220,7 +220,7 @@ impl<'a> Record<'a> {
 #[derive(Clone, Debug)]
 pub struct Records<'a>(&'a [u8]);
 
-/// Reads records without the header of a message, as [`append`] writes them.
+/// Reads IPVS sync records without the header of a message, as [`append`] writes them.
 #[must_use]
 pub const fn records(bytes: &[u8]) -> Records<'_> {
     Records(bytes)
@@ -253,7 +253,7 @@ pub fn append(records: &mut Vec<u8>, record: Record<'_>) {
     records.resize(records.len().next_multiple_of(4), 0);
 }
 
-/// Packs records into as few messages to a backup daemon as possible.
+/// Packs IPVS sync records into as few messages to a backup daemon as possible.
 #[must_use]
 pub fn messages<'a>(sync_id: u8, records: impl IntoIterator<Item = Record<'a>>) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
@@ -333,7 +333,7 @@ impl ConnectionEntry<'_> {
         is_valid
     }
 
-    /// The protocol number, the flags and the number of the state.
+    /// The protocol number, `IP_VS_CONN_F_*` flags and state number for the sync record of this connection.
     fn kind_and_state(&self) -> Option<(u8, u32, u16)> {
         let number = |states: &[&str]| {
             let state = states.iter().position(|state| *state == self.state)?;

@@ -54,7 +54,7 @@ pub const CONTROLLER: u16 = 16;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Request<'a> {
-    /// Asks the [`CONTROLLER`] for the id of IPVS, which changes whenever its module is loaded.
+    /// Asks the generic netlink controller for the family ID of IPVS, which changes whenever its module is loaded.
     Family,
     Change(&'a Op),
     /// Lists the services without their destinations.
@@ -71,7 +71,7 @@ pub enum Request<'a> {
     Info,
     /// Resets the counters of one service, or all counters.
     Zero(Option<ServiceId>),
-    /// Deletes all services.
+    /// Deletes all IPVS services.
     Flush,
 }
 

@@ -7,7 +7,8 @@ use crate::boot_time::BootTime;
 use crate::keys::{KeyRing, Mac};
 use crate::types::{ClusterId, LinkId, NodeId};
 
-/// The minimum time between hello responses to one session on one link, so that replayed datagrams cannot cause a flood of responses.
+/// The minimum time between handshake (hello) responses to one session on one link, so that replayed datagrams cannot cause a flood of
+/// responses.
 const RESPONSE_INTERVAL: Duration = Duration::from_millis(50);
 /// How many sessions of a peer can get a hello response per link and `RESPONSE_INTERVAL`. An attacker who replays datagrams of fewer
 /// sessions cannot suppress the response to the current session.
@@ -16,7 +17,7 @@ const RESPONSE_SLOTS: usize = 4;
 /// not replace the token in use.
 const ALIVE: Duration = Duration::from_secs(1);
 
-/// The keys for datagrams to and from a peer.
+/// The HMAC keys for datagrams to and from a peer.
 #[derive(Debug)]
 pub(super) struct Keys {
     signer: (u8, Mac),
@@ -41,13 +42,15 @@ impl Keys {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Peer {
-    /// The session that issued a token to this node.
+    /// The anti-replay token that this node puts into its messages to the peer, with the peer's session that issued it.
     outgoing: Option<Outgoing>,
-    /// A token issued by another session of the peer while `incoming` was alive. Used once a message of the issuing session is accepted.
+    /// A spare anti-replay token from another session of the peer, which arrived while the current session was alive. The token is used
+    /// once a message of the issuing session is accepted.
     offered: Option<Outgoing>,
-    /// The session whose messages are accepted.
+    /// The peer's session (one run of its daemon) whose messages this node accepts.
     incoming: Option<Incoming>,
-    /// How often the `incoming` session has changed. Tokens are derived from this count, which invalidates the tokens of earlier sessions.
+    /// How often the peer's accepted session has changed. Tokens are derived from this count, which invalidates the tokens of earlier
+    /// sessions.
     epoch: u64,
     links: Vec<Link>,
 }
@@ -56,7 +59,7 @@ pub(super) struct Peer {
 struct Outgoing {
     session: u64,
     token: u64,
-    /// The sequence number of the hello that had the token.
+    /// The sequence number of the handshake response in which the peer sent its anti-replay token.
     sequence: u64,
 }
 
@@ -73,7 +76,7 @@ struct Link {
     responses: [Response; RESPONSE_SLOTS],
 }
 
-/// When a session last got a hello response, for rate limiting.
+/// When a session of a peer last got a handshake response, for rate limiting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Response {
     session: u64,
@@ -86,12 +89,12 @@ impl Peer {
         Self { outgoing: None, offered: None, incoming: None, epoch: 0, links }
     }
 
-    /// The token for messages to the peer.
+    /// The anti-replay token that this node's messages to the peer must carry. `None` until a handshake has supplied one.
     pub(super) fn token(&self) -> Option<u64> {
         self.outgoing.as_ref().map(|outgoing| outgoing.token)
     }
 
-    /// Returns the token that a session of the peer has to use. It is never 0.
+    /// Returns the anti-replay token that a session of the peer has to use. It is never 0.
     pub(super) fn issue_token(&self, session: u64, node: NodeId, secret: &Mac) -> u64 {
         match &self.incoming {
             Some(incoming) if incoming.session == session => incoming.token,
@@ -117,7 +120,7 @@ impl Peer {
         self.links.iter_mut().for_each(|link| link.window = ReplayWindow::default());
     }
 
-    /// Registers a message of the incoming session. Returns whether the link delivers it for the first time.
+    /// Enters a peer's message in the anti-replay window of its link. Returns whether the link delivers the message for the first time.
     pub(super) fn accept_message(&mut self, link: LinkId, sequence: u64, now: BootTime) -> bool {
         let is_new = self.link(link).is_some_and(|link| link.window.insert(sequence));
         if let Some(incoming) = self.incoming.as_mut().filter(|_| is_new) {

@@ -1,4 +1,4 @@
-//! The text of a document, and what identifies it.
+//! The text of a CIB document, and what identifies it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,14 +9,14 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Cib, Problems};
 
-/// The version of a document, written as in Heartbeat: `admin_epoch.epoch.num_updates`.
+/// The version of a CIB document, written as in Heartbeat: `admin_epoch.epoch.num_updates`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
-    /// The most significant part of the version, increased only by operators.
+    /// The most significant part of the CIB's version, increased only by operators.
     pub admin_epoch: u32,
-    /// Counts changes of the configuration.
+    /// The part of the CIB's version that counts changes of the configuration.
     pub epoch: u32,
-    /// Counts changes outside the configuration, such as fail counts. A new epoch resets the count to 0.
+    /// The part of the CIB's version that counts changes outside the configuration, such as fail counts. A new epoch resets the count to 0.
     pub num_updates: u32,
 }
 
@@ -25,13 +25,13 @@ pub struct Version {
 pub struct InvalidVersion(String);
 
 impl Version {
-    /// The version after a change of the configuration.
+    /// The CIB's version after a change of the configuration.
     #[must_use]
     pub const fn next_epoch(self) -> Self {
         Self { epoch: self.epoch.saturating_add(1), num_updates: 0, ..self }
     }
 
-    /// The version after a change outside the configuration, such as a new fail count.
+    /// The CIB's version after a change outside the configuration, such as a new fail count.
     #[must_use]
     pub const fn next_update(self) -> Self {
         Self { num_updates: self.num_updates.saturating_add(1), ..self }
@@ -59,10 +59,10 @@ impl FromStr for Version {
     }
 }
 
-/// Identifies a document. Ids are ordered by term, then version; the document with the greater id wins.
+/// Identifies a CIB document. Ids are ordered by election term, then version; the document with the greater id wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DocumentId {
-    /// The term of the DC that proposed the document.
+    /// The term of the cluster leader (DC) that proposed the CIB document.
     pub term: Term,
     pub version: Version,
 }
@@ -73,7 +73,7 @@ impl fmt::Display for DocumentId {
     }
 }
 
-/// The first 64 bits of the SHA-256 of a document's text.
+/// The first 64 bits of the SHA-256 of a CIB document's text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(u64);
 
@@ -100,7 +100,7 @@ impl fmt::Display for Digest {
     }
 }
 
-/// A valid document with its text. Directors store and send the text unchanged.
+/// A valid CIB document with its text. Directors store and send the text unchanged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Document {
     id: DocumentId,
@@ -110,7 +110,7 @@ pub struct Document {
 }
 
 impl Document {
-    /// The document of a new cluster.
+    /// The CIB document of a new cluster.
     #[must_use]
     pub fn empty() -> Self {
         let cib = Cib::default();
@@ -118,12 +118,12 @@ impl Document {
         Self { id: DocumentId::default(), digest: Digest::of(&text), text, cib: Arc::new(cib) }
     }
 
-    /// Writes a document, and checks that directors can read it.
+    /// Writes a CIB document, and checks that directors can read it.
     pub fn write(cib: &Cib) -> Result<Self, Problems> {
         Self::read(Term(0), cib.to_string().as_bytes())
     }
 
-    /// Parses and validates the text of a document that the DC of `term` proposed.
+    /// Parses and validates the text of a CIB document that the cluster leader (DC) of `term` proposed.
     pub fn read(term: Term, text: &[u8]) -> Result<Self, Problems> {
         let cib = Cib::read(text)?;
         let text: Arc<str> = String::from_utf8_lossy(text).into();
@@ -131,7 +131,7 @@ impl Document {
         Ok(Self { id, digest: Digest::of(&text), text, cib: Arc::new(cib) })
     }
 
-    /// A copy of the document with unchanged text, as proposed by the DC of `term`.
+    /// A copy of the CIB document with unchanged text, as proposed by the cluster leader (DC) of `term`.
     #[must_use]
     pub fn with_term(&self, term: Term) -> Self {
         let id = DocumentId { term, ..self.id };

@@ -1,4 +1,4 @@
-//! Reads and writes documents as TOML. `docs/cib.md` describes the format.
+//! Reads and writes CIB documents as TOML. `docs/cib.md` describes the format.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +20,7 @@ use super::{
 use crate::score::Score;
 use crate::types::{MAX_NODES, MAX_VIPS, NoQuorumPolicy, Role};
 
-/// The maximum size of a document's text.
+/// The maximum size of a CIB document's text.
 pub const MAX_BYTES: usize = 65_536;
 const MAX_COUNT: u32 = 1_000_000;
 
@@ -64,7 +64,7 @@ struct DocumentText {
     reservation: Vec<Spanned<ReservationText>>,
 }
 
-/// The constraint sections of a document. serde cannot flatten this type into [`DocumentText`] without losing the spans.
+/// The constraint sections of a CIB document. serde cannot flatten this type into [`DocumentText`] without losing the spans.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct ConstraintsText {
@@ -141,18 +141,18 @@ struct ReservationText {
     unmanaged: bool,
 }
 
-/// Why a text was refused, one error per line.
+/// Why the text of a CIB document was refused, one error per line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
 pub struct Problems(pub(super) Vec<String>);
 
 impl Cib {
-    /// Reads a text from an untrusted source. Of several syntax and type errors, only the first is reported.
+    /// Parses a CIB document from an untrusted source. Of several syntax and type errors, only the first is reported.
     pub fn read(bytes: &[u8]) -> Result<Self, Problems> {
         read(bytes, "`lvsd cib query` prints a valid document", Reader::document)
     }
 
-    /// Reads a text that has only constraints.
+    /// Parses TOML that has only location, colocation and order constraints.
     pub fn read_constraints(bytes: &[u8]) -> Result<BTreeMap<String, Constraint>, Problems> {
         read(bytes, "use only [[location]], [[colocation]] and [[order]]", Reader::constraints)
     }
@@ -184,12 +184,12 @@ fn read<'a, T: DeserializeOwned, R>(
     }
 }
 
-/// Converts a parsed text to a document and collects all errors in it.
+/// Converts a parsed text to a CIB document and collects all errors in it.
 struct Reader<'a> {
     text: &'a str,
-    /// The byte at which the current section starts.
+    /// The byte offset of the TOML section being checked, from which error messages get their line number.
     at: usize,
-    /// Descriptions of the entries read so far, to detect duplicates.
+    /// Descriptions of the CIB entries read so far, to detect duplicates.
     keys: BTreeSet<String>,
     problems: Vec<String>,
 }
@@ -339,7 +339,7 @@ impl Reader<'_> {
     }
 }
 
-/// Writes canonical TOML: equal documents have equal texts.
+/// Writes canonical TOML: equal CIB documents have equal texts.
 impl Display for Cib {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Declaration { policy, multiplier, nodes, vips } = &self.declaration;
@@ -399,7 +399,7 @@ impl Display for Cib {
     }
 }
 
-/// A value as TOML in one line.
+/// Formats a value as inline TOML.
 struct Toml<T>(T);
 
 impl<T: Serialize> Display for Toml<T> {

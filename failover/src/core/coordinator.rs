@@ -1,4 +1,4 @@
-//! The decisions of the designated coordinator (DC): the placement of VIPs, and the nodes and failures in the document.
+//! The decisions of the designated coordinator (DC): the placement of VIPs, and the nodes and failures in the CIB document.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +16,19 @@ use crate::types::{Connectivity, NodeId, NodeState, Placement, PlacementReason, 
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
     reach: Reach,
-    /// Until when a new DC postpones placement, so that the previous DC's uncommitted document can be committed first.
+    /// Until when a new cluster leader (DC) postpones placement, so that the previous DC's uncommitted CIB document can be committed first.
     wait_for_document: Option<BootTime>,
-    /// The last revision of the document that was invalid (too large, for example), kept so that it is reported only once.
+    /// The last revision of the CIB document that was invalid (too large, for example), kept so that it is reported only once.
     rejected: Option<Cib>,
     /// The fail count of each VIP on each node, and when the count last changed.
     failures: BTreeMap<(VipId, NodeId), (u32, BootTime)>,
-    /// Since when the committed document has failures that an operator has reset.
+    /// Since when the committed CIB document contains fail counts that an operator has reset to 0.
     reset_since: Option<BootTime>,
     /// Pending preemptions by VIP: the node that is preferred to the working owner, and when its `preempt_delay` began.
     preemptions: BTreeMap<VipId, (NodeId, BootTime)>,
 }
 
-/// What the DC knows about all nodes.
+/// What the cluster leader (DC) knows about all nodes.
 #[derive(Debug)]
 pub(super) struct Nodes<'a> {
     pub(super) reports: &'a [Report<'a>],
@@ -71,8 +71,8 @@ fn config_digests(env: &Env, reports: &[Report<'_>]) -> Option<(u64, u64)> {
     Some((own, majority_config(&connected, &known, Some(own)).unwrap_or(own)))
 }
 
-/// Adds the VIPs that no DC has placed yet, but for which a node has resumed a lease from an earlier run. The lease holder counts as the
-/// owner, so that these VIPs do not move needlessly.
+/// Adds the VIPs that no cluster leader (DC) has placed yet, but for which a node has resumed a lease from an earlier run. The lease holder
+/// counts as the owner, so that these VIPs do not move needlessly.
 fn with_lease_holders(placements: &Placements, reports: &[Report<'_>]) -> Placements {
     let mut placements = placements.clone();
     for report in reports.iter().filter(|report| report.is_connected) {
@@ -87,13 +87,13 @@ fn with_lease_holders(placements: &Placements, reports: &[Report<'_>]) -> Placem
 }
 
 impl Coordinator {
-    /// A new DC starts from the present state, so no VIP moves because of the election.
+    /// A new cluster leader (DC) starts from the present state, so no VIP moves because of the election.
     pub(super) fn new(env: &Env, reports: &[Report<'_>], has_uncommitted: bool) -> Self {
         let wait_for_document = has_uncommitted.then(|| env.now + env.settings.keepalive);
         Self { reach: Reach::new(connectivity(reports)), wait_for_document, ..Self::default() }
     }
 
-    /// Returns the placement of each VIP, or `None` while the DC waits for a commit or for nodes to start.
+    /// Returns the placement of each VIP, or `None` while the cluster leader (DC) waits for a commit or for nodes to start.
     pub(super) fn place(
         &mut self,
         env: &Env,
@@ -136,7 +136,8 @@ impl Coordinator {
             });
             facts.collect()
         };
-        // One set of node facts per possible owner, and a final set for VIPs without a connected owner.
+        // Describe the nodes once for each possible owner of a VIP, since their rank depends on the owner, and once more for VIPs without a
+        // connected owner.
         let owners = reports.iter().map(|report| report.connected().map(|_| report.node));
         let facts: Vec<_> = owners.chain([None]).map(facts).collect();
         let nodes = |owner: Option<NodeId>| {
@@ -153,7 +154,7 @@ impl Coordinator {
         }))
     }
 
-    /// Returns a new version of the committed document if its fail counts are outdated, or if its declaration differs from this node's
+    /// Returns a new version of the committed CIB document if its fail counts are outdated, or if its declaration differs from this node's
     /// configuration while most nodes share that configuration.
     pub(super) fn revise(
         &mut self,
@@ -167,7 +168,7 @@ impl Coordinator {
         let failures = self.uncommitted_failures(env, reports, constraints);
         let declaration = &env.settings.declaration;
         let is_declared = committed.declaration == *declaration || majority != own;
-        // Keep zeroed fail counts in the document for `deadtime`, so that all nodes see the operator's reset.
+        // Keep zeroed fail counts in the CIB document for `deadtime`, so that all nodes see the operator's reset.
         let is_reset = committed.failures.values().any(|count| *count == 0);
         self.reset_since = is_reset.then(|| self.reset_since.unwrap_or(env.now));
         let has_cleaned = self.reset_since.is_some_and(|since| since + env.settings.deadtime <= env.now);
@@ -194,7 +195,7 @@ impl Coordinator {
         }
     }
 
-    /// The fail counts that differ from the committed document, by VIP name and node name. A count drops to 0 after `failure_timeout`.
+    /// The fail counts that differ from the committed CIB document, by VIP name and node name. A count drops to 0 after `failure_timeout`.
     fn uncommitted_failures(
         &mut self,
         env: &Env,

@@ -34,14 +34,14 @@ use crate::types::{NodeId, NodeSet, Role, Term};
 #[derive(Debug)]
 pub(super) struct Election {
     hard_state: HardState,
-    /// The hard state that is known to be on disk, which may lag behind `hard_state`.
+    /// The persistent election state (term, vote and lease length) that is known to be on disk, which may lag behind `hard_state`.
     stored: HardState,
     state: State,
-    /// The DC of this term, if it is another node.
+    /// The cluster leader (DC) of this term, if it is another node.
     leader: Option<Leader>,
     /// The election timeout: the earliest time at which this node may start a pre-vote.
     timeout: BootTime,
-    /// Since when there is no DC.
+    /// Since when there is no cluster leader (DC).
     leaderless_since: Option<BootTime>,
     has_quorum: bool,
     random: u64,
@@ -57,7 +57,7 @@ struct Leader {
 #[derive(Debug)]
 enum State {
     Follower,
-    /// This node collects pre-votes before it begins a new term, which would depose a working DC.
+    /// This node collects pre-votes before it begins a new term, which would depose a working cluster leader (DC).
     PreCandidate {
         votes: NodeSet,
         until: BootTime,
@@ -67,26 +67,26 @@ enum State {
         since: BootTime,
         until: BootTime,
     },
-    /// This node is the DC. `followers` holds the end of the leader lease that each node has granted.
+    /// This node is the cluster leader (DC). `followers` holds the end of the leader lease that each node has granted.
     Leader {
         followers: Grants,
     },
 }
 
-/// What can change the [`State`].
+/// An event that can change this node's role in the leader election: follower, candidate or leader.
 #[derive(Clone, Copy, Debug)]
 enum Input {
-    /// There is no DC, and this node's election timeout has expired.
+    /// There is no cluster leader (DC), and this node's election timeout has expired.
     Timeout,
-    /// A majority has given its pre-votes or votes.
+    /// A majority of the nodes has given its pre-votes or votes to this candidate.
     Majority,
     /// No majority of pre-votes or votes arrived in time.
     NoMajority,
     /// This node has given its pre-vote to another candidate.
     PreVoteGranted,
-    /// Another node is the DC of this term.
+    /// Another node is the cluster leader (DC) of this term.
     OtherLeader,
-    /// A later term has begun, or this node cannot stay the DC.
+    /// A later term has begun, or this node cannot stay the cluster leader (DC).
     StepDown,
 }
 
@@ -118,18 +118,18 @@ impl State {
     }
 }
 
-/// What an election depends on.
+/// The facts about this node and its peers on which the leader election depends.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ElectionContext {
-    /// The nodes that were heard within the leader lease.
+    /// The nodes that were heard recently: within the time for which followers wait for a silent leader.
     pub(super) recently_heard: NodeSet,
     /// Number of nodes that are alive, this one included.
     pub(super) alive: usize,
-    /// Number of votes that elect a DC.
+    /// Number of votes that elect a cluster leader (DC).
     pub(super) majority: usize,
     /// Whether this node may vote: the leases that it granted before a restart have expired.
     pub(super) may_vote: bool,
-    /// The document that this node accepted.
+    /// The term and version of the CIB document on this node's disk. Candidates with an older one get no vote from this node.
     pub(super) document: DocumentId,
     /// This node is about to stop.
     pub(super) leaving: bool,
@@ -137,12 +137,12 @@ pub(super) struct ElectionContext {
     pub(super) handed_over: bool,
 }
 
-/// The current term and its DC, as far as this node knows.
+/// The current term and its cluster leader (DC), as far as this node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Leadership {
     pub(super) term: Term,
     pub(super) leader: Option<NodeId>,
-    /// This node is the DC.
+    /// This node is the cluster leader (DC).
     pub(super) is_dc: bool,
 }
 
@@ -174,7 +174,7 @@ impl Election {
         matches!(self.state, State::PreCandidate { .. } | State::Candidate { .. })
     }
 
-    /// Whether this node needs answers to become or stay the DC.
+    /// Whether this node needs answers to become or stay the cluster leader (DC).
     pub(super) const fn is_campaigning(&self) -> bool {
         !matches!(self.state, State::Follower)
     }
@@ -183,7 +183,7 @@ impl Election {
         self.hard_state.term
     }
 
-    /// Whether a majority has a DC. Quorum outlasts the loss of the DC by `deadtime`, to allow for an election.
+    /// Whether a majority has a cluster leader (DC). Quorum outlasts the loss of the DC by `deadtime`, to allow for an election.
     pub(super) const fn has_quorum(&self) -> bool {
         self.has_quorum
     }
@@ -193,7 +193,7 @@ impl Election {
         lease <= self.stored.lease
     }
 
-    /// Stores the length of a lease before it is granted.
+    /// Writes the length of a lease to disk before the lease is granted, so that a restarted node knows how long its grants may last.
     pub(super) fn store_lease(&mut self, lease: Duration, out: &mut Outbox) {
         if lease > self.hard_state.lease {
             self.hard_state.lease = lease;
@@ -205,7 +205,7 @@ impl Election {
         out.push(Output::StoreHardState(self.hard_state));
     }
 
-    /// Records that the hard state is on disk. Returns the vote that may now be sent, with its recipient.
+    /// Records that the election term and vote are on disk. Returns the vote that may now be sent, with its recipient.
     pub(super) fn stored(
         &mut self,
         env: &Env,
@@ -256,7 +256,7 @@ impl Election {
         self.timeout = env.now + step * rank + jitter;
     }
 
-    /// The next value of a generator (xorshift64), which is unpredictable without the seed.
+    /// The next pseudo-random byte (xorshift64) for the jitter of the election timeout.
     const fn random(&mut self) -> u8 {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
@@ -264,7 +264,8 @@ impl Election {
         self.random.to_be_bytes()[0]
     }
 
-    /// Processes the term, DC and election message in a peer's heartbeat. Returns the pre-vote or vote to send back, if any.
+    /// Processes the term, cluster leader (DC) and election message in a peer's heartbeat. Returns the pre-vote or vote to send back, if
+    /// any.
     pub(super) fn receive(
         &mut self,
         env: &Env,
@@ -300,7 +301,8 @@ impl Election {
         out: &mut Outbox,
     ) {
         let was_leader = self.leader.is_some_and(|leader| leader.node == from);
-        // Without a majority, two nodes can be the DC of one term; see `NoQuorumPolicy`. The node with the lower id stays the DC.
+        // Without a majority, two nodes can be the cluster leader (DC) of one term; see `NoQuorumPolicy`. The node with the lower id stays
+        // the DC.
         let is_rival = self.is_dc() && from > env.settings.me;
         if heartbeat.leader == Some(from) && !is_rival {
             self.state.advance(Input::OtherLeader, env);
@@ -312,7 +314,7 @@ impl Election {
                 out.urgent = true;
             }
         } else if was_leader && heartbeat.leader.is_none() {
-            // The DC has stepped down.
+            // The cluster leader (DC) has stepped down.
             self.leader = None;
             self.restart_timeout(env, context);
         }
@@ -374,7 +376,7 @@ impl Election {
             && (is_up_to_date || !env.guards(Guard::UpToDate))
     }
 
-    /// Whether this node is itself a pre-candidate, with the same document as `candidate` and a higher priority.
+    /// Whether this node is itself a pre-candidate, with the same CIB document as `candidate` and a higher priority.
     fn goes_first(&self, env: &Env, node: NodeId, candidate: &Heartbeat, context: &ElectionContext) -> bool {
         matches!(self.state, State::PreCandidate { .. })
             && priority(env, env.settings.me) < priority(env, node)
@@ -407,12 +409,12 @@ impl Election {
         }
     }
 
-    /// Renews the leader lease that the DC grants to itself with each round of heartbeats.
+    /// Renews the leader lease that the cluster leader (DC) grants to itself with each round of heartbeats.
     pub(super) fn on_broadcast(&mut self, env: &Env) {
         self.followed_by(env, env.settings.me, env.now, env.settings.deadtime);
     }
 
-    /// Advances the election: handles timeouts and counts votes. Returns whether this node has just been elected DC.
+    /// Advances the election: handles timeouts and counts votes. Returns whether this node has just been elected cluster leader (DC).
     pub(super) fn tick(&mut self, env: &Env, context: &ElectionContext, out: &mut Outbox) -> bool {
         if self.leader.is_some_and(|leader| leader.until <= env.now) {
             self.leader = None;
@@ -486,7 +488,7 @@ impl Election {
         }
     }
 
-    /// Whether this node waits for votes or, as the DC, for a majority to acknowledge its last round of heartbeats.
+    /// Whether this node waits for votes or, as the cluster leader (DC), for a majority to acknowledge its last round of heartbeats.
     pub(super) fn awaits_answers(&self, env: &Env, last_broadcast: BootTime, votes: usize) -> bool {
         match &self.state {
             State::Follower => false,
@@ -498,7 +500,7 @@ impl Election {
         }
     }
 
-    /// Reports quorum as gained when there is a DC, and as lost after `deadtime` without a DC.
+    /// Reports quorum as gained when there is a cluster leader (DC), and as lost after `deadtime` without a DC.
     pub(super) fn update_quorum(&mut self, env: &Env, out: &mut Outbox) {
         let has_leader = self.leadership(env).leader.is_some();
         if has_leader == self.leaderless_since.is_some() {
@@ -527,12 +529,12 @@ impl Election {
     }
 }
 
-/// Directors become the DC before witnesses, and a lower id comes first.
+/// Directors become the cluster leader (DC) before witnesses, and a lower id comes first.
 fn priority(env: &Env, node: NodeId) -> (bool, NodeId) {
     (env.settings.role(node) == Role::Witness, node)
 }
 
-/// How long a DC may rely on a follower, counted from the sending of the heartbeat that it acknowledged.
+/// How long a cluster leader (DC) may rely on a follower, counted from the sending of the heartbeat that it acknowledged.
 fn usable_leader_lease(env: &Env, lease: Duration) -> Duration {
     holder_lease(leader_lease(lease, env.settings.keepalive))
 }

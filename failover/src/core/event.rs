@@ -1,4 +1,4 @@
-//! The inputs and outputs of a core.
+//! The inputs and outputs of the failover state machine.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -14,16 +14,16 @@ use crate::wire::SEQUENCE_START;
 
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// [`Core::poll_timeout`](super::Core::poll_timeout) has passed.
+    /// A timer of the failover state machine has expired: the time of [`Core::poll_timeout`](super::Core::poll_timeout) has passed.
     Timeout,
-    /// An authentic message that this link has not delivered before.
+    /// An authenticated message from a peer, which its heartbeat link has not delivered before.
     Message(Origin, Message),
-    /// The content of [`Output::StoreHardState`] survives a crash from now on.
+    /// The election term, vote and lease length of [`Output::StoreHardState`] are on disk, and survive a crash from now on.
     HardStateStored(HardState),
-    /// The document of [`Output::StoreDocument`] survives a crash from now on.
+    /// The CIB document of [`Output::StoreDocument`] survives a crash from now on.
     DocumentStored(DocumentId),
     LocalStatus(LocalStatus),
-    /// Replace the committed document, if it still has version `base`. [`Output::ProposalDone`] has the result.
+    /// Replace the committed CIB document, if it still has version `base`. [`Output::ProposalDone`] has the result.
     Propose {
         ticket: u64,
         base: Version,
@@ -35,11 +35,11 @@ pub enum Event {
     Released(VipId),
     /// A VIP's addresses cannot be added, and none of them is on the interface.
     AcquireFailed(VipId),
-    /// The configuration changed. Nodes and links are the same.
+    /// The cluster's configuration was reloaded. Its nodes and heartbeat links are unchanged.
     Reconfigured(Box<Settings>),
 }
 
-/// What the user of a [`Core`](super::Core) must do, in the order of the outputs.
+/// An action that the failover state machine requires of the daemon. The actions must be carried out in order.
 #[derive(Clone, Debug)]
 pub enum Output {
     /// Send a message on all links to a node.
@@ -48,11 +48,11 @@ pub enum Output {
         sequence: u64,
         message: Message,
     },
-    /// Write the hard state to disk, then report [`Event::HardStateStored`].
+    /// Write the election term, vote and lease length to disk, then report [`Event::HardStateStored`].
     StoreHardState(HardState),
-    /// Write the newly accepted document to disk, then report [`Event::DocumentStored`].
+    /// Write the newly accepted CIB document to disk, then report [`Event::DocumentStored`].
     StoreDocument(Document),
-    /// A majority has this document. Write it to disk for readers after a restart; nothing waits for it.
+    /// A majority has this CIB document. Write it to disk for readers after a restart; nothing waits for it.
     Committed(Document),
     ProposalDone(u64, Result<Version, ProposalError>),
     /// Add a VIP's addresses and announce them, as long as [`Core::lease`](super::Core::lease) allows it.
@@ -61,7 +61,7 @@ pub enum Output {
     Release(VipId),
     /// Probe by ARP whether a host has a VIP. Its owner is silent, and this node may get it soon.
     Probe(VipId),
-    /// Announce all owned VIPs again: a node acted on an old term, so neighbours may have believed it.
+    /// Announce all owned VIPs again: a node acted on an old election term, so neighbours may have believed it.
     Announce,
     /// Another node's [`routed_vips`](crate::message::NodeStatus::routed_vips) changed, which can affect what this node advertises.
     RoutedVipsChanged,
@@ -84,9 +84,9 @@ pub enum Notice {
     /// The node was silent for the given time, which is longer than `warntime`.
     HeartbeatLate(NodeId, Duration),
     Elected(NodeId, Term),
-    /// Whether there is a majority with a DC.
+    /// The cluster has gained (`true`) or lost (`false`) quorum: a majority of the nodes with an elected leader.
     Quorum(bool),
-    /// The DC gave a VIP to another node, or to none.
+    /// The cluster leader (DC) gave a VIP to another node, or to none.
     Placed {
         vip: VipId,
         from: Option<NodeId>,
@@ -104,9 +104,9 @@ pub enum Notice {
     /// A node's `deadtime` differs from this node's.
     DeadtimeMismatch(NodeId, Duration),
     Committed(DocumentId, Digest),
-    /// This node cannot read a document of the DC.
+    /// This node cannot read a CIB document of the cluster leader (DC).
     DocumentRejected(DocumentId, String),
-    /// This node is the DC and cannot write its configuration's declaration into the document.
+    /// This node is the cluster leader (DC) and cannot write the nodes and VIPs of its configuration into the CIB document.
     DeclarationRejected(String),
 }
 
@@ -132,11 +132,11 @@ pub struct Recovery {
     pub is_untested: bool,
 }
 
-/// What the daemon knows about this node.
+/// The daemon's input to the failover protocol about this node: its readiness, its connectivity and the faults of its VIPs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalStatus {
     pub not_ready: Option<NotReady>,
-    /// See [`NodeStatus::config_digest`](crate::message::NodeStatus::config_digest).
+    /// A hash of this node's configuration, by which peers notice that their configurations differ.
     pub config_digest: u64,
     pub connectivity: Connectivity,
     pub faults: BTreeMap<VipId, VipFault>,
@@ -157,14 +157,14 @@ impl Default for LocalStatus {
     }
 }
 
-/// Why a proposed document was not committed.
+/// Why a proposed CIB document was not committed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposalError {
     #[error("another change was committed first: the document is now {0}")]
     Conflict(Version),
     #[error("no majority of nodes with a DC is heard, so nothing was changed")]
     NoQuorum,
-    /// The DC may have received the proposed document, but no majority confirmed it in time.
+    /// The cluster leader (DC) may have received the proposed CIB document, but no majority confirmed it in time.
     #[error("no majority has confirmed it in time; it may still take effect")]
     Uncertain,
     #[error("the DC rejected the change: it cannot read the document, or the version is not newer")]
@@ -173,7 +173,7 @@ pub enum ProposalError {
     Busy,
 }
 
-/// The queue of outputs that the components of the core produce.
+/// The queue of messages, actions and notices that the failover state machine has produced for the daemon.
 #[derive(Debug)]
 pub(super) struct Outbox {
     outputs: VecDeque<Output>,

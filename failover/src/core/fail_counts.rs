@@ -1,4 +1,4 @@
-//! How often VIPs failed at this node. A node reports a failure until the committed document counts it.
+//! How often VIPs failed at this node. A node reports a failure until the committed CIB document counts it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::types::VipId;
 
 #[derive(Debug, Default)]
 pub(super) struct FailCounts {
-    /// Failures that the document does not have yet.
+    /// This node's failures to bring up a VIP that the committed CIB document does not count yet, by VIP.
     uncommitted: BTreeMap<VipId, Failures>,
     /// VIPs that have reached their `migration_threshold` here.
     exceeded: BTreeSet<VipId>,
@@ -35,7 +35,7 @@ impl FailCounts {
         self.update_exceeded(env, constraints, out);
     }
 
-    /// Drops the pending failures that a newly committed document includes.
+    /// Drops the pending VIP failures that a newly committed CIB document includes.
     pub(super) fn committed(&mut self, env: &Env, constraints: &Constraints, out: &mut Outbox) {
         self.uncommitted.retain(|vip, failures| {
             let committed = committed(env, *vip, constraints);
@@ -67,13 +67,13 @@ impl FailCounts {
     }
 
     /// Whether this node must not acquire a VIP: the VIP has reached `migration_threshold`, or has an uncommitted failure within the last
-    /// `keepalive`. The pause lets the document record the failure before the next attempt.
+    /// `keepalive`. The pause lets the CIB document record the failure before the next attempt.
     pub(super) fn blocks(&self, env: &Env, vip: VipId) -> bool {
         let is_recent = |failures: &Failures| env.now < retry_time(env, failures);
         self.exceeded.contains(&vip) || self.uncommitted.get(&vip).is_some_and(is_recent)
     }
 
-    /// The uncommitted fail count to report to the DC, for one VIP at a time.
+    /// The uncommitted fail count to report to the cluster leader (DC), for one VIP at a time.
     pub(super) fn report(&self, env: &Env, constraints: &Constraints) -> Option<FailCount> {
         let (vip, _) = self.uncommitted.first_key_value()?;
         let count = u16::try_from(self.count(env, *vip, constraints)).unwrap_or(u16::MAX);

@@ -58,7 +58,7 @@ impl Heartbeats {
         Self { peers: vec![Peer::default(); nodes], count: 0, last_broadcast: None }
     }
 
-    /// The number of the last heartbeat.
+    /// The serial number of the last heartbeat that this node sent, counted across all peers.
     pub(super) const fn count(&self) -> u64 {
         self.count
     }

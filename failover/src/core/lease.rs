@@ -72,9 +72,9 @@ struct Lease {
 pub(super) enum State {
     /// No majority has granted the lease yet.
     Requested,
-    /// The addresses are on the interface, or are being added.
+    /// This node holds the lease, and the VIP's addresses are on the interface or are being added.
     Held { since: BootTime },
-    /// The addresses are being removed.
+    /// This node is giving the VIP up, and its addresses are being removed from the interface.
     Releasing,
 }
 
@@ -134,7 +134,7 @@ impl Leases {
         !expired.is_empty()
     }
 
-    /// Whether all leases are on unmanaged VIPs.
+    /// Whether all VIPs of this node are unmanaged, so that they stay on their interfaces when the daemon stops.
     pub(super) fn are_unmanaged(&self) -> bool {
         self.0.values().all(|lease| lease.unmanaged)
     }
@@ -143,7 +143,7 @@ impl Leases {
         self.0.get(&vip).is_some_and(|lease| lease.unmanaged)
     }
 
-    /// Updates which VIPs are unmanaged. `is_unmanaged` returns the value in the committed document.
+    /// Updates which VIPs are unmanaged. `is_unmanaged` returns the value in the committed CIB document.
     pub(super) fn update_unmanaged(
         &mut self,
         now: BootTime,
@@ -270,12 +270,12 @@ impl Grantor {
         Self { grants: BTreeMap::new(), hold_off }
     }
 
-    /// Whether all grants from before a restart have ended.
+    /// Whether all leases that this node granted before its restart have ended.
     pub(super) fn may_grant(&self, now: BootTime) -> bool {
         now >= self.hold_off
     }
 
-    /// The requested VIPs that the DC has placed on node `to` and that are not granted to another node.
+    /// The requested VIPs that the cluster leader (DC) has placed on node `to` and that are not granted to another node.
     pub(super) fn grantable(
         &self,
         env: &Env,
@@ -309,7 +309,8 @@ impl Grantor {
         self.grants.retain(|vip, grant| grant.to != by || requested.contains(vip));
     }
 
-    /// The end of the hold-off, and the expiry of each grant that keeps a VIP from its newly placed owner.
+    /// When this node can next grant a lease: the end of its waiting time after a start, and the expiry of each grant that keeps a VIP from
+    /// its new owner.
     pub(super) fn timeouts(&self, placements: &Placements) -> impl Iterator<Item = BootTime> {
         let is_misplaced = |(vip, grant): &(&VipId, &Grant)| placements.owner(**vip) != Some(grant.to);
         self.grants.iter().filter(is_misplaced).map(|(_, grant)| grant.until).chain([self.hold_off])

@@ -22,13 +22,13 @@ pub(super) struct Membership {
     has_majority: Option<bool>,
 }
 
-/// What is known about another node.
+/// What this node knows about a peer from its heartbeats: its state, its links, and when it was last heard.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peer {
     session: u64,
     /// The sequence number of the peer's latest heartbeat.
     sequence: u64,
-    /// The sequence number of the peer's latest document message.
+    /// The sequence number of the peer's latest CIB document message.
     document_sequence: u64,
     pub(super) heartbeat: Option<Heartbeat>,
     pub(super) heard: Option<BootTime>,
@@ -42,11 +42,11 @@ pub(super) struct Peer {
     pub(super) links: Vec<Link>,
     /// Whether the peer was alive at the last `tick`, kept to report changes.
     is_alive: bool,
-    /// Whether the peer had been silent for longer than [`release_deadline`] at the last `tick`.
+    /// Whether the peer had been silent for so long that it should have removed its VIPs, when the timers were last checked.
     is_silent: bool,
     /// How often the peer was silent for longer than `warntime`.
     pub(super) late: u64,
-    /// The last outdated term in which the peer acted, kept so that VIPs are announced again only once for that term.
+    /// The last outdated election term in which the peer acted, kept so that VIPs are announced again only once for that term.
     outdated_term: Option<Term>,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct Link {
     pub(super) lost: u64,
 }
 
-/// What is known about a node, this one included.
+/// The state of one cluster node, from which the cluster leader (DC) places VIPs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Report<'a> {
     pub(super) node: NodeId,
@@ -77,7 +77,7 @@ pub(super) struct Report<'a> {
     pub(super) status: Option<&'a NodeStatus>,
     /// The reported node and the local node hear each other.
     pub(super) is_connected: bool,
-    /// Failures that the document does not have yet.
+    /// A fail count of a VIP on the node that the committed CIB document does not have yet.
     pub(super) fail_count: Option<FailCount>,
     /// The VIPs that the node owns or wants to own; see [`Heartbeat::lease_requests`].
     pub(super) lease_requests: &'a [VipId],
@@ -177,7 +177,7 @@ impl Membership {
         }
     }
 
-    /// Registers a document message, and returns whether it is the newest of the peer's current session. Unlike a heartbeat, a document
+    /// Registers a CIB document message, and returns whether it is the newest of the peer's current session. Unlike a heartbeat, a document
     /// message does not update the state of its sender.
     pub(super) fn receive_document_message(&mut self, origin: Origin) -> bool {
         let Origin { from, link, session, sequence } = origin;
@@ -189,7 +189,7 @@ impl Membership {
         is_later
     }
 
-    /// Records that a peer acts in an outdated term. Returns `false` if this term was already recorded for the peer.
+    /// Records that a peer acts in an outdated election term. Returns `false` if this term was already recorded for the peer.
     pub(super) fn note_outdated(&mut self, node: NodeId, term: Term) -> bool {
         let peer = self.peers.get_mut(node.index());
         peer.is_some_and(|peer| peer.outdated_term.replace(term) != Some(term))
@@ -276,7 +276,7 @@ impl Membership {
         };
         if node == env.settings.me {
             // A lost majority is not held against this node in a two-node cluster, where the peer may have failed, nor with the policy
-            // `ignore`, where the DC of a minority partition would distrust itself.
+            // `ignore`, where the cluster leader (DC) of a minority partition would distrust itself.
             let is_connected = self.has_majority? || env.settings.count() == 2 || ignores_quorum(env);
             return Some(is_connected && is_well(own));
         }
@@ -305,14 +305,14 @@ impl Membership {
         self.peer(node).filter(|peer| peer.is_heard(env.now, env.settings.deadtime))?.heartbeat.as_ref()
     }
 
-    /// The lowest [format level](crate::wire) of all nodes that were ever heard.
+    /// The lowest protocol feature level ([format level](crate::wire)) among this node and the peers that were ever heard.
     pub(super) fn format_level(&self, env: &Env) -> u8 {
         let heard =
             env.settings.others().filter_map(|node| self.peer(node)).filter(|peer| peer.heard.is_some());
         heard.map(|peer| format_level(peer.sequence)).fold(FORMAT_LEVEL, u8::min)
     }
 
-    /// A report for each node, in the order of node ids. The `own` arguments supply the report for this node.
+    /// The state of each node for the placement of VIPs, in the order of node ids. The `own` arguments supply the report for this node.
     pub(super) fn reports<'a>(
         &'a self,
         env: &Env,

@@ -17,22 +17,22 @@ impl Deref for LatestPlacements {
 }
 
 impl LatestPlacements {
-    /// Adopts a peer's placements if their revision is higher. `dc_term` is the current term if this node is the DC.
+    /// Adopts a peer's placements if their revision is higher. `dc_term` is the current term if this node is the cluster leader (DC).
     pub(super) fn merge(&mut self, other: &Placements, dc_term: Option<Term>, out: &mut Outbox) {
         if other.revision > self.revision {
             self.replace(other.clone(), out);
         }
-        // Without a majority, two DCs can write the same revision; see `NoQuorumPolicy`. A new revision supersedes both.
+        // Without a majority, two cluster leaders (DCs) can write the same revision; see `NoQuorumPolicy`. A new revision supersedes both.
         let is_ambiguous = other.revision == self.revision && other.vips != self.vips;
         if let Some(term) = dc_term.filter(|_| is_ambiguous) {
             self.write(self.vips.clone(), term, out);
         }
     }
 
-    /// As the DC of `term`, publishes placements under a revision higher than any that this node knows.
+    /// As the cluster leader (DC) of `term`, publishes placements under a revision higher than any that this node knows.
     pub(super) fn write(&mut self, vips: Vec<Placement>, term: Term, out: &mut Outbox) {
         let latest = self.revision;
-        // A DC without a majority, or one that lost its hard state, may have used a later term.
+        // A cluster leader (DC) without a majority, or one that lost its stored election term, may have used a later term.
         let revision = if latest.term < term {
             PlacementRevision { term, number: 1 }
         } else {

@@ -1,4 +1,4 @@
-//! Changes of the document that this node proposes, one after the other.
+//! Changes of the CIB document that this node proposes, one after the other.
 
 use std::collections::VecDeque;
 
@@ -17,14 +17,14 @@ pub(super) struct Proposals(VecDeque<Proposal>);
 #[derive(Debug)]
 struct Proposal {
     ticket: u64,
-    /// The committed version that the proposal is to replace.
+    /// The committed version of the CIB that a proposed change is based on, and is to replace.
     base: Version,
     document: Document,
-    /// When this node gives up on the proposal.
+    /// When this node stops waiting for its proposed CIB change to be committed.
     deadline: BootTime,
-    /// When the proposal was last announced to the DC.
+    /// When the proposed CIB change was last announced to the cluster leader (DC).
     sent: Option<BootTime>,
-    /// A DC may have received the document, so the proposal may be committed even after its deadline.
+    /// A cluster leader (DC) may have received the CIB document, so the proposal may be committed even after its deadline.
     is_fetched: bool,
 }
 
@@ -44,7 +44,7 @@ impl Proposals {
         self.0.push_back(Proposal { ticket, base, document, deadline, sent: None, is_fetched: false });
     }
 
-    /// The base version and the document of the oldest proposal.
+    /// The oldest pending CIB change of this node: the version that it is based on, and its new content.
     pub(super) fn first(&self) -> Option<(Version, &Document)> {
         self.0.front().map(|proposal| (proposal.base, &proposal.document))
     }
@@ -57,7 +57,7 @@ impl Proposals {
         if self.0.front().is_some_and(condition) { self.0.pop_front() } else { None }
     }
 
-    /// Gives up proposals that took too long.
+    /// Fails the proposed CIB changes that were not committed before their deadline.
     pub(super) fn expire(&mut self, env: &Env, out: &mut Outbox) {
         while let Some(late) = self.take_first_if(|first| first.deadline <= env.now) {
             let error = if late.is_fetched { ProposalError::Uncertain } else { ProposalError::NoQuorum };
@@ -65,7 +65,8 @@ impl Proposals {
         }
     }
 
-    /// Announces the oldest proposal to the DC, and retransmits every half `keepalive` until there is an outcome.
+    /// Announces the oldest proposed CIB change to the cluster leader (DC), and retransmits every half `keepalive` until there is an
+    /// outcome.
     pub(super) fn send(&mut self, env: &Env, dc: NodeId, out: &mut Outbox) {
         let interval = env.settings.keepalive / 2;
         let Some(first) = self.0.front_mut() else { return };
@@ -76,18 +77,19 @@ impl Proposals {
         }
     }
 
-    /// Makes the oldest proposal due at once. Called after a commit, when the DC can take the next proposal.
+    /// Makes the oldest proposed CIB change due for sending at once. Called after a commit, when the cluster leader (DC) can take the next
+    /// proposal.
     pub(super) fn send_again(&mut self) {
         self.0.front_mut().into_iter().for_each(|first| first.sent = None);
     }
 
-    /// Records that a DC is fetching the proposed document with this digest.
+    /// Records that a cluster leader (DC) is fetching the proposed CIB document with this digest.
     pub(super) fn fetched(&mut self, digest: Digest) {
         let fetched = self.0.iter_mut().filter(|proposal| proposal.document.digest() == digest);
         fetched.for_each(|proposal| proposal.is_fetched = true);
     }
 
-    /// Completes the oldest proposal with the DC's outcome, if its document has this digest.
+    /// Completes the oldest proposal with the cluster leader's outcome, if its CIB document has this digest.
     pub(super) fn finish(&mut self, digest: Digest, outcome: ProposalOutcome, out: &mut Outbox) {
         let is_it = |first: &Proposal| first.document.digest() == digest;
         let Some(first) = self.take_first_if(is_it) else { return };

@@ -1,12 +1,12 @@
-//! Quorum sizes, and the time until which a quorum of grants is valid.
+//! Quorum sizes, and the time until which a quorum of nodes grants a lease.
 
 use crate::boot_time::BootTime;
 use crate::types::MAX_NODES;
 
-/// How many nodes have to agree.
+/// The quorum sizes: how many cluster nodes have to agree to a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Quorum {
-    /// The number of nodes needed to acquire a VIP, elect a DC or commit a document.
+    /// The number of nodes needed to acquire a VIP, elect a cluster leader (DC) or commit a CIB document.
     pub(super) acquire: usize,
     /// The number of nodes needed to keep a VIP. Smaller than `acquire` only with a tie-break; see
     /// [`Membership::quorum`](super::membership::Membership::quorum).
@@ -16,7 +16,7 @@ pub(super) struct Quorum {
 /// Until when the holder of a lease may rely on each node's grant, indexed by node id.
 pub(super) type Grants = [Option<BootTime>; MAX_NODES];
 
-/// Until when at least `votes` grants are valid. `None`, which sorts before any time, if there are fewer grants.
+/// Until when at least `votes` nodes grant a lease. `None`, which sorts before any time, if there are fewer grants.
 pub(super) fn granted_by(grants: &Grants, votes: usize) -> Option<BootTime> {
     let mut latest_first = *grants;
     latest_first.sort_unstable_by(|a, b| b.cmp(a));

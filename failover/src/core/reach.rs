@@ -19,14 +19,14 @@ pub(super) struct Reach(Vec<NodeReach>);
 #[derive(Clone, Debug, Default)]
 struct NodeReach {
     latest: Connectivity,
-    /// The node's earlier connectivity values within `dampen`, each with the time at which it was replaced.
+    /// The node's earlier connectivity values within the dampening period, each with the time at which it was replaced.
     earlier: BTreeMap<Connectivity, BootTime>,
     /// When the node stopped hearing a majority of the nodes.
     minority_since: Option<BootTime>,
 }
 
 impl Reach {
-    /// A new DC starts from the present state, so no VIP moves because of the election.
+    /// A new cluster leader (DC) starts from the present state, so no VIP moves because of the election.
     pub(super) fn new(latest: impl Iterator<Item = Connectivity>) -> Self {
         Self(latest.map(|latest| NodeReach { latest, ..NodeReach::default() }).collect())
     }
@@ -56,7 +56,8 @@ impl Reach {
         since.is_some_and(|since| since + grace <= env.now) && env.guards(Guard::Majority)
     }
 
-    /// The dampened connectivity of `node` for placing the VIPs of `owner`. Without a connected owner, the latest value applies.
+    /// The connectivity by which `node` is ranked for the VIPs of `owner`: the owner's best recent value, and any other node's worst.
+    /// Without a connected owner, the latest value applies.
     pub(super) fn get(&self, env: &Env, node: NodeId, owner: Option<NodeId>) -> Connectivity {
         let Some(NodeReach { latest, earlier, .. }) = self.0.get(node.index()) else {
             return Connectivity::default();

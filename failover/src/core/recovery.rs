@@ -16,7 +16,7 @@ use crate::types::NodeSet;
 /// The longest wait for synchronised connections and fresh health check results, which may never arrive.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// What a node lacks, compared with the owners of VIPs.
+/// What a rejoining node still lacks before it may take VIPs over: synchronised connections, fresh health checks or a tested interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Missing {
     /// The VIP owners whose IPVS connections are not yet synchronised to this node.
@@ -27,13 +27,13 @@ pub struct Missing {
 }
 
 impl Missing {
-    /// `owners` are the other nodes that own VIPs and are heard.
+    /// Determines what a rejoining node has to catch up on. `owners` are the other nodes that own VIPs and are heard.
     pub(super) fn new(env: &Env, recovery: &Recovery, membership: &Membership, owners: NodeSet) -> Self {
         if owners.is_empty() || !env.guards(Guard::Recovery) {
             return Self::default();
         }
-        // Progress from before the reconnection at `since` does not count. `since` is `None` until then: a peer that is heard may not hear
-        // this node yet.
+        // Synchronised connections or check results from before the reconnection at `since` do not count. `since` is `None` until then: a
+        // peer that is heard may not hear this node yet.
         let lacks = |since: Option<BootTime>, got: Option<BootTime>| {
             since.is_none_or(|since| got < Some(since) && env.now < since + LIMIT)
         };

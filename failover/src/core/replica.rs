@@ -16,7 +16,7 @@ use crate::guard::Guard;
 use crate::message::{DocumentMessage, Heartbeat, ProposalOutcome, ReplicaStatus};
 use crate::types::{NodeId, Term, VipId};
 
-/// The documents that this node had on disk when it started.
+/// The CIB documents that this node had on disk when it started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredDocuments {
     pub accepted: Option<Document>,
@@ -26,14 +26,14 @@ pub struct StoredDocuments {
 #[derive(Debug)]
 pub(super) struct Replica {
     accepted: Document,
-    /// The document that is being written to disk, and is not accepted yet.
+    /// The CIB document that is being written to disk, and is not accepted yet.
     writing: Option<Document>,
     committed: Document,
     download: Option<Download>,
     pub(super) proposals: Proposals,
-    /// On the DC: the author and digest of the proposal being replicated, kept to send the outcome.
+    /// On the cluster leader (DC): the author and digest of the proposed CIB change being replicated, kept to send the outcome.
     proposer: Option<(NodeId, Digest)>,
-    /// The last document that this node could not read.
+    /// The last CIB document that this node could not read.
     rejected: Option<DocumentId>,
 }
 
@@ -59,8 +59,8 @@ impl Replica {
         self.accepted.id()
     }
 
-    /// Whether the accepted document lets a node own a VIP. A majority has accepted what is committed, so no other node gets a
-    /// lease on a reserved VIP, even if a new DC does not know yet that the document is committed.
+    /// Whether the accepted CIB document lets a node own a VIP. A majority has accepted what is committed, so no other node gets a lease on
+    /// a reserved VIP, even if a new cluster leader (DC) does not know yet that the document is committed.
     pub(super) fn allows(&self, env: &Env, vip: VipId, node: NodeId) -> bool {
         let mut reservations = self.accepted.cib().reservations.iter();
         let reservation = reservations.find(|(name, _)| VipId::of(name) == vip);
@@ -72,18 +72,19 @@ impl Replica {
         ReplicaStatus { id, digest: self.accepted.digest(), committed: id == self.committed.id() }
     }
 
-    /// Whether the accepted document differs in version or text from the last document known to be committed.
+    /// Whether the accepted CIB document differs in version or text from the last document known to be committed.
     pub(super) fn has_uncommitted(&self) -> bool {
         let content = |document: &Document| (document.version(), document.digest());
         content(&self.accepted) != content(&self.committed)
     }
 
-    /// The document that is accepted or about to be.
+    /// The newest CIB document on this node: the one being written to disk, or else the one on disk.
     fn latest(&self) -> &Document {
         self.writing.as_ref().unwrap_or(&self.accepted)
     }
 
-    /// Whether this node is the DC and may replicate a new document: its latest document is committed in the current term.
+    /// Whether this node is the cluster leader (DC) and may replicate a new CIB document: its latest document is committed in the current
+    /// term.
     pub(super) fn is_writable(&self, env: &Env, leadership: Leadership) -> bool {
         let id = self.accepted.id();
         leadership.is_dc
@@ -92,14 +93,14 @@ impl Replica {
             && is_current(env, id, leadership.term)
     }
 
-    /// As the new DC, replicates the accepted document under its term.
+    /// As the new cluster leader (DC), replicates the accepted CIB document under its term.
     pub(super) fn reaccept(&mut self, env: &Env, term: Term, out: &mut Outbox) {
         if env.guards(Guard::CurrentTerm) {
             self.store(env, self.accepted.with_term(term), out);
         }
     }
 
-    /// As the DC, starts to replicate a new document.
+    /// As the cluster leader (DC), starts to replicate a new CIB document.
     pub(super) fn write(&mut self, env: &Env, document: &Document, term: Term, out: &mut Outbox) {
         self.store(env, document.with_term(term), out);
     }
@@ -113,7 +114,7 @@ impl Replica {
         out.push(Output::StoreDocument(document));
     }
 
-    /// Marks a document as accepted once it is on disk.
+    /// Marks a CIB document as accepted once it is on disk.
     pub(super) fn stored(&mut self, id: DocumentId, out: &mut Outbox) {
         if let Some(document) = self.writing.take_if(|writing| writing.id() == id) {
             self.accepted = document;
@@ -121,14 +122,15 @@ impl Replica {
         }
     }
 
-    /// Whether another DC wrote a document that this DC cannot replace. Without a majority, two nodes can write in one term; see
-    /// `NoQuorumPolicy`. The next DC has the later of the two documents.
+    /// Whether another cluster leader (DC) wrote a CIB document that this DC cannot replace. Without a majority, two nodes can write in one
+    /// term; see `NoQuorumPolicy`. The next DC has the later of the two documents.
     pub(super) fn is_superseded_by(&self, other: ReplicaStatus) -> bool {
         let latest = self.latest();
         other.id > latest.id() || other.id == latest.id() && other.digest != latest.digest()
     }
 
-    /// Learns of commits from a peer's heartbeat, and fetches a newer document from the DC. Returns whether a document became committed.
+    /// Learns of commits from a peer's heartbeat, and fetches a newer CIB document from the cluster leader (DC). Returns whether a document
+    /// became committed.
     pub(super) fn observe(
         &mut self,
         env: &Env,
@@ -155,7 +157,7 @@ impl Replica {
         has_committed
     }
 
-    /// Marks the accepted document as committed. Returns `false` if it was committed already.
+    /// Marks the accepted CIB document as committed. Returns `false` if it was committed already.
     fn commit(&mut self, out: &mut Outbox) -> bool {
         if self.accepted.id() <= self.committed.id() {
             return false;
@@ -189,7 +191,7 @@ impl Replica {
                     None if self.is_writable(env, leadership) => {
                         self.fetch(env, from, digest, Purpose::Propose(base), out);
                     }
-                    // The DC is busy with another document; the proposer will retransmit.
+                    // The cluster leader (DC) is busy with another CIB document; the proposer will retransmit.
                     None => {}
                 }
             }
@@ -234,7 +236,8 @@ impl Replica {
         }
     }
 
-    /// Starts a download, unless it runs already. A proposal does not interrupt another download.
+    /// Starts to download a CIB document from a peer, unless that download is running. A proposed change does not interrupt another
+    /// download.
     fn fetch(&mut self, env: &Env, from: NodeId, digest: Digest, purpose: Purpose, out: &mut Outbox) {
         let is_busy = self.download.as_ref().is_some_and(|it| {
             (it.from, it.digest, it.purpose) == (from, digest, purpose)
@@ -245,7 +248,7 @@ impl Replica {
         }
     }
 
-    /// Validates and stores a document that was downloaded from the DC.
+    /// Validates and stores a CIB document that was downloaded from the cluster leader (DC).
     fn on_replicated(&mut self, env: &Env, id: DocumentId, text: &[u8], term: Term, out: &mut Outbox) {
         if !is_current(env, id, term) || id <= self.latest().id() {
             return;
@@ -259,7 +262,7 @@ impl Replica {
         out.notify(Notice::DocumentRejected(id, error));
     }
 
-    /// The DC's decision about a proposal, if it does not depend on the content.
+    /// The cluster leader's answer to a proposed CIB change, if its digest and base version decide it: already committed, or in conflict.
     fn evaluate(
         &self,
         env: &Env,
@@ -276,8 +279,8 @@ impl Replica {
         is_conflict.then_some(ProposalOutcome::Conflict(committed))
     }
 
-    /// As the DC, starts to replicate a proposed document, or returns the outcome if that is already decided. `None` means that the
-    /// proposal is now being replicated, or has to wait for another document.
+    /// As the cluster leader (DC), starts to replicate a proposed CIB document, or returns the outcome if that is already decided. `None`
+    /// means that the proposal is now being replicated, or has to wait for another document.
     fn accept_proposal(
         &mut self,
         env: &Env,
@@ -301,8 +304,8 @@ impl Replica {
         None
     }
 
-    /// Commits what a majority has, repeats lost requests and continues proposals. `accepted_by` is the number of nodes that
-    /// have accepted this node's document in its term. Returns whether a document was committed.
+    /// Commits a CIB document that a majority has, repeats lost requests and continues proposals. `accepted_by` is the number of nodes that
+    /// have accepted this node's document in its election term. Returns whether a document was committed.
     pub(super) fn tick(
         &mut self,
         env: &Env,
@@ -345,8 +348,8 @@ impl Replica {
     }
 }
 
-/// Whether a document belongs to the current term. A later DC can still replace a document of an earlier term, even if a majority has
-/// accepted it (Raft, section 5.4.2).
+/// Whether a CIB document belongs to the current term. A later cluster leader (DC) can still replace a document of an earlier term, even if
+/// a majority has accepted it (Raft, section 5.4.2).
 fn is_current(env: &Env, id: DocumentId, term: Term) -> bool {
     id.term == term || !env.guards(Guard::CurrentTerm)
 }

@@ -1,4 +1,4 @@
-//! The settings of a core, and the values that all its components read.
+//! The settings of the failover state machine, and the values that all its components read.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ pub struct Settings {
     pub warntime: Duration,
     /// A node that is silent for this long is dead. It is also the length of a lease.
     pub deadtime: Duration,
-    /// How long VIPs without an owner wait for nodes that were not heard since the start, and how long a node that lost its
-    /// hard state grants nothing.
+    /// How long VIPs without an owner wait for nodes that were not heard since the start, and how long a node that lost its stored election
+    /// state grants no lease.
     pub initdead: Duration,
     /// The nodes in the order of their ids, the VIPs and the no-quorum policy, as the configuration declares them.
     pub declaration: Declaration,
@@ -33,7 +33,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Number of nodes.
+    /// The number of nodes in the cluster, including witnesses.
     #[must_use]
     pub fn count(&self) -> usize {
         self.declaration.nodes.len()
@@ -65,14 +65,14 @@ impl Settings {
     }
 }
 
-/// The values that every component reads and none changes.
+/// The current time and the cluster's settings, which all parts of the failover state machine read.
 #[derive(Debug)]
 pub(super) struct Env {
     pub(super) now: BootTime,
-    /// When this core started.
+    /// When this node's failover state machine started.
     pub(super) started: BootTime,
     pub(super) settings: Settings,
-    /// The guard that the simulation removed.
+    /// The safeguard of the protocol that the simulation has disabled, to show that it is needed. `None` in production.
     pub(super) disabled: Option<Guard>,
 }
 

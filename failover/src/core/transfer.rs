@@ -1,4 +1,4 @@
-//! Transfer of a document in chunks. The receiver requests each chunk, which provides both retransmission and flow control.
+//! Transfer of a CIB document in chunks. The receiver requests each chunk, which provides both retransmission and flow control.
 
 use super::event::Outbox;
 use super::settings::Env;
@@ -7,10 +7,10 @@ use crate::cib::{Digest, Document, DocumentId, MAX_BYTES, Version};
 use crate::message::{CHUNK_BYTES, DocumentMessage};
 use crate::types::NodeId;
 
-/// Number of chunks that are requested at the same time.
+/// How many chunks of a CIB document a download requests at the same time.
 const WINDOW: usize = 8;
 
-/// A document that is being downloaded from another node.
+/// A CIB document that is being downloaded from another node.
 #[derive(Debug)]
 pub(super) struct Download {
     pub(super) from: NodeId,
@@ -18,23 +18,23 @@ pub(super) struct Download {
     pub(super) purpose: Purpose,
     pub(super) started: BootTime,
     text: Vec<u8>,
-    /// Which chunks have arrived. Empty until the first chunk tells the length of the document.
+    /// Which chunks have arrived. Empty until the first chunk tells the length of the CIB document.
     received: Vec<bool>,
-    /// The first chunk that was not requested yet.
+    /// The index of the first chunk of the CIB document that the download has not requested yet.
     next: usize,
     last_request: BootTime,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The DC replicates the document to this node.
+    /// The cluster leader (DC) replicates the CIB document to this node.
     Replicate(DocumentId),
-    /// A peer proposes the document to this DC, to replace the given version.
+    /// A peer proposes the CIB document to this cluster leader (DC), to replace the given version.
     Propose(Version),
 }
 
 impl Download {
-    /// Starts a download by requesting the first chunk, which tells the length of the document.
+    /// Starts a download by requesting the first chunk, which tells the length of the CIB document.
     pub(super) fn start(env: &Env, from: NodeId, digest: Digest, purpose: Purpose, out: &mut Outbox) -> Self {
         let (text, received) = (Vec::new(), Vec::new());
         let (started, last_request) = (env.now, env.now);
@@ -50,12 +50,12 @@ impl Download {
         }
     }
 
-    /// When missing chunks are requested again.
+    /// When the missing chunks of a CIB document are requested again.
     pub(super) fn timeout(&self, env: &Env) -> BootTime {
         self.last_request + env.settings.keepalive / 2
     }
 
-    /// Requests missing chunks again once the retransmission timeout has expired.
+    /// Requests the missing chunks of a CIB document again once the retransmission timeout has expired.
     pub(super) fn tick(&mut self, env: &Env, out: &mut Outbox) {
         if env.now < self.timeout(env) {
             return;
@@ -68,7 +68,7 @@ impl Download {
         self.request(missing.map(|(chunk, _)| chunk).take(WINDOW), out);
     }
 
-    /// Stores a chunk, and requests further ones. Returns the text if it is complete.
+    /// Stores a downloaded chunk of a CIB document, and requests further ones. Returns the text if it is complete.
     pub(super) fn receive(
         &mut self,
         env: &Env,
@@ -87,7 +87,7 @@ impl Download {
         is_complete.then(|| std::mem::take(&mut self.text))
     }
 
-    /// Stores a chunk if it is valid and new. Returns the indices of the chunks to request next.
+    /// Stores a downloaded chunk of a CIB document if it is valid and new. Returns the indices of the chunks to request next.
     fn insert(&mut self, length: usize, offset: usize, bytes: &[u8]) -> std::ops::Range<usize> {
         let is_first = self.received.is_empty();
         if is_first {
@@ -112,7 +112,7 @@ impl Download {
     }
 }
 
-/// The chunk of a document that begins at this offset, if there is one.
+/// The chunk of a CIB document that begins at this offset, if there is one.
 pub(super) fn chunk(document: &Document, offset: u32) -> Option<DocumentMessage> {
     let text = document.text().as_bytes();
     let rest = text.get(usize::try_from(offset).ok()?..).filter(|rest| !rest.is_empty())?;

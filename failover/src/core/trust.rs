@@ -5,9 +5,10 @@ use std::time::Duration;
 use crate::boot_time::BootTime;
 use crate::types::NodeId;
 
-/// A node that fails again within this time after it was trusted is distrusted for longer.
+/// Flap damping: a node that recovers from another failure within this time after its last penalty ended gets a longer penalty.
 const OBSERVATION: Duration = Duration::from_secs(600);
-/// How long a node is distrusted after its second failure. Each further failure doubles the penalty, up to `LONGEST`.
+/// How long flap damping keeps VIPs from returning to a node after its second failure. Each further failure doubles the penalty, up to
+/// `LONGEST`.
 const FIRST: Duration = Duration::from_secs(30);
 const LONGEST: Duration = Duration::from_secs(3600);
 
@@ -18,9 +19,9 @@ pub(super) struct FlapDamping(Vec<Record>);
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
     state: State,
-    /// How long the node was distrusted after its last failure.
+    /// How long flap damping kept VIPs from returning to the node after its last failure.
     penalty: Duration,
-    /// When the penalty for the node's last failure ends.
+    /// When the flap damping penalty for the node's last failure ends.
     trusted_from: Option<BootTime>,
 }
 
@@ -41,7 +42,7 @@ impl FlapDamping {
         Self(vec![Record::default(); nodes])
     }
 
-    /// Records whether a node works now. For a failed node, `is_to_blame` says whether the failure counts towards a penalty.
+    /// Records whether a node works now. For a failed node, `is_to_blame` says whether the failure counts towards a flap damping penalty.
     pub(super) fn update(&mut self, now: BootTime, node: NodeId, works: bool, is_to_blame: bool) {
         let Some(record) = self.0.get_mut(node.index()) else { return };
         record.state = match record.state {
@@ -59,12 +60,12 @@ impl FlapDamping {
         };
     }
 
-    /// Until when a node is distrusted.
+    /// Until when flap damping keeps a node that failed repeatedly from taking VIPs over.
     pub(super) fn distrusted_until(&self, now: BootTime, node: NodeId) -> Option<BootTime> {
         self.0.get(node.index())?.trusted_from.filter(|from| now < *from)
     }
 
-    /// Clears a node's penalty after an operator has reset its failures.
+    /// Clears a node's flap damping penalty after an operator has reset its failures.
     pub(super) fn restore(&mut self, node: NodeId) {
         if let Some(record) = self.0.get_mut(node.index()) {
             *record = Record { state: record.state, ..Record::default() };

@@ -1,4 +1,4 @@
-//! The state of the core, as operators see it and as heartbeats carry it to other nodes.
+//! The state of the failover protocol, as operators see it and as heartbeats carry it to other nodes.
 
 use std::time::Duration;
 
@@ -14,21 +14,21 @@ use crate::types::{MAX_VIPS, NodeId, NodeState, NotReady, PlacementReason, Role,
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// There is a majority with a DC.
+    /// Whether this node has quorum: it belongs to a majority of the nodes with an elected leader.
     pub quorate: bool,
-    /// The current DC, if this node knows of any.
+    /// The current cluster leader (DC), if this node knows of any.
     pub leader: Option<NodeId>,
     pub term: Term,
     /// The number of nodes needed for quorum.
     pub needed: usize,
-    /// The latest document that is known here to be committed.
+    /// The latest CIB document that is known here to be committed.
     pub document: Document,
     /// When this node started or last rejoined the cluster after a fault or partition. `None` while it has lost the majority, unless the
     /// no-quorum policy is `ignore`.
     pub returned: Option<BootTime>,
     /// What this node still has to catch up on since it rejoined the cluster.
     pub missing: Missing,
-    /// The [format level](crate::wire) that all nodes can read, except those that were never heard.
+    /// The protocol feature level ([format level](crate::wire)) that all nodes can read, except those that were never heard.
     pub format_level: u8,
     /// All nodes, in the order of their ids.
     pub nodes: Vec<NodeView>,
@@ -70,14 +70,14 @@ pub struct NodeView {
     pub status: NodeStatus,
     /// The node's `deadtime`, which is the duration of the leases that it requests.
     pub lease: Option<Duration>,
-    /// The document that the node has on disk.
+    /// The CIB document that the node has on disk.
     pub document: Option<ReplicaStatus>,
     /// The state of each link to the peer. Empty for the local node.
     pub links: Vec<LinkView>,
 }
 
 impl NodeView {
-    /// [`NodeStatus::config_digest`], if the node was ever heard.
+    /// The hash of the node's configuration, if the node was ever heard.
     #[must_use]
     pub fn config_digest(&self) -> Option<u64> {
         (self.state != NodeState::Unknown).then_some(self.status.config_digest)
@@ -96,7 +96,7 @@ pub struct LinkView {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VipView {
     pub id: VipId,
-    /// The node on which the DC placed the VIP.
+    /// The node on which the cluster leader (DC) placed the VIP.
     pub owner: Option<NodeId>,
     /// The node to which an operator moved the VIP.
     pub moved_to: Option<NodeId>,
@@ -236,13 +236,13 @@ impl Core {
         }
     }
 
-    /// See [`NodeView::connected_since`].
+    /// When a peer and this node last began to hear each other; see [`NodeView::connected_since`].
     #[must_use]
     pub fn connected_since(&self, node: NodeId) -> Option<BootTime> {
         self.membership.connected_since(node)
     }
 
-    /// What this node lacks, compared with the owners of VIPs.
+    /// What this node still lacks before it may take VIPs over: synchronised connections, fresh health checks or a tested interface.
     fn missing(&self) -> Missing {
         let owners = self.placements.vips.iter().filter_map(|placement| placement.owner);
         let alive = self.membership.alive(&self.env);

@@ -1,4 +1,4 @@
-//! The document with the names of nodes and VIPs resolved.
+//! The CIB document with the names of nodes and VIPs resolved.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,14 +8,14 @@ use crate::score::Score;
 use crate::types::Role;
 use crate::types::{NodeId, NodeSet, Placements, VipId};
 
-/// Everything in a document that affects placement. It is resolved once, when the document changes.
+/// Everything in a CIB document that affects placement. It is resolved once, when the document changes.
 #[derive(Clone, Debug)]
 pub struct Constraints {
     /// The nodes that may own no VIP until an operator ends their standby.
     pub standby: NodeSet,
-    /// The declared VIPs, in the order of the document.
+    /// The declared VIPs, in the order of the CIB document.
     pub vips: Vec<Vip>,
-    /// Names and roles, by node id. A node that the document does not declare has no role.
+    /// Names and roles, by node id. A node that the CIB document does not declare has no role.
     pub(super) nodes: Vec<(String, Option<Role>)>,
     pub(super) pingd_multiplier: u32,
     /// Indices of `vips` in the order of allocation: each VIP comes after those that its constraints refer to.
@@ -29,11 +29,12 @@ pub struct Vip {
     pub declared: Resource,
     /// The node to which an operator moved the VIP.
     pub moved_to: Option<NodeId>,
-    /// The operator's move is still pending. The target then gets the VIP even if it lacks connections or check results, or is distrusted.
+    /// The operator's move of the VIP is still pending. The target node then gets the VIP even if it lacks connections or check results, or
+    /// is held back by flap damping.
     pub is_moving: bool,
     /// The only node that may own the VIP.
     pub reserved_for: Option<NodeId>,
-    /// The lease of the node `reserved_for` does not expire.
+    /// Whether the VIP is unmanaged: the lease of the node for which it is reserved does not expire, even if the daemon there stops.
     pub unmanaged: bool,
     fail_counts: BTreeMap<NodeId, u32>,
     pub(super) locations: Vec<(String, Location)>,
@@ -57,15 +58,15 @@ pub(super) struct Order {
 }
 
 impl Constraints {
-    /// Resolves the names in a document. `nodes` are the nodes in the order of their ids, which is that of this
-    /// director's file; the document may have another order. Whatever refers to an unknown node or VIP is ignored.
+    /// Resolves the names in a CIB document. `nodes` are the nodes in the order of their ids, which is that of this director's file; the
+    /// document may have another order. Whatever refers to an unknown node or VIP is ignored.
     #[must_use]
     pub fn new(cib: &Cib, nodes: &[(String, Role)]) -> Self {
         let declared = &cib.declaration;
         let node_id = |name: &String| nodes.iter().position(|(known, _)| known == name).and_then(NodeId::new);
         let role = |(name, role): &(String, Role)| {
             let (_, declared) = declared.nodes.iter().find(|(known, _)| known == name)?;
-            // While the configuration file and the document disagree, a node that is a witness in either owns no VIP.
+            // While the configuration file and the CIB document disagree, a node that is a witness in either owns no VIP.
             Some(if *role == Role::Witness { *role } else { *declared })
         };
         let vips: Vec<Vip> = declared.vips.iter().map(|vip| Vip::new(cib, vip, node_id)).collect();
@@ -82,13 +83,13 @@ impl Constraints {
         }
     }
 
-    /// Resolves the names in a document, and numbers its nodes in its own order.
+    /// Resolves the names in a CIB document, and numbers its nodes in its own order.
     #[must_use]
     pub fn of(cib: &Cib) -> Self {
         Self::new(cib, &cib.declaration.nodes)
     }
 
-    /// Notes which VIPs an operator has moved since an earlier document.
+    /// Notes which VIPs an operator has moved since an earlier CIB document.
     pub(crate) fn begin_moves(&mut self, before: &Self) {
         for vip in &mut self.vips {
             let earlier = before.vip(vip.id).map(|before| (before.moved_to, before.is_moving));
@@ -99,7 +100,7 @@ impl Constraints {
         }
     }
 
-    /// Ends the pending moves that are carried out, or whose target node is not alive.
+    /// Ends the operators' pending VIP moves that are carried out, or whose target node is not alive.
     pub(crate) fn end_moves(&mut self, placements: &Placements, alive: NodeSet) {
         for vip in self.vips.iter_mut().filter(|vip| vip.is_moving) {
             let awaits = |node| alive.contains(node) && placements.owner(vip.id) != Some(node);
@@ -107,7 +108,8 @@ impl Constraints {
         }
     }
 
-    /// Whether an operator has just reset the failures of a node. A reset shows as a fail count of 0, which the DC's next revision removes.
+    /// Whether an operator has just reset the failures of a node. A reset shows as a fail count of 0, which the cluster leader's next
+    /// revision removes.
     pub(crate) fn has_cleaned(&self, node: NodeId) -> bool {
         self.vips.iter().any(|vip| vip.fail_counts.get(&node) == Some(&0))
     }
@@ -219,7 +221,7 @@ impl NodeAttributes<'_> {
         }
     }
 
-    /// The value of an attribute as a score, if it is known and a number.
+    /// The value of a node's attribute as a placement score, if it is known and a number.
     pub(super) fn score(&self, attribute: &str) -> Option<Score> {
         let Value::Number(number) = self.get(attribute)? else { return None };
         Some(i32::try_from(number).map_or(Score::INFINITY, Score::new))
@@ -249,7 +251,7 @@ impl NodeAttributes<'_> {
 }
 
 impl Value<'_> {
-    /// Compares numerically if both values are integers, otherwise as text.
+    /// Compares a node's attribute with a rule's value: numerically if both are integers, otherwise as text.
     fn compare(&self, other: &str) -> Ordering {
         let number = match self {
             Self::Text(text) => text.parse().ok(),

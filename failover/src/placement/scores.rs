@@ -12,13 +12,14 @@ use crate::types::{NodeId, NodeState, NotReady, Role, VipFault, VipId};
 pub struct AllocationInput<'a> {
     /// The state of each node, indexed by node id.
     pub nodes: &'a [NodeFacts<'a>],
-    /// The current owner of each VIP, in the order of the document.
+    /// The current owner of each VIP, in the order of the CIB document.
     pub owners: &'a [Option<NodeId>],
-    /// Like `owners`, but with the new owner of each VIP that is already allocated. Colocations and orders are evaluated against this list.
+    /// The owner of each VIP during a run of the placement: the new one if already decided, otherwise the current one. Colocation and order
+    /// constraints are evaluated against this list.
     pub places: &'a [Option<NodeId>],
 }
 
-/// The current state of a node.
+/// The current state of a node, as far as the placement of VIPs depends on it.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeFacts<'a> {
     pub state: NodeState,
@@ -92,7 +93,7 @@ impl Readiness {
     }
 }
 
-/// One summand of a score.
+/// One summand of a node's placement score for a VIP, with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScoreTerm<'a> {
     pub reason: Reason<'a>,
@@ -101,7 +102,7 @@ pub struct ScoreTerm<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason<'a> {
-    /// The document does not declare the node.
+    /// The CIB document does not declare the node.
     Undeclared,
     Witness,
     Standby,
@@ -116,7 +117,7 @@ pub enum Reason<'a> {
     Moved,
     Location {
         id: &'a str,
-        /// The attribute that gives the score, and its value if that is known.
+        /// The node attribute from which a location constraint takes its score, and its value if that is known.
         counted: Option<(&'a str, Option<Score>)>,
     },
     Colocated {
@@ -125,7 +126,7 @@ pub enum Reason<'a> {
         /// Whether the node would own both colocated VIPs.
         together: bool,
     },
-    /// The VIP `first` has no owner.
+    /// An order constraint blocks the VIP, because the VIP `first`, which it waits for, has no owner.
     Ordered {
         id: &'a str,
         first: &'a str,

@@ -76,14 +76,14 @@ pub(super) const MAX_HEARTBEAT_BYTES: usize = 107 + VIP_BYTES * MAX_VIPS;
 const _: () = assert!(ROUTED_VIP_BYTES < VIP_BYTES);
 pub(super) const MAX_DOCUMENT_MESSAGE_BYTES: usize = 19 + CHUNK_BYTES;
 
-/// Exchanges the sessions and tokens of two nodes.
+/// A handshake datagram, by which a node gets the anti-replay token for its session from a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hello {
     Request,
     Response {
-        /// The session of the request, or of the message that had no valid token. Never 0.
+        /// The peer's session id, echoed from its handshake request or from its message without a valid token. Never 0.
         echo: u64,
-        /// The token for messages from the session `echo`. Never 0.
+        /// The anti-replay token that the peer must put into the messages of its session. Never 0.
         token: u64,
     },
 }

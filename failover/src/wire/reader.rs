@@ -15,15 +15,15 @@ pub enum WireError {
     Magic,
     #[error("it has version {0} of a later release")]
     FutureVersion(u8),
-    /// The kind of datagram, document message or proposal outcome is unknown to this release.
+    /// The kind of datagram, CIB document message or proposal outcome is unknown to this release.
     #[error("it has kind {0} of a later release")]
     FutureKind(u8),
-    /// A node index is `MAX_NODES` or greater.
+    /// The datagram names a node whose index is `MAX_NODES` or greater.
     #[error("it names an unknown node")]
     UnknownNode,
     #[error("its MAC is wrong")]
     BadMac,
-    /// A field has a value that no node of this version sends.
+    /// A field of the datagram has a value that no node of this version sends.
     #[error("it is malformed")]
     Malformed,
 }
@@ -85,7 +85,7 @@ impl<'a> Reader<'a> {
         if set.bits() == bits { Ok(set) } else { Err(WireError::UnknownNode) }
     }
 
-    /// Reads a byte with the number of items, at most [`MAX_VIPS`], and the items.
+    /// Reads a list from a datagram: one byte with the number of items, at most [`MAX_VIPS`], and then the items.
     pub(super) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> Result<T>) -> Result<Vec<T>> {
         let count = usize::from(self.u8()?);
         if count > MAX_VIPS {

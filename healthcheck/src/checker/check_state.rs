@@ -1,4 +1,4 @@
-//! What the results of one check say about its targets.
+//! What the results of one check say about the checked hosts.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -16,20 +16,21 @@ pub(super) struct CheckState<K> {
     pub(super) monitor: Arc<Monitor>,
     pub(super) slot: Slot,
     pub(super) running: bool,
-    /// The targets that have this check.
+    /// The realservers or other hosts that share this health check.
     pub(super) targets: Vec<K>,
     rise_fall: RiseFall,
     latest: Option<(Instant, Arc<Outcome>)>,
-    /// The start times of the current run of failures. `None` unless the latest result is a failure.
+    /// When the first and the latest of the check's consecutive failed probes started. `None` unless the latest result is a failure.
     failures: Option<Failures>,
-    /// The kind of failure that a cross-check has confirmed: for the latest result, or at any time since the check went down.
+    /// The kind of failure that another realserver's answer to a cross-check has confirmed: for the latest result, or at any time since the
+    /// check went down.
     confirmed: Option<FailureKind>,
     /// Whether no other realserver has answered a cross-check since this check began to fail.
     is_unconfirmed: bool,
     advice: AgentReport,
-    /// Whether the next reply is merged into `advice`, instead of replacing it.
+    /// Whether the agent's next reply is merged into the weight and state that it reported earlier, instead of replacing them.
     is_cumulative: bool,
-    /// How many times in a row an agent has not answered.
+    /// How many times in a row a realserver's agent has not answered.
     silences: u32,
 }
 
@@ -40,7 +41,7 @@ impl<K> CheckState<K> {
             monitor,
             slot,
             running: false,
-            // Most checks have one target.
+            // Most health checks belong to only one realserver.
             targets: Vec::with_capacity(1),
             rise_fall: RiseFall::default(),
             latest: None,
@@ -53,19 +54,20 @@ impl<K> CheckState<K> {
         }
     }
 
-    /// A new check starts with what is known about one of its targets.
+    /// Initialises a new health check with the known health and agent report of a host that it checks.
     pub(super) fn inherit(&mut self, target: &Target) {
         if self.is_advisory() {
             return;
         }
-        // If a target was up, all its checks were. If it was down, it is not known which of them were.
+        // If a checked host was up, all its checks were. If it was down, it is not known which of them were.
         if target.initial == Health::Up || self.health() == Health::Unknown {
             self.rise_fall = RiseFall::new(target.initial);
             self.is_unconfirmed = target.initial != Health::Down;
         }
         if self.monitor.check.gives_advice() {
             self.advice = self.advice.and(target.advice);
-            // Inherited advice may stem from another monitor, so replies build on it only if this agent is its sole source.
+            // A weight or state that was reported before a restart or reload may stem from another monitor, so replies build on it only if
+            // this agent is its sole source.
             self.is_cumulative =
                 self.is_agent() && target.monitors.iter().filter(|it| it.check.gives_advice()).count() == 1;
         }
@@ -79,12 +81,12 @@ impl<K> CheckState<K> {
         matches!(self.monitor.check, Check::Agent(_))
     }
 
-    /// The VIP that the check connects to. `None` if the check goes directly to its target.
+    /// The VIP that the check connects to. `None` if the check goes directly to its checked host.
     pub(super) fn vip(&self) -> Option<SocketAddr> {
         self.monitor.origin.through().map(|(vip, _)| vip)
     }
 
-    /// Whether this is a check through the VIP whose results are only reported, and do not affect the target's health.
+    /// Whether this is a check through the VIP whose results are only reported, and do not affect the checked host's health.
     pub(super) fn is_advisory(&self) -> bool {
         self.vip().is_some() && self.monitor.origin.via != Some(Via::Vip)
     }
@@ -93,7 +95,7 @@ impl<K> CheckState<K> {
         self.health() == Health::Up && self.failures.is_none()
     }
 
-    /// Whether the latest failure still needs a cross-check to show that the realserver is its cause.
+    /// Whether the latest failure still needs an answer from another realserver, to rule out the director's network as its cause.
     pub(super) fn is_suspect(&self) -> bool {
         self.confirmed < self.failure() && !self.is_advisory()
     }
@@ -106,13 +108,13 @@ impl<K> CheckState<K> {
         Some(if is_unreachable { FailureKind::Unreachable } else { FailureKind::BadResponse })
     }
 
-    /// The health and findings that this check contributes to its targets.
+    /// The health, confirmed kind of failure and agent report that this check contributes to the hosts that it checks.
     pub(super) fn verdict(&self) -> (Health, Findings) {
         let death = self.confirmed.filter(|_| self.health() == Health::Down);
         (self.health(), Findings { death, advice: self.advice, path: None })
     }
 
-    /// Records a result, and returns whether it counts as a pass.
+    /// Records the result of a health check, and returns whether it counts as a pass.
     pub(super) fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
         if let Some(reply) = outcome.reply {
             let before = if self.is_cumulative { self.advice } else { AgentReport::default() };
@@ -168,7 +170,7 @@ impl<K> CheckState<K> {
     }
 }
 
-/// The result that explains the health of a target: of the first check that is down or else failing, or the latest if all pass.
+/// The result that explains the health of a checked host: of the first check that is down or else failing, or the latest if all pass.
 pub(super) fn last_check<'a, K: 'a>(
     checks: impl DoubleEndedIterator<Item = &'a CheckState<K>>,
 ) -> Option<LastCheck> {
@@ -180,7 +182,7 @@ pub(super) fn last_check<'a, K: 'a>(
     best.map(|(_, result)| result)
 }
 
-/// The health of a target's path through the VIP, and the check that explains it. `since` is when the target's `health` last changed.
+/// The health of a checked host's path through the VIP, and the check that explains it. `since` is when the host's `health` last changed.
 pub(super) fn path_health<'a, K: 'a>(
     checks: impl Iterator<Item = &'a CheckState<K>> + Clone,
     health: Health,

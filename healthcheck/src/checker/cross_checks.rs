@@ -11,32 +11,34 @@ use std::time::{Duration, Instant};
 
 use super::CheckId;
 
-/// How many realservers a round checks. One answer is enough, and several can die at the same time.
+/// How many realservers are probed after another realserver's failure, to test the director's network. One answer is enough, and several
+/// can die at the same time.
 const ROUND: usize = 3;
-/// The minimum time between the starts of two rounds of cross-checks in one group.
+/// The minimum time between the starts of two rounds of extra probes (cross-checks) in one virtual service.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long after a network outage continuing failures are not blamed on a realserver. Hosts do not all become reachable at the same
 /// moment: ARP and neighbour discovery retry for 3 s.
 const SETTLING: Duration = Duration::from_secs(5);
-/// How many realservers of other groups are considered for a round.
+/// How many realservers in the same subnet are considered as probes of the director's network, if none of the failed realserver's service
+/// passes.
 const MAX_NEIGHBOURS: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct CrossChecks {
     groups: BTreeMap<Arc<str>, Group>,
-    /// The members of all groups, in the order of their addresses.
+    /// The address and check of each realserver that can be probed to confirm another's failure, sorted by address.
     by_address: Vec<(IpAddr, CheckId)>,
-    /// The start time and group of each pending round of cross-checks.
+    /// The start time and virtual service of each pending round of extra probes that confirm a realserver's failure.
     starts: BTreeSet<(Instant, Arc<str>)>,
-    /// The group of each running cross-check.
+    /// The virtual service of each running cross-check: an extra probe that confirms another realserver's failure.
     running: BTreeMap<CheckId, Arc<str>>,
 }
 
 #[derive(Debug, Default)]
 struct Group {
-    /// One check of each realserver that can answer in a round.
+    /// One health check for each of the service's realservers that can be probed to confirm another's failure.
     members: Vec<CheckId>,
-    /// The failed checks that wait for the next round.
+    /// The failed health checks that wait for the next probes of other realservers to confirm their failure.
     suspects: BTreeSet<CheckId>,
     round: Option<Round>,
     last_start: Option<Instant>,
@@ -63,9 +65,9 @@ pub(super) struct Failures {
     pub(super) latest: Instant,
 }
 
-/// The result of a round of cross-checks in which another realserver has answered.
+/// The proof that the director's network works: another realserver has answered an extra probe after a failed check.
 pub(super) struct Answer {
-    /// The failed checks that triggered the round.
+    /// The failed health checks that triggered the extra probes of other realservers.
     pub(super) suspects: BTreeSet<CheckId>,
     interruption: Option<Interruption>,
 }
@@ -80,7 +82,8 @@ impl Answer {
 }
 
 impl CrossChecks {
-    /// Replaces the members of all groups. A realserver given without a check is not used for cross-checks.
+    /// Replaces, for all virtual services, the realservers that are probed to confirm a failure. A realserver given without a check is not
+    /// probed.
     pub(super) fn watch(&mut self, members: impl Iterator<Item = (Arc<str>, Option<(IpAddr, CheckId)>)>) {
         let mut former = mem::take(&mut self.groups);
         self.by_address.clear();
@@ -102,7 +105,7 @@ impl CrossChecks {
         self.running.contains_key(&id)
     }
 
-    /// Schedules a round of cross-checks in the group `name`, because the check `id` has failed.
+    /// Schedules extra probes of other realservers of the service `name`, because the health check `id` has failed.
     pub(super) fn suspect(&mut self, now: Instant, name: &Arc<str>, id: CheckId) {
         let Some(group) = self.groups.get_mut(name) else { return };
         if group.suspects.is_empty() && group.round.is_none() {
@@ -115,7 +118,7 @@ impl CrossChecks {
         self.starts.first().map(|(start, _)| *start)
     }
 
-    /// Starts the rounds that are due, and returns each cross-check with the check that it repeats.
+    /// Starts the rounds of extra probes (cross-checks) that are due, and returns each cross-check with the check that it repeats.
     ///
     /// `passes` tells whether a realserver has passed its latest checks. If no member of the group has, the round uses realservers of other
     /// groups in the subnet of the failed realserver, whose address `address_of` returns.
@@ -153,7 +156,8 @@ impl CrossChecks {
         started
     }
 
-    /// Takes the result of a cross-check. Returns the first answer of each round.
+    /// Takes the result of an extra probe that tests the director's network after a failure. Only the first pass of each round returns an
+    /// answer.
     pub(super) fn finish(&mut self, now: Instant, id: CheckId, passed: bool) -> Option<Answer> {
         let name = self.running.remove(&id)?;
         let group = self.groups.get_mut(&name)?;

@@ -6,19 +6,20 @@ use std::time::{Duration, Instant};
 use super::CheckId;
 use crate::CheckTiming;
 
-/// A check starts up to 1/16 of its interval later than its phase, at random.
+/// Jitter: a health check starts up to 1/16 of its interval later than its nominal time, at random.
 const JITTER: u32 = 16;
 
 /// Checks start at multiples of this time, so that several share one wakeup, which is a large part of their cost.
 const TICK: Duration = Duration::from_millis(20);
 
-/// Checks whose interval is shorter than this many ticks are not aligned to ticks, because rounding would distort the interval.
+/// Health checks whose interval is shorter than this many timer ticks are not aligned to ticks, because rounding would distort the
+/// interval.
 const MIN_TICKS: u32 = 16;
 
 /// When a check starts next.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
-    /// The start time without jitter: a whole number of intervals after the previous phase.
+    /// A health check's nominal start time without jitter: a whole number of intervals after the previous nominal start.
     phase: Instant,
     start: Instant,
 }
@@ -28,7 +29,7 @@ pub(super) struct Slot {
 pub(super) struct Schedule {
     starts: BTreeSet<(Instant, CheckId)>,
     random: SplitMix64,
-    /// The time from which ticks are counted. `None` before the first check is added.
+    /// The time from which the timer ticks that align health checks are counted. `None` before the first check is added.
     origin: Option<Instant>,
 }
 
@@ -45,7 +46,7 @@ impl Schedule {
         self.add(id, Slot { phase, start: self.round_up(phase, interval) })
     }
 
-    /// Adds a check that ended now and started in the slot `last`. Phases that passed meanwhile are skipped.
+    /// Schedules the next run of a health check that has just ended. Start times that passed while it ran are skipped.
     pub(super) fn add_next(&mut self, now: Instant, id: CheckId, last: Slot, interval: Duration) -> Slot {
         let period = nanos(interval).max(1);
         let elapsed = nanos(now.saturating_duration_since(last.phase)) % period;
@@ -74,7 +75,7 @@ impl Schedule {
         self.starts.remove(&(slot.start, id));
     }
 
-    /// Rounds `start` up to a tick, unless the interval is shorter than `MIN_TICKS` ticks.
+    /// Rounds a health check's start time up to a timer tick, unless the interval is shorter than `MIN_TICKS` ticks.
     fn round_up(&self, start: Instant, interval: Duration) -> Instant {
         match self.origin {
             Some(origin) if interval >= TICK * MIN_TICKS => {

@@ -1,4 +1,4 @@
-//! Asks an agent on the realserver for a line of [advice](crate::AgentReport).
+//! Asks an agent on the realserver for a line with its weight and state, as HAProxy's agent check does.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -13,7 +13,7 @@ use crate::{Code, Exchange, Expected, dialer, passwords};
 /// again when more arrive.
 const MAX_ANSWER: usize = 4096;
 
-/// How many lines explain a failed login: the refusal, and up to two lines that answer `QUIT` or `LOGOUT`.
+/// How many final lines of a server's answer explain a failed login: the refusal, and up to two lines that answer `QUIT` or `LOGOUT`.
 const LAST_LINES: usize = 3;
 
 pub(super) async fn check(attempt: &Attempt<'_>, exchange: &Exchange, tls_configs: &TlsConfigs) -> Result {

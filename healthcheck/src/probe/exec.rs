@@ -24,7 +24,7 @@ pub(super) struct Programs {
 struct GroupRun {
     /// The end time and result of the program's last run.
     last: Option<(Instant, Run)>,
-    /// The realservers whose checks have used the last run. Their next checks need a newer run.
+    /// The realservers whose checks have used the last run of a shared monitor program. Their next checks need a newer run.
     used_by: HashSet<SocketAddr>,
 }
 
@@ -64,7 +64,7 @@ impl Programs {
             let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(groups.entry(exec.clone()).or_default())
         };
-        // Waits while the program runs for another host.
+        // Wait while the shared monitor program runs for another host, since that run checks this host too.
         let mut group = group.lock().await;
         let is_used = !group.used_by.insert(attempt.address);
         let is_usable = |end: Instant| end >= attempt.start || (!is_used && end.elapsed() < interval);

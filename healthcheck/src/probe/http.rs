@@ -26,7 +26,7 @@ use super::tls::{self, TlsConfigs};
 use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Http, dialer};
 
-/// How many bytes are read at once for the head and for the body. Most responses without a body fit in `HEAD_READ`.
+/// How many bytes are read at once for the head and for the body of an HTTP response. Most responses without a body fit in `HEAD_READ`.
 const HEAD_READ: usize = 1024;
 const BODY_READ: usize = 16 * 1024;
 
@@ -93,7 +93,7 @@ async fn exchange(
     let mut response = ResponseReader { stream, received: Vec::new(), parsed: 0 };
     let head = attempt.step(Code::L7Timeout, "no answer", async {
         response.stream.write_all(request).await.map_err(|error| connection_error(&error))?;
-        // A TLS stream may buffer data.
+        // Flush the request, since a TLS stream may buffer it.
         response.stream.flush().await.map_err(|error| connection_error(&error))?;
         response.read_head().await
     });
@@ -115,12 +115,12 @@ async fn exchange(
 struct ResponseReader<S> {
     stream: S,
     received: Vec<u8>,
-    /// How many of the received bytes were parsed. They are removed before more are read.
+    /// How many of the received bytes of the HTTP response were parsed. They are removed before more are read.
     parsed: usize,
 }
 
 impl<S: AsyncRead + Unpin> ResponseReader<S> {
-    /// Reads the head of the final response, and skips interim ones.
+    /// Reads the head of the final HTTP response, and skips interim (1xx) ones.
     async fn read_head(&mut self) -> Result<Head> {
         let mut parser = HeadParser::default();
         loop {
@@ -141,7 +141,7 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
         }
     }
 
-    /// Reads the body until its end, or until the search needs no more of it.
+    /// Reads the HTTP response body until its end, or until the search for the expected content needs no more of it.
     async fn read_body(&mut self, head: &mut Head, mut search: Search<'_>) -> Result<()> {
         while !(search.is_full() || head.is_event_stream && search.has_found()) {
             match head.body.next(self.unparsed()).map_err(|error| invalid(&error))? {
@@ -169,7 +169,7 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
         self.received.get(self.parsed..).unwrap_or_default()
     }
 
-    /// Reads more bytes. Returns whether there were any.
+    /// Reads more bytes of the HTTP response. Returns `false` if the server has closed the connection.
     async fn read(&mut self, room: usize) -> Result<bool> {
         self.received.drain(..mem::take(&mut self.parsed));
         self.received.reserve(room);
@@ -182,7 +182,7 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
     }
 }
 
-/// Describes a status with the standard's reason phrase, because a server may send any text.
+/// Describes an HTTP status with the standard's reason phrase, because a server may send any text.
 fn describe(status: StatusCode) -> String {
     match status.canonical_reason() {
         Some(reason) => format!("{} {reason}", status.as_u16()),

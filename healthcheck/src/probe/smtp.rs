@@ -37,7 +37,7 @@ async fn greet(server: &mut BufReader<TcpStream>, hello: &str) -> Result<String>
     Ok(greeting)
 }
 
-/// Sends a command and reads the reply.
+/// Sends an SMTP command and reads the reply.
 async fn command(server: &mut BufReader<TcpStream>, command: &str) -> Result<Reply> {
     server.write_all(format!("{command}\r\n").as_bytes()).await.map_err(|error| connection_error(&error))?;
     read_reply(server).await
@@ -46,12 +46,12 @@ async fn command(server: &mut BufReader<TcpStream>, command: &str) -> Result<Rep
 #[derive(Debug, PartialEq, Eq)]
 struct Reply {
     code: u16,
-    /// The last line of the reply, including the reply code.
+    /// The last line of the SMTP reply, including the reply code.
     line: String,
 }
 
 impl Reply {
-    /// Returns the line if the code is the expected one.
+    /// Returns the last line of the SMTP reply if its code is the expected one, and otherwise fails the check.
     fn expect(self, what: &str, code: u16) -> Result<String> {
         if self.code == code {
             Ok(self.line)
@@ -61,7 +61,7 @@ impl Reply {
     }
 }
 
-/// Reads a reply, which may have several lines.
+/// Reads an SMTP reply, which may have several lines.
 async fn read_reply(server: &mut (impl AsyncBufRead + Unpin)) -> Result<Reply> {
     for _ in 0..MAX_LINES {
         let mut line = Vec::new();
@@ -81,11 +81,11 @@ async fn read_reply(server: &mut (impl AsyncBufRead + Unpin)) -> Result<Reply> {
     Err(ProbeResult::new(Code::L7Response, "reply without end"))
 }
 
-/// Whether a line is the last one of its reply.
+/// Whether a line is the last one of its SMTP reply.
 #[derive(Debug, PartialEq, Eq)]
 struct IsLast(bool);
 
-/// Parses the code of a line. A hyphen after the code means that another line follows.
+/// Parses the code of an SMTP reply line. A hyphen after the code means that another line follows.
 fn parse_line(line: &str) -> Option<(u16, IsLast)> {
     let (code, text) = line.split_at_checked(3)?;
     let is_last = match text.bytes().next() {

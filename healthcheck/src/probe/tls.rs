@@ -81,14 +81,14 @@ fn describe(error: &io::Error) -> String {
     }
 }
 
-/// The TLS configuration for each [`Trust`], created when it is first needed.
+/// The TLS configuration for each set of trusted certificate authorities, created when it is first needed.
 #[derive(Debug, Default)]
 pub(super) struct TlsConfigs {
     configs: Mutex<HashMap<Trust, Arc<OnceCell<Arc<ClientConfig>>>>>,
 }
 
 impl TlsConfigs {
-    /// Returns the configuration, or why it cannot be created. After an error, the next call tries again.
+    /// Returns the TLS client configuration, or why it cannot be created. After an error, the next call tries again.
     async fn get(&self, trust: &Trust) -> Result<Arc<ClientConfig>, String> {
         let cell = {
             let mut configs = self.configs.lock().unwrap_or_else(PoisonError::into_inner);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::Op;
 
-/// The schedulers that register with all network namespaces.
+/// The IPVS schedulers whose kernel modules register with all network namespaces, so that autoloading them can deadlock.
 const SCHEDULERS: [&str; 2] = ["lblc", "lblcr"];
 
 const DEADLINE: Duration = Duration::from_secs(5);

@@ -65,12 +65,12 @@ impl Socket {
         Ok(self.buffer.get(..length))
     }
 
-    /// Discards all datagrams. After an overrun, the kernel drops answers until the socket is empty.
+    /// Discards all datagrams queued on the netlink socket. After an overrun, the kernel drops answers until the socket is empty.
     pub(super) fn drain(&mut self) {
         while matches!(self.read(Msg::DONTWAIT), Ok(_) | Err(Errno::EINTR | Errno::ENOBUFS)) {}
     }
 
-    /// Reads a datagram and returns its full length.
+    /// Reads a netlink datagram and returns its full length, even if it was truncated.
     fn read(&mut self, flags: Msg) -> Result<usize, Errno> {
         match self.inner.recv(&mut *self.buffer, flags | Msg::TRUNC) {
             Ok((length, _)) => Ok(length),

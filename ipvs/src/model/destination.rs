@@ -45,7 +45,7 @@ pub struct Thresholds {
 impl Thresholds {
     pub const NONE: Self = Self { upper: 0, lower: 0 };
 
-    /// 2^31 - 1: the kernel accepts no larger threshold.
+    /// The largest connection threshold of a destination that the kernel accepts: 2^31 - 1.
     pub const MAX: u32 = i32::MAX.unsigned_abs();
 
     pub fn new(upper: u32, lower: u32) -> Result<Self, Invalid> {
@@ -75,7 +75,7 @@ pub enum GueChecksum {
     None = 0,
     /// The outer UDP header carries a checksum.
     Full = 1,
-    /// Remote checksum offload.
+    /// The GUE tunnel uses remote checksum offload.
     Remote = 2,
 }
 
@@ -93,7 +93,7 @@ pub enum Encapsulation {
     Ipip,
     /// Generic UDP encapsulation.
     Gue {
-        /// The UDP port on the realserver.
+        /// The UDP port on which the realserver receives GUE packets.
         port: NonZeroU16,
         checksum: GueChecksum,
     },

@@ -1,4 +1,4 @@
-//! The flags of schedulers, and their names.
+//! The flags of IPVS schedulers, and their names.
 
 /// The flags of a scheduler (`IP_VS_SVC_F_SCHED1` to `SCHED3`). Each scheduler defines their meaning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -13,7 +13,7 @@ impl Flags {
     /// The third scheduler flag, `flag-3`.
     pub const THIRD: Self = Self(0b100);
 
-    /// The name of a flag, the only scheduler that has it, if any, and its bit. Listings use the first name that fits.
+    /// The name of an IPVS scheduler flag, the only scheduler that has it, if any, and its bit. Listings use the first name that fits.
     pub const NAMES: [(&str, Option<&str>, Self); 7] = [
         ("sh-port", Some("sh"), Self::PORT),
         ("sh-fallback", Some("sh"), Self::FALLBACK),
@@ -24,7 +24,7 @@ impl Flags {
         ("flag-3", None, Self::THIRD),
     ];
 
-    /// The flag with this name, whatever its scheduler is.
+    /// The IPVS scheduler flag with this name, whatever its scheduler is.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::NAMES.into_iter().find(|(known, ..)| *known == name).map(|(.., flag)| flag)

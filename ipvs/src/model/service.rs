@@ -194,7 +194,7 @@ fn module_name(name: &str) -> Result<Box<str>, Invalid> {
 pub struct Scheduler(Box<str>);
 
 impl Scheduler {
-    /// The schedulers of Linux.
+    /// The names of the IPVS schedulers that come with Linux.
     pub const KNOWN: [&'static str; 14] =
         ["rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sh", "sed", "nq", "fo", "ovf", "mh", "twos"];
 
@@ -234,13 +234,13 @@ pub enum Netmask {
 }
 
 impl Netmask {
-    /// The netmask 255.255.255.255 becomes [`Netmask::Host`].
+    /// Creates an IPv4 persistence netmask. 255.255.255.255 becomes [`Netmask::Host`].
     #[must_use]
     pub fn v4(mask: Ipv4Addr) -> Self {
         if mask == Ipv4Addr::BROADCAST { Self::Host } else { Self::V4(mask) }
     }
 
-    /// A prefix length of 128 is [`Netmask::Host`].
+    /// Creates an IPv6 persistence netmask from a prefix length. 128 becomes [`Netmask::Host`].
     pub fn v6(prefix: u32) -> Result<Self, Invalid> {
         match u8::try_from(prefix) {
             Ok(128) => Ok(Self::Host),
@@ -318,7 +318,7 @@ impl Service {
         Self { scheduler, flags: Flags::NONE, persistence: None, netmask: Netmask::Host, one_packet: false }
     }
 
-    /// The names that the flags have with this scheduler.
+    /// The names of the service's scheduler flags, which depend on its scheduler, such as `sh-port`.
     #[must_use]
     pub fn flag_names(&self) -> Vec<&'static str> {
         self.flags.names(self.scheduler.as_str())

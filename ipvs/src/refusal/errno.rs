@@ -54,7 +54,7 @@ impl Refusal {
     }
 }
 
-/// The likely cause of EINVAL.
+/// The likely reason why the kernel refused an IPVS request with `EINVAL` or `ERANGE`.
 fn hint(request: &Request<'_>) -> &'static str {
     const UNKNOWN: &str = "the kernel considers it invalid";
     match request {

@@ -44,7 +44,7 @@ const TUNNEL_FLAGS: u16 = 15;
 
 const FORWARD_MASK: u32 = 0b111;
 
-/// Writes the nest of a command that adds or edits a destination.
+/// Writes the nested netlink attribute of a command that adds or edits a destination.
 pub(super) fn write(writer: &mut Writer<'_>, endpoint: Endpoint, destination: &Destination) {
     writer.nest(DESTINATION, |writer| {
         write_endpoint(writer, endpoint);
@@ -60,7 +60,7 @@ pub(super) fn write(writer: &mut Writer<'_>, endpoint: Endpoint, destination: &D
     });
 }
 
-/// Writes the nest of a command that deletes a destination.
+/// Writes the nested netlink attribute of a command that deletes a destination.
 pub(super) fn write_id(writer: &mut Writer<'_>, endpoint: Endpoint) {
     writer.nest(DESTINATION, |writer| {
         write_endpoint(writer, endpoint);

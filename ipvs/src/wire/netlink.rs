@@ -58,10 +58,10 @@ pub fn request_ack(buffer: &mut [u8], start: usize) {
     }
 }
 
-/// A received message.
+/// A netlink message that was received from the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message<'a> {
-    /// The sequence number of the request.
+    /// The sequence number of the netlink request that this message answers.
     pub number: u32,
     /// The netlink port ID of the socket that sent the request.
     pub port: u32,
@@ -72,11 +72,11 @@ pub struct Message<'a> {
 pub enum Content<'a> {
     /// Attributes from a generic netlink family.
     Answer { family: u16, attributes: &'a [u8] },
-    /// The result of a request: 0 or an errno.
+    /// The result of a netlink request: 0 or an errno.
     Ack(i32),
-    /// The end of a dump: 0 or an errno.
+    /// The end of a netlink dump: 0 or an errno.
     Done(i32),
-    /// Messages were lost, or the table changed under the dump.
+    /// Netlink messages were lost, or the kernel's table changed during the dump.
     Lost,
 }
 
@@ -155,7 +155,7 @@ impl Writer<'_> {
         self.nest(kind, |writer| writer.0.extend_from_slice(value));
     }
 
-    /// Writes a string with a final NUL.
+    /// Writes a netlink string attribute with a final NUL.
     pub(super) fn text(&mut self, kind: u16, value: &str) {
         self.nest(kind, |writer| {
             writer.0.extend_from_slice(value.as_bytes());
@@ -163,7 +163,7 @@ impl Writer<'_> {
         });
     }
 
-    /// Writes an attribute whose value `content` writes.
+    /// Writes a netlink attribute with its header and padding. The closure `content` writes the value.
     pub(super) fn nest(&mut self, kind: u16, content: impl FnOnce(&mut Writer<'_>)) {
         let start = self.0.len();
         self.0.extend_from_slice(&[0; 2]);
@@ -191,7 +191,7 @@ impl FromBytesWithInput for Unread {
 
 type AttributeHeader = Nlattr<u16, Unread>;
 
-/// The attributes of a message or nest by type. IPVS has no types above 15.
+/// The attributes of a netlink message or nested attribute, by type. IPVS has no types above 15.
 #[derive(Clone, Copy)]
 pub(super) struct Attributes<'a>([Option<&'a [u8]>; 16]);
 
@@ -207,7 +207,7 @@ impl<'a> Attributes<'a> {
             if let Some(slot) = slots.get_mut(usize::from(kind)) {
                 *slot = Some(value);
             }
-            // The last attribute may lack its padding.
+            // The last netlink attribute may lack its padding.
             bytes = bytes.get(alignto(length)..).unwrap_or_default();
         }
         Ok(Self(slots))

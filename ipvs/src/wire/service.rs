@@ -73,7 +73,7 @@ pub(super) fn address_of(family: Family, bytes: [u8; 16]) -> IpAddr {
     }
 }
 
-/// Writes the nest of a command about an existing service.
+/// Writes the nested netlink attribute of a command about an existing service.
 pub(super) fn write_id(writer: &mut Writer<'_>, id: ServiceId) {
     writer.nest(SERVICE, |writer| write_identity(writer, id));
 }
@@ -90,7 +90,7 @@ fn write_identity(writer: &mut Writer<'_>, id: ServiceId) {
     }
 }
 
-/// Writes the nest of a command that adds or edits a service.
+/// Writes the nested netlink attribute of a command that adds or edits a service.
 pub(super) fn write(writer: &mut Writer<'_>, id: ServiceId, service: &Service) {
     let timeout = service.persistence.as_ref().map_or(0, |persistence| persistence.timeout.as_seconds());
     let mut flags = u32::from(service.flags.bits()) << SCHEDULER_FLAGS;
@@ -122,7 +122,7 @@ pub(super) fn write(writer: &mut Writer<'_>, id: ServiceId, service: &Service) {
     });
 }
 
-/// Reads the message of a service. Its destinations have messages of their own.
+/// Decodes the netlink message that describes an IPVS service. Its destinations have messages of their own.
 pub fn read_service(message: &[u8]) -> Result<ServiceListing, Unknown> {
     let nest = Attributes::parse_nest(message, SERVICE).map_err(|error| error.at(None, None))?;
     let id = read_identity(&nest).map_err(|error| error.at(None, None))?;

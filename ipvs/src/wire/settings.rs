@@ -31,12 +31,12 @@ const GROUP6: u16 = 6;
 const PORT: u16 = 7;
 const TTL: u16 = 8;
 
-/// Attributes of messages about timeouts.
+/// The netlink attribute types of the IPVS connection timeouts.
 const TIMEOUT_TCP: u16 = 4;
 const TIMEOUT_TCP_FIN: u16 = 5;
 const TIMEOUT_UDP: u16 = 6;
 
-/// Attributes of the answer to `GET_INFO`.
+/// The netlink attribute types in the answer to `IPVS_CMD_GET_INFO`.
 const VERSION: u16 = 1;
 const CONNECTION_TABLE_SIZE: u16 = 2;
 

@@ -54,7 +54,7 @@ pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, Str
     Ok(request.into_bytes())
 }
 
-/// Whether a text is a token (RFC 9110, section 5.6.2).
+/// Whether a text is an HTTP token, as methods and header names must be (RFC 9110, section 5.6.2).
 fn is_token(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !text.is_empty() && text.bytes().all(is_allowed)

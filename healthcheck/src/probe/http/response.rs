@@ -14,7 +14,7 @@ const MAX_CHUNK_LINE: usize = 1024;
 /// The redirect status codes that clients follow (RFC 9110, section 15.4).
 const REDIRECTIONS: [u16; 5] = [301, 302, 303, 307, 308];
 
-/// Why a response is invalid.
+/// Why an HTTP response is invalid.
 #[derive(Debug, Error)]
 pub(super) enum ParseError {
     #[error("message head is too large")]
@@ -29,19 +29,19 @@ pub(super) enum ParseError {
     Chunk,
 }
 
-/// The relevant parts of a response's head.
+/// What a health check needs from the status line and headers of an HTTP response.
 #[derive(Debug)]
 pub(super) struct Head {
     pub(super) status: StatusCode,
     pub(super) body: Body,
     /// Whether the server sends events while the connection lasts (HTML standard, section 9.2, "Server-sent events").
     pub(super) is_event_stream: bool,
-    /// The target of a redirection.
+    /// The `Location` header of an HTTP redirect.
     pub(super) location: Option<Vec<u8>>,
 }
 
 impl Head {
-    /// Parses a head and returns its length, or `None` if it is incomplete.
+    /// Parses the status line and headers of an HTTP response and returns their length, or `None` if they are incomplete.
     pub(super) fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, ParseError> {
         let mut headers = [const { MaybeUninit::uninit() }; MAX_HEADERS];
         let mut response = Response::new(&mut []);
@@ -72,7 +72,7 @@ impl Head {
         Ok(Some((Self { status, body, is_event_stream, location }, length)))
     }
 
-    /// Whether the final response is still to come.
+    /// Whether this is an interim HTTP response (1xx), after which the final response is still to come.
     pub(super) fn is_interim(&self) -> bool {
         self.status.is_informational() && self.status != StatusCode::SWITCHING_PROTOCOLS
     }
@@ -84,24 +84,24 @@ fn values<'a>(headers: &[Header<'a>], name: &str) -> impl DoubleEndedIterator<It
     headers.map(|header| header.value)
 }
 
-/// Parses a head that arrives in pieces.
+/// Parses the head of an HTTP response that arrives in pieces.
 ///
 /// It calls [`Head::parse`] when the head is complete, and before that each time its length has doubled, to find errors
 /// early. So the work is linear in the length of the head, however small the pieces are.
 #[derive(Debug, Default)]
 pub(super) struct HeadParser {
-    /// How many bytes have been searched for the empty line that ends the head.
+    /// How many bytes have been searched for the empty line that ends the HTTP headers.
     searched: usize,
-    /// How many bytes were parsed the last time.
+    /// How many bytes of the HTTP response had arrived at the last attempt to parse its head.
     parsed: usize,
     /// Whether the status line has begun. Empty lines before it are ignored.
     has_begun: bool,
-    /// Whether the current line has text.
+    /// Whether the current line of the HTTP response head is non-empty so far.
     in_text: bool,
 }
 
 impl HeadParser {
-    /// Parses all bytes received so far. Returns the head and its length, or `None` if it is incomplete.
+    /// Parses all bytes of the HTTP response received so far. Returns the head and its length, or `None` if it is incomplete.
     pub(super) fn parse(&mut self, bytes: &[u8]) -> Result<Option<(Head, usize)>, ParseError> {
         let is_complete = self.finds_end(bytes.get(self.searched..).unwrap_or_default());
         self.searched = bytes.len();
@@ -112,7 +112,7 @@ impl HeadParser {
         Head::parse(bytes)
     }
 
-    /// Whether the next bytes have the empty line after the headers.
+    /// Whether the newly received bytes contain the empty line that ends the HTTP headers.
     fn finds_end(&mut self, bytes: &[u8]) -> bool {
         for byte in bytes {
             match byte {
@@ -126,27 +126,27 @@ impl HeadParser {
     }
 }
 
-/// The part of a body that is still to come.
+/// The part of an HTTP response body that is still to come.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Body {
-    /// This many bytes remain of a body of known length.
+    /// This many bytes remain of an HTTP body of known length.
     Sized(u64),
     /// A chunk-size line comes next; size 0 ends the body.
     Chunks,
-    /// This many bytes remain of the current chunk, followed by CRLF.
+    /// This many bytes remain of the current HTTP chunk, followed by CRLF.
     InChunk(u64),
-    /// The body continues until the connection is closed.
+    /// The HTTP body continues until the connection is closed.
     UntilClosed,
 }
 
-/// The next part of a body.
+/// The result of decoding the next bytes of an HTTP response body.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BodyPart<'a> {
     /// Body data, and the number of input bytes consumed, including chunk framing.
     Data { data: &'a [u8], length: usize },
-    /// More bytes are needed.
+    /// More bytes have to arrive before the next part of the HTTP body can be decoded.
     Incomplete,
-    /// The body has ended.
+    /// The HTTP response body has ended.
     End,
 }
 
@@ -173,7 +173,7 @@ impl Body {
         Ok(length.map_or(Self::UntilClosed, Self::Sized))
     }
 
-    /// Returns the next part of the body, which begins with `bytes`.
+    /// Decodes the next part of the HTTP body from the received `bytes`.
     pub(super) fn next<'a>(&mut self, bytes: &'a [u8]) -> Result<BodyPart<'a>, ParseError> {
         const LINE_END: &[u8] = b"\r\n";
         Ok(match *self {

@@ -1,15 +1,15 @@
-//! Examines a body while it arrives.
+//! Searches an HTTP response body for the expected content while the body arrives.
 
 use crate::Expected;
 
-/// Searches the first `max_length` bytes of a body that arrives in pieces.
+/// Searches the first `max_length` bytes of an HTTP body that arrives in pieces.
 pub(super) struct Search<'a> {
-    /// The content to search for. `None`: any body passes.
+    /// The content to search for in the HTTP body. `None`: any body passes.
     expected: Option<&'a Expected>,
     max_length: usize,
-    /// How many bytes have arrived, up to `max_length`.
+    /// How many bytes of the HTTP body have arrived, up to `max_length`.
     length: usize,
-    /// The body so far. Nothing is added once the expected content is found.
+    /// The HTTP body received so far. Nothing is added once the expected content is found.
     received: Vec<u8>,
     found: bool,
 }
@@ -19,7 +19,7 @@ impl<'a> Search<'a> {
         Self { expected, max_length, length: 0, received: Vec::new(), found: expected.is_none() }
     }
 
-    /// Adds the next piece of the body, ignoring bytes beyond `max_length`.
+    /// Adds the next piece of the HTTP body, ignoring bytes beyond `max_length`.
     pub(super) fn add(&mut self, piece: &[u8]) {
         let piece = piece.get(..self.max_length - self.length).unwrap_or(piece);
         self.length += piece.len();
@@ -34,7 +34,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether the expected text has arrived, as far as this is known before the end.
+    /// Whether the expected text has been found in the HTTP body so far. Regular expressions and digests are compared only at the end.
     pub(super) fn has_found(&self) -> bool {
         self.found
     }
@@ -44,7 +44,7 @@ impl<'a> Search<'a> {
         self.length == self.max_length
     }
 
-    /// Ends the search. The error describes the content that the body lacks.
+    /// Ends the search of the HTTP body. The error describes the content that the body lacks.
     pub(super) fn finish(&self) -> Result<(), String> {
         match self.expected {
             Some(expected) if !self.found && !expected.is_in(&self.received) => Err(if self.is_full() {
