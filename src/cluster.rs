@@ -42,7 +42,7 @@ use std::io;
 use std::path::Path;
 use std::sync::mpsc::{self, SyncSender};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
 use anyhow::{Context as _, anyhow};
 use tokio::sync::{mpsc as async_mpsc, watch};
@@ -102,7 +102,7 @@ impl Handle {
     /// Prepares the cluster thread without starting it. Removes the addresses of VIPs from this machine, unless a lease of the previous
     /// process is still valid or the VIP is adopted from another program.
     pub fn prepare(
-        plan: ClusterSettings,
+        settings: ClusterSettings,
         names: Names,
         directory: &Path,
         rules: Rules,
@@ -111,11 +111,18 @@ impl Handle {
     ) -> anyhow::Result<Self> {
         let (commands, command_queue) = mpsc::sync_channel(COMMAND_QUEUE);
         let (event_queue, events) = async_mpsc::channel(EVENT_QUEUE);
-        let witness = plan.is_witness();
+        let witness = settings.is_witness();
         let sync = SyncThread::start(events_log).context("start the thread that synchronises connections")?;
-        let sync_settings = plan.sync.clone();
-        let (driver, report) =
-            Driver::prepare(plan, directory, command_queue, event_queue, rules, sync.vips.clone(), watchdog)?;
+        let sync_settings = settings.sync.clone();
+        let (driver, report) = Driver::prepare(
+            settings,
+            directory,
+            command_queue,
+            event_queue,
+            rules,
+            sync.vips.clone(),
+            watchdog,
+        )?;
         Ok(Self {
             commands: Some(Arc::new(commands)),
             waker: driver.waker.clone(),
@@ -146,11 +153,11 @@ impl Handle {
     }
 
     /// Applies a new configuration.
-    pub fn configure(&mut self, names: Names, plan: ClusterSettings) {
+    pub fn configure(&mut self, names: Names, settings: ClusterSettings) {
         self.names = names;
-        self.sync_settings.clone_from(&plan.sync);
+        self.sync_settings.clone_from(&settings.sync);
         self.resume_sync();
-        self.send(Command::Reconfigure(Box::new(plan)));
+        self.send(Command::Reconfigure(Box::new(settings)));
     }
 
     /// Sends a command. Logs an error if the thread has ended.

@@ -10,7 +10,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
@@ -64,18 +64,18 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
     let config = discover(config, &store, &node);
-    let plan = ClusterSettings::new(&config, &node)?;
-    let warnings = plan.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
-    let node = plan.as_ref().map_or(node, |plan| plan.node().to_owned());
-    let (kernel, nat) = open_kernel(plan.as_ref().is_some_and(ClusterSettings::is_witness), &store)?;
-    cluster::release_removed_vips(&store, plan.as_ref())?;
+    let settings = ClusterSettings::new(&config, &node)?;
+    let warnings = settings.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
+    let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
+    let (kernel, nat) = open_kernel(settings.as_ref().is_some_and(ClusterSettings::is_witness), &store)?;
+    cluster::release_removed_vips(&store, settings.as_ref())?;
     let watchdog = Watchdog::start().context("start the thread that detects hung components")?;
     let events = Events::default();
-    let prepare = |mut plan: ClusterSettings| {
-        plan.adopt = *adopt;
+    let prepare = |mut settings: ClusterSettings| {
+        settings.adopt = *adopt;
         let rules = nat.rules.clone();
         cluster::Handle::prepare(
-            plan,
+            settings,
             Names::of(&config),
             store.directory(),
             rules,
@@ -83,7 +83,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
             watchdog.clone(),
         )
     };
-    let cluster = plan.map(prepare).transpose()?;
+    let cluster = settings.map(prepare).transpose()?;
     if !config.syncs_connections() {
         // IPVS sync daemons may be left from an earlier configuration, and could make the kernel refuse realservers of the new one.
         sync::remove()?;

@@ -129,7 +129,7 @@ fn targets(port: u16) -> Vec<(Key, Target)> {
     let target = |number| {
         let address = IpAddr::from(Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 0).to_bits() + number));
         let target = Target {
-            advice: healthcheck::AgentReport::default(),
+            agent_report: healthcheck::AgentReport::default(),
             is_local: false,
             address: SocketAddr::new(address, port),
             monitors: vec![Arc::clone(&monitor)],

@@ -51,7 +51,7 @@ pub struct Target {
     /// The checked host's health before the daemon restarted or the monitors changed. New checks start from this value.
     pub initial: Health,
     /// The weight and state that the realserver had reported about itself before the daemon restarted or the monitors changed.
-    pub advice: AgentReport,
+    pub agent_report: AgentReport,
     /// The virtual service of a realserver. The realservers of a service share a histogram of check durations, and are probed to confirm
     /// each other's failures.
     pub group: Option<Arc<str>>,
@@ -67,7 +67,7 @@ impl Target {
             address,
             monitors,
             initial: Health::Unknown,
-            advice: AgentReport::default(),
+            agent_report: AgentReport::default(),
             group: None,
             is_local: false,
         }
@@ -88,9 +88,9 @@ pub enum FailureKind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     /// How the checked host has failed, while it is down and another realserver's answer has shown that the director's network works.
-    pub death: Option<FailureKind>,
+    pub failure_kind: Option<FailureKind>,
     /// The weight and state that the checked host reports through an agent or monitor program.
-    pub advice: AgentReport,
+    pub agent_report: AgentReport,
     /// The health of the path through the VIP. `None` if no check takes that path, or if the results are inconclusive.
     pub path: Option<PathHealth>,
 }
@@ -206,8 +206,8 @@ impl TargetState {
         let (mut health, mut findings) = (Health::Up, Findings::default());
         for (its_health, found) in self.deciding(checks).map(CheckState::verdict) {
             health = health.min(its_health);
-            findings.death = findings.death.max(found.death);
-            findings.advice = findings.advice.and(found.advice);
+            findings.failure_kind = findings.failure_kind.max(found.failure_kind);
+            findings.agent_report = findings.agent_report.and(found.agent_report);
         }
         if health != self.health {
             self.since = now;
@@ -287,8 +287,8 @@ impl<K: Ord + Clone> Checker<K> {
                 (state.address, state.checks, state.group) = (target.address, checks, target.group);
                 state.is_local = target.is_local;
             } else {
-                let Target { address, group, is_local, initial: health, advice, .. } = target;
-                let findings = Findings { advice, ..Findings::default() };
+                let Target { address, group, is_local, initial: health, agent_report, .. } = target;
+                let findings = Findings { agent_report, ..Findings::default() };
                 let state = TargetState { address, checks, group, is_local, health, findings, since: now };
                 self.targets.insert(key, state);
             }

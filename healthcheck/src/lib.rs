@@ -16,7 +16,7 @@
 //!
 //! The `path` module describes checks through the VIP. To add a type of check, add a variant to [`Check`] and a module in `probe`.
 
-mod advice;
+mod agent_report;
 mod checker;
 #[cfg(feature = "io")]
 pub mod child;
@@ -46,7 +46,7 @@ mod slow_start;
 #[cfg(feature = "io")]
 pub mod tls;
 
-pub use advice::{AgentReport, Reply, Share, State};
+pub use agent_report::{AgentReport, Reply, Share, State};
 pub use checker::{
     CheckId, Checker, DueCheck, FailureKind, Findings, HealthChange, LastCheck, Target, TargetHealth,
 };

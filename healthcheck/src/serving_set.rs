@@ -112,7 +112,7 @@ pub struct Member {
     /// When the realserver's health last changed. `None` if the realserver has no checks, so that its health cannot change.
     pub since: Option<Instant>,
     /// How the realserver has failed and when that was confirmed, if it is dead.
-    pub death: Option<(FailureKind, Instant)>,
+    pub failure: Option<(FailureKind, Instant)>,
 }
 
 impl Member {
@@ -348,8 +348,9 @@ impl<K: Ord + Clone> ServingSet<K> {
                 let has_entry = self.quiesced.contains(&key) || previous.contains_key(&key);
                 MemberState::not_serving(&member, policy.on_failure, has_entry)
             };
-            let dead = member.since.zip(member.death);
-            let deadline = dead.and_then(|(down, death)| policy.expiry.deadline(state.entry, down, death));
+            let dead = member.since.zip(member.failure);
+            let deadline =
+                dead.and_then(|(down, failure)| policy.expiry.deadline(state.entry, down, failure));
             state.is_expired = deadline.is_some_and(|deadline| deadline <= now);
             timeout = timeout.into_iter().chain(deadline.filter(|_| !state.is_expired)).min();
             (key, state)

@@ -1,8 +1,6 @@
 //! The thread that appends to the downtime log, whose disk may hang.
 
 use std::path::PathBuf;
-use std::sync::mpsc::{self, SyncSender};
-use std::thread;
 
 use super::outage::Downtime;
 use crate::support::background::AppendWriter;

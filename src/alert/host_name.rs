@@ -1,7 +1,6 @@
 //! Looks up the fully qualified domain name (FQDN) of this machine.
 
 use std::sync::OnceLock;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;

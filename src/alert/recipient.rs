@@ -1,7 +1,6 @@
 //! A program, a webhook or a mailbox, and one attempt to notify it.
 
 use std::fmt;
-use std::slice;
 use std::sync::Arc;
 
 use healthcheck::child::{self, Program};

@@ -1,9 +1,9 @@
 //! The thread that delivers messages. If a delivery fails, it asks the other directors to relay the message.
 
 use std::collections::HashSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, thread};
 
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};

@@ -64,7 +64,7 @@ pub(super) struct Driver {
     /// The unusable stored documents that were not reported to the director yet.
     rejected_files: Vec<String>,
 
-    plan: ClusterSettings,
+    settings: ClusterSettings,
     /// The nodes on which another program may still manage the VIPs: with `adopt`, every peer that has not been heard yet.
     foreign: BTreeSet<NodeId>,
     watchdog: Watchdog,
@@ -96,7 +96,7 @@ impl Driver {
     /// Resumes the VIPs whose leases are still valid, and removes the addresses of all others from this machine. Opens files
     /// and sockets.
     pub(super) fn prepare(
-        plan: ClusterSettings,
+        settings: ClusterSettings,
         directory: &Path,
         commands: Receiver<Command>,
         events: mpsc::Sender<ClusterEvent>,
@@ -105,30 +105,37 @@ impl Driver {
         watchdog: Watchdog,
     ) -> anyhow::Result<(Self, watch::Receiver<Arc<Report>>)> {
         let waker = Waker::new()?;
-        let foreign = plan.peers.iter().map(|(node, _)| *node).filter(|_| plan.adopt).collect();
-        let (leases, takeover, lease_filter_error) = if plan.is_witness() {
+        let foreign = settings.peers.iter().map(|(node, _)| *node).filter(|_| settings.adopt).collect();
+        let (leases, takeover, lease_filter_error) = if settings.is_witness() {
             (HeldLeases::new(Leases::unenforced(), Vec::new()), None, None)
         } else {
-            let (leases, takeover, error) = start_takeover(&plan, &foreign, rules, waker.clone())?;
+            let (leases, takeover, error) = start_takeover(&settings, &foreign, rules, waker.clone())?;
             (leases, Some(takeover), error)
         };
-        let identity = Identity { cluster: plan.cluster.clone(), node: plan.node.clone() };
+        let identity = Identity { cluster: settings.cluster.clone(), node: settings.node.clone() };
         let (storage, recovered) = Storage::open(directory, &identity, &waker)
             .context("open the files of the vote and the document")?;
         let Recovered { hard_state, documents, rejected } = recovered;
         let now = now();
         let seed = u64::from_ne_bytes(random()?);
         let mut handovers = Handovers::new(vips, waker.clone());
-        let mut core = Core::new(plan.settings.clone(), now, hard_state, documents, seed);
+        let mut core = Core::new(settings.core.clone(), now, hard_state, documents, seed);
         for (vip, lease) in leases.iter() {
             core.resume(vip, lease.end());
             handovers.acquired(vip);
         }
         let session = NonZeroU64::new(u64::from_ne_bytes(random()?)).unwrap_or(NonZeroU64::MIN);
-        let nodes = plan.settings.count();
-        let links = u8::try_from(plan.settings.links).unwrap_or(u8::MAX);
-        let channel =
-            Channel::new(plan.settings.me, &plan.cluster, nodes, links, session, random()?, &plan.keys);
+        let nodes = settings.core.count();
+        let links = u8::try_from(settings.core.links).unwrap_or(u8::MAX);
+        let channel = Channel::new(
+            settings.core.me,
+            &settings.cluster,
+            nodes,
+            links,
+            session,
+            random()?,
+            &settings.keys,
+        );
         let resumed: Vec<_> = leases.iter().map(|(vip, _)| (vip, Announced::default())).collect();
         let report = Report {
             at: now,
@@ -145,7 +152,7 @@ impl Driver {
         let driver = Self {
             core,
             channel,
-            links: Links::open(now, plan.port, &plan.own, &plan.peers),
+            links: Links::open(now, settings.port, &settings.own, &settings.peers),
             takeover,
             takeover_status: takeover::Status { announced: resumed, ..takeover::Status::default() },
             elsewhere: BTreeSet::new(),
@@ -154,7 +161,7 @@ impl Driver {
             lease_filter_error,
             storage,
             rejected_files: rejected,
-            plan,
+            settings,
             foreign,
             watchdog,
             director_status: LocalStatus {
@@ -187,7 +194,7 @@ impl Driver {
         }
         for denied in os::use_realtime() {
             // A witness may run without privileges.
-            if !self.plan.is_witness() {
+            if !self.settings.is_witness() {
                 self.send_event(ClusterEvent::RealtimeDenied(denied));
             }
         }
@@ -223,7 +230,7 @@ impl Driver {
             self.core.handle(now(), Event::Timeout);
             let only_heartbeats = self.process_outputs();
             if only_heartbeats {
-                self.paused_until = now() + self.plan.settings.keepalive / ANSWER_TIME_DIVISOR;
+                self.paused_until = now() + self.settings.core.keepalive / ANSWER_TIME_DIVISOR;
             }
         }
         self.leases.renew(&self.core);
@@ -239,7 +246,7 @@ impl Driver {
     /// and its real-time priority would keep all other threads of the CPU from running.
     fn pause(&mut self, start: BootTime) {
         let end = now();
-        self.paused_until = end + end.since(start).min(self.plan.settings.keepalive / MAX_PAUSE_DIVISOR);
+        self.paused_until = end + end.since(start).min(self.settings.core.keepalive / MAX_PAUSE_DIVISOR);
     }
 
     fn wait(&mut self) -> anyhow::Result<()> {
@@ -292,7 +299,7 @@ impl Driver {
                         Some(lease) => {
                             self.handovers.acquired(vip);
                             let is_synced =
-                                released && self.plan.sync.as_ref().is_some_and(|sync| sync.connections);
+                                released && self.settings.sync.as_ref().is_some_and(|sync| sync.connections);
                             let resets = if is_synced { now() + DROP_RESETS } else { BootTime::default() };
                             lease.drop_resets(resets);
                             self.send_to_takeover(takeover::Command::Acquire { vip, released, lease })
@@ -328,7 +335,7 @@ impl Driver {
     /// Handles a VIP that this node has stopped serving: starts the handover if the VIP has a successor, and otherwise releases it.
     fn on_stopped(&mut self, vip: VipId) {
         match self.core.successor(vip) {
-            Some(to) => self.handovers.begin(vip, to, now(), self.plan.settings.deadtime),
+            Some(to) => self.handovers.begin(vip, to, now(), self.settings.core.deadtime),
             None => self.release(vip),
         }
     }
@@ -350,14 +357,14 @@ impl Driver {
     }
 
     fn all_links(&self) -> impl Iterator<Item = LinkId> + use<> {
-        (0..self.plan.own.len()).filter_map(|link| u8::try_from(link).ok()).map(LinkId)
+        (0..self.settings.own.len()).filter_map(|link| u8::try_from(link).ok()).map(LinkId)
     }
 
     fn on_notice(&mut self, notice: Notice) {
         if let Notice::NodeUp(node) = notice
             && self.foreign.remove(&node)
         {
-            let config = self.plan.takeover_config(&self.foreign);
+            let config = self.settings.takeover_config(&self.foreign);
             self.send_to_takeover(takeover::Command::Configure(config));
         }
         match notice {
@@ -403,12 +410,14 @@ impl Driver {
                     self.handle(Event::Propose { ticket, base, document });
                 }
                 Ok(Command::Leave) => self.handle(Event::Leave),
-                Ok(Command::Reconfigure(plan)) => {
-                    self.channel.set_keys(&plan.keys);
-                    self.send_to_takeover(takeover::Command::Configure(plan.takeover_config(&self.foreign)));
-                    let settings = Box::new(plan.settings.clone());
-                    self.plan = *plan;
-                    self.handle(Event::Reconfigured(settings));
+                Ok(Command::Reconfigure(settings)) => {
+                    self.channel.set_keys(&settings.keys);
+                    self.send_to_takeover(takeover::Command::Configure(
+                        settings.takeover_config(&self.foreign),
+                    ));
+                    let core = Box::new(settings.core.clone());
+                    self.settings = *settings;
+                    self.handle(Event::Reconfigured(core));
                 }
                 Err(TryRecvError::Empty) => return true,
                 Err(TryRecvError::Disconnected) => return false,
@@ -432,7 +441,7 @@ impl Driver {
     fn update_status(&mut self) {
         let mut status = self.director_status.clone();
         status.not_ready = self.watchdog.hung().map(|_| NotReady::Hung).or(status.not_ready);
-        status.config_digest = self.plan.config_digest;
+        status.config_digest = self.settings.config_digest;
         status.faults.extend(self.takeover_status.faults.iter().copied());
         status.recovery.is_untested = self.takeover_status.has_untested_link;
         if self.reported_status.as_ref() != Some(&status) {
@@ -483,7 +492,7 @@ impl Driver {
 
     fn follow_placement(&mut self, view: &View) {
         let is_elsewhere =
-            |vip: &&VipView| view.quorate && vip.owner.is_some_and(|it| it != self.plan.settings.me);
+            |vip: &&VipView| view.quorate && vip.owner.is_some_and(|it| it != self.settings.core.me);
         let elsewhere = view.vips.iter().filter(is_elsewhere).map(|vip| vip.id).collect();
         if elsewhere != self.elsewhere {
             self.elsewhere.clone_from(&elsewhere);
@@ -531,23 +540,23 @@ impl Driver {
 /// Starts the thread that adds and removes addresses. Also returns the leases of the last run that are still valid, and why the kernel
 /// cannot enforce any.
 fn start_takeover(
-    plan: &ClusterSettings,
+    settings: &ClusterSettings,
     foreign: &BTreeSet<NodeId>,
     rules: Rules,
     waker: Waker,
 ) -> anyhow::Result<(HeldLeases, TakeoverThread, Option<String>)> {
     let (mut filter, error) = match LeaseFilter::open() {
         Ok(filter) => (Some(filter), None),
-        Err(error) => (None, Some(not_enforced_text(&error_text(&error), plan.settings.deadtime))),
+        Err(error) => (None, Some(not_enforced_text(&error_text(&error), settings.core.deadtime))),
     };
     if let Some(filter) = filter.as_mut().filter(|_| !foreign.is_empty()) {
         // Other nodes that start at the same time grant leases after `initdead`.
-        let end = now() + plan.settings.initdead * 2;
-        adopt_vips(filter, &plan.vips, end).context("take over vips of another program")?;
+        let end = now() + settings.core.initdead * 2;
+        adopt_vips(filter, &settings.vips, end).context("take over vips of another program")?;
     }
     let leases = filter.as_ref().map_or_else(Leases::unenforced, LeaseFilter::leases);
     let takeover = Linux::open(filter)
-        .and_then(|interfaces| Ok(Takeover::new(interfaces, &plan.takeover_config(foreign), rules)?))
+        .and_then(|interfaces| Ok(Takeover::new(interfaces, &settings.takeover_config(foreign), rules)?))
         .context("remove the addresses of all vips")?;
     let leases = HeldLeases::new(leases, takeover.leases());
     let takeover = TakeoverThread::start(takeover, waker).context("start a thread")?;

@@ -1,7 +1,6 @@
 //! Records when parts of the cluster last changed, and which addresses other hosts have claimed.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
 use std::time::Duration;
 
 use failover::core::{Notice, View};

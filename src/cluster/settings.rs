@@ -18,7 +18,7 @@ use crate::kernel::InterfaceAddress;
 pub struct ClusterSettings {
     pub(super) cluster: String,
     pub(super) node: String,
-    pub(super) settings: Settings,
+    pub(super) core: Settings,
     pub(super) keys: KeyRing,
     pub(super) port: u16,
     /// This node's address on each link.
@@ -172,7 +172,7 @@ impl ClusterSettings {
                 vip.addresses.iter().map(|net| InterfaceAddress { interface: interface.clone(), net: *net });
             vips.push((id, addresses.collect()));
         }
-        let settings = Settings {
+        let core = Settings {
             me,
             links: cluster.nodes.first().map_or(0, |node| node.links.len()),
             keepalive: cluster.keepalive,
@@ -186,10 +186,10 @@ impl ClusterSettings {
         };
         let servers = config.services.iter().flat_map(VirtualService::servers);
         let links = |id: NodeId| cluster.nodes.get(id.index()).map(|it| it.links.clone()).unwrap_or_default();
-        let mut plan = Self {
+        let mut settings = Self {
             cluster: cluster.name.to_string(),
             node: names.node(me),
-            settings,
+            core,
             keys,
             port: cluster.port,
             own: links(me),
@@ -201,12 +201,12 @@ impl ClusterSettings {
             sync: None,
             adopt: false,
         };
-        plan.sync = (!plan.is_witness()).then(|| plan.sync_settings(&names, config));
-        Ok(Some(plan))
+        settings.sync = (!settings.is_witness()).then(|| settings.sync_settings(&names, config));
+        Ok(Some(settings))
     }
 
     fn sync_settings(&self, names: &Names, config: &Config) -> peers::Settings {
-        let directors = self.peers.iter().filter(|(peer, _)| self.settings.role(*peer) == Role::Director);
+        let directors = self.peers.iter().filter(|(peer, _)| self.core.role(*peer) == Role::Director);
         let peer = |(id, links): &(NodeId, Vec<IpAddr>)| peers::Peer {
             id: *id,
             name: names.node(*id),
@@ -219,7 +219,7 @@ impl ClusterSettings {
         };
         peers::Settings {
             cluster: self.cluster.clone(),
-            me: self.settings.me,
+            me: self.core.me,
             keys: self.keys.clone(),
             port: self.port,
             own: self.own.clone(),
@@ -233,7 +233,7 @@ impl ClusterSettings {
     /// Whether this node only votes, and never owns VIPs.
     #[must_use]
     pub fn is_witness(&self) -> bool {
-        self.settings.role(self.settings.me) == Role::Witness
+        self.core.role(self.core.me) == Role::Witness
     }
 
     /// The name of this node as the configuration spells it.
@@ -251,7 +251,7 @@ impl ClusterSettings {
             peers: links.filter_map(v4).collect(),
             realservers: self.realservers.clone(),
             ping_hosts: self.ping_hosts.clone(),
-            deadtime: self.settings.deadtime,
+            deadtime: self.core.deadtime,
         }
     }
 

@@ -161,9 +161,9 @@ impl ClusterMember {
     }
 
     /// Applies a new configuration.
-    pub(super) fn configure(&mut self, config: &Config, plan: ClusterSettings) {
+    pub(super) fn configure(&mut self, config: &Config, settings: ClusterSettings) {
         self.read_config(config);
-        self.handle.configure(Names::of(config), plan);
+        self.handle.configure(Names::of(config), settings);
     }
 
     fn read_config(&mut self, config: &Config) {

@@ -69,8 +69,8 @@ impl Director {
             if let Some(member) = &self.cluster {
                 member.handle.resume_sync();
             }
-        } else if let (Some(member), Some(plan)) = (&mut self.cluster, cluster) {
-            member.configure(&self.config, plan);
+        } else if let (Some(member), Some(settings)) = (&mut self.cluster, cluster) {
+            member.configure(&self.config, settings);
         }
         result
     }

@@ -36,8 +36,8 @@ impl Director {
         if self.config.routed_vips.is_empty() {
             return;
         }
-        let situations = self.routing().all_inputs();
-        let changes = self.routed_vips.update(Instant::now(), |vip| situation(&situations, vip));
+        let route_inputs = self.routing().all_inputs();
+        let changes = self.routed_vips.update(Instant::now(), |vip| inputs(&route_inputs, vip));
         self.apply_routes(&changes, None);
     }
 
@@ -52,10 +52,10 @@ impl Director {
             member.leave(!self.config.routed_vips.is_empty(), &self.watchdog).await;
             member.update_routes();
         }
-        let situations = self.routing().all_inputs();
+        let route_inputs = self.routing().all_inputs();
         self.cluster = None;
         self.watchdog.end(Component::Cluster);
-        let changes = self.routed_vips.leave(Instant::now(), all, |vip| situation(&situations, vip));
+        let changes = self.routed_vips.leave(Instant::now(), all, |vip| inputs(&route_inputs, vip));
         self.apply_routes(&changes, Some("this director stops"));
         loop {
             self.vip_programs.update(&[], &unmanaged);
@@ -71,7 +71,7 @@ impl Director {
                 () = tokio::time::sleep_until(next.into()) => {}
                 () = self.vip_programs.next_end() => {}
             }
-            self.routed_vips.leave(Instant::now(), all, |vip| situation(&situations, vip));
+            self.routed_vips.leave(Instant::now(), all, |vip| inputs(&route_inputs, vip));
         }
         self.apply_routes(&[], None);
         // Give the next daemon the whole lifetime of the advertised addresses to start.
@@ -79,9 +79,9 @@ impl Director {
     }
 
     fn apply_routes(&mut self, changes: &[Change], reason: Option<&str>) {
-        for Change { vip, advertised, situation } in changes {
+        for Change { vip, advertised, inputs } in changes {
             let kind = if *advertised { Kind::VipAdvertised } else { Kind::VipWithdrawn };
-            let reason = reason.map_or_else(|| situation.to_string(), str::to_owned);
+            let reason = reason.map_or_else(|| inputs.to_string(), str::to_owned);
             self.events.record(kind, Object::Vip(vip.to_string()), reason, "routes");
         }
         self.reconciler.set_routes(self.routed_vips.routes(), Cause::Check);
@@ -104,6 +104,6 @@ impl Director {
     }
 }
 
-fn situation(situations: &BTreeMap<Name, RouteInputs>, vip: &Name) -> RouteInputs {
-    situations.get(vip).copied().unwrap_or_default()
+fn inputs(route_inputs: &BTreeMap<Name, RouteInputs>, vip: &Name) -> RouteInputs {
+    route_inputs.get(vip).copied().unwrap_or_default()
 }

@@ -139,7 +139,7 @@ impl Director {
             nat_error: nat.rules.error(),
             failed_programs: self.vip_programs.problems().collect(),
             routes: &self.routed_vips,
-            situations: config.routed_vips.iter().map(|vip| routing.inputs(vip)).collect(),
+            route_inputs: config.routed_vips.iter().map(|vip| routing.inputs(vip)).collect(),
             standby: routing.is_standby(),
             is_realserver: !reconciler.own_servers().is_empty(),
             cluster: self.cluster.as_ref().and_then(|member| member.snapshot(now)),

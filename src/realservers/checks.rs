@@ -5,8 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
+use std::sync::{Arc, Mutex};
 
 use healthcheck::{Check, Code, HealthChange, Monitor, Outcome, Prober};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};

@@ -39,8 +39,8 @@ pub struct SavedHealth {
     #[serde(rename = "kept")]
     pub up: BTreeMap<String, BTreeMap<String, bool>>,
     /// The agent reports, in the text format of an agent's reply.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    advice: BTreeMap<String, BTreeMap<String, String>>,
+    #[serde(rename = "advice", default, skip_serializing_if = "BTreeMap::is_empty")]
+    agent_report: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 /// Which realservers serve, by service. All realservers of a service that is missing here serve.
@@ -54,13 +54,13 @@ pub struct HealthRecord {
     /// The check that last changed `health`.
     pub cause: Option<LastCheck>,
     /// The state and weight that the realserver reports for itself.
-    pub advice: AgentReport,
+    pub agent_report: AgentReport,
     /// The health of the forwarding path through the VIP to the realserver.
     pub path: Option<PathHealth>,
     /// Whether the realserver counts as up although it is down, see [`HealthTracker::fail_open`].
     fails_open: bool,
     /// How the realserver has failed and when that was confirmed, if it is dead.
-    death: Option<(FailureKind, Instant)>,
+    failure: Option<(FailureKind, Instant)>,
     /// The realserver's address, kept to reset the record when the address changes. `None` until it is first needed.
     endpoint: Option<Endpoint>,
 }
@@ -71,10 +71,10 @@ impl HealthRecord {
             health,
             since,
             cause: None,
-            advice: AgentReport::default(),
+            agent_report: AgentReport::default(),
             path: None,
             fails_open: false,
-            death: None,
+            failure: None,
             endpoint,
         }
     }
@@ -107,10 +107,11 @@ fn requested_state(
     overrides: &Overrides,
 ) -> (Option<Override>, u32) {
     let in_force = overrides.get(service, realserver);
-    let advice = record.map(|record| record.advice).unwrap_or_default();
-    let weight = in_force.weight().unwrap_or_else(|| advice.weight(realserver.destination.weight.get()));
+    let agent_report = record.map(|record| record.agent_report).unwrap_or_default();
+    let weight =
+        in_force.weight().unwrap_or_else(|| agent_report.weight(realserver.destination.weight.get()));
     let is_down = record.is_some_and(|record| record.health == Health::Down);
-    let state = match in_force.state().or_else(|| advice.as_override()) {
+    let state = match in_force.state().or_else(|| agent_report.as_override()) {
         Some(Override::Maintenance) if !can_quiesce(service, is_down) => Some(Override::Disable),
         state => state,
     };
@@ -208,17 +209,18 @@ impl HealthTracker {
         now: Instant,
     ) {
         for service in config.services.iter().filter(|service| is_checked(service)) {
-            let advice = saved.advice.get(service.name.as_str());
+            let agent_report = saved.agent_report.get(service.name.as_str());
             let Some(saved) = saved.up.get(service.name.as_str()) else { continue };
             for Realserver { name, endpoint, .. } in &service.realservers {
                 let Some(&up) = saved.get(name.as_str()).filter(|_| is_known(&service.ids, *endpoint)) else {
                     continue;
                 };
                 let health = if up { Health::Up } else { Health::Down };
-                let reply =
-                    advice.and_then(|advice| advice.get(name.as_str())).map(|text| Reply::parse(text));
-                let advice = AgentReport::default().after(reply.unwrap_or_default());
-                let record = HealthRecord { advice, ..HealthRecord::new(health, now, Some(*endpoint)) };
+                let reply = agent_report
+                    .and_then(|agent_report| agent_report.get(name.as_str()))
+                    .map(|text| Reply::parse(text));
+                let agent_report = AgentReport::default().after(reply.unwrap_or_default());
+                let record = HealthRecord { agent_report, ..HealthRecord::new(health, now, Some(*endpoint)) };
                 self.records.insert(Key::Realserver(service.name.clone(), name.clone()), record);
             }
         }
@@ -261,9 +263,9 @@ impl HealthTracker {
             if record.health != Health::Unknown {
                 realservers.insert(realserver.to_string(), record.effective() == Health::Up);
             }
-            if record.advice != AgentReport::default() {
-                let advice = saved.advice.entry(service.to_string()).or_default();
-                advice.insert(realserver.to_string(), record.advice.to_string());
+            if record.agent_report != AgentReport::default() {
+                let agent_report = saved.agent_report.entry(service.to_string()).or_default();
+                agent_report.insert(realserver.to_string(), record.agent_report.to_string());
             }
         }
         saved
@@ -276,11 +278,11 @@ impl HealthTracker {
         if change.from != change.to {
             (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
         }
-        (record.advice, record.path) = (change.findings.advice, change.findings.path);
+        (record.agent_report, record.path) = (change.findings.agent_report, change.findings.path);
         record.fails_open &= record.health == Health::Down && record.path.is_some();
-        let death = change.findings.death.filter(|_| record.health == Health::Down);
-        if death != record.death.map(|(known, _)| known) {
-            record.death = death.map(|death| (death, now));
+        let failure = change.findings.failure_kind.filter(|_| record.health == Health::Down);
+        if failure != record.failure.map(|(known, _)| known) {
+            record.failure = failure.map(|failure| (failure, now));
         }
     }
 
@@ -327,7 +329,7 @@ impl HealthTracker {
                     record.map_or((Health::Up, None), |it| (it.effective(), Some(it.since)));
                 let is_tunnel = matches!(realserver.destination.forward, Forward::Tunnel(_));
                 let is_ipv6 = realserver.endpoint.address().is_ipv6() && !is_tunnel;
-                let death = record.filter(|record| !record.fails_open).and_then(|record| record.death);
+                let failure = record.filter(|record| !record.fails_open).and_then(|record| record.failure);
                 (
                     realserver.name.clone(),
                     Member {
@@ -337,7 +339,7 @@ impl HealthTracker {
                         overridden,
                         health,
                         since,
-                        death,
+                        failure,
                     },
                 )
             });

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::net::IpAddr;
-use std::time::Instant;
 
 use ipvs::{Endpoint, Op, ServiceId};
 use jiff::Timestamp;
@@ -13,7 +11,7 @@ use super::describe::{Difference, KernelObject, differences};
 use super::plan::ends_drain;
 use super::state::{OwnedService, State};
 use crate::config::Interface;
-use crate::kernel::{Failure, KernelChange, KernelError, KernelState, is_path_check, mac_text};
+use crate::kernel::{Failure, KernelChange, KernelError, KernelState, is_path_check};
 use crate::support::events::{Cause, Kind, MAX_EVENTS, Subkind};
 use crate::support::object::Object;
 

@@ -71,7 +71,7 @@ pub struct RouteInputs {
 pub struct Change {
     pub vip: Name,
     pub advertised: bool,
-    pub situation: RouteInputs,
+    pub inputs: RouteInputs,
 }
 
 /// What should happen to the route.
@@ -142,12 +142,12 @@ impl RoutedVips {
     }
 
     /// Re-evaluates each routed VIP. Returns the VIPs that were advertised or withdrawn.
-    pub fn update(&mut self, now: Instant, situation: impl Fn(&Name) -> RouteInputs) -> Vec<Change> {
+    pub fn update(&mut self, now: Instant, inputs: impl Fn(&Name) -> RouteInputs) -> Vec<Change> {
         let mut changes = Vec::new();
         for (name, vip) in &mut self.0 {
-            let situation = situation(name);
-            if let Some(advertised) = vip.update(now, situation.decision()) {
-                changes.push(Change { vip: name.clone(), advertised, situation });
+            let inputs = inputs(name);
+            if let Some(advertised) = vip.update(now, inputs.decision()) {
+                changes.push(Change { vip: name.clone(), advertised, inputs });
             }
         }
         changes
@@ -155,16 +155,11 @@ impl RoutedVips {
 
     /// Before this director stops, withdraws the VIPs that another director can serve, or `all` VIPs. The remaining VIPs stay advertised
     /// until their addresses expire, so that a restart does not interrupt their traffic.
-    pub fn leave(
-        &mut self,
-        now: Instant,
-        all: bool,
-        situation: impl Fn(&Name) -> RouteInputs,
-    ) -> Vec<Change> {
+    pub fn leave(&mut self, now: Instant, all: bool, inputs: impl Fn(&Name) -> RouteInputs) -> Vec<Change> {
         self.update(now, |name| {
-            let situation = situation(name);
-            let can_leave = all || situation.elsewhere.is_some_and(|serving| serving > 0);
-            RouteInputs { serving: None, standby: can_leave || situation.standby, ..situation }
+            let inputs = inputs(name);
+            let can_leave = all || inputs.elsewhere.is_some_and(|serving| serving > 0);
+            RouteInputs { serving: None, standby: can_leave || inputs.standby, ..inputs }
         })
     }
 

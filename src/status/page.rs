@@ -20,7 +20,7 @@ use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest, Sha256};
 use strum::VariantArray;
 
-use super::explain::{Explanation, Subject, SubjectKind};
+use super::explain::{Explanation, Subject};
 use super::filter::Filter;
 use super::history::{History, Range, node_name, realserver_name};
 use super::wording::Level;

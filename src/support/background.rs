@@ -1,10 +1,10 @@
 //! Runs work that can block on a disk or a name service in dedicated threads, so that no caller waits without a timeout.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 use tokio::sync::oneshot;
 

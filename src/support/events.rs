@@ -1,7 +1,7 @@
 //! Events: what changed, when and why. Each one is logged, and the last ones are kept in memory.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use jiff::Timestamp;
 use schemars::JsonSchema;

@@ -4,7 +4,6 @@
 //! and reads that text.
 
 use std::fmt::Display;
-use std::net::IpAddr;
 
 use ipnet::IpNet;
 use serde::Deserialize;

@@ -27,7 +27,7 @@ pub(super) struct CheckState<K> {
     confirmed: Option<FailureKind>,
     /// Whether no other realserver has answered a cross-check since this check began to fail.
     is_unconfirmed: bool,
-    advice: AgentReport,
+    agent_report: AgentReport,
     /// Whether the agent's next reply is merged into the weight and state that it reported earlier, instead of replacing them.
     is_cumulative: bool,
     /// How many times in a row a realserver's agent has not answered.
@@ -48,7 +48,7 @@ impl<K> CheckState<K> {
             failures: None,
             confirmed: None,
             is_unconfirmed: false,
-            advice: AgentReport::default(),
+            agent_report: AgentReport::default(),
             is_cumulative: false,
             silences: 0,
         }
@@ -65,7 +65,7 @@ impl<K> CheckState<K> {
             self.is_unconfirmed = target.initial != Health::Down;
         }
         if self.monitor.check.gives_advice() {
-            self.advice = self.advice.and(target.advice);
+            self.agent_report = self.agent_report.and(target.agent_report);
             // A weight or state that was reported before a restart or reload may stem from another monitor, so replies build on it only if
             // this agent is its sole source.
             self.is_cumulative =
@@ -110,26 +110,27 @@ impl<K> CheckState<K> {
 
     /// The health, confirmed kind of failure and agent report that this check contributes to the hosts that it checks.
     pub(super) fn verdict(&self) -> (Health, Findings) {
-        let death = self.confirmed.filter(|_| self.health() == Health::Down);
-        (self.health(), Findings { death, advice: self.advice, path: None })
+        let failure_kind = self.confirmed.filter(|_| self.health() == Health::Down);
+        (self.health(), Findings { failure_kind, agent_report: self.agent_report, path: None })
     }
 
     /// Records the result of a health check, and returns whether it counts as a pass.
     pub(super) fn record(&mut self, now: Instant, outcome: Outcome) -> bool {
         if let Some(reply) = outcome.reply {
-            let before = if self.is_cumulative { self.advice } else { AgentReport::default() };
-            (self.advice, self.is_cumulative, self.silences) = (before.after(reply), self.is_agent(), 0);
+            let before = if self.is_cumulative { self.agent_report } else { AgentReport::default() };
+            (self.agent_report, self.is_cumulative, self.silences) =
+                (before.after(reply), self.is_agent(), 0);
         } else if self.is_agent() {
             self.silences = self.silences.saturating_add(1);
             if !self.may_answer_again() {
-                self.advice = AgentReport::SILENCE;
+                self.agent_report = AgentReport::SILENCE;
             }
         }
         let mut pace = self.monitor.pace;
         let passed = if self.is_agent() {
             // An agent's `up` or `down` bypasses `rise` and `fall`, and a silent agent does not fail its realserver.
             (pace.rise, pace.fall) = (NonZeroU32::MIN, NonZeroU32::MIN);
-            !self.advice.is_down()
+            !self.agent_report.is_down()
         } else {
             outcome.code.passed()
         };

@@ -458,8 +458,12 @@ fn the_advice_of_an_agent_applies_at_once_and_ends_with_its_silence() {
             id,
             Outcome { reply: answer.map(Reply::parse), ..outcome(answer.is_some()) },
         );
-        let change = world.checker.poll_change().map(|it| (it.to, it.findings.advice.to_string()));
-        assert_eq!(change, expected.map(|(health, advice)| (health, advice.to_owned())), "{answer:?}");
+        let change = world.checker.poll_change().map(|it| (it.to, it.findings.agent_report.to_string()));
+        assert_eq!(
+            change,
+            expected.map(|(health, agent_report)| (health, agent_report.to_owned())),
+            "{answer:?}"
+        );
     }
 }
 
@@ -467,8 +471,9 @@ fn the_advice_of_an_agent_applies_at_once_and_ends_with_its_silence() {
 fn advice_from_before_a_restart_stays_only_with_its_agent() {
     let agents = ["a", "b"].map(|it| monitor(Check::Agent(Agent { payload: it.into() })));
     for (monitors, expected) in [(&agents[..1], None), (&agents[..], Some(AgentReport::default()))] {
-        let advice = AgentReport::default().after(Reply::parse("drain"));
-        let mut world = World::new(0, &[("a", Target { advice, ..target_with(1, monitors, Health::Up) })]);
+        let agent_report = AgentReport::default().after(Reply::parse("drain"));
+        let mut world =
+            World::new(0, &[("a", Target { agent_report, ..target_with(1, monitors, Health::Up) })]);
         world.now += SECOND;
         while let Some(check) = world.checker.poll(world.now) {
             world.checker.finish(
@@ -477,6 +482,6 @@ fn advice_from_before_a_restart_stays_only_with_its_agent() {
                 Outcome { reply: Some(Reply::parse("up")), ..outcome(true) },
             );
         }
-        assert_eq!(world.checker.poll_change().map(|change| change.findings.advice), expected);
+        assert_eq!(world.checker.poll_change().map(|change| change.findings.agent_report), expected);
     }
 }

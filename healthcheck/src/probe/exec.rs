@@ -220,8 +220,8 @@ mod tests {
                 exec.weight = source;
             }
             let outcome = check(&Prober::new(1), &monitor, 10).await;
-            let advice = AgentReport::default().after(outcome.reply.unwrap_or_default());
-            assert_eq!((outcome.code.passed(), advice.weight(10)), (passes, weight), "{script}");
+            let agent_report = AgentReport::default().after(outcome.reply.unwrap_or_default());
+            assert_eq!((outcome.code.passed(), agent_report.weight(10)), (passes, weight), "{script}");
         }
     }
 

@@ -56,7 +56,7 @@ impl World {
                 overridden: None,
                 health: Health::Unknown,
                 since: Some(self.now),
-                death: None,
+                failure: None,
             };
             let member = self.members.entry(key).or_insert(fresh);
             for what in chars {
@@ -70,8 +70,8 @@ impl World {
                     '.' => member.overridden = Some(Override::Drain),
                     'x' => member.overridden = Some(Override::Disable),
                     'e' => member.overridden = None,
-                    'u' => member.death = Some((FailureKind::Unreachable, self.now)),
-                    'f' => member.death = Some((FailureKind::BadResponse, self.now)),
+                    'u' => member.failure = Some((FailureKind::Unreachable, self.now)),
+                    'f' => member.failure = Some((FailureKind::BadResponse, self.now)),
                     'b' => member.priority += 1,
                     '6' => member.is_ipv6 = true,
                     _ => panic!("{change}"),

@@ -16,10 +16,10 @@ async fn the_first_line_is_the_answer() {
         (&[], "", Code::L7Response, None),
         (&[Write("7"), Hang], "", Code::L7Timeout, None),
     ];
-    for (script, payload, code, advice) in cases {
+    for (script, payload, code, agent_report) in cases {
         let outcome =
             crate::check(serve(script).await, Check::Agent(Agent { payload: payload.into() }), code).await;
         let found = outcome.reply.map(|reply| AgentReport::default().after(reply).to_string());
-        assert_eq!((outcome.code, found.as_deref()), (code, advice), "{outcome:?}");
+        assert_eq!((outcome.code, found.as_deref()), (code, agent_report), "{outcome:?}");
     }
 }

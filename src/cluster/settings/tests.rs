@@ -39,7 +39,7 @@ fn the_ping_multiplier_is_declared() {
         ("ping = { hosts = [\"192.0.2.1\"], multiplier = 300 }", 300),
     ];
     for (keys, multiplier) in table {
-        assert_eq!(plan(keys, 0o600).unwrap().settings.declaration.multiplier, multiplier, "{keys}");
+        assert_eq!(plan(keys, 0o600).unwrap().core.declaration.multiplier, multiplier, "{keys}");
     }
 }
 

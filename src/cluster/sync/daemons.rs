@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use etherparse::{Ethernet2Header, SlicedPacket, TransportSlice};
 use failover::packet::PacketListener;
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::IpNet;
 use ipvs::sync::{Record, messages, records};
 use ipvs::{Connection, ConnectionEntry, Endpoint, Family, Forward, Listing, Role, SyncDaemon};
 use nix::sys::socket::sockopt::RcvBufForce;

@@ -11,16 +11,14 @@ mod requests;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::net::Ipv4Addr;
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use failover::arp::{Arp, Operation};
-use failover::packet::{PacketError, PacketListener};
 use failover::{BootTime, VipId};
 
 use crate::cluster::report::Announced;
-use crate::cluster::settings::v4;
 use crate::config::Interface;
 use crate::kernel::Link;
 use crate::kernel::neighbour::MacAddr;

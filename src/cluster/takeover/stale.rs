@@ -38,9 +38,9 @@ pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
 }
 
 /// Removes the addresses of VIPs that are not in the configuration any more, and all if this node has become a witness.
-pub(crate) fn release_removed_vips(store: &Store, plan: Option<&ClusterSettings>) -> anyhow::Result<()> {
-    let plan = plan.filter(|plan| !plan.is_witness());
-    let configured = plan.iter().flat_map(|plan| &plan.vips).flat_map(|(_, addresses)| addresses);
+pub(crate) fn release_removed_vips(store: &Store, settings: Option<&ClusterSettings>) -> anyhow::Result<()> {
+    let settings = settings.filter(|settings| !settings.is_witness());
+    let configured = settings.iter().flat_map(|settings| &settings.vips).flat_map(|(_, addresses)| addresses);
     let configured: BTreeSet<_> = configured.cloned().collect();
     let Some(state) = last_state(store)?.filter(State::has_objects) else { return Ok(()) };
     remove(&state, &configured, |address| configured.iter().any(|other| other.is_same_address(address)))

@@ -22,7 +22,7 @@ impl Realservers {
         let now = Instant::now();
         let mut services = BTreeSet::new();
         let mut before = BTreeMap::new();
-        let mut wishes = Vec::new();
+        let mut overrides = Vec::new();
         self.report_path_changes(changes);
         for change in changes {
             let mut state = None;
@@ -31,16 +31,19 @@ impl Realservers {
                 state = self.health.realserver(service, realserver).copied();
             }
             before.insert(&change.key, (state, self.health.get(&change.key).map(|record| record.since)));
-            let requested_state = self.health.get(&change.key).and_then(|record| record.advice.as_override());
-            wishes.extend((requested_state != change.findings.advice.as_override()).then_some(change));
+            let requested_state =
+                self.health.get(&change.key).and_then(|record| record.agent_report.as_override());
+            overrides
+                .extend((requested_state != change.findings.agent_report.as_override()).then_some(change));
             self.health.record(change, now);
         }
         let service_changes = self.update_services(config, reconciler, now, &services, Cause::Check);
         self.has_unsaved_changes = true;
         self.report_health_changes(changes, &before);
         // Weights can change with each check, so they cause no events.
-        let describe = |it: &HealthChange<Key>| (it.key.object(), format!("it says {}", it.findings.advice));
-        self.events.record_all(Kind::OverrideChanged, wishes, describe, "not listed", Cause::Check);
+        let describe =
+            |it: &HealthChange<Key>| (it.key.object(), format!("it says {}", it.findings.agent_report));
+        self.events.record_all(Kind::OverrideChanged, overrides, describe, "not listed", Cause::Check);
         self.report_service_changes(&service_changes, Cause::Check);
     }
 

@@ -349,7 +349,7 @@ async fn a_refused_file_changes_neither_weights_nor_health() {
 
 fn set_dead(director: &mut Director, number: u8, death: FailureKind) {
     let mut change = change(director, number, Health::Down);
-    change.findings.death = Some(death);
+    change.findings.failure_kind = Some(death);
     director.on_health_changes(&[change]);
 }
 

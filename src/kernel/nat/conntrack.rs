@@ -21,7 +21,6 @@ use super::rules::{Action, Match, Rule};
 use crate::config::{Interface, IpProtocol, Traffic};
 use crate::kernel::KernelError;
 use crate::kernel::address::Addresses;
-use crate::kernel::error_text;
 use crate::kernel::netlink::{NetlinkClient, malformed};
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_*`

@@ -1,7 +1,6 @@
 //! What a configuration requires to be checked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -100,7 +99,7 @@ pub fn targets(config: &Config, health: &HealthTracker, paths: &PathMonitors) ->
         .extend(monitors.map(|(key, monitor)| (key, Target::new(THIS_DIRECTOR, vec![Arc::clone(monitor)]))));
     for (key, target) in &mut targets {
         if let Some(record) = health.records.get(key) {
-            (target.initial, target.advice) = (record.effective(), record.advice);
+            (target.initial, target.agent_report) = (record.effective(), record.agent_report);
         }
     }
     targets

@@ -182,7 +182,7 @@ fn a_realserver_with_a_broken_path_is_removed_only_if_another_one_serves() {
             let says = if name == "it wants no clients" && to == Health::Up { "0%" } else { "" };
             let findings = healthcheck::Findings {
                 path,
-                advice: AgentReport::default().after(Reply::parse(says)),
+                agent_report: AgentReport::default().after(Reply::parse(says)),
                 ..change.findings
             };
             health.record(&HealthChange { from: Health::Unknown, to, findings, ..change }, now);
@@ -216,7 +216,7 @@ fn maintenance_keeps_connections_unless_other_clients_would_fail() {
         let (web, realserver) = config.realservers().next().unwrap();
         let mut change = down(Key::Realserver(web.name.clone(), realserver.name.clone()));
         (change.from, change.to) = (Health::Unknown, to);
-        change.findings.advice = AgentReport::default().after(Reply::parse("maint"));
+        change.findings.agent_report = AgentReport::default().after(Reply::parse("maint"));
         let (mut health, now) = (HealthTracker::default(), Instant::now());
         health.record(&change, now);
         health.update(now, &config, &Overrides::default(), None);

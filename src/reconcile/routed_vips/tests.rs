@@ -24,7 +24,7 @@ fn advertised(vips: &RoutedVips) -> usize {
 fn a_vip_is_withdrawn_only_if_another_director_can_serve_more() {
     let unknown = RouteInputs { serving: None, ..here(0) };
     let elsewhere = |serving, elsewhere| RouteInputs { elsewhere: Some(elsewhere), ..here(serving) };
-    let standby = |situation| RouteInputs { standby: true, ..situation };
+    let standby = |inputs| RouteInputs { standby: true, ..inputs };
     // name, situation, whether it is advertised if it was withdrawn before, and if it was advertised
     let table = [
         ("alone", here(2), true, true),
@@ -40,13 +40,13 @@ fn a_vip_is_withdrawn_only_if_another_director_can_serve_more() {
         ("standby", standby(here(2)), false, false),
         ("standby before the first checks", standby(unknown), false, false),
     ];
-    for (name, situation, after_withdrawn, after_advertised) in table {
+    for (name, inputs, after_withdrawn, after_advertised) in table {
         for (was_advertised, expected) in [(false, after_withdrawn), (true, after_advertised)] {
             let (mut vips, now, config) = (RoutedVips::default(), Instant::now(), config(&["web"]));
             let present = if was_advertised { config.routed_vips[0].addresses.clone() } else { Vec::new() };
             vips.configure(&config, &present.into_iter().collect(), false, now);
-            vips.update(now, |_| situation);
-            vips.update(now + DAMPEN, |_| situation);
+            vips.update(now, |_| inputs);
+            vips.update(now + DAMPEN, |_| inputs);
             assert_eq!(advertised(&vips) == 1, expected, "{name}, advertised before: {was_advertised}");
         }
     }

@@ -9,16 +9,14 @@ use failover::cib::{Digest, DocumentId, Time};
 use failover::core::{self, Missing, NodeView, VipView};
 use failover::placement::{Readiness, file_digest};
 use failover::{BootTime, LinkId, NodeId, NodeState, Role, VipId};
-use ipnet::IpNet;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
 use crate::cluster::history::{History, Subject};
 use crate::cluster::{self as thread, Names, Report, sync};
 use crate::config;
-use crate::kernel::mac_text;
 use crate::status::cluster::{
-    Announced, Cib, Cluster, Conflict, LeaseState, Link, LinkState, Node, Sync, SyncDirection, SyncState,
+    Announced, Cib, Cluster, LeaseState, Link, LinkState, Node, Sync, SyncDirection, SyncState,
 };
 use crate::status::summary::{Summary, Traffic};
 use crate::status::{Awaited, Vip};

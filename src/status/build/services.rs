@@ -32,7 +32,7 @@ impl Snapshot<'_> {
     }
 
     fn service(&self, service: &VirtualService) -> status::Service {
-        let situation = self.health.service(&service.name);
+        let health = self.health.service(&service.name);
         let realservers: Vec<_> = service.realservers.iter().map(|it| self.realserver(service, it)).collect();
         let is_serving = |it: &&status::Realserver| {
             if service.ids.is_empty() {
@@ -43,13 +43,13 @@ impl Snapshot<'_> {
         };
         let serving = realservers.iter().filter(is_serving).count();
         let decision = self.health.decisions().get(&service.name);
-        let (state, reason, since) = match situation {
-            Some(situation) => {
+        let (state, reason, since) = match health {
+            Some(health) => {
                 let reason = match self.suppressed_alerts.get(&service.name) {
-                    Some(why) => format!("{}; alerts: {why}", situation.reason),
-                    None => situation.reason.clone(),
+                    Some(why) => format!("{}; alerts: {why}", health.reason),
+                    None => health.reason.clone(),
                 };
-                (situation.state, reason, self.timestamp(situation.since))
+                (health.state, reason, self.timestamp(health.since))
             }
             None if serving == 0 => {
                 (ServiceState::Down, "no realserver has a weight".to_owned(), self.file.loaded_at)
@@ -224,9 +224,12 @@ impl Snapshot<'_> {
             let scope = if it.is_local && self.cluster.is_some() { ", only on this director" } else { "" };
             format_compact!("{it}{scope}")
         });
-        let advice =
-            self.health.get(&key).map(|record| record.advice).filter(|it| *it != AgentReport::default());
-        let advice = advice.map(|advice| format_compact!("it says {advice}"));
+        let agent_report = self
+            .health
+            .get(&key)
+            .map(|record| record.agent_report)
+            .filter(|it| *it != AgentReport::default());
+        let agent_report = agent_report.map(|agent_report| format_compact!("it says {agent_report}"));
         let path = target.and_then(|target| target.path_check.as_ref()).and_then(|last| {
             let works = self.health.get(&key)?.path? == PathHealth::Works;
             Some(Box::new(status::Path {
@@ -238,9 +241,9 @@ impl Snapshot<'_> {
         let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
         let unreached = path.as_ref().filter(|path| is_up && !path.works);
         let unreached = unreached.map(|it| format_compact!("but {} {}", it.check.code, it.check.detail));
-        // Omit the generic reason for an override, since `set_by` and `advice` are more specific.
+        // Omit the generic reason for an override, since `set_by` and `agent_report` are more specific.
         let reason = member.is_none_or(|member| member.reason != Reason::Overridden).then_some(reason);
-        let reason = reason.into_iter().chain(unreached).chain(set_by).chain(advice).join_compact("; ");
+        let reason = reason.into_iter().chain(unreached).chain(set_by).chain(agent_report).join_compact("; ");
         status::Realserver {
             name: realserver.name.as_str().into(),
             address: realserver.endpoint.to_compact_string(),

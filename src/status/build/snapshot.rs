@@ -59,7 +59,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) failed_programs: Vec<Finding>,
     pub(crate) routes: &'a RoutedVips,
     /// For each routed VIP of `config`: the inputs that decide whether it is advertised.
-    pub(crate) situations: Vec<RouteInputs>,
+    pub(crate) route_inputs: Vec<RouteInputs>,
     pub(crate) standby: bool,
     /// Whether this director is a realserver, too.
     pub(crate) is_realserver: bool,

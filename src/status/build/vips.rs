@@ -54,9 +54,9 @@ impl Snapshot<'_> {
     pub(super) fn routed_vips(&self) -> Vec<RoutedVip> {
         let cluster =
             self.cluster.as_ref().map(|it| ClusterView { me: it.me, names: it.names, view: &it.report.view });
-        let vips = zip(&self.config.routed_vips, &self.situations).map(|(vip, situation)| {
+        let vips = zip(&self.config.routed_vips, &self.route_inputs).map(|(vip, inputs)| {
             let services = self.config.services.iter().filter(|service| vip.has_service(service)).count();
-            routed_vip(vip, services, self.node, &self.route(vip, *situation), cluster)
+            routed_vip(vip, services, self.node, &self.route(vip, *inputs), cluster)
         });
         vips.collect()
     }

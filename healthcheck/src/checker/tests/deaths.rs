@@ -24,7 +24,7 @@ fn world(seed: u64, fall: u32, groups: &[&str], change: impl Fn(&mut Target)) ->
 fn deaths(world: &mut World) -> BTreeSet<&'static str> {
     let changes = std::iter::from_fn(|| world.checker.poll_change());
     changes
-        .filter(|change| change.findings.death == Some(FailureKind::Unreachable))
+        .filter(|change| change.findings.failure_kind == Some(FailureKind::Unreachable))
         .map(|it| it.key)
         .collect()
 }
@@ -99,7 +99,7 @@ fn a_faulty_realserver_is_not_unreachable_because_all_are() {
             }
         }
         std::iter::from_fn(|| world.checker.poll_change())
-            .filter_map(|it| it.findings.death)
+            .filter_map(|it| it.findings.failure_kind)
             .collect::<Vec<_>>()
     };
     assert_eq!(

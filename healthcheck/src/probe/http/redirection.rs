@@ -1,7 +1,6 @@
 //! The request that follows a redirection. It goes to the same realserver, so a server cannot direct a check to another machine.
 
 use std::net::SocketAddr;
-use std::slice;
 
 use url::{Host, Position, Url};
 

@@ -1,9 +1,5 @@
 //! Drives the `AddressWatch` for the addresses of acquired VIPs.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::time::{Duration, Instant};
-
 use failover::packet::PacketError;
 use failover::{BootTime, VipId};
 use nix::libc;
@@ -11,10 +7,9 @@ use nix::libc;
 use super::{VipAddresses, VipState};
 use crate::cluster::report::ClusterEvent;
 use crate::cluster::takeover::interfaces::Interfaces;
-use crate::config::Interface;
+use crate::kernel::error_text;
 use crate::kernel::neighbour::sockets::frames;
 use crate::kernel::neighbour::watch::{Claim, Transmit};
-use crate::kernel::{InterfaceAddress, Link, error_text};
 
 impl<I: Interfaces> VipAddresses<I> {
     /// Adapts announcements and conflict detection to the addresses of the acquired VIPs and the current interfaces.

@@ -195,11 +195,15 @@ mod tests {
             (&["99999999999999999999%"], "4294967295%", MAX_WEIGHT),
         ];
         for (answers, text, weight) in table {
-            let advice =
+            let agent_report =
                 answers.iter().map(|it| Reply::parse(it)).fold(AgentReport::SILENCE, AgentReport::after);
-            assert_eq!((advice.to_string().as_str(), advice.weight(10)), (text, weight), "{answers:?}");
-            assert_eq!(AgentReport::default().after(Reply::parse(text)), advice);
-            assert_eq!(advice.weight(0), 0);
+            assert_eq!(
+                (agent_report.to_string().as_str(), agent_report.weight(10)),
+                (text, weight),
+                "{answers:?}"
+            );
+            assert_eq!(AgentReport::default().after(Reply::parse(text)), agent_report);
+            assert_eq!(agent_report.weight(0), 0);
         }
     }
 
@@ -220,12 +224,12 @@ mod tests {
             let line = words.join(&separator) + &rest;
             let of_words = words.iter().map(|word| Reply::parse(word)).fold(AgentReport::default(), AgentReport::after);
             prop_assert_eq!(AgentReport::default().after(Reply::parse(&line)), of_words);
-            for advice in [of_words, AgentReport::default().after(Reply::parse_output(&line))] {
+            for agent_report in [of_words, AgentReport::default().after(Reply::parse_output(&line))] {
                 // A restart reads this text.
-                prop_assert_eq!(AgentReport::default().after(Reply::parse(&advice.to_string())), advice);
-                let wants_none = matches!(advice.share, Some(Share::Percent(0) | Share::Weight(0)));
-                prop_assert_eq!(advice.weight(configured) == 0, configured == 0 || wants_none);
-                prop_assert!(advice.weight(configured) <= configured.max(MAX_WEIGHT));
+                prop_assert_eq!(AgentReport::default().after(Reply::parse(&agent_report.to_string())), agent_report);
+                let wants_none = matches!(agent_report.share, Some(Share::Percent(0) | Share::Weight(0)));
+                prop_assert_eq!(agent_report.weight(configured) == 0, configured == 0 || wants_none);
+                prop_assert!(agent_report.weight(configured) <= configured.max(MAX_WEIGHT));
             }
         }
     }
