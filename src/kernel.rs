@@ -72,9 +72,9 @@ pub use state::{
 pub use sysctl::Sysctl;
 pub use wakeups::Wakeups;
 
-/// The minimum time between two polls for changes by other programs.
+/// The minimum time between two polls for kernel changes by other programs.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The minimum delay between a wake-up and the next poll, since changes often come in bursts.
+/// The minimum delay between a change notification and the next poll of the kernel, since changes often come in bursts.
 const SERIES: Duration = Duration::from_millis(50);
 /// The poll interval if nothing wakes the `kernel` thread. The kernel sends no notifications for changed sysctls.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -82,7 +82,7 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// A set of IPVS destinations, each identified by its service and its realserver's endpoint.
 pub type Destinations = BTreeSet<(ServiceId, Endpoint)>;
 
-/// The kernel as the director uses it.
+/// The operations by which the director reads and changes the kernel's network state.
 pub trait Kernel: Send + 'static {
     /// Reads the whole `KernelState`. Later calls of [`has_changed`](Self::has_changed) and [`apply`](Self::apply) read the same `sysctls`.
     fn observe(&mut self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError>;
@@ -90,17 +90,18 @@ pub trait Kernel: Send + 'static {
     /// Reads the given IPVS services again, and returns the updated state.
     fn refresh(&mut self, services: &[ServiceId]) -> Result<Arc<KernelState>, KernelError>;
 
-    /// Makes changes in this order until one fails, and reads what they may have affected.
+    /// Applies changes to the kernel in order until one fails, and reads back what they may have affected.
     fn apply(&mut self, changes: &[KernelChange]) -> Applied;
 
-    /// Ends the connections of all destinations that are not in the table, and waits for that. The clients of `destinations` get a reset
-    /// even if they send nothing.
+    /// Ends the connections of all destinations that are not in the IPVS table, and waits for that. The clients of `destinations` get a
+    /// reset even if they send nothing.
     fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError>;
 
     /// Whether the kernel's state has changed since it was last read, for example through another program.
     fn has_changed(&mut self) -> Result<bool, KernelError>;
 
-    /// The file descriptors that signal changes. `None` if only frequent calls of [`has_changed`](Self::has_changed) detect changes.
+    /// The file descriptors that signal changes in the kernel. `None` if only frequent calls of [`has_changed`](Self::has_changed) detect
+    /// changes.
     fn wakeups(&self) -> Option<Wakeups> {
         None
     }
@@ -128,18 +129,18 @@ pub trait Kernel: Send + 'static {
     fn counters(&self) -> Arc<Counters>;
 }
 
-/// The result of [`Kernel::apply`].
+/// The result of applying changes to the kernel: its new state, and any failures.
 #[derive(Debug)]
 pub struct Applied {
-    /// The state after the changes.
+    /// The kernel's state, read back after lvsd's changes.
     pub actual: Result<Arc<KernelState>, KernelError>,
     pub failures: Vec<Failure>,
 }
 
-/// A change that failed, with the reason.
+/// A change to the kernel that failed, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The kernel may no longer be as it was observed, so a new plan may succeed.
+    /// The change may have raced with another program, so planning again from the kernel's current state may succeed.
     #[error("{0}")]
     Raced(KernelError),
     #[error("{0}")]
@@ -162,13 +163,13 @@ pub struct Handle {
     pub changes: watch::Receiver<()>,
     /// The claims of VIP addresses by other hosts, which the `kernel` thread receives.
     pub claims: mpsc::Receiver<Vec<Claim>>,
-    /// The senders for `changes` and `claims`, until [`Self::watch`] moves them to the `kernel` thread.
+    /// The senders of change notifications and address claims, until [`Self::watch`] moves them to the `kernel` thread.
     notify: Option<Senders>,
 }
 
 type Senders = (watch::Sender<()>, mpsc::Sender<Vec<Claim>>);
 
-/// Polls for changes by other programs until the `Handle` is dropped.
+/// Polls the kernel for changes by other programs until the `Handle` is dropped.
 fn poll(kernel: &Mutex<dyn Kernel>, (notify, claims): &Senders, watchdog: &Watchdog) {
     let mut wakeups: Option<Wakeups> = None;
     while !notify.is_closed() {

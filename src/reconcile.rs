@@ -73,9 +73,9 @@ pub use release::ReleaseError;
 
 /// How often the connections of draining realservers are counted.
 pub(crate) const DRAIN_CHECK: Duration = Duration::from_millis(500);
-/// The time between a failure and the next attempt.
+/// The time between a failure to read or change the kernel and the next attempt.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
-/// The time between two renewals of advertised addresses.
+/// The time between two renewals of the address lifetimes of advertised VIPs.
 const RENEWAL: Duration = Duration::from_secs(ADVERTISED_LIFETIME as u64 / 3);
 /// The maximum number of plans to try while other programs concurrently change the same kernel objects.
 pub const ATTEMPTS: usize = 3;
@@ -86,15 +86,15 @@ pub struct Reconciler {
     nat: Rules,
     store: Arc<Store>,
     events: Events,
-    /// What lvsd owns, as in the state file.
+    /// The kernel objects that lvsd owns, as listed in the state file.
     state: State,
-    /// The ownership already saved for a pending reload. `state` applies until that reload succeeds.
+    /// The owned kernel objects as already saved for a pending reload. `state` applies until that reload succeeds.
     planned: Option<State>,
     desired: Desired,
     /// The NAT rules of the active configuration. `None` until a configuration is applied.
     rules: Option<RuleSet>,
     paths: Paths,
-    /// Whether addresses, routes or `directors` have changed since [`Self::path_monitors`].
+    /// Whether addresses, routes or other directors' addresses have changed since the monitors for checks through VIPs were last built.
     has_moved: bool,
     /// The addresses at which other directors are realservers, see [`Self::add_directors`].
     directors: BTreeSet<IpAddr>,
@@ -114,7 +114,7 @@ pub struct Reconciler {
     error: Option<(Timestamp, String)>,
 }
 
-/// What the kernel holds, as far as a configuration depends on it.
+/// The kernel state and routes that a configuration depends on.
 pub struct Observed {
     pub paths: Paths,
     pub kernel: Arc<KernelState>,
@@ -191,7 +191,7 @@ impl Reconciler {
         &self.state
     }
 
-    /// What the kernel held when it was last read.
+    /// The kernel's network state when it was last read.
     #[must_use]
     pub fn observed(&self) -> &Arc<KernelState> {
         &self.observed
@@ -233,13 +233,13 @@ impl Reconciler {
         )
     }
 
-    /// Whether the result of [`Self::path_monitors`] may have changed since its last call.
+    /// Whether the monitors for checks through VIPs may have changed since the last call of [`Self::path_monitors`].
     #[must_use]
     pub fn has_new_paths(&self) -> bool {
         self.has_moved && !self.state.path_slots.is_empty()
     }
 
-    /// The settings that lvsd does not manage, for the interfaces that lead to clients and realservers.
+    /// The kernel settings that lvsd does not manage, for the interfaces that lead to clients and realservers.
     #[must_use]
     pub fn host(&self, config: &Config) -> Host {
         let of_vips = config.vips.iter().map(|vip| &vip.interface);
@@ -286,19 +286,19 @@ impl Reconciler {
         self.save(State { standby, ..self.state.clone() });
     }
 
-    /// Saves the overrides of this director.
+    /// Saves the realserver overrides that only this director has.
     pub fn set_overrides(&mut self, overrides: Overrides) {
         self.save(State { overrides, ..self.state.clone() });
     }
 
-    /// See [`State::cluster_format_level`].
+    /// Saves the version of the cluster's wire format in the state file, see [`State::cluster_format_level`].
     pub fn set_cluster_format_level(&mut self, level: u8) {
         if level != self.state.cluster_format_level {
             self.save(State { cluster_format_level: level, ..self.state.clone() });
         }
     }
 
-    /// Changes the kernel after new decisions for some services.
+    /// Updates the IPVS table after the serving realservers of some services, or their weights, have changed.
     pub fn update(
         &mut self,
         config: &Config,
@@ -320,7 +320,7 @@ impl Reconciler {
         }
     }
 
-    /// See [`Desired::selection`].
+    /// A digest of how the `mh` scheduler assigns the clients of these services to realservers, see [`Desired::selection`].
     #[must_use]
     pub fn selection<'a>(&self, services: impl IntoIterator<Item = &'a ServiceId>) -> u32 {
         self.desired.selection(services)
@@ -349,7 +349,7 @@ impl Reconciler {
         })
     }
 
-    /// Starts to look for changes by other programs.
+    /// Starts to watch the kernel for changes by other programs.
     pub fn watch(&mut self, watchdog: Watchdog) -> Result<(), KernelError> {
         self.kernel.watch(watchdog)
     }
@@ -364,7 +364,7 @@ impl Reconciler {
         Some(false)
     }
 
-    /// Repairs what another program has changed.
+    /// Repairs what another program has changed in the kernel.
     pub fn on_change(&mut self, config: &Config, decisions: &Decisions) {
         self.repair(config, decisions, Cause::Drift);
     }
@@ -419,7 +419,7 @@ impl Reconciler {
         }
         if self.expiry.timeout().is_some_and(|due| due <= now) {
             self.expire();
-            // `expire` has read the table, so the `kernel` thread will not report what other programs have changed meanwhile.
+            // The expiry has read the IPVS table, so the `kernel` thread will not report what other programs have changed meanwhile.
             self.repair(config, decisions, Cause::Drift);
         }
         if self.next_renewal.take_if(|due| *due <= now).is_some() && self.renew_routes() {
@@ -454,7 +454,7 @@ impl Reconciler {
         }
     }
 
-    /// Makes all changes that are needed and possible. What fails is tried again later.
+    /// Makes all changes to the kernel that are needed and possible. What fails is tried again later.
     fn converge(&mut self, mut observed: Arc<KernelState>, cause: Cause) {
         let mut state = self.state.clone();
         plan::drain(&mut state, &self.desired, &observed, BootTime::now(), false);
@@ -471,7 +471,7 @@ impl Reconciler {
             let mut state = self.state.clone();
             plan::claim(&mut state, &self.desired, &observed);
             self.save(state);
-            // Polling a drain, or a later round of this loop, can be the first to see a change by another program.
+            // Counting draining connections, or a later round of this loop, can be the first to see a change by another program.
             if round > 0 || matches!(cause, Cause::Drift | Cause::Drain) {
                 self.report_drift(&changes, &observed);
             }
@@ -492,7 +492,7 @@ impl Reconciler {
         self.settle(observed, cause);
     }
 
-    /// Makes each change, even if others fail, and updates `observed`. Returns what failed.
+    /// Makes each change to the kernel, even if others fail, and updates `observed`. Returns what failed.
     fn apply_each(
         &self,
         changes: &[KernelChange],
@@ -546,7 +546,7 @@ impl Reconciler {
         services.filter(|(_, service)| !service.draining.is_empty()).map(|(id, _)| *id)
     }
 
-    /// Makes `state` the current ownership, and saves it if it has changed.
+    /// Makes `state` the current record of the kernel objects that lvsd owns, and saves it if it has changed.
     fn save(&mut self, state: State) {
         if state != self.state {
             self.store.save(&state);

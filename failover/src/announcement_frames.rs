@@ -33,7 +33,7 @@ pub struct Announcement {
 }
 
 impl Announcement {
-    /// Returns the frames in the order in which they are to be sent.
+    /// Returns the Ethernet frames that announce the VIP address, in the order in which they are to be sent.
     #[must_use]
     pub fn frames(&self) -> Vec<Vec<u8>> {
         match self.address {

@@ -29,7 +29,7 @@ pub struct Arp {
     pub operation: Operation,
     pub sender_mac: [u8; 6],
     pub sender: Ipv4Addr,
-    /// The target hardware address; zero in a request.
+    /// The target hardware address; zero in an ARP request.
     pub target_mac: [u8; 6],
     pub target: Ipv4Addr,
 }
@@ -41,7 +41,8 @@ impl Arp {
         Self::request(mac, Ipv4Addr::UNSPECIFIED, address)
     }
 
-    /// Asks for the MAC address of `to`. Neighbours update their ARP cache for `from`; a reply shows that the neighbour did.
+    /// Builds an ARP request for the MAC address of `to`. Neighbours update their ARP cache for `from`; a reply shows that the neighbour
+    /// did.
     #[must_use]
     pub const fn request(mac: [u8; 6], from: Ipv4Addr, to: Ipv4Addr) -> Self {
         Self { operation: Operation::Request, sender_mac: mac, sender: from, target_mac: [0; 6], target: to }

@@ -37,7 +37,7 @@ pub enum PacketError {
 pub struct PacketSocket(Socket);
 
 impl PacketSocket {
-    /// Opens the socket in the network namespace of the calling thread.
+    /// Opens the packet socket in the network namespace of the calling thread.
     pub fn open() -> Result<Self, PacketError> {
         open_socket().map(Self).map_err(PacketError::Open)
     }
@@ -90,8 +90,8 @@ impl PacketListener {
     /// Captures TCP and UDP from `source` to `ports`, before any firewall. The capture slows down the traffic of the interface.
     #[expect(clippy::cast_sign_loss, reason = "the kernel's headers define the offsets as signed")]
     pub fn answers(interface: u32, source: IpAddr, ports: RangeInclusive<u16>) -> Result<Self, PacketError> {
-        // The filter needs the last four bytes of the source address, their offset, and the offset of the destination port (without IP
-        // options).
+        // The socket filter needs the last four bytes of the source address, their offset, and the offset of the destination port (without
+        // IP options).
         let (ethertype, [.., a, b, c, d], source_at, port_at) = match source {
             IpAddr::V4(source) => ([0x08, 0x00], source.to_ipv6_mapped().octets(), 12, 22),
             IpAddr::V6(source) => ([0x86, 0xdd], source.octets(), 20, 42),

@@ -13,10 +13,10 @@ use crate::Reply;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Display, EnumString, IntoStaticStr)]
 #[strum(const_into_str)]
 pub enum Code {
-    /// Connected, and nothing else was checked.
+    /// The health check reached the server, and checked nothing above layer 4.
     #[strum(serialize = "L4OK")]
     L4Ok,
-    /// No connection before the deadline.
+    /// The health check could not connect before its timeout.
     #[strum(serialize = "L4TOUT")]
     L4Timeout,
     /// The connection was refused, or there is no route to the realserver.
@@ -43,10 +43,10 @@ pub enum Code {
     /// The response is valid, but not the expected one: another status, or another body.
     #[strum(serialize = "L7STS")]
     L7Status,
-    /// The program ended with exit status 0.
+    /// The monitor program ended with exit status 0.
     #[strum(serialize = "EXEC_OK")]
     ExecOk,
-    /// The program failed, was killed, or could not be started.
+    /// The monitor program failed, was killed, or could not be started.
     #[strum(serialize = "EXEC_FAIL")]
     ExecFail,
 }
@@ -58,19 +58,19 @@ impl Code {
         matches!(self, Self::L4Ok | Self::L6Ok | Self::L7Ok | Self::ExecOk)
     }
 
-    /// The name of the code as users see it, such as `L4OK`.
+    /// The name of the check's result code as users see it, such as `L4OK`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         self.into_str()
     }
 }
 
-/// The result of a check.
+/// The result of a single health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// Whether and why the check passed or failed.
     pub code: Code,
-    /// A description in one line of printable text, at most [`MAX_DETAIL`](Self::MAX_DETAIL) bytes long: `200 OK`,
+    /// A description of the check's result in one line of printable text, at most [`MAX_DETAIL`](Self::MAX_DETAIL) bytes long: `200 OK`,
     /// `connection refused`, `certificate expired 3 days ago`.
     pub detail: String,
     /// How long the check took.
@@ -82,10 +82,10 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// The maximum length of a detail, in bytes.
+    /// The maximum length of the text that describes a check's result, in bytes.
     pub const MAX_DETAIL: usize = 200;
 
-    /// Creates an outcome. The detail may come from an untrusted source.
+    /// Creates the result of a health check. Its description may come from an untrusted source, and is sanitised.
     #[must_use]
     pub fn new(code: Code, detail: impl AsRef<str>, took: Duration) -> Self {
         Self { code, detail: sanitize(detail.as_ref()), took, reply: None, error: None }

@@ -112,7 +112,8 @@ fn after_options<'a>(words: impl Iterator<Item = &'a str> + Clone) -> impl Itera
     words.clone().zip(words.skip(1)).filter(is_value).map(|(_, value)| Password::inline(value))
 }
 
-/// The passwords in a payload: the parts read from files, the rest of each line after a login command, and assignments like `token=x`.
+/// The passwords in the payload that a check sends: the parts read from files, the rest of each line after a login command, and assignments
+/// like `token=x`.
 pub(crate) fn in_payload(payload: &Payload) -> Vec<Password<'_>> {
     let mut passwords = Vec::new();
     for (index, part) in payload.parts.iter().enumerate() {

@@ -32,8 +32,7 @@ use tokio::time::{Instant, timeout_at};
 use self::tls::TlsConfigs;
 use crate::{Check, Code, HeldConnection, Monitor, Origin, Outcome, Reply, dialer, passwords, redact};
 
-/// Runs checks. It holds what they share: TLS configurations, which are read when first needed, and the slots for
-/// programs.
+/// Runs health checks. It holds what they share: TLS configurations, read when first needed, and the limit on concurrent monitor programs.
 #[derive(Debug)]
 pub struct Prober {
     tls_configs: Arc<TlsConfigs>,
@@ -41,13 +40,13 @@ pub struct Prober {
 }
 
 impl Prober {
-    /// Creates a prober that runs at most `max_programs` programs at the same time.
+    /// Creates a prober that runs at most `max_programs` monitor programs at the same time.
     #[must_use]
     pub fn new(max_programs: usize) -> Self {
         Self { tls_configs: Arc::default(), programs: exec::Programs::new(max_programs) }
     }
 
-    /// Creates a prober that has forgotten the runs of programs, but keeps the CA certificates that this prober has read.
+    /// Creates a prober that has forgotten earlier runs of monitor programs, but keeps the CA certificates that this prober has read.
     #[must_use]
     pub fn with_same_authorities(&self, max_programs: usize) -> Self {
         Self { tls_configs: Arc::clone(&self.tls_configs), ..Self::new(max_programs) }
@@ -55,7 +54,7 @@ impl Prober {
 
     /// Runs a check once. It ends within the monitor's timeout, whatever the server does. Programs and UDP checks can take a second longer.
     ///
-    /// Only [`Check::Idle`] continues, until its connection is lost. Meanwhile it reports to `held` in each interval.
+    /// Only [`Check::Idle`] continues, until its connection is lost. Meanwhile it reports the open connection to `held` in each interval.
     pub async fn check(&self, address: SocketAddr, monitor: &Monitor, held: HeldConnection) -> Outcome {
         let attempt = Attempt::new(address, monitor);
         // The futures are boxed, or every check would take as much memory as the largest type of check.
@@ -90,7 +89,7 @@ impl Prober {
     }
 }
 
-/// What a check found.
+/// The result of a health check, before passwords are redacted from it.
 #[derive(Debug)]
 struct ProbeResult {
     code: Code,
@@ -112,7 +111,7 @@ impl ProbeResult {
 /// The result of a check or of one of its steps. An error ends the check.
 type Result<T = ProbeResult, E = ProbeResult> = std::result::Result<T, E>;
 
-/// A running check.
+/// A running health check, with the address and the deadline that all its steps share.
 struct Attempt<'a> {
     address: SocketAddr,
     origin: &'a Origin,
@@ -122,7 +121,7 @@ struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    /// The cap on timeouts: longer than any check, but short enough to be added to an [`Instant`] and accepted by the kernel.
+    /// The cap on check timeouts: longer than any check, but short enough to be added to an [`Instant`] and accepted by the kernel.
     const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
     fn new(address: SocketAddr, monitor: &'a Monitor) -> Self {
@@ -147,8 +146,8 @@ impl<'a> Attempt<'a> {
             + if self.origin.through().is_some() { self.timeout.min(self.interval) } else { self.timeout }
     }
 
-    /// Awaits a step of the check. If it does not end before the deadline, the result is `code` and "`missing` within
-    /// ...". All steps have the same deadline, so that a server cannot prolong the check.
+    /// Awaits a step of the check. If it does not end before the deadline, the check fails with `code` and the text "`missing` within ...".
+    /// All steps have the same deadline, so that a server cannot prolong the check.
     async fn step<T>(&self, code: Code, missing: &str, step: impl Future<Output = Result<T>>) -> Result<T> {
         match timeout_at(self.deadline(), step).await {
             Ok(result) => result,
@@ -156,7 +155,7 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// Connects over TCP.
+    /// Connects to the checked server over TCP.
     async fn connect(&self) -> Result<TcpStream> {
         self.reach(dialer::connect(self.address, self.origin)).await
     }

@@ -56,12 +56,12 @@ impl Addresses {
         Ok(Self { requests, lost_routes: LostRoutes::default() })
     }
 
-    /// All addresses of both families.
+    /// The IPv4 and IPv6 addresses of all interfaces.
     pub fn list(&mut self) -> Result<BTreeSet<InterfaceAddress>, Error> {
         self.read().map(|state| state.addresses)
     }
 
-    /// All interfaces, and all addresses of both families. The rest of the state is empty.
+    /// Reads all interfaces and their IPv4 and IPv6 addresses into an otherwise empty `KernelState`.
     pub fn read(&mut self) -> Result<KernelState, Error> {
         let (links, entries) = (self.links()?, self.entries()?);
         let names: BTreeMap<u32, &Interface> = links.iter().map(|(name, link)| (link.index, name)).collect();
@@ -219,11 +219,11 @@ impl Addresses {
         let external = links.iter().filter(|(_, link)| !link.loopback);
         let names: BTreeMap<u32, &Interface> = external.map(|(name, link)| (link.index, name)).collect();
         let prefixes = self.routed_prefixes(addresses)?;
-        // Without the prefixes, the kernel is asked for each address.
+        // If the routing table's prefixes cannot be used to group the addresses, look up the route to each address.
         let prefixes = prefixes.unwrap_or_else(|| addresses.iter().copied().map(IpNet::from).collect());
         let ranges = AddressRanges::new(&prefixes);
 
-        // The kernel uses the same route for all addresses of a range.
+        // Addresses that match the same prefixes have the same route, so one lookup per address range is enough.
         let ranges: Vec<_> = addresses.iter().map(|&address| ranges.range(address)).collect();
         let examples: FxHashMap<_, IpAddr> = ranges.iter().zip(addresses.iter().copied()).collect();
         let (keys, examples): (Vec<&_>, Vec<_>) = examples.into_iter().unzip();
@@ -280,7 +280,7 @@ impl Addresses {
         routes.collect()
     }
 
-    /// The addresses, each with the message that describes it.
+    /// The addresses of all interfaces, each with the rtnetlink message that describes it.
     fn entries(&mut self) -> Result<Vec<(AddressEntry, Vec<u8>)>, Error> {
         let bodies = self.requests.request(libc::RTM_GETADDR, NLM_F_DUMP, &rtnetlink::addresses_body());
         let entries = bodies.and_then(|bodies| {
@@ -350,11 +350,11 @@ fn dependents(
     entries.filter(move |(entry, _)| entry.secondary && Some(entry.network) == network)
 }
 
-/// Divides the addresses into ranges. A prefix contains either all addresses of a range or none.
+/// Divides the IP address space into ranges, so that each route prefix contains either all addresses of a range or none.
 struct AddressRanges {
-    /// The first addresses of the prefixes, sorted.
+    /// The first address of each route prefix, sorted.
     starts: Vec<IpAddr>,
-    /// The last addresses of the prefixes, sorted.
+    /// The last address of each route prefix, sorted.
     ends: Vec<IpAddr>,
 }
 
@@ -367,7 +367,7 @@ impl AddressRanges {
         Self { starts, ends }
     }
 
-    /// Identifies the range of an address.
+    /// A key for the range that contains `address`. Addresses with equal keys match the same route prefixes.
     fn range(&self, address: IpAddr) -> (bool, usize, usize) {
         let starts = self.starts.partition_point(|start| *start <= address);
         (address.is_ipv4(), starts, self.ends.partition_point(|end| *end < address))

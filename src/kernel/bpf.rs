@@ -18,7 +18,7 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 
 use assembly::Instruction;
 
-/// A command, as the kernel's `include/uapi/linux/bpf.h` numbers it.
+/// A command of the `bpf` system call, as the kernel's `include/uapi/linux/bpf.h` numbers it.
 #[derive(Clone, Copy, Debug)]
 #[repr(i32)]
 enum Command {
@@ -35,7 +35,7 @@ enum Command {
     ProgQuery = 16,
 }
 
-/// Type, sizes and flags of a map, in the order in which the kernel takes them.
+/// Type, sizes and flags of a BPF map, in the order in which the kernel takes them.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MapKind {
@@ -50,7 +50,7 @@ pub(super) struct MapKind {
 #[derive(Debug)]
 pub(super) struct Map<const K: usize, const V: usize>(OwnedFd);
 
-/// The attributes of a command for an entry of a map.
+/// The attributes of the `bpf` commands that access a map entry.
 #[repr(C)]
 struct Entry {
     map: u32,
@@ -68,7 +68,7 @@ struct Name {
     flags: u32,
 }
 
-/// The attributes of [`Command::ObjGetInfoByFd`].
+/// The attributes of `BPF_OBJ_GET_INFO_BY_FD`.
 #[repr(C)]
 struct Query {
     object: u32,
@@ -77,12 +77,12 @@ struct Query {
 }
 
 impl<const K: usize, const V: usize> Map<K, V> {
-    /// Creates a map. The key and value sizes in `kind` must be `K` and `V`.
+    /// Creates a BPF map. The key and value sizes in `kind` must be `K` and `V`.
     pub(super) fn create(kind: MapKind) -> io::Result<Self> {
         open(Command::MapCreate, &kind).map(Self)
     }
 
-    /// Opens the map that was [pinned](Self::pin) at `path`. Fails if the map does not match `kind`.
+    /// Opens the BPF map that was [pinned](Self::pin) at `path`. Fails if the map does not match `kind`.
     pub(super) fn open_pinned(path: &Path, kind: MapKind) -> io::Result<Self> {
         let path = CString::new(path.as_os_str().as_bytes())?;
         let map = Self(open(Command::ObjGet, &Name { path: address(path.as_ptr()), object: 0, flags: 0 })?);
@@ -144,7 +144,7 @@ impl<const K: usize, const V: usize> AsFd for Map<K, V> {
 }
 
 impl Map<4, 8> {
-    /// Maps the values of an array into the memory of this process, where they stay until it ends.
+    /// Maps the values of a BPF array into the memory of this process, where they stay until it ends.
     pub(super) fn share(&self, entries: u32) -> io::Result<&'static [AtomicU64]> {
         let entries = entries as usize;
         let length = (entries * size_of::<AtomicU64>()).try_into().map_err(io::Error::other)?;
@@ -157,11 +157,11 @@ impl Map<4, 8> {
     }
 }
 
-/// A program for the classifier of `tc`.
+/// An eBPF program for the classifier of `tc`.
 #[derive(Debug)]
 pub(super) struct Program {
     fd: OwnedFd,
-    /// The kernel's ID of the program.
+    /// The kernel's ID of the eBPF program.
     pub(super) id: u32,
 }
 
@@ -222,7 +222,7 @@ impl Program {
     }
 }
 
-/// The number of programs at a hook of an interface. `attach_type` is a value of `enum bpf_attach_type`.
+/// The number of eBPF programs at a hook of an interface. `attach_type` is a value of `enum bpf_attach_type`.
 pub(super) fn count_programs(interface: u32, attach_type: u32) -> io::Result<u32> {
     #[repr(C)]
     #[derive(Default)]
@@ -243,7 +243,7 @@ pub(super) fn count_programs(interface: u32, attach_type: u32) -> io::Result<u32
     Ok(attributes.count.get())
 }
 
-/// The first fields of the kernel's information about a map or a program.
+/// The first fields of the kernel's information about a BPF map or program.
 fn information<const N: usize>(object: BorrowedFd<'_>) -> io::Result<[u32; N]> {
     let mut fields = [0_u32; N];
     let bytes = size_of_val(&fields).try_into().map_err(io::Error::other)?;

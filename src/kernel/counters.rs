@@ -9,7 +9,7 @@ pub type Counters = BTreeMap<ServiceId, ServiceCounters>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceCounters {
     pub statistics: Statistics,
-    /// The counters of the destinations that have had a connection.
+    /// The counters of the IPVS destinations that have had a connection.
     pub destinations: BTreeMap<Endpoint, DestinationCounters>,
 }
 

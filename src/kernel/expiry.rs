@@ -18,7 +18,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::{Destinations, KernelState};
 
 const CONNECTIONS: &str = "/proc/thread-self/net/ip_vs_conn";
-/// For how long [`CONNECTIONS`] is read at most. In Linux 6.1, the time grows with the square of its length.
+/// The time limit for reading `/proc/net/ip_vs_conn`. In Linux 6.1, the time grows with the square of the number of connections.
 const MAX_LISTING: Duration = Duration::from_millis(300);
 
 /// The kernel does not report when it has finished expiring connections. These constants give a generous estimate of the time.
@@ -27,8 +27,8 @@ const PER_BUCKET: Duration = Duration::from_nanos(20);
 const PER_CONNECTION: Duration = Duration::from_micros(4);
 const MAX_DURATION: Duration = Duration::from_secs(2);
 
-/// Operations that delete a destination and leave the table as it was. They use a firewall mark without a service. The kernel gets them
-/// in one system call, so that a crash leaves nothing behind.
+/// IPVS operations that trigger the expiry of connections, by adding and deleting a dummy destination. They use a firewall mark without a
+/// service. The kernel gets them in one system call, so that a crash leaves nothing behind.
 pub(super) fn trigger(state: &KernelState) -> Option<[Op; 3]> {
     let marks = (0..=u32::MAX).rev().filter_map(NonZeroU32::new);
     let mut ids = marks.map(|mark| ServiceId::Mark { mark, family: Family::V4 });
@@ -41,7 +41,7 @@ pub(super) fn trigger(state: &KernelState) -> Option<[Op; 3]> {
     ])
 }
 
-/// How long the kernel needs after the [`trigger`].
+/// Estimates how long the kernel needs to expire the connections of deleted destinations.
 pub(super) fn duration(state: &KernelState, buckets: u32) -> Duration {
     let connections = state.connections.values().fold(0, |sum: u32, count| sum.saturating_add(*count));
     (START + PER_BUCKET * buckets + PER_CONNECTION * connections).min(MAX_DURATION)

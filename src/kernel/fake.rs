@@ -13,28 +13,28 @@ use super::{
 };
 use crate::config::Interface;
 
-/// The state of the kernel, and which operations fail.
+/// The state of the fake kernel, and which operations fail.
 #[derive(Debug, Default)]
 pub struct World {
     pub actual: KernelState,
-    /// The schedulers that the kernel does not have.
+    /// The IPVS schedulers that the fake kernel lacks.
     pub missing_schedulers: BTreeSet<String>,
-    /// The addresses that cannot be added.
+    /// The addresses that the fake kernel refuses to add.
     pub refused_addresses: BTreeSet<InterfaceAddress>,
     /// The interface that leads to all addresses. `None` if routes cannot be looked up.
     pub egress: Option<Interface>,
-    /// The number of reads that fail from now on.
+    /// How many of the next reads of the fake kernel fail.
     pub failing_reads: usize,
-    /// The number of attempted changes.
+    /// The number of attempts to change the fake kernel.
     pub writes: usize,
-    /// The table at each time that the connections of deleted destinations were ended.
+    /// A snapshot of the IPVS table for each time that the connections of deleted destinations were ended.
     pub expiries: Vec<Table>,
     pub announced: Vec<InterfaceAddress>,
     /// The changes of another program, made once after the next change of lvsd.
     pub foreign_change: Option<fn(&mut KernelState)>,
 }
 
-/// Clones share the kernel.
+/// An in-memory kernel for tests. Clones share its state.
 #[derive(Clone, Debug)]
 pub struct Fake {
     world: Arc<Mutex<World>>,
@@ -110,7 +110,7 @@ impl World {
     }
 }
 
-/// Makes any change that succeeds.
+/// Applies a change to the fake kernel's state, without simulating failures.
 pub(crate) fn make_change(actual: &mut KernelState, change: &KernelChange) {
     match change {
         KernelChange::Table(ops) => ops.iter().for_each(|op| ipvs::apply(&mut actual.table, op).unwrap()),

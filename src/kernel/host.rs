@@ -36,10 +36,10 @@ pub struct Host {
 /// The size of the kernel's ARP or IPv6 neighbour table, which all network namespaces share.
 #[derive(Clone, Copy, Debug)]
 pub struct NeighbourTable {
-    /// `ipv4` or `ipv6`.
+    /// The neighbour table's address family: `ipv4` or `ipv6`.
     pub family: &'static str,
     pub entries: u32,
-    /// The maximum number of entries (`gc_thresh3`).
+    /// The maximum number of entries in the neighbour table (`gc_thresh3`).
     pub limit: u32,
 }
 

@@ -13,7 +13,7 @@ const BPF_F_INGRESS: i32 = 1;
 pub struct Injector(Program);
 
 impl Injector {
-    /// Loads the program for the interface with this index. Needs `CAP_BPF` and `CAP_NET_ADMIN`.
+    /// Loads the frame-injecting eBPF program for the interface with this index. Needs `CAP_BPF` and `CAP_NET_ADMIN`.
     pub fn open(interface: u32) -> io::Result<Self> {
         let interface = interface.try_into().map_err(io::Error::other)?;
         let lines = [set(2, interface), set(3, BPF_F_INGRESS), call(CLONE_REDIRECT), exit()];

@@ -17,29 +17,29 @@ use perf_event::{Builder, Sampler};
 
 use super::wakeups::Wakeups;
 
-/// The functions in `net/netfilter/ipvs/ip_vs_ctl.c` that change the table.
+/// The functions in `net/netfilter/ipvs/ip_vs_ctl.c` that change the IPVS table.
 const WRITERS: [&str; 2] = ["ip_vs_genl_set_cmd", "do_ip_vs_set_ctl"];
 
-/// The size of a ring buffer in bytes. A record takes 8. The kernel counts records that do not fit.
+/// The size of a kprobe's perf ring buffer in bytes. A record takes 8. The kernel counts records that do not fit.
 const RING: usize = 1 << 16;
 
 /// `PERF_RECORD_SAMPLE` in `linux/perf_event.h`: the record type for a call of a probed function.
 const SAMPLE: u32 = 9;
 
-/// The version increment for a record other than a sample, such as a notice of lost records. lvsd never makes this many changes itself, so
-/// the table is read again.
+/// How much the IPVS table's version grows for a perf record other than a sample, such as a notice of lost records. lvsd never makes this
+/// many changes itself, so the table is read again.
 const UNKNOWN_CHANGES: u64 = 1 << 40;
 
 pub(super) enum ChangeDetector {
     CountCalls {
         rings: Vec<Sampler>,
-        /// The number of calls of the probed functions so far.
+        /// How often the kernel functions that change the IPVS table have been called, as counted by kprobes.
         count: u64,
     },
     CompareText,
 }
 
-/// A version of the table. If two versions are equal, the table has not changed between them.
+/// A version of the IPVS table. If two versions are equal, the table has not changed between them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Version(u64);
 
@@ -70,7 +70,7 @@ impl ChangeDetector {
         }
     }
 
-    /// The table's version after `commands` IPVS commands of this process, if no other process changes it. `None` without kprobes.
+    /// The IPVS table's version after this many commands of this process, if no other process changes it. `None` without kprobes.
     pub(super) fn version_after(&self, version: Version, commands: u64) -> Option<Version> {
         match self {
             Self::CountCalls { .. } => Some(Version(version.0.wrapping_add(commands))),
@@ -117,10 +117,10 @@ fn digest() -> io::Result<u64> {
     digest_of(BufReader::with_capacity(1 << 16, fs::File::open("/proc/thread-self/net/ip_vs")?))
 }
 
-/// A digest of the table without the numbers of connections, which are the last two columns of a destination.
+/// A digest of `/proc/net/ip_vs` without the numbers of connections, which are the last two columns of a destination.
 fn digest_of(mut table: impl BufRead) -> io::Result<u64> {
     let mut hasher = DefaultHasher::new();
-    // From Linux 7.1 on, the size in the first line changes with the number of connections.
+    // From Linux 7.1 on, the hash table size in the first line of `/proc/net/ip_vs` changes with the number of connections.
     table.skip_until(b'\n')?;
     let mut line = Vec::new();
     while table.read_until(b'\n', &mut line)? > 0 {

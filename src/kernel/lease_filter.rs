@@ -35,16 +35,18 @@ use tc::{Hook, Tc};
 
 pub use local_node::{FOR_LOCAL_NODE, Served};
 
-/// The number of slots in the lease map. Each lease has two: its expiry time and, [`RESETS`] slots later, the end of reset suppression.
+/// The length of the BPF array of leases. Each lease has two entries: its expiry time and, [`RESETS`] entries later, the time until which
+/// TCP resets are dropped.
 const SLOTS: u32 = 1024;
-/// From an IPv6 address to the slot of its lease: a hash table whose entries are allocated when they are added
-/// (`BPF_F_NO_PREALLOC`).
+/// The BPF map from a VIP address, in IPv6 form, to the array index of its lease: a hash table whose entries are allocated when they are
+/// added (`BPF_F_NO_PREALLOC`).
 const ADDRESSES: MapKind = MapKind { kind: 1, key_bytes: 16, value_bytes: 4, entries: 16 * SLOTS, flags: 1 };
-/// From a slot to a boot time: an array in shared memory (`BPF_F_MMAPABLE`).
+/// The BPF map with the expiry times of leases, on the boot clock: an array in shared memory (`BPF_F_MMAPABLE`).
 const LEASES: MapKind = MapKind { kind: 2, key_bytes: 4, value_bytes: 8, entries: SLOTS, flags: 1 << 10 };
-/// The layout of [`Maps::forwarders`]. This map is not pinned, so each process has its own.
+/// The layout of the BPF map of hosts that may forward packets to the local node. It is not pinned, so each process has its own.
 const FORWARDERS: MapKind = MapKind { value_bytes: 16, ..ADDRESSES };
-/// A directory in the BPF file system, which all network namespaces share. The systemd unit can write to it, but not create it.
+/// The directory for pinned maps in the BPF file system, which all network namespaces share. The systemd unit can write to it, but not
+/// create it.
 const PINS: &str = "/sys/fs/bpf/lvsd";
 
 const _: () = assert!(SLOTS == 2 * RESETS.unsigned_abs());
@@ -66,13 +68,13 @@ impl Error {
     }
 }
 
-/// A lease on addresses. All copies are the same lease.
+/// A time-limited right to use VIP addresses. All copies refer to the same lease.
 #[derive(Clone, Copy, Debug)]
 pub struct Lease {
     slot: u32,
     /// The boot time in nanoseconds at which the lease expires.
     end: &'static AtomicU64,
-    /// The boot time until which this machine sends no TCP resets from the addresses.
+    /// The boot time until which this machine sends no TCP resets from the leased addresses.
     resets: &'static AtomicU64,
 }
 
@@ -109,7 +111,7 @@ fn boot_time(nanoseconds: u64) -> BootTime {
     }
 }
 
-/// All leases of this process.
+/// All VIP leases of this process.
 #[derive(Clone, Copy, Debug)]
 pub struct Leases(&'static [AtomicU64]);
 
@@ -120,14 +122,14 @@ impl Leases {
         Self((0..SLOTS).map(|_| AtomicU64::new(0)).collect::<Vec<_>>().leak())
     }
 
-    /// All leases, in a fixed order.
+    /// All VIP leases, in a fixed order.
     pub fn iter(&self) -> impl Iterator<Item = Lease> + Clone {
         let (ends, resets) = self.0.split_at(self.0.len() / 2);
         (0..).zip(ends.iter().zip(resets)).map(|(slot, (end, resets))| Lease { slot, end, resets })
     }
 }
 
-/// The filters on the interfaces of a network namespace.
+/// The eBPF filters that drop a VIP's traffic after its lease has expired, on the interfaces of one network namespace.
 #[derive(Debug)]
 pub struct LeaseFilter {
     tc: Tc,
@@ -136,16 +138,16 @@ pub struct LeaseFilter {
     forwarders: Map<16, 16>,
     leases: Leases,
     served: Served,
-    /// The addresses with leases, and the indices of their interfaces.
+    /// The VIP addresses with leases, and the indices of their interfaces.
     leased: BTreeMap<IpAddr, u32>,
-    /// The interfaces with filters, by index.
+    /// The `tc` hooks to which the lease filter is attached, by interface index.
     interfaces: BTreeMap<u32, &'static [Hook]>,
     /// By interface index, a description of another program's filter that runs before the lease filter.
     predecessors: BTreeMap<u32, String>,
 }
 
 impl LeaseFilter {
-    /// Loads the programs. [`insert`](Self::insert) attaches them to interfaces.
+    /// Loads the lease filter's eBPF programs. [`insert`](Self::insert) attaches them to interfaces.
     ///
     /// The leases of the previous process in this network namespace stay as they are, if there is a BPF file system.
     pub fn open() -> Result<Self, Error> {
@@ -173,7 +175,7 @@ impl LeaseFilter {
         self.leases
     }
 
-    /// All addresses that have a lease, also of the previous process.
+    /// All VIP addresses that have a lease, including those left by the previous process.
     pub fn addresses(&self) -> Result<BTreeMap<IpAddr, Lease>, Error> {
         let slots = slots(&self.addresses).map_err(Error::new("read the leases of the previous process"))?;
         let lease = |slot| self.leases.iter().find(|lease| lease.slot.to_ne_bytes() == slot);
@@ -192,7 +194,7 @@ impl LeaseFilter {
         if self.leased.insert(address, link.index).is_none() {
             self.set_forwarder(address, NOBODY)?;
         }
-        // Remove the address if attaching fails, or a later process would believe that the kernel enforces this lease.
+        // Remove the address if the filter cannot be attached, or a later process would believe that the kernel enforces this lease.
         self.attach(link.index).inspect_err(|_| self.remove(address))?;
         match self.interfaces.get(&link.index) {
             Some([_]) => {
@@ -210,10 +212,10 @@ impl LeaseFilter {
         }
     }
 
-    /// Lets traffic for an address pass again, which must not be on an interface any more. Removes the filters of the interface
-    /// after its last address.
+    /// Stops enforcing the lease of an address, which must not be on an interface any more. Removes the filters of the interface after its
+    /// last address.
     pub fn remove(&mut self, address: IpAddr) {
-        // The map operations fail only if the map is full, or lacks the address.
+        // The BPF map operations fail only if the map is full, or lacks the address.
         let _ = if self.served.addresses.contains_key(&address) {
             self.addresses.insert(key(address), NO_LEASE)
         } else {
@@ -224,13 +226,13 @@ impl LeaseFilter {
         }
     }
 
-    /// Forgets the filters that another program removed, so that [`insert`](Self::insert) attaches them again. Returns whether
-    /// any filter was lost.
+    /// Forgets the lease filters that another program removed, so that [`insert`](Self::insert) attaches them again. Returns whether any
+    /// filter was lost.
     pub fn forget_lost(&mut self) -> bool {
         let mut is_lost = |hook: &Hook, interface| {
             let program =
                 self.programs.iter().find(|(known, _)| known == hook).map(|(_, program)| program.id);
-            // If the kernel cannot be asked, the filter is probably still there.
+            // If the kernel cannot be asked, the lease filter is probably still there.
             self.tc.attached(interface, *hook).is_ok_and(|attached| attached != program)
         };
         let before = self.interfaces.len();
@@ -246,7 +248,7 @@ impl LeaseFilter {
         self.predecessors = self.interfaces.iter().filter_map(find).collect();
     }
 
-    /// Removes the filters from the interface with this index, also those of an earlier process, unless an address needs them.
+    /// Removes the lease filters from the interface with this index, also those of an earlier process, unless an address needs them.
     pub fn detach_unused(&mut self, interface: u32) {
         if self.served.interfaces.contains(&interface) || self.leased.values().any(|it| *it == interface) {
             return;
@@ -275,7 +277,7 @@ impl LeaseFilter {
     }
 }
 
-/// Fails if the kernel cannot enforce leases, or if this process may not have it do that. Changes nothing.
+/// Fails if the kernel cannot enforce leases, or if this process lacks the privileges for that. Changes nothing.
 pub fn check_support() -> Result<(), Error> {
     let (addresses, leases) = create_maps()?;
     load_programs(&addresses, &leases).map(drop)
@@ -301,7 +303,7 @@ fn create_maps() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
     Ok((addresses, Map::create(LEASES).map_err(Error::new(operation))?))
 }
 
-/// Loads the ingress and egress programs, and returns them with their new [`FORWARDERS`] map.
+/// Loads the ingress and egress eBPF programs, and returns them with their new map of hosts that may forward to the local node.
 fn load_programs(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> Result<(Programs, Map<16, 16>), Error> {
     let forwarders = Map::create(FORWARDERS).map_err(Error::new("create a BPF map"))?;
     let maps = Maps { addresses: addresses.as_fd(), leases: leases.as_fd(), forwarders: forwarders.as_fd() };
@@ -321,7 +323,7 @@ pub fn remove_all() -> Result<(), Error> {
     let links = Addresses::open().and_then(|mut addresses| addresses.links());
     let links = links.map_err(io::Error::other).map_err(Error::new("list the interfaces"))?;
     let detached = links.values().map(|link| detach(&mut tc, link.index)).fold(Ok(()), Result::and);
-    // Fails if the directory does not exist.
+    // Ignore errors: the directory of pinned BPF maps may not exist.
     let _ = directory().and_then(fs::remove_dir_all);
     detached
 }
@@ -332,7 +334,7 @@ fn detach(tc: &mut Tc, interface: u32) -> Result<(), Error> {
     detached.map_err(Error::new("remove the filter that enforces leases"))
 }
 
-/// The key of an address in [`ADDRESSES`].
+/// The key of an address in the BPF maps.
 fn key(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
@@ -356,14 +358,14 @@ fn slots(addresses: &Map<16, 4>) -> io::Result<BTreeMap<IpAddr, [u8; 4]>> {
     addresses.keys()?.into_iter().filter_map(|key| slot(key).transpose()).collect()
 }
 
-/// The maps of the previous process in this network namespace.
+/// Opens the BPF maps that the previous process in this network namespace has pinned.
 fn open_pinned() -> io::Result<(Map<16, 4>, Map<4, 8>)> {
     let directory = directory()?;
     let addresses = Map::open_pinned(&directory.join("addresses"), ADDRESSES)?;
     Ok((addresses, Map::open_pinned(&directory.join("leases"), LEASES)?))
 }
 
-/// Pins the maps, so that the next process finds them.
+/// Pins the BPF maps, so that the next process finds them.
 fn pin(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> io::Result<()> {
     let directory = directory()?;
     // The removal fails harmlessly if the directory does not exist.

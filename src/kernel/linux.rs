@@ -28,22 +28,22 @@ use crate::config::Interface;
 const AUDIT_DIVISOR: u32 = 200;
 /// Routes can change all the time. Looking up those to realservers takes at most 1/20 of the time.
 const ROUTES_DIVISOR: u32 = 20;
-/// The minimum time between two audits, and between two reports of changed routes.
+/// The minimum time between two audits (full reads) of the IPVS table, and between two reports of changed routes.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Without traffic, the interval between audits grows by this factor, up to `MAX_IDLE_PAUSE`.
+/// Without traffic, the interval between audits (full reads) of the IPVS table grows by this factor, up to `MAX_IDLE_PAUSE`.
 const IDLE_AUDIT_FACTOR: u32 = 30;
 const MAX_IDLE_PAUSE: Duration = Duration::from_secs(300);
-/// The packets and rates of all services. Unlike in `ip_vs_stats`, a packet counts at once.
+/// The file with the total packet counts and rates of IPVS. Unlike in `ip_vs_stats`, a packet counts at once.
 const TRAFFIC: &str = "/proc/thread-self/net/ip_vs_stats_percpu";
-/// The maximum number of consecutive dumps of a table that other programs keep changing. [`Kernel::has_changed`] retries later.
+/// The maximum number of consecutive dumps of an IPVS table that other programs keep changing. [`Kernel::has_changed`] retries later.
 const MAX_LISTINGS: usize = 5;
-/// The maximum number of changed services to read individually. Beyond that, reading the whole table is faster.
+/// The maximum number of changed IPVS services to read individually. Beyond that, reading the whole table is faster.
 const MAX_SINGLE_READS: usize = 16;
 
 /// After this number of seconds without a renewal, the kernel removes an advertised address, and its route is withdrawn.
 pub const ADVERTISED_LIFETIME: u32 = 30;
 
-/// The kernel of the network namespace in which this was opened.
+/// The real kernel, as seen from the network namespace in which its sockets were opened.
 pub struct Linux {
     ipvs: Connection,
     /// The detector of IPVS changes. Opening it is slow, so that is left to the first [`Kernel::has_changed`].
@@ -58,21 +58,21 @@ pub struct Linux {
     vips: BTreeSet<IpAddr>,
     wakeups: Wakeups,
     observed_sysctls: BTreeSet<Sysctl>,
-    /// The files of `observed_sysctls`, with their content from just before `state.sysctls` was read.
+    /// The `/proc/sys` files of the observed sysctls, with their content from just before the values were last read.
     sysctl_files: Option<Vec<WatchedFile>>,
-    /// Whether routes have changed since `state.routes` was incremented.
+    /// Whether routes have changed since a route change was last reported to the director.
     routes_changed: bool,
-    /// Whether `state.local_routes` may be outdated.
+    /// Whether the cached list of lvsd's local routes may be outdated.
     local_routes_changed: bool,
     state: Arc<KernelState>,
     counters: Arc<Counters>,
-    /// The version of `state.table`. `None` if that may be outdated.
+    /// The version of the cached IPVS table. `None` if the cache may be outdated.
     table_version: Option<Version>,
     next_audit: Instant,
     audit_interval: Duration,
-    /// Until when audits can be postponed.
+    /// Until when the next audit (full read) of an idle IPVS table can be postponed.
     audit_deadline: Instant,
-    /// [`TRAFFIC`] from before `counters` was read.
+    /// The IPVS traffic statistics in `/proc` from before the counters were last read, kept to detect new traffic.
     traffic: Option<WatchedFile>,
     next_routes: Instant,
 }
@@ -120,7 +120,7 @@ impl Linux {
         })
     }
 
-    /// Reads the table if it may have changed.
+    /// Reads the IPVS table if it may have changed.
     fn read_table(&mut self) -> Result<(), KernelError> {
         let mut version = self.current_version()?;
         if version.is_some() && self.table_version == version && !self.needs_audit() {
@@ -152,7 +152,7 @@ impl Linux {
         Ok(())
     }
 
-    /// Whether to read the table although no change was detected. Postpones that while the counters stay the same.
+    /// Whether to read the IPVS table although no change was detected. Postpones that while the counters stay the same.
     fn needs_audit(&mut self) -> bool {
         let now = Instant::now();
         if now >= self.next_audit && now < self.audit_deadline && self.is_idle() {
@@ -382,14 +382,14 @@ impl Kernel for Linux {
         self.read_table()?;
         let has_changed = before != self.state;
         if !has_changed {
-            // Reading the table has cloned the state. Drop the equal clone, so that one copy is shared with the director.
+            // Reading the IPVS table has cloned the `KernelState`. Drop the equal clone, so that one copy is shared with the director.
             self.state = before;
         }
         Ok(has_changed)
     }
 
     fn wakeups(&self) -> Option<Wakeups> {
-        // A pending route change is reported only at `next_routes`, which needs polling.
+        // Reports of route changes are rate-limited, so a pending report needs polling.
         (self.has_kprobes() && !self.routes_changed).then(|| self.wakeups.clone())
     }
 

@@ -41,7 +41,7 @@ impl LocalRoutes {
         Ok(addresses)
     }
 
-    /// Adds a route. Succeeds if it exists.
+    /// Adds a local route. Succeeds if it exists.
     pub(super) fn add(&mut self, to: IpAddr) -> Result<(), Error> {
         let body = rtnetlink::local_route_body(to);
         match self.requests.request(libc::RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL, &body) {
@@ -50,7 +50,7 @@ impl LocalRoutes {
         }
     }
 
-    /// Removes a route. Succeeds if it does not exist.
+    /// Removes a local route. Succeeds if it does not exist.
     pub(super) fn remove(&mut self, to: IpAddr) -> Result<(), Error> {
         match self.requests.request(libc::RTM_DELROUTE, 0, &rtnetlink::local_route_body(to)) {
             Err(error) if !is(&error, &[libc::ESRCH]) => Err(Error::new(Operation::RemoveRoute(to), error)),

@@ -13,7 +13,7 @@ use super::netlink::{NetlinkClient, is};
 use super::rtnetlink;
 use crate::config::Interface;
 
-/// The routes through each interface that had no address, by its index.
+/// The saved routes through each interface that has lost its last IPv4 address, by interface index.
 #[derive(Debug, Default)]
 pub(super) struct LostRoutes(BTreeMap<u32, Vec<Vec<u8>>>);
 

@@ -18,7 +18,7 @@ use socket2::SockRef;
 /// How long the kernel may take to answer: other programs can hold the RTNL lock for seconds.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The number of requests that are sent at once. All answers must fit into the socket's buffer.
+/// The number of netlink requests that are sent at once. All answers must fit into the socket's buffer.
 const BATCH: usize = 64;
 
 /// The maximum number of attempts at a dump that concurrent changes interrupt (`NLM_F_DUMP_INTR`).
@@ -32,7 +32,7 @@ pub(crate) const DATAGRAM: usize = 64 * 1024;
 pub(crate) struct NetlinkClient {
     /// The netlink protocol, a `NETLINK_*` constant.
     protocol: isize,
-    /// See [`open_strict`](Self::open_strict).
+    /// Whether the socket uses `NETLINK_GET_STRICT_CHK`, so that the kernel filters dumps.
     strict: bool,
     /// The socket is closed (`None`) after an incomplete answer, since the rest of that answer could still arrive.
     socket: Option<Socket>,
@@ -55,7 +55,7 @@ impl NetlinkClient {
         Ok(Self { protocol, strict, socket, sequence: 0, buffer: Vec::with_capacity(DATAGRAM) })
     }
 
-    /// Sends a request and waits until the kernel has processed it. Returns the bodies of the answer's messages.
+    /// Sends a netlink request and waits until the kernel has processed it. Returns the bodies of the answer's messages.
     pub(crate) fn request(&mut self, kind: u16, flags: u16, body: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         for _ in 0..ATTEMPTS {
             let mut bodies = Vec::new();
@@ -81,7 +81,7 @@ impl NetlinkClient {
         self.exchange(kind, NLM_F_DUMP, body, handle).map(drop)
     }
 
-    /// Sends a request, and passes the bodies of the answer to `handle`. Returns whether a concurrent change interrupted the dump.
+    /// Sends a netlink request, and passes the bodies of the answer to `handle`. Returns whether a concurrent change interrupted the dump.
     fn exchange(
         &mut self,
         kind: u16,
@@ -104,7 +104,7 @@ impl NetlinkClient {
         Ok(answer.interrupted)
     }
 
-    /// Sends requests of which each is answered by one message. Returns the bodies of these messages, in the same order. A mere
+    /// Sends netlink requests of which each is answered by one message. Returns the bodies of these messages, in the same order. A mere
     /// confirmation has an empty body; requests without an answer get one if `flags` contains `NLM_F_ACK`.
     pub(crate) fn request_each(
         &mut self,
@@ -143,7 +143,7 @@ fn connect(protocol: isize, strict: bool) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Appends a request to a datagram.
+/// Appends a netlink request to a datagram.
 fn write(datagram: &mut Vec<u8>, kind: u16, flags: u16, sequence: u32, body: &[u8]) -> io::Result<()> {
     let mut header = NetlinkHeader::default();
     let length = header.buffer_len() + body.len();
@@ -167,7 +167,7 @@ fn send(socket: &Socket, datagram: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Passes datagrams to `take` until it returns that the answer is complete.
+/// Passes netlink datagrams to the callback `take` until it reports that the kernel's answer is complete.
 fn receive(
     socket: &Socket,
     buffer: &mut Vec<u8>,
@@ -187,7 +187,7 @@ fn receive(
     Err(io::Error::new(io::ErrorKind::TimedOut, text))
 }
 
-/// Receives a datagram. Returns `None` if it is not from the kernel.
+/// Receives a netlink datagram. Returns `None` if it is not from the kernel.
 pub(crate) fn datagram<'a>(socket: &Socket, buffer: &'a mut Vec<u8>) -> io::Result<Option<&'a [u8]>> {
     buffer.clear();
     let (length, sender) = socket.recv_from(buffer, libc::MSG_TRUNC)?;
@@ -200,7 +200,7 @@ pub(crate) fn datagram<'a>(socket: &Socket, buffer: &'a mut Vec<u8>) -> io::Resu
     Ok((sender.port_number() == 0).then_some(buffer))
 }
 
-/// The part of an answer that has arrived.
+/// The part of the kernel's answer to a netlink request that has arrived so far.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Answer {
     kind: u16,
@@ -213,7 +213,7 @@ pub(super) struct Answer {
 impl Answer {
     pub(super) fn new(request: u16, sequence: u32) -> Self {
         Self {
-            // Each kind of object has four types: "new", "delete", "get" and "set" in rtnetlink, "new", "get" and "delete" in
+            // Each kind of object has four message types: "new", "delete", "get" and "set" in rtnetlink, "new", "get" and "delete" in
             // ctnetlink. The answer to "get" is "new".
             kind: request & !3,
             sequence,
@@ -222,7 +222,7 @@ impl Answer {
         }
     }
 
-    /// Adds a datagram. Returns whether the answer is complete, or the error if the kernel refused the request.
+    /// Adds a netlink datagram to the answer. Returns whether the answer is complete, or the error if the kernel refused the request.
     pub(super) fn take(&mut self, datagram: &[u8]) -> io::Result<bool> {
         for message in messages(datagram) {
             let message = message?;
@@ -242,12 +242,12 @@ impl Answer {
     }
 }
 
-/// The answers to requests with consecutive sequence numbers.
+/// The answers to netlink requests with consecutive sequence numbers.
 #[derive(Debug)]
 pub(super) struct Answers {
     kind: u16,
     first: u32,
-    /// The result of each request. `None` until its answer has arrived.
+    /// The result of each netlink request. `None` until its answer has arrived.
     pub(super) outcomes: Vec<Option<io::Result<Vec<u8>>>>,
 }
 
@@ -256,7 +256,7 @@ impl Answers {
         Self { kind: request & !3, first, outcomes: std::iter::repeat_with(|| None).take(count).collect() }
     }
 
-    /// Adds a datagram. Returns whether all answers are complete.
+    /// Adds a netlink datagram to the answers of a batch. Returns whether all answers are complete.
     pub(super) fn take(&mut self, datagram: &[u8]) -> io::Result<bool> {
         for message in messages(datagram) {
             let message = message?;

@@ -149,13 +149,13 @@ pub(super) struct AddressEntry {
     /// The index of the interface.
     pub(super) interface: u32,
     pub(super) net: IpNet,
-    /// The network of the peer's address if there is one, and of the address itself otherwise.
+    /// The address's network prefix. For a point-to-point address, this is the peer's network.
     pub(super) network: IpNet,
     /// Whether this is a secondary IPv4 address: the interface already had an address in the same network.
     pub(super) secondary: bool,
 }
 
-/// Returns `None` for an address that is neither IPv4 nor IPv6.
+/// Parses an `RTM_NEWADDR` message. Returns `None` for an address that is neither IPv4 nor IPv6.
 pub(super) fn parse_address(body: &[u8]) -> io::Result<Option<AddressEntry>> {
     let header = AddressHeader::parse(body).map_err(malformed)?;
     if !matches!(header.family, AddressFamily::Inet | AddressFamily::Inet6) {
@@ -313,7 +313,7 @@ pub(super) fn is_configured_route(body: &[u8], interface: u32) -> bool {
 pub(super) fn added_route_body(mut body: Vec<u8>) -> Vec<u8> {
     /// The only flag of a next hop that does not describe its present state: `include/uapi/linux/rtnetlink.h`.
     const RTNH_F_ONLINK: u32 = 4;
-    // The flags are the last part of the header.
+    // The route's flags are the last field of `struct rtmsg`.
     if let Some(flags) = body.first_chunk_mut::<12>().and_then(|header| header.last_chunk_mut::<4>()) {
         *flags = (u32::from_ne_bytes(*flags) & RTNH_F_ONLINK).to_ne_bytes();
     }
@@ -405,7 +405,7 @@ pub(super) fn parse_destination(body: &[u8]) -> io::Result<Option<IpNet>> {
 
 /// Whether an `RTM_NEWROUTE` message describes a route with several next hops.
 pub(super) fn is_multipath(body: &[u8]) -> bool {
-    /// From Linux' `include/uapi/linux/rtnetlink.h`.
+    /// The route attribute with the ID of a nexthop object, from Linux's `include/uapi/linux/rtnetlink.h`.
     const RTA_NH_ID: u16 = 30;
     let Ok(header) = RouteHeader::parse(body) else { return false };
     let has = |kind| matches!(attribute(after(&header, body), kind, |_| Ok(())), Ok(Some(())));
@@ -450,11 +450,11 @@ fn bytes(message: &impl Emitable) -> Vec<u8> {
 pub struct Changes {
     pub addresses: bool,
     pub links: bool,
-    /// IPv4 routes, policy rules or nexthop objects. IPv6 routes are ignored.
+    /// Whether IPv4 routes, policy rules or nexthop objects may have changed. IPv6 routes are ignored.
     pub routes: bool,
-    /// The local routes of lvsd.
+    /// Whether lvsd's local routes may have changed.
     pub local_routes: bool,
-    /// Packet filters (`tc`).
+    /// Whether `tc` filters may have changed.
     pub filters: bool,
 }
 
@@ -495,7 +495,7 @@ pub struct NetlinkMonitor {
 }
 
 impl NetlinkMonitor {
-    /// Listens in the network namespace of the calling thread.
+    /// Listens for rtnetlink notifications in the network namespace of the calling thread.
     pub fn open() -> Result<Self, Error> {
         let socket = listen().map_err(|cause| Error::new(Operation::Listen, cause))?;
         Ok(Self { socket, buffer: Vec::with_capacity(DATAGRAM) })

@@ -61,7 +61,7 @@ pub fn advertised(address: IpAddr) -> InterfaceAddress {
     InterfaceAddress { interface, net: address.into() }
 }
 
-/// For example `192.0.2.10/24 on eth0`.
+/// Formats the address like `192.0.2.10/24 on eth0`.
 impl fmt::Display for InterfaceAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} on {}", self.net, self.interface)
@@ -100,16 +100,16 @@ impl Routes {
     }
 }
 
-/// What the kernel held when it was last read.
+/// A snapshot of the kernel's IPVS table, interfaces, addresses, local routes and sysctls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KernelState {
     /// The IPVS table, including services that lvsd does not own.
     pub table: Table,
-    /// The destinations of services, oldest first, unless this is the order of their addresses.
+    /// Each IPVS service's destinations in the order in which they were added. Omitted if that is the order of their addresses.
     pub orders: HashMap<ServiceId, Vec<Endpoint>>,
     /// The number of connections, active and inactive, of each destination that has any.
     pub connections: HashMap<(ServiceId, Endpoint), u32>,
-    /// Descriptions of services and destinations that lvsd cannot represent.
+    /// Descriptions of IPVS services and destinations that lvsd cannot represent.
     pub unknown: Vec<String>,
     pub links: BTreeMap<Interface, Link>,
     pub addresses: BTreeSet<InterfaceAddress>,
@@ -117,7 +117,7 @@ pub struct KernelState {
     pub secondary: BTreeSet<InterfaceAddress>,
     /// The destinations of lvsd's local routes.
     pub local_routes: BTreeSet<IpAddr>,
-    /// Counts the changes of routes.
+    /// A counter that grows when the kernel's routes change.
     pub routes: u64,
     /// The observed sysctls, without those that do not exist.
     pub sysctls: BTreeMap<Sysctl, Value>,
@@ -227,7 +227,7 @@ impl KernelState {
         }
     }
 
-    /// The destinations of a service, oldest first.
+    /// The destinations of an IPVS service, oldest first.
     pub fn by_age(&self, id: ServiceId) -> impl Iterator<Item = &Endpoint> {
         let order = self.orders.get(&id);
         let table = self.table.get(&id).filter(|_| order.is_none());
@@ -276,7 +276,7 @@ pub fn mac_text(mac: [u8; 6]) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 
-/// A change that lvsd makes.
+/// A change that lvsd makes to the kernel's network state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KernelChange {
     Sysctl(Sysctl, Value),

@@ -47,7 +47,7 @@ pub enum Sysctl {
     SyncRetries,
     /// The version of the IPVS synchronisation protocol.
     SyncVersion,
-    /// The number of master daemons and of backup daemons.
+    /// The number of master and of backup threads for IPVS connection synchronisation.
     SyncPorts,
     /// Whether IPVS synchronises only the templates of persistent services, and omits their connections.
     SyncPersistMode,
@@ -127,14 +127,14 @@ impl fmt::Display for Value {
     }
 }
 
-/// The type of a [`Value`].
+/// The type of a sysctl's value.
 enum Type {
     Switch,
     Numbers,
 }
 
 impl Sysctl {
-    /// The path below `/proc/sys`, with `*` for the interface, and the type.
+    /// The sysctl's path below `/proc/sys`, with `*` for the interface, and the type of its value.
     const fn definition(&self) -> (&'static str, Type) {
         use Type::{Numbers, Switch};
         match self {
@@ -310,14 +310,14 @@ impl Sysctls {
         Ok(Some(Value::Numbers(numbers.join(" "))))
     }
 
-    /// The values that would be lost if forwarding, which is off, were switched on and off again.
+    /// The sysctl values that would be lost if IP forwarding, which is off, were switched on and off again.
     pub(super) fn lost_by(&self, forward: &Sysctl) -> Vec<(Sysctl, Value)> {
         let (directory, of_interface): (_, fn(Interface) -> Sysctl) = match forward {
             Sysctl::Ipv4Forward => ("net/ipv4/conf", Sysctl::Ipv4Forwarding),
             Sysctl::Ipv6Forward => ("net/ipv6/conf", Sysctl::Ipv6Forwarding),
             _ => return Vec::new(),
         };
-        // `default` counts as an interface.
+        // The sysctl directory `conf/default` counts as an interface.
         let interfaces = fs::read_dir(self.root.join(directory)).into_iter().flatten().flatten();
         let interfaces = interfaces.filter_map(|entry| Interface::new(entry.file_name().to_str()?));
         let unusual =
@@ -333,7 +333,7 @@ impl Sysctls {
         WatchedFile::open(self.root.join(sysctl.path()))
     }
 
-    /// Sets a value unless it is set already. Returns the value before.
+    /// Writes a sysctl unless it already has this value. Returns its previous value.
     pub fn write(&self, sysctl: &Sysctl, value: &Value) -> Result<Value, Error> {
         let before = self.read_existing(sysctl)?;
         if before == *value {

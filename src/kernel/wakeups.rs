@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 
-/// File descriptors that become readable at a change. Clones share them.
+/// An epoll set of file descriptors that become readable when the kernel's network state changes. Clones share the set.
 #[derive(Clone, Debug)]
 pub struct Wakeups(Arc<Epoll>);
 
@@ -15,7 +15,7 @@ impl Wakeups {
         Ok(Self(Arc::new(Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?)))
     }
 
-    /// Adds a file descriptor until it is closed.
+    /// Adds a file descriptor to the epoll set, where it stays until it is closed.
     pub(super) fn add(&self, fd: impl AsFd) {
         if let Err(error) = self.0.add(fd, EpollEvent::new(EpollFlags::EPOLLIN, 0))
             && error != nix::Error::EEXIST

@@ -30,12 +30,13 @@ pub struct Checks {
     pub(crate) checker: healthcheck::CheckerHandle<Key>,
     pub(crate) changes: mpsc::Receiver<Vec<HealthChange<Key>>>,
     prober: Arc<Mutex<Arc<Prober>>>,
-    /// The paths that the owners of VIPs report as broken. An owner's checks detect failures that other directors cannot see.
+    /// The forwarding paths to realservers that the owners of VIPs report as broken. An owner's checks detect failures that other directors
+    /// cannot see.
     broken_at_owners: Arc<Mutex<BrokenPaths>>,
 }
 
 impl Checks {
-    /// Starts the thread without any checks. Monitors that are programs may keep files in a subdirectory of `state_directory`.
+    /// Starts the health check thread without any checks. Monitors that are programs may keep files in a subdirectory of `state_directory`.
     pub fn start(state_directory: &Path, watchdog: Watchdog) -> io::Result<Self> {
         // systemd-tmpfiles creates this directory, because lvsd's systemd unit does not let it change the owner of files.
         let files = state_directory.join("mon");
@@ -43,7 +44,7 @@ impl Checks {
         let current = Arc::clone(&prober);
         let broken_at_owners = Arc::<Mutex<BrokenPaths>>::default();
         let broken = Arc::clone(&broken_at_owners);
-        // Directors that were started together must not check together.
+        // Directors that were started together must not send their health checks at the same moments.
         let seed = u64::from(std::process::id());
         let report = move || watchdog.report(Component::Checks);
         let report_check = report.clone();
@@ -77,7 +78,7 @@ impl Checks {
             .on_thread_unpark(report.clone())
             .enable_all()
             .build()?;
-        // A task wakes without a system call, unlike the future that the runtime blocks on.
+        // A spawned tokio task wakes without a system call, unlike the future that the runtime blocks on.
         let run = runtime.spawn(run);
         runtime.spawn(async move {
             loop {
@@ -89,7 +90,7 @@ impl Checks {
         Ok(Self { checker, changes, prober, broken_at_owners })
     }
 
-    /// Makes no checks, so that tests determine the results.
+    /// A stand-in that runs no health checks, so that tests determine the results.
     #[cfg(test)]
     pub(crate) fn fake() -> Self {
         let (checker, changes, run) =
@@ -126,7 +127,7 @@ impl Checks {
         *prober = Arc::new(new(&prober));
     }
 
-    /// Sets the paths that the owners of VIPs report as broken. From now on, checks of these paths also fail on this director.
+    /// Sets the forwarding paths that the owners of VIPs report as broken. From now on, checks of these paths also fail on this director.
     pub fn set_broken_at_owners(&self, paths: BrokenPaths) {
         *threads::lock(&self.broken_at_owners) = paths;
     }

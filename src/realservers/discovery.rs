@@ -23,13 +23,14 @@ pub use found::{Error, Found};
 const HOST_INTERVAL: Duration = Duration::from_secs(10);
 const FILE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often an unchanged result is reported, so that its receiver can try again to use it.
+/// How often an unchanged discovery result is reported, so that the director can try again to use it.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The realservers of a source, or why they are unknown.
+/// The realservers found in a DNS name or file, or why they are unknown.
 pub type Lookup = (Source, Result<Found, Error>);
 
-/// Looks up a source's realservers, and also returns the time until the next lookup. The system's resolver can block for many seconds.
+/// Looks up the realservers of a DNS name or file, and also returns the time until the next lookup. The system's resolver can block for
+/// many seconds.
 fn look_up(source: &Source, targets: &mut Targets) -> (Result<Found, Error>, Duration) {
     let (found, interval) = match source {
         Source::Host(name) => (look_up_host(name), HOST_INTERVAL),
@@ -58,7 +59,7 @@ fn look_up_host(name: &str) -> Result<Found, Error> {
     Ok(addresses.into_iter().map(|address| Server::new(address, None)).collect::<Vec<_>>().into())
 }
 
-/// Looks up several sources at the same time.
+/// Looks up the realservers of several DNS names or files concurrently.
 pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: Duration) -> Vec<Lookup> {
     let start = |source: &Source| {
         let wanted = source.clone();
@@ -72,9 +73,9 @@ pub fn look_up_all<'a>(sources: impl IntoIterator<Item = &'a Source>, timeout: D
     pending.into_iter().map(|(source, it)| (source, it.wait().unwrap_or_else(unanswered))).collect()
 }
 
-/// Adds the sources that `known` lacks, as far as they are found in time. Returns their lookups.
+/// Looks up the DNS names and files without `known` realservers, and adds those found in time. Returns the results of the lookups.
 pub fn look_up_missing(known: &mut Discovered, sources: &Discovered) -> Vec<Lookup> {
-    // The longest time for which the daemon's start or a command waits for lookups.
+    // The longest time for which the daemon's start or a command waits for the discovery of realservers.
     const TIMEOUT: Duration = Duration::from_secs(5);
     known.retain(|_, servers| !servers.is_empty());
     let missing = sources.keys().filter(|source| !known.contains_key(source));
@@ -86,13 +87,13 @@ pub fn look_up_missing(known: &mut Discovered, sources: &Discovered) -> Vec<Look
     lookups
 }
 
-/// Adds the realservers of `saved` and of new sources to `config`. Leaves out a source that contradicts the configuration file or another
-/// source, or that exceeds the size of the table. The director reports such a source later.
+/// Adds saved and newly discovered realservers to `config`. Leaves out a source (DNS name or file) that contradicts the configuration file
+/// or another source, or that exceeds the size limit of the IPVS table. The director reports such a source later.
 #[must_use]
 pub fn add_usable(config: Config, mut saved: Discovered) -> Config {
     let new: BTreeMap<_, _> = look_up_missing(&mut saved, &config.discovered).into_iter().collect();
     config.with_discovered(&saved).unwrap_or_else(|_| {
-        // A new or large source must not displace the realservers of other services.
+        // A new or large discovery source must not displace the realservers of other services.
         let mut sources = Vec::from_iter(saved);
         sources.sort_by_key(|(source, servers)| (new.contains_key(source), servers.len()));
         sources.into_iter().fold(config, |config, source| {
@@ -102,9 +103,9 @@ pub fn add_usable(config: Config, mut saved: Discovered) -> Config {
     })
 }
 
-/// Looks up sources periodically. Each source has a thread, since the system's resolver blocks.
+/// Looks up realservers in DNS and in files periodically. Each name or file has a thread, since the system's resolver blocks.
 pub struct Discovery {
-    /// A thread ends when its sender is dropped.
+    /// The lookup thread of each DNS name or file. A thread ends when its sender is dropped.
     threads: BTreeMap<Source, mpsc::Sender<Infallible>>,
     results: UnboundedSender<Lookup>,
     changes: UnboundedReceiver<Lookup>,
@@ -118,7 +119,7 @@ impl Default for Discovery {
 }
 
 impl Discovery {
-    /// Starts and stops lookup threads, so that exactly `sources` are polled.
+    /// Starts and stops lookup threads, so that exactly these DNS names and files are polled.
     pub fn follow(&mut self, sources: &Discovered) {
         self.threads.retain(|source, _| sources.contains_key(source));
         for (source, saved) in
@@ -133,7 +134,7 @@ impl Discovery {
         }
     }
 
-    /// Waits for the next lookup result of any source. An unchanged result is returned only once a minute.
+    /// Waits for the next lookup result of any DNS name or realserver file. An unchanged result is returned only once a minute.
     pub async fn next(&mut self) -> Lookup {
         match self.changes.recv().await {
             Some(lookup) => lookup,

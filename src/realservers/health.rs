@@ -38,7 +38,7 @@ pub use targets::{Key, PathMonitors, monitors, targets};
 pub struct SavedHealth {
     #[serde(rename = "kept")]
     pub up: BTreeMap<String, BTreeMap<String, bool>>,
-    /// The agent reports, in the text format of an agent's reply.
+    /// The state and weight that each realserver's agent has reported, in the text format of an agent's reply.
     #[serde(rename = "advice", default, skip_serializing_if = "BTreeMap::is_empty")]
     agent_report: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -51,13 +51,13 @@ pub type Decisions = BTreeMap<Name, Decision<Name>>;
 pub struct HealthRecord {
     pub health: Health,
     pub since: Instant,
-    /// The check that last changed `health`.
+    /// The check that last changed the health of this realserver or host.
     pub cause: Option<LastCheck>,
     /// The state and weight that the realserver reports for itself.
     pub agent_report: AgentReport,
     /// The health of the forwarding path through the VIP to the realserver.
     pub path: Option<PathHealth>,
-    /// Whether the realserver counts as up although it is down, see [`HealthTracker::fail_open`].
+    /// Whether the realserver counts as up although its checks through the VIP fail, see [`HealthTracker::fail_open`].
     fails_open: bool,
     /// How the realserver has failed and when that was confirmed, if it is dead.
     failure: Option<(FailureKind, Instant)>,
@@ -79,7 +79,7 @@ impl HealthRecord {
         }
     }
 
-    /// The health that decisions use: a realserver that fails open counts as up.
+    /// The health that decides whether a realserver serves. A realserver that fails open counts as up.
     #[must_use]
     pub fn effective(&self) -> Health {
         if self.fails_open { Health::Up } else { self.health }
@@ -118,13 +118,13 @@ fn requested_state(
     (state, weight)
 }
 
-/// Whether all clients are served while a realserver stays in the table with weight 0.
+/// Whether all clients are served while a realserver stays in the IPVS table with weight 0.
 fn can_quiesce(service: &VirtualService, is_down: bool) -> bool {
     let definition = &service.definition;
-    // A flow of UDP never ends, and a persistent client returns to its realserver.
+    // Weight 0 would strand some clients: a UDP flow never ends, and a persistent client returns to its realserver.
     let is_udp = service.ids.iter().any(|id| match id {
         ServiceId::Address { protocol, .. } => *protocol == Protocol::Udp,
-        // A mark has no protocol. Operators write `expire_after = "0s"` for UDP.
+        // A firewall-mark service has no protocol. Operators write `expire_after = "0s"` for UDP.
         ServiceId::Mark { .. } => service.policy.expiry.removed.is_some_and(|time| time.is_zero()),
     });
     let strands_clients = is_udp || is_down && definition.persistence.is_some();
@@ -135,7 +135,7 @@ fn can_quiesce(service: &VirtualService, is_down: bool) -> bool {
     !strands_clients && !refuses_clients
 }
 
-/// The state of a service as a whole.
+/// The health of a virtual service as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceHealth {
     pub state: ServiceState,
@@ -193,7 +193,7 @@ impl ServiceHealth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceChange {
     pub service: Name,
-    /// `None` if the service is new.
+    /// The service's previous health. `None` if the service is new.
     pub before: Option<ServiceHealth>,
     pub after: ServiceHealth,
 }
@@ -231,7 +231,7 @@ impl HealthTracker {
         for service in config.services.iter().filter(|service| is_checked(service)) {
             let entries = || service.ids.iter().filter_map(|id| table.get(id));
             if entries().next().is_none() {
-                // The service is new, or has a new address.
+                // The service is not in the IPVS table: it is new, or has a new address.
                 if let Some(serving_set) = self.serving_sets.get_mut(&service.name) {
                     serving_set.forget_substitute();
                 }
@@ -258,7 +258,7 @@ impl HealthTracker {
         let mut saved = SavedHealth::default();
         for (key, record) in &self.records {
             let Key::Realserver(service, realserver) = key else { continue };
-            // A service without any result replaces what was saved before.
+            // List a service even if it has no check result yet, so that its previously saved health is replaced.
             let realservers = saved.up.entry(service.to_string()).or_default();
             if record.health != Health::Unknown {
                 realservers.insert(realserver.to_string(), record.effective() == Health::Up);
@@ -306,7 +306,7 @@ impl HealthTracker {
             if services.is_some_and(|services| !services.contains(name)) {
                 continue;
             }
-            // Without realservers, the fallback serves.
+            // A service without realservers needs a decision even if it has no checks, so that its fallback server takes over.
             if !is_checked(service)
                 && !service.realservers.is_empty()
                 && !self.serving_sets.contains_key(name)
@@ -390,7 +390,7 @@ impl HealthTracker {
         Some(record)
     }
 
-    /// Drops the records and decisions of everything that is no longer configured.
+    /// Drops the health records and serving decisions of everything that is no longer configured.
     pub fn retain(&mut self, config: &Config) {
         let known: BTreeSet<Key> =
             targets(config, self, &PathMonitors::new()).into_iter().map(|(key, _)| key).collect();
@@ -425,19 +425,19 @@ impl HealthTracker {
         members.all(|member| member.status != Status::Probing)
     }
 
-    /// The decision for a realserver. `None` if its service has no state, see [`Self::service`].
+    /// Whether and why a realserver serves. `None` if its service has neither checks nor overrides.
     #[must_use]
     pub fn realserver(&self, service: &Name, realserver: &Name) -> Option<&MemberState> {
         self.decisions.get(service)?.members.get(realserver)
     }
 
-    /// When a decision changes without a change of health, for example because slow start proceeds.
+    /// When a realserver's weight or state next changes without a change of health, for example because slow start proceeds.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         self.serving_sets.values().filter_map(ServingSet::poll_timeout).min()
     }
 
-    /// The services that must be updated at `now` because of [`Self::next_timeout`].
+    /// The services that must be updated at `now` because a timer has expired, such as that of slow start.
     #[must_use]
     pub fn timed_out(&self, now: Instant) -> BTreeSet<Name> {
         let is_due = |set: &ServingSet<Name>| set.poll_timeout().is_some_and(|timeout| timeout <= now);
@@ -469,7 +469,8 @@ impl HealthTracker {
             match key {
                 Key::Realserver(..) => {
                     all += 1;
-                    // A broken path counts as reachable: it may be visible only to the VIP's owner, and the next owner would see it too.
+                    // A realserver with a broken forwarding path counts as reachable: perhaps only the VIP's owner sees the fault, and the
+                    // next owner would see it too.
                     let is_broken =
                         path.is_some() || endpoint.is_some_and(|it| self.broken_at_owners.contains(&it));
                     up += usize::from(*health == Health::Up || is_broken);
@@ -483,7 +484,7 @@ impl HealthTracker {
         let connectivity = Connectivity {
             pings: cluster.map_or(0, |cluster| self.pings(cluster).try_into().unwrap_or(u8::MAX)),
             realservers: match up {
-                // A director without checked realservers gets the best rank.
+                // A director without checked realservers gets the best connectivity rank.
                 0 if all > 0 => 0,
                 up if 2 * up < all => 1,
                 _ => 2,
@@ -512,7 +513,7 @@ impl HealthTracker {
                 if substitute == Some(Substitute::Fallback) {
                     return Some(format!("the service {name}, which it depends on, is down"));
                 }
-                // Configurations with dependency cycles are invalid.
+                // The recursion ends, since configurations with dependency cycles are invalid.
                 let other = config.services.iter().find(|service| service.name == *name)?;
                 self.suppressed_by(config, other)
             }

@@ -29,7 +29,7 @@ use crate::support::format::instant;
 pub enum Action {
     Drain,
     Disable,
-    /// Ends all earlier overrides.
+    /// Cancels all earlier overrides of the realserver: drain, disable and weight.
     Enable,
     Weight(u32),
 }
@@ -56,10 +56,10 @@ pub struct Override {
     pub service: Option<String>,
     pub action: Action,
     pub until: Option<Timestamp>,
-    /// The user who ran the command on `node`.
+    /// The user who set the override.
     pub by: Option<String>,
     pub node: Option<String>,
-    /// Whether the override is only in this director's state file, rather than in the cluster's document.
+    /// Whether the override is only in this director's state file, rather than in the cluster's replicated document.
     pub is_local: bool,
 }
 
@@ -73,7 +73,8 @@ impl Override {
         }
     }
 
-    /// The IP address in `realserver`, if any. A discovered realserver is named after its address, with or without a port.
+    /// The IP address by which the override names its realserver, if any. A discovered realserver is named after its address, with or
+    /// without a port.
     fn address(&self) -> Option<IpAddr> {
         self.realserver.parse().ok().or_else(|| Some(self.realserver.parse::<SocketAddr>().ok()?.ip()))
     }
@@ -92,7 +93,7 @@ impl Override {
     }
 }
 
-/// For example `drained by alice on lb1 at 2026-01-31T12:00:00Z`.
+/// Formats the override like `drained by alice on lb1 at 2026-01-31T12:00:00Z`.
 impl fmt::Display for Override {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.action {
@@ -111,10 +112,10 @@ impl fmt::Display for Override {
     }
 }
 
-/// The overrides that count for a realserver of a service.
+/// The operators' overrides that are in force for a realserver of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InForce<'a> {
-    /// The latest drain, disable or enable.
+    /// The operators' latest drain, disable or enable command for the realserver.
     pub state: Option<&'a Override>,
     pub weight: Option<&'a Override>,
 }
@@ -143,7 +144,7 @@ impl<'a> InForce<'a> {
     }
 }
 
-/// Overrides by their realserver.
+/// Operators' overrides (drain, disable, enable, weight), by realserver.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Overrides(BTreeMap<String, BTreeSet<Override>>);
 
@@ -192,7 +193,8 @@ impl Overrides {
         candidates.into_iter().flatten().flatten().filter(|it| it.applies_to(service, realserver)).collect()
     }
 
-    /// The timestamp for a new override: later than all existing overrides even if a clock is wrong, in the document's whole milliseconds.
+    /// The timestamp for a new override: later than all existing overrides even if a clock is wrong, in whole milliseconds as the cluster
+    /// stores it.
     #[must_use]
     pub fn next_time(&self, now: Timestamp) -> Timestamp {
         let latest = self.iter().filter_map(|it| it.at?.checked_add(SignedDuration::from_millis(1)).ok());

@@ -14,7 +14,7 @@ use crate::support::events::Cause;
 /// How long the daemon's start waits for the state file to reach the disk. It is short, because clients are waiting to be served.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A plan that was not carried out. What it had changed was undone.
+/// Why a configuration could not be applied to the kernel. The changes made so far were undone.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     #[error(transparent)]
@@ -42,7 +42,8 @@ impl Reconciler {
         self.rules.is_some()
     }
 
-    /// Saves what a plan will own, and returns whether that is new. [`Self::apply`] or [`Self::discard_plan`] must follow.
+    /// Saves the kernel objects that lvsd will own after a reload, and returns whether they differ from the current ones. [`Self::apply`]
+    /// or [`Self::discard_plan`] must follow.
     pub fn save_plan(&mut self, plan: &Plan) -> bool {
         if plan.state != *self.planned.as_ref().unwrap_or(&self.state) {
             self.store.save(&plan.state);
@@ -51,17 +52,17 @@ impl Reconciler {
         plan.state != self.state
     }
 
-    /// Reverts the state file to the current ownership if it holds a plan that was not applied.
+    /// Reverts the state file to the kernel objects that lvsd owns now, if it was saved for a reload that was not applied.
     pub fn discard_plan(&mut self) {
         if self.planned.take().is_some() {
             self.store.save(&self.state);
         }
     }
 
-    /// Carries a plan out, or undoes what was done of it. Returns a summary of the changes.
+    /// Applies the planned changes to the kernel, and rolls them back on failure. Returns a summary of the changes.
     pub async fn apply(&mut self, plan: Plan, cause: Cause) -> Result<String, ApplyError> {
         if self.save_plan(&plan) && !self.is_configured() {
-            // Ignore a write failure: the store reports it, and retries.
+            // Ignore a failure to write the state file: the store reports it, and retries.
             drop(self.store.flushed(START_TIMEOUT).await);
         }
         let summary = plan.summary();
@@ -106,7 +107,7 @@ impl Reconciler {
         Ok(summary)
     }
 
-    /// Undoes everything since `before`. Returns what could not be undone.
+    /// Rolls the kernel back to the snapshot `before`. Returns what could not be undone.
     fn undo(
         &mut self,
         desired: &Desired,
@@ -115,7 +116,7 @@ impl Reconciler {
         after: Result<Arc<KernelState>, KernelError>,
     ) -> Result<Vec<Failure>, ApplyError> {
         self.request_rules();
-        // `before` also has the sysctls that the changes have overwritten.
+        // The snapshot for the rollback also has the sysctls that the kernel has overwritten as a side effect.
         let sysctls = self.sysctls(desired).into_iter().chain(before.sysctls.keys().cloned()).collect();
         let after = self.kernel.lock().observe(&sysctls).or_else(|error| after.map_err(|_| error))?;
         let failures = self.kernel.lock().apply(&plan::undo(desired, state, before, &after)).failures;
@@ -128,7 +129,7 @@ impl Reconciler {
         Ok(failures)
     }
 
-    /// Makes the changes of a plan that come before new addresses, and installs its NAT rules after old addresses are gone.
+    /// Makes the kernel changes that precede adding addresses, and installs the NAT rules after old addresses are gone.
     async fn make_changes(&self, changes: &[KernelChange], rules: &RuleSet) -> Applied {
         let mut applied = self.kernel.lock().apply(changes);
         if applied.actual.is_ok()
@@ -140,7 +141,7 @@ impl Reconciler {
         applied
     }
 
-    /// Requests `rules`, and waits if this director needs any regardless of VIP ownership. The rules of the cluster's VIPs are installed
+    /// Requests NAT rules, and waits if this director needs any regardless of VIP ownership. The rules of the cluster's VIPs are installed
     /// with their addresses.
     pub(super) async fn install_rules(&self, rules: &RuleSet) -> Result<(), KernelError> {
         let is_needed = self.rules.iter().chain([rules]).any(RuleSet::has_permanent_rules);

@@ -9,7 +9,7 @@ use super::state::HashWeights;
 use crate::config::Name;
 
 impl Plan {
-    /// A line for each service that assigns other realservers to clients, with the share of these clients.
+    /// A line of text for each `mh` service in which the new configuration moves clients to other realservers, with their share.
     #[must_use]
     pub fn moved_clients(&self) -> Vec<String> {
         let mut services: BTreeMap<&Name, Vec<usize>> = BTreeMap::new();

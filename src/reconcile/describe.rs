@@ -8,13 +8,13 @@ use ipvs::{Destination, Endpoint, Op, Service, ServiceId, Table};
 
 use crate::kernel::{InterfaceAddress, KernelChange, KernelState, is_path_check};
 
-/// How many realservers of one service are named.
+/// How many realservers of one service are named in the description of a change.
 const MAX_NAMES: usize = 3;
 
 /// A kernel object that differs from its desired state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Difference {
-    /// The object: `tcp 192.0.2.10:80`, `192.0.2.10/24 on eth0`, `net.ipv4.ip_forward`.
+    /// The kernel object that differs: `tcp 192.0.2.10:80`, `192.0.2.10/24 on eth0`, `net.ipv4.ip_forward`.
     pub object: KernelObject,
     /// A description of the observed state, such as `was missing`.
     pub found: String,
@@ -29,7 +29,7 @@ pub(super) enum KernelObject {
     Host(String),
 }
 
-/// What the changes repair, one difference for each object.
+/// Describes how the kernel differs from the desired state, with one entry for each object that `changes` repair.
 #[must_use]
 pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> Vec<Difference> {
     let mut services: BTreeMap<ServiceId, ServiceDifference> = BTreeMap::new();
@@ -92,7 +92,7 @@ fn route(to: &IpAddr, found: &str) -> Difference {
     Difference { object: KernelObject::Host(to.to_string()), found: found.into() }
 }
 
-/// What differs in one service.
+/// How an IPVS service differs from its desired state.
 #[derive(Default)]
 struct ServiceDifference {
     service: Option<String>,
@@ -134,7 +134,7 @@ impl fmt::Display for ServiceDifference {
         let lists = [named("missing: ", &missing), named("not in the file: ", &surplus), named("", &changed)];
         let parts: Vec<String> = self.service.iter().cloned().chain(lists.into_iter().flatten()).collect();
         if parts.is_empty() {
-            // The realservers were added in another order, or had other weights before they were quiesced.
+            // Only the `mh` table differs: realservers were added in another order, or had other weights before being quiesced.
             return f.write_str("had another lookup table");
         }
         f.write_str(&parts.join("; "))
@@ -170,7 +170,7 @@ fn difference_of_destinations(found: &Destination, wanted: &Destination) -> Stri
     }
 }
 
-/// What a plan does, in numbers: `2 services and 12 realservers added, 1 realserver removed`.
+/// Summarises changes to the kernel: `2 services and 12 realservers added, 1 realserver removed`.
 #[must_use]
 pub fn summary(changes: &[KernelChange]) -> String {
     let mut counts: BTreeMap<(Verb, &str), usize> = BTreeMap::new();

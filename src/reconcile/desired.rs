@@ -55,7 +55,7 @@ pub struct Desired {
     pub(super) assignments: BTreeMap<ServiceId, [u8; 32]>,
     /// The routes of routed VIPs.
     pub routes: Routes,
-    /// The sources of checks that need a local route.
+    /// The source addresses of health checks that need a local route.
     pub(super) check_sources: BTreeSet<IpAddr>,
 }
 
@@ -225,8 +225,8 @@ fn has_server(entry: &ServiceEntry) -> bool {
     entry.destinations.values().any(|destination| destination.weight != Weight::QUIESCED)
 }
 
-/// Whether the IPVS service `id` needs its retiring realservers. The decision covers all addresses of a service, but some addresses may
-/// lack a realserver of their family.
+/// Whether the IPVS service `id` needs realservers that have left the configuration. The health decision covers all addresses of a service,
+/// but some addresses may lack a realserver of their family.
 fn is_understaffed(
     service: &VirtualService,
     id: ServiceId,
@@ -255,7 +255,7 @@ fn assignment_digest(
     Sha256::digest(text).into()
 }
 
-/// The full weights of the realservers that are quiesced in `entry`.
+/// The full weights of a service's quiesced realservers, by which they keep their share of the `mh` lookup table.
 fn hash_weights<'a>(
     realservers: impl Iterator<Item = &'a Realserver>,
     decision: Option<&Decision<Name>>,
@@ -320,7 +320,7 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
     if paths.local_node.has_ipv4() {
         sysctls.insert(Sysctl::ArpIgnoreAll, true.into());
         sysctls.insert(Sysctl::ArpAnnounceAll, ANNOUNCE_BEST_ADDRESS.into());
-        // The route to the VIP leads to `lo`, so a strict filter would drop the answers to checks through it.
+        // The route to the VIP leads to `lo`, so a strict `rp_filter` would drop the answers to checks through it.
         let loose = paths.accept_local.union(&paths.local_node.other_interfaces);
         sysctls.extend(loose.map(|it| (Sysctl::RpFilter(it.clone()), LOOSE_FILTER.into())));
     }
@@ -353,7 +353,7 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
         sysctls.insert(Sysctl::SyncThreshold, "0 0".into());
         sysctls.insert(Sysctl::SyncRefreshPeriod, SYNC_REFRESH_PERIOD.into());
         sysctls.insert(Sysctl::SyncRetries, "1".into());
-        // These are the kernel's defaults, but another program may have changed them.
+        // These IPVS synchronisation settings are the kernel's defaults, but another program may have changed them.
         sysctls.insert(Sysctl::SyncVersion, "1".into());
         sysctls.insert(Sysctl::SyncPorts, "1".into());
         sysctls.insert(Sysctl::SyncPersistMode, "0".into());

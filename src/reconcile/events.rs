@@ -52,7 +52,7 @@ impl Reconciler {
         self.report_drains(Kind::DrainEnded, &self.state, next, "removed:", Cause::Drain);
     }
 
-    /// One event for each service with realservers that drain in `state` but not in `other`.
+    /// Records one event for each service with realservers that drain in `state` but not in `other`.
     fn report_drains(&self, kind: Kind, state: &State, other: &State, what: &str, cause: Cause) {
         let drains =
             state.services.iter().filter(|(id, _)| !is_path_check(**id)).filter_map(|(id, owned)| {
@@ -113,7 +113,7 @@ impl Reconciler {
         self.missing = missing;
     }
 
-    /// Records new failures, and schedules the next attempt.
+    /// Records new failures to change the kernel, and schedules the next attempt.
     pub(super) fn report_failures(&mut self, failures: &[Failure], cause: Cause) {
         let lasting: Vec<_> = failures
             .iter()

@@ -16,21 +16,21 @@ use crate::kernel::{Destinations, KernelChange, KernelError, KernelState, is_pat
 use crate::support::events::{Cause, Kind};
 use crate::support::object::Object;
 
-/// The minimum time between two expiries, each of which blocks the director's thread.
+/// The minimum time between two forced expiries of IPVS connections, each of which blocks the director's thread.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// How long a deleted destination is remembered, since other directors may still have the realserver.
+/// How long a deleted IPVS destination is remembered, since other directors may still have the realserver.
 const MEMORY: Duration = Duration::from_secs(3600);
 
-/// Tracks the destinations whose connections must be expired.
+/// Tracks the IPVS destinations whose connections must be expired.
 #[derive(Default)]
 pub(super) struct Expiry {
     pending: Destinations,
-    /// The failed realservers of the last [`Desired`], kept to detect changes.
+    /// The failed realservers as of the last update, kept to detect changes.
     failed: BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,
-    /// The suspended destinations that are known to have no connections.
+    /// The failed realservers that are temporarily out of the IPVS table and known to have no connections.
     unused: Destinations,
-    /// The deleted destinations whose connections have been or will be expired, each with the time when it was last pending.
+    /// The deleted IPVS destinations whose connections have been or will be expired, each with the time when an expiry was last pending.
     gone: BTreeMap<(ServiceId, Endpoint), Instant>,
     earliest: Option<Instant>,
     has_failed: bool,
@@ -41,7 +41,7 @@ impl Expiry {
         self.earliest.filter(|_| !self.pending.is_empty())
     }
 
-    /// Notes the destinations that `changes` delete from `before`, except those that were drained completely.
+    /// Schedules the expiry of connections for the IPVS destinations that `changes` delete, except those that were drained completely.
     pub(super) fn note_deletions(&mut self, changes: &[KernelChange], before: &KernelState) {
         let ops = changes.iter().flat_map(|change| match change {
             KernelChange::Table(ops) => ops.as_slice(),
@@ -65,13 +65,13 @@ impl Expiry {
         }
     }
 
-    /// Follows the decisions about failed realservers, after the table was changed to `observed`.
+    /// Updates which failed realservers must have their connections expired, after the IPVS table was changed to `observed`.
     pub(super) fn update(&mut self, desired: &Desired, observed: &KernelState) {
         if self.failed != desired.failed {
             let is_expired = |(_, failed): &(_, Failed)| *failed == Failed::Expired;
             let expired = all(&desired.failed).filter(is_expired).map(|(it, _)| it);
             self.pending.extend(expired.filter(|it| get(&self.failed, *it) != Some(Failed::Expired)));
-            // Realservers that are no longer suspended and have not returned were disabled or have left the configuration.
+            // Realservers that no longer count as failed but are not back in IPVS were disabled or have left the configuration.
             self.pending.extend(all(&self.failed).filter(|it| !is_expired(it)).map(|(it, _)| it));
             self.failed.clone_from(&desired.failed);
         }
@@ -89,8 +89,8 @@ impl Expiry {
         self.earliest.get_or_insert(now);
     }
 
-    /// The IPVS operations before an expiry: delete quiesced realservers whose connections must end, and add suspended realservers with
-    /// weight 0, so that their connections survive.
+    /// The IPVS operations before connections are expired: delete quiesced realservers whose connections must end, and add suspended
+    /// realservers with weight 0, so that their connections survive.
     fn preparation(&self, observed: &KernelState) -> Vec<Op> {
         let op = |(it @ (service, endpoint), failed)| match failed {
             Failed::Suspended(destination)
@@ -128,12 +128,12 @@ fn has(observed: &KernelState, (id, endpoint): (ServiceId, Endpoint)) -> bool {
 }
 
 impl Reconciler {
-    /// The deleted destinations whose connections were ended.
+    /// The deleted IPVS destinations whose connections were ended.
     pub fn expired(&self) -> impl Iterator<Item = &(ServiceId, Endpoint)> {
         self.expiry.gone.keys()
     }
 
-    /// Expires the connections of the pending destinations, and then restores the IPVS table.
+    /// Expires the connections of dead and deleted realservers, and then restores the IPVS table.
     pub(super) fn expire(&mut self) {
         let mut observed = Arc::clone(&self.observed);
         let result = self.end_connections(&mut observed);

@@ -22,9 +22,9 @@ pub(super) struct LocalNode {
     /// The realserver addresses that belong to this machine.
     pub(super) servers: BTreeSet<IpAddr>,
     pub(super) services: BTreeSet<ServiceId>,
-    /// The VIP addresses of `services`, on the loopback interface.
+    /// The VIP addresses that this machine serves as a local node, on the loopback interface.
     pub(super) addresses: BTreeSet<InterfaceAddress>,
-    /// The interfaces that have an IPv4 address of `servers` and differ from the interface of some VIP.
+    /// The interfaces that have one of this machine's IPv4 realserver addresses and differ from the interface of some VIP.
     pub(super) other_interfaces: BTreeSet<Interface>,
 }
 

@@ -26,11 +26,12 @@ use crate::config::{Config, Interface, Name, Realserver, VirtualService};
 use crate::kernel::KernelState;
 use crate::realservers::health::{Key, PathMonitors, monitors};
 
-/// How long a released slot is not reassigned. IPVS keeps a connection for 15 minutes by default, and until then drops other packets from
-/// the same port.
+/// How long the firewall mark and source ports of a removed check are not reassigned. IPVS keeps a connection for 15 minutes by default,
+/// and until then drops other packets from the same port.
 const QUARANTINE: Duration = Duration::from_secs(15 * 60);
 
-/// The timing of advisory checks. Their regular intervals are never shorter than those of the realserver's first monitor.
+/// The timing of advisory checks through the VIP, which only report. Their regular intervals are never shorter than those of the
+/// realserver's first monitor.
 const ADVISORY_TIMING: CheckTiming = CheckTiming {
     interval: Duration::from_secs(10),
     fast_interval: Duration::from_secs(1),
@@ -38,7 +39,8 @@ const ADVISORY_TIMING: CheckTiming = CheckTiming {
     rise: NonZeroU32::MIN,
     fall: NonZeroU32::MIN.saturating_add(2),
 };
-/// The number of slots for advisory checks: the slots whose ports are outside the default ephemeral range. This also limits their cost.
+/// The number of firewall marks for advisory (report-only) checks: the marks whose source ports are outside the default ephemeral range.
+/// This also limits the cost of these checks.
 const ADVISORY_SLOTS: u16 = 567;
 const ADVISORY_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -53,7 +55,7 @@ pub(super) struct PathCheck<'a> {
     vip: SocketAddr,
 }
 
-/// All path checks that a configuration needs. Checks with `via = "vip"` come before advisory checks.
+/// All checks through VIPs that a configuration needs. Checks with `via = "vip"` come before advisory checks.
 pub(super) fn wanted<'a>(
     config: &'a Config,
     examined: &BTreeSet<Name>,
@@ -87,8 +89,8 @@ fn through_each_vip<'a>(
     })
 }
 
-/// The advisory monitor for a realserver whose monitors have no `via`. Outside a doctor run, only checked realservers with direct routing
-/// or tunnelling get this monitor, and only if it can use the protocol of the service.
+/// The report-only monitor through the VIP for a realserver whose monitors have no `via`. Except for `lvsd doctor`, only checked
+/// realservers with direct routing or tunnelling get this monitor, and only if it can use the protocol of the service.
 fn advisory(service: &VirtualService, realserver: &Realserver, is_examined: bool) -> Option<Monitor> {
     let monitors = monitors(service, realserver);
     let is_wanted = match realserver.destination.forward {
@@ -136,8 +138,8 @@ impl PathCheck<'_> {
         if self.is_nat() && self.service.ids.iter().any(has_port) { endpoint } else { endpoint.any_port() }
     }
 
-    /// Checks with the same key share a slot. Only TCP can use one port for several VIPs. With NAT it cannot: the realserver would
-    /// see the same addresses and ports for all.
+    /// Checks with the same key share a firewall mark and its source ports. Only TCP can use one port for several VIPs. With NAT it cannot:
+    /// the realserver would see the same addresses and ports for all.
     fn key(&self) -> String {
         let (destination, forward) = (self.destination(), self.realserver.destination.forward);
         if self.is_nat() || self.monitor.check.uses_udp() {
@@ -151,8 +153,8 @@ impl PathCheck<'_> {
         ProbeMark::new(slots.get(&self.key()).filter(|slot| slot.free_at.is_none())?.number)
     }
 
-    /// Whether only the VIP's owner can test the path. With NAT, the owner is the realserver's gateway. If the owner is itself the
-    /// realserver, it schedules the checks of other directors again, so that they could reach any realserver.
+    /// Whether only the VIP's owner can test the forwarding path. With NAT, the owner is the realserver's gateway. If the owner is itself
+    /// the realserver, it schedules the checks of other directors again, so that they could reach any realserver.
     fn needs_owner(&self, config: &Config, directors: &BTreeSet<IpAddr>) -> bool {
         let address = self.realserver.endpoint.address();
         self.is_nat() || directors.contains(&address) || config.director_at(address).is_some()
@@ -182,7 +184,8 @@ impl PathCheck<'_> {
     }
 }
 
-/// Assigns slots to path checks until none is free. A check keeps its former slot, and never gets another check's slot in `QUARANTINE`.
+/// Assigns slots (firewall marks with their source ports) to checks through VIPs until none is free. A check keeps its former slot, and
+/// never gets one that another check has released within `QUARANTINE`.
 #[must_use]
 pub fn assign_slots(
     config: &Config,
@@ -214,7 +217,7 @@ pub fn assign_slots(
             .filter(|it| is_asked || is_examined || *it < ADVISORY_SLOTS);
         let number = number.or_else(|| match (is_asked, is_examined) {
             (true, _) => free.pop_first(),
-            // A doctor run takes only the upper half of the slots, and leaves the rest to other checks.
+            // `lvsd doctor` takes only the upper half of the firewall marks, and leaves the rest to other checks.
             (_, true) => {
                 free.last().is_some_and(|last| *last >= ProbeMark::COUNT / 2).then(|| free.pop_last())?
             }
@@ -227,7 +230,7 @@ pub fn assign_slots(
     slots
 }
 
-/// Warns about the checks that have no slot.
+/// Warns about the checks through VIPs for which no firewall mark is left.
 #[must_use]
 pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<String> {
     let mut missing = BTreeMap::new();
@@ -255,8 +258,8 @@ pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<String> {
     missing.into_iter().map(warning).collect()
 }
 
-/// The IPVS services of the checks, and the sources that need a local route. They do not depend on who owns a VIP, so that
-/// a takeover changes nothing.
+/// The IPVS services for checks through VIPs, and the source addresses that need a local route. They do not depend on who owns a VIP, so
+/// that a takeover changes nothing.
 pub(super) fn requirements(
     config: &Config,
     examined: &BTreeSet<Name>,
@@ -276,7 +279,8 @@ pub(super) fn requirements(
     (table, sources)
 }
 
-/// The monitors of the checks, as this machine can run them now. `directors` are addresses of other directors beside their `links`.
+/// The monitors for checks through VIPs, as this machine can run them now. `directors` has the addresses of other directors besides their
+/// heartbeat `links`.
 #[must_use]
 pub fn path_monitors(
     config: &Config,

@@ -17,14 +17,14 @@ use crate::realservers::health::monitors;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Paths {
-    /// The services that `lvsd doctor` examines now. All their realservers get a path through the VIP.
+    /// The services that `lvsd doctor` examines now. All their realservers are checked through the VIP.
     pub examined: BTreeSet<Name>,
     /// The interfaces that lead to IPv4 realservers.
     pub egress: BTreeSet<Interface>,
     pub routing_problems: Vec<RoutingProblem>,
     /// The egress interface and source address for each realserver that is checked through a VIP.
     pub(super) hops: Hops,
-    /// The interfaces that need `accept_local`, because replies to path checks arrive there from an address of this machine.
+    /// The interfaces that need `accept_local`, because replies to checks through VIPs arrive there from an address of this machine.
     pub(super) accept_local: BTreeSet<Interface>,
     /// This director's role as a local node. [`look_up`](Self::look_up) leaves it empty, since an IPv6 address gets its local route late.
     pub(super) local_node: LocalNode,
@@ -71,7 +71,8 @@ impl fmt::Display for RoutingProblem {
 }
 
 impl Paths {
-    /// Derives the paths of a configuration. `routes` must return the route to each given address, in the same order.
+    /// Finds the interfaces that lead to realservers, and any routing problems. `routes` must return the route to each given address, in
+    /// the same order.
     pub fn look_up<E>(
         config: &Config,
         examined: BTreeSet<Name>,
@@ -118,7 +119,7 @@ impl Paths {
             if matches!(why, RoutingProblemKind::SourceIsVip(_)) && !uses_own_address(service, realserver) {
                 continue;
             }
-            // One realserver of a service is enough as an example.
+            // Report one routing problem per service: one realserver is enough as an example.
             if paths.routing_problems.last().is_none_or(|last| last.service != service.name) {
                 paths.routing_problems.push(RoutingProblem { service: service.name.clone(), address, why });
             }
@@ -139,7 +140,7 @@ fn uses_own_address(service: &VirtualService, realserver: &Realserver) -> bool {
     monitors.iter().any(|monitor| monitor.address.is_none() && monitor.origin.address.is_none())
 }
 
-/// The addresses of a service, each once.
+/// The distinct IP addresses of a virtual service.
 fn addresses(service: &VirtualService) -> impl Iterator<Item = IpAddr> {
     service.endpoints().map(Endpoint::address).collect::<BTreeSet<_>>().into_iter()
 }

@@ -37,20 +37,20 @@ pub(super) use lookup_table::hash_weights;
 pub struct Plan {
     pub(super) paths: Paths,
     pub(super) desired: Desired,
-    /// What lvsd owns while the changes are made.
+    /// The kernel objects that lvsd owns while the new configuration is applied.
     pub(super) state: State,
-    /// What the kernel holds before the changes.
+    /// The kernel's state before the new configuration is applied.
     pub(super) before: Arc<KernelState>,
     pub changes: Vec<KernelChange>,
     pub rules: RuleSet,
-    /// What changes after the first checks of new realservers.
+    /// Descriptions of the changes that wait for the first health checks of new realservers.
     pub later: Vec<String>,
-    /// Connections are ended instead of drained.
+    /// Whether the connections of removed realservers are ended instead of drained.
     pub(super) cut: bool,
 }
 
 impl Plan {
-    /// Plans the changes from `observed` to `desired`. `state` is what lvsd owns now.
+    /// Plans the changes from the observed to the desired kernel state. `state` is what lvsd owns now.
     #[must_use]
     pub fn new(
         desired: Desired,
@@ -71,7 +71,7 @@ impl Plan {
         Self { paths, later: later.collect(), desired, state, before, changes, rules, cut }
     }
 
-    /// The number of changes of each kind.
+    /// Summarises the planned changes to the kernel, with a count for each kind.
     #[must_use]
     pub fn summary(&self) -> String {
         let later = match self.later.len() {
@@ -109,7 +109,7 @@ pub(super) fn local_node(
     )
 }
 
-/// Whether other directors may forward packets to this machine for a destination of its table.
+/// Whether other directors may forward packets to this machine for a destination of its IPVS table.
 fn is_local_node(desired: &Desired, observed: &KernelState, id: ServiceId, realserver: Endpoint) -> bool {
     let destination = observed.table.get(&id).and_then(|service| service.destinations.get(&realserver));
     let has_vip = |vip: &InterfaceAddress| id.endpoint().is_none_or(|it| it.address() == vip.net.addr());
@@ -119,7 +119,7 @@ fn is_local_node(desired: &Desired, observed: &KernelState, id: ServiceId, reals
         && observed.is_local(realserver.address())
 }
 
-/// The services of `config` in which retiring realservers still serve.
+/// The services in which realservers that have left the configuration still serve.
 #[must_use]
 pub fn services_with_retiring(config: &Config, state: &State, observed: &KernelState) -> BTreeSet<ServiceId> {
     let has_retiring = |service: &VirtualService, id: ServiceId| {
@@ -147,7 +147,7 @@ pub(super) fn retiring<'a>(
     desired.understaffed.iter().flat_map(of_service)
 }
 
-/// The retiring realservers of one service.
+/// The realservers of one service that have left the configuration, but still serve.
 pub(super) fn retiring_of<'a>(
     desired: &'a Desired,
     state: &'a State,
@@ -173,7 +173,7 @@ pub(super) fn retarget(
     now: BootTime,
     cut: bool,
 ) {
-    // Leftover IPVS services of path checks belong to lvsd, even without a state file.
+    // Leftover IPVS services of checks through VIPs belong to lvsd, even without a state file.
     let left =
         observed.table.iter().filter(|(id, _)| is_path_check(**id) && !desired.services.contains_key(id));
     let left: Vec<_> = left.map(|(id, _)| (id, ServiceInfo::of_path_check(iter::empty()))).collect();
@@ -299,7 +299,7 @@ fn added_addresses(desired: &Desired, state: &State, observed: &KernelState) -> 
     missing.filter(|address| observed.links.contains_key(&address.interface)).cloned().collect()
 }
 
-/// Whether an operation is the expected end of a drain.
+/// Whether an IPVS operation is the expected deletion at the end of a drain.
 #[must_use]
 pub(super) fn ends_drain(op: &Op, desired: &Desired, state: &State) -> bool {
     match op {
@@ -352,7 +352,7 @@ fn table_changes(
 ) -> Vec<KernelChange> {
     let is_deletion = |op: &Op| matches!(op, Op::DeleteService(_) | Op::DeleteDestination { .. });
     let mut rest = diff(present, target);
-    // `diff` puts deletions last.
+    // The diff of two IPVS tables has its deletions last.
     let mut deletions = rest.split_off(rest.iter().position(is_deletion).unwrap_or(rest.len()));
     deletions.retain(|op| target.contains_key(&op.service()) || is_owned(&op.service()));
     let changes = [rest, deletions].into_iter().filter(|ops| !ops.is_empty());
@@ -412,7 +412,7 @@ pub(super) fn claim(state: &mut State, desired: &Desired, observed: &KernelState
     sysctls::claim(state, desired, observed);
 }
 
-/// Gives up the ownership of what is not desired and not in the kernel any more.
+/// Gives up the ownership of kernel objects that are no longer desired and no longer exist.
 pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelState) {
     for (id, owned) in &mut state.services {
         let members = desired.services.get(id).map(|info| &info.members);
@@ -431,7 +431,7 @@ pub(super) fn disown(state: &mut State, desired: &Desired, observed: &KernelStat
     state.addresses.retain(|address| desired.addresses.contains(address) || address.is_in(&unwanted));
     state.cluster_addresses.retain(|address| {
         let is_same = |other: &InterfaceAddress| other.is_same_address(address);
-        // Outside a cluster, the same address can be this director's own.
+        // A former cluster VIP is no leftover if this director, now standalone, has the same address in its configuration.
         let is_left = observed.addresses.iter().any(is_same) && !desired.addresses.iter().any(is_same);
         desired.cluster_addresses.contains(address) || is_left
     });

@@ -38,7 +38,7 @@ impl Reconciler {
         self.planned = None;
         self.store.save(&self.state);
         if !failures.is_empty() {
-            // The configuration stays active.
+            // Some kernel objects could not be removed, so the configuration stays active.
             plan::retarget(&mut self.state, &self.desired, &observed, now, false);
             self.request_rules();
             self.retry_later();

@@ -21,8 +21,8 @@ use strum::IntoStaticStr;
 use crate::config::{Config, Name};
 use crate::kernel::Routes;
 
-/// How long another director must be able to serve more before this one withdraws a VIP, since directors notice failures at different
-/// times. After a start, a director waits as long for the reports of the others, unless it can serve everything.
+/// How long another director must be able to serve more of a VIP's services before this one withdraws its route, since directors notice
+/// failures at different times. After a start, a director waits as long for the reports of the others, unless it can serve everything.
 const DAMPEN: Duration = Duration::from_secs(5);
 
 /// The routed VIPs of the configuration.
@@ -36,7 +36,7 @@ pub struct RoutedVip {
     pub state: RouteState,
     /// When the VIP was last advertised or withdrawn.
     pub since: Instant,
-    /// When the current decision takes effect, if it has to last for [`DAMPEN`].
+    /// When a pending decision about the VIP's route takes effect, if it must first last for [`DAMPEN`].
     dampened_until: Option<Instant>,
 }
 
@@ -46,21 +46,21 @@ pub enum RouteState {
     /// This director has not been able to serve the VIP since its start.
     Starting,
     Advertised,
-    /// Routers may still send packets, which this director accepts until this time.
+    /// The VIP's route is withdrawn. Routers may still send packets, which this director accepts until this time.
     Withdrawing(Instant),
     Withdrawn,
 }
 
-/// What the decision about a VIP depends on.
+/// The inputs to the decision whether to advertise a routed VIP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RouteInputs {
     /// The number of services of the VIP that have a server here. `None` before the first checks.
     pub serving: Option<u8>,
     /// The total number of the VIP's services.
     pub services: u8,
-    /// The highest `serving` count among the other directors that advertise the VIP. `None` if there is no such director.
+    /// The highest number of the VIP's services that another advertising director serves. `None` if no other director advertises the VIP.
     pub elsewhere: Option<u8>,
-    /// Whether this director hears no majority of its cluster, and reaches none of the realservers that it checks.
+    /// Whether this director gets no heartbeats from a majority of its cluster, and reaches none of the realservers that it checks.
     pub cut_off: bool,
     /// Whether an operator has put this director into standby.
     pub standby: bool,
@@ -74,7 +74,7 @@ pub struct Change {
     pub inputs: RouteInputs,
 }
 
-/// What should happen to the route.
+/// Whether a VIP's route should be advertised or withdrawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Decision {
     Keep,
@@ -91,7 +91,7 @@ impl RouteInputs {
         match self.serving {
             _ if self.standby => Decision::Withdraw,
             None => Decision::Keep,
-            // Withdraw while cut off: when connectivity returns, routers could otherwise send traffic before the checks pass.
+            // Withdraw the route while isolated: when connectivity returns, routers could otherwise send traffic before the checks pass.
             Some(_) if self.cut_off => Decision::Withdraw,
             Some(serving) if serving == self.services => Decision::Advertise,
             Some(serving) if Some(serving) < self.elsewhere => Decision::Inferior,
@@ -100,7 +100,7 @@ impl RouteInputs {
     }
 }
 
-/// The reason for the decision.
+/// Explains why the VIP's route is advertised or withdrawn.
 impl fmt::Display for RouteInputs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.serving, self.elsewhere) {
@@ -177,7 +177,7 @@ impl RoutedVips {
         routes
     }
 
-    /// When [`update`](Self::update) must be called without other changes.
+    /// When a timer of a routed VIP next expires, so that [`update`](Self::update) must be called.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         let timeout = |vip: &RoutedVip| match vip.state {
@@ -194,7 +194,7 @@ impl RoutedVips {
 }
 
 impl RoutedVip {
-    /// Applies a decision. Returns `Some(true)` if the VIP becomes advertised, and `Some(false)` if it ceases to be.
+    /// Applies a decision about the VIP's route. Returns `Some(true)` if the VIP becomes advertised, and `Some(false)` if it ceases to be.
     fn update(&mut self, now: Instant, decision: Decision) -> Option<bool> {
         let due = match (self.state, decision) {
             (RouteState::Advertised, Decision::Inferior) => self.dampened_until.unwrap_or(now + DAMPEN),

@@ -32,14 +32,14 @@ pub use store::{Found, MAX_HEALTH_AGE, Store, StoreError, peek, read_discovered,
 /// not report them.
 pub type HashWeights = BTreeMap<ServiceId, BTreeMap<Endpoint, u32>>;
 
-/// The slots of checks through VIPs, by a description of where they lead.
+/// The firewall marks assigned to checks through VIPs, by a description of the check's destination.
 pub type PathSlots = BTreeMap<String, PathSlot>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathSlot {
-    /// See [`healthcheck::ProbeMark`].
+    /// The index of the check's firewall mark and source ports, see [`healthcheck::ProbeMark`].
     pub number: u16,
-    /// When IPVS will have forgotten the slot's last connection. `None` while the slot is in use.
+    /// When IPVS will have forgotten the last check connection with this firewall mark. `None` while a check uses the mark.
     pub free_at: Option<BootTime>,
 }
 
@@ -68,14 +68,15 @@ pub struct State {
     #[serde_as(as = "Arc<_>")]
     #[serde(default, skip_serializing_if = "PathSlots::is_empty")]
     pub path_slots: Arc<PathSlots>,
-    /// The overrides that only this director has. They also survive a reboot.
+    /// The realserver overrides that only this director has. They also survive a reboot.
     #[serde(flatten, with = "overrides::state_file")]
     pub overrides: Overrides,
-    /// Whether an operator has put this director into standby. Directors of a cluster have this in their document instead. Also survives
-    /// a restart of the machine.
+    /// Whether an operator has put this director into standby. Directors of a cluster have this in their replicated document instead. Also
+    /// survives a restart of the machine.
     #[serde(default)]
     pub standby: bool,
-    /// The [format level](failover::wire) of the cluster when all its nodes were last heard. Also survives a restart of the machine.
+    /// The [format level](failover::wire) of the cluster (its wire format version) when heartbeats last arrived from all nodes. Also
+    /// survives a restart of the machine.
     #[serde(default)]
     pub cluster_format_level: u8,
     /// Unknown fields that later releases have added, kept for the next upgrade.

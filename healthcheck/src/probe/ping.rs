@@ -61,10 +61,10 @@ struct Echo {
     request: Vec<u8>,
     /// The ICMP type of the echo reply.
     reply_type: u8,
-    /// Whether the reply comes with its IPv4 header.
+    /// Whether the echo reply comes with its IPv4 header.
     has_ip_header: bool,
-    /// The offset from which on the reply must equal the request. For a datagram socket, the kernel replaces the
-    /// identifier, and checks it itself.
+    /// The offset from which on the echo reply must equal the request. For a datagram socket, the kernel replaces the identifier, and
+    /// checks it itself.
     compared_from: usize,
 }
 

@@ -16,7 +16,7 @@ pub(in crate::kernel) struct Instruction {
     immediate: i32,
 }
 
-/// A line of a program whose labels have the type `L`.
+/// A line of eBPF assembly. `L` is the type of the jump labels.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kernel) enum Line<L> {
     Label(L),
@@ -44,7 +44,7 @@ const fn instruction(code: u8, to: u8, from: u8, offset: i16, immediate: i32) ->
     Instruction { code, registers: to | from << 4, offset, immediate }
 }
 
-/// Defines a function for each instruction.
+/// Defines a function for each eBPF instruction.
 macro_rules! lines {
     ($($(#[$doc:meta])* $name:ident($($argument:ident: $type:ty),*) = $kind:ident($($field:expr),*) $(, $label:ident)?;)*) => {$(
         $(#[$doc])*
@@ -79,7 +79,7 @@ lines! {
     jump_if_less(register: u8, other: u8, next: L) = Jump(0xad, register, other, 0, 0), next;
 }
 
-/// Loads the address of a map, which takes two instructions. The source register 1 marks a file descriptor.
+/// Loads the address of a BPF map, which takes two instructions. The source register 1 marks a file descriptor.
 pub(in crate::kernel) fn load_map<L>(to: u8, map: BorrowedFd<'_>) -> [Line<L>; 2] {
     [instruction(0x18, to, 1, 0, map.as_raw_fd()), instruction(0, 0, 0, 0, 0)].map(Line::Do)
 }

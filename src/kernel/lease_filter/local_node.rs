@@ -11,31 +11,31 @@ use std::net::IpAddr;
 
 use super::{Error, LeaseFilter, SLOTS, key};
 
-/// The priority of packets that IPVS must not schedule. In contrast to firewall marks, nobody else sets it for arriving packets.
+/// The `skb` priority of packets that IPVS must not schedule. In contrast to firewall marks, nobody else sets it for arriving packets.
 pub const FOR_LOCAL_NODE: i32 = i32::from_be_bytes(*b"lvsd");
 
 /// Sentinel values for the MAC address of the host that may forward packets to the local node.
 pub(super) const ANYONE: i32 = 0;
 pub(super) const NOBODY: i32 = -1;
 
-/// The slot of an address without a lease.
+/// The lease index that marks an address as having no lease: one past the end of the BPF array of leases.
 pub(super) const NO_LEASE: [u8; 4] = SLOTS.to_ne_bytes();
 
 /// The addresses and interfaces on which this machine serves as a local node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Served {
-    /// The served addresses, each with the index of its VIP's interface.
+    /// The addresses that this machine serves as a local node, each with the index of its VIP's interface.
     pub addresses: BTreeMap<IpAddr, u32>,
-    /// The indices of the interfaces on which packets for the served addresses arrive.
+    /// The indices of the interfaces on which packets for the local node arrive.
     pub interfaces: BTreeSet<u32>,
 }
 
 impl LeaseFilter {
-    /// Replaces the addresses that this machine serves without a lease.
+    /// Replaces the VIP addresses that this machine serves as a local node, which needs no lease.
     pub fn serve(&mut self, served: Served) -> Result<(), Error> {
         let former = std::mem::replace(&mut self.served, served.clone());
         for address in former.addresses.keys().filter(|it| !served.addresses.contains_key(it)) {
-            // The removals fail only if the address is not in the map.
+            // The removals fail only if the address is not in the BPF map.
             let _ = self.forwarders.remove(key(*address));
             if !self.leased.contains_key(address) {
                 let _ = self.addresses.remove(key(*address));
@@ -57,7 +57,8 @@ impl LeaseFilter {
         results.into_iter().collect()
     }
 
-    /// Accepts packets for a served address from all hosts, until its next lease. This machine may have missed announcements.
+    /// Accepts packets for a local-node address from all hosts, until its next lease: this machine may have missed the announcements of the
+    /// VIP's owner.
     pub fn accept_from_all(&self, address: IpAddr) -> Result<(), Error> {
         self.set_forwarder(address, ANYONE)
     }

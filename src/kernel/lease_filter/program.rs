@@ -24,19 +24,19 @@ use crate::kernel::bpf::assembly::{
     store_u64, write_u32, write_u64,
 };
 
-/// The BPF maps that the programs use. An IPv4 address `a.b.c.d` is stored as `::ffff:a.b.c.d`.
+/// The BPF maps that the lease filter uses. An IPv4 address `a.b.c.d` is stored as `::ffff:a.b.c.d`.
 #[derive(Clone, Copy)]
 pub(super) struct Maps<'a> {
-    /// Maps an address to the slot of its lease.
+    /// Maps a VIP address to the index of its lease in the BPF array of leases.
     pub(super) addresses: BorrowedFd<'a>,
-    /// From a slot to the boot time, in nanoseconds, at which the lease expires. Another slot, [`RESETS`] after it, has the time until
-    /// which this machine sends no TCP resets from the address.
+    /// The BPF array with each lease's expiry time, in nanoseconds since boot. The entry [`RESETS`] places later has the time until which
+    /// this machine sends no TCP resets from the address.
     pub(super) leases: BorrowedFd<'a>,
     /// Maps a local-node address to the MAC address of its permitted forwarder and the index of its VIP's interface, eight bytes each.
     pub(super) forwarders: BorrowedFd<'a>,
 }
 
-/// The distance between the two slots of an address.
+/// The distance in the BPF array of leases from a lease's expiry time to the time until which its TCP resets are dropped.
 pub(super) const RESETS: i32 = 512;
 
 /// The offset of the address to look up in each type of packet, from the start of the Ethernet header.
@@ -78,13 +78,13 @@ const ARP: i32 = 0x0806_u16.to_be() as i32;
 const IPV4: i32 = 0x0800_u16.to_be() as i32;
 const IPV6: i32 = 0x86dd_u16.to_be() as i32;
 
-/// Stack offsets: 16 bytes for the address, and 40 bytes of scratch space.
+/// Offsets on the eBPF stack: 16 bytes for the address, and 40 bytes of scratch space.
 const KEY: i16 = -16;
 const BUFFER: i16 = -56;
 
-/// The packet is dropped.
+/// The `tc` verdict that drops the packet.
 const TC_ACT_SHOT: i32 = 2;
-/// The next filter decides. `TC_ACT_OK` would skip the filters of other programs.
+/// The `tc` verdict that lets the next filter decide. `TC_ACT_OK` would skip the filters of other programs.
 const TC_ACT_UNSPEC: i32 = -1;
 
 const MAP_LOOKUP_ELEM: i32 = 1;
@@ -118,7 +118,8 @@ pub(super) fn leaving(maps: Maps<'_>) -> Vec<Instruction> {
     assemble(&[address(&LEAVING), lease(maps, To::Valid), answers, resets(maps), verdicts()].concat())
 }
 
-/// Stores the address at [`KEY`]. Afterwards, r6 has the packet, and r9 [`ARP`], [`SOLICITATION`], [`ADVERTISEMENT`] or 0.
+/// Copies the packet's IP address to the eBPF stack at [`KEY`]. Afterwards, r6 has the packet, and r9 [`ARP`], [`SOLICITATION`],
+/// [`ADVERTISEMENT`] or 0.
 #[rustfmt::skip]
 fn address(offsets: &Offsets) -> Lines {
     let ipv4 = [
@@ -164,7 +165,8 @@ fn address(offsets: &Offsets) -> Lines {
     [&ipv4[..], &read(35), &ipv6].concat()
 }
 
-/// Jumps to `valid` with the slot in r8 if the lease is valid. Otherwise continues with the entry of [`Maps::forwarders`] in r0.
+/// Looks up the address's lease, and jumps to `valid` with its array index in r8 if it has not expired. Otherwise continues with the local
+/// node's permitted forwarder ([`Maps::forwarders`]) in r0.
 #[rustfmt::skip]
 fn lease(maps: Maps<'_>, valid: To) -> Lines {
     [
@@ -234,7 +236,7 @@ fn forwarded() -> Lines {
     ].concat()
 }
 
-/// Drops a reset that this machine sends from a VIP that it has just acquired.
+/// Drops a TCP reset that this machine sends from a VIP that it has just acquired.
 #[rustfmt::skip]
 fn resets(maps: Maps<'_>) -> Lines {
     [
@@ -283,7 +285,7 @@ fn verdicts() -> Lines {
     ]
 }
 
-/// Copies bytes from the offset in r2 to [`BUFFER`]. Afterwards, r0 is 0 unless the packet is too short.
+/// Copies packet bytes from the offset in r2 to the stack at [`BUFFER`]. Afterwards, r0 is 0 unless the packet is too short.
 fn read(bytes: i32) -> [Line<To>; 5] {
     [copy(1, 6), copy(3, 10), add(3, BUFFER.into()), set(4, bytes), call(SKB_LOAD_BYTES)]
 }

@@ -12,12 +12,12 @@ use nix::libc;
 use super::super::netlink::{NetlinkClient, malformed};
 use crate::kernel::bpf::{self, Program};
 
-/// The filters of an interface run in the order of their priorities, from 1 on.
+/// The `tc` filters of an interface run in the order of their priorities, from 1 on.
 const PRIORITY: u32 = 1;
-/// Distinguishes this filter from those that other programs have with the same priority: "lvsd" in ASCII.
+/// The `tc` handle that distinguishes lvsd's filter from other programs' filters of the same priority: "lvsd" in ASCII.
 const HANDLE: u32 = 0x6c76_7364;
 
-/// The packets for which a filter runs.
+/// The `tc` hook at which a filter runs: ingress or egress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 #[strum(serialize_all = "lowercase")]
 pub(super) enum Hook {
@@ -69,7 +69,8 @@ impl Tc {
         }
     }
 
-    /// Attaches a program, in place of one that an earlier call attached. Packets are never without a filter meanwhile.
+    /// Attaches an eBPF program to a `tc` hook, in place of one that an earlier call attached. Packets are never without a filter
+    /// meanwhile.
     pub(super) fn attach(&mut self, interface: u32, hook: Hook, program: &Program) -> io::Result<()> {
         let mut filter = filter(interface, hook);
         let options = [
@@ -79,7 +80,7 @@ impl Tc {
         ];
         filter.attributes.push(TcAttribute::Options(options.map(TcOption::Bpf).into()));
         match self.0.request(libc::RTM_NEWTFILTER, NLM_F_CREATE, &bytes(&filter)) {
-            // All filters of a priority must have the same kind and protocol.
+            // All `tc` filters of a priority must have the same kind and protocol.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) && self.is_preceded(interface, hook) => {
                 Err(io::Error::other(hook.foreign_filter()))
             }
@@ -99,19 +100,21 @@ impl Tc {
         self.is_preceded(interface, hook).then(|| hook.foreign_filter())
     }
 
-    /// Whether the first filter with this priority is that of another program. The kernel lists filters in the order in which they run.
+    /// Whether the first `tc` filter with lvsd's priority is that of another program. The kernel lists filters in the order in which they
+    /// run.
     fn is_preceded(&mut self, interface: u32, hook: Hook) -> bool {
         let mut query = filter(interface, hook);
         query.header.info = PRIORITY << 16;
         query.attributes = vec![TcAttribute::Chain(0)];
         let filters = self.0.request(libc::RTM_GETTFILTER, NLM_F_DUMP, &bytes(&query)).unwrap_or_default();
-        // The options of other kinds of filters may not be readable. An entry without a handle stands for the priority itself.
+        // Parse only the headers, since the options of other kinds of `tc` filters may not be readable. An entry without a handle stands
+        // for the priority itself, not for a filter.
         let mut handles =
             filters.iter().filter_map(|body| Some(u32::from(TcHeader::parse(body).ok()?.handle)));
         handles.find(|handle| *handle != 0).is_some_and(|handle| handle != HANDLE)
     }
 
-    /// The id of the attached program, if there is one.
+    /// The ID of the eBPF program that lvsd has attached to this `tc` hook, if any.
     pub(super) fn attached(&mut self, interface: u32, hook: Hook) -> io::Result<Option<u32>> {
         let bodies = match self.0.request(libc::RTM_GETTFILTER, 0, &bytes(&filter(interface, hook))) {
             Err(error) if is_missing(&error) => return Ok(None),
@@ -129,7 +132,7 @@ impl Tc {
         }))
     }
 
-    /// Removes the program, if there is one.
+    /// Removes lvsd's eBPF program from this `tc` hook, if it is attached.
     pub(super) fn detach(&mut self, interface: u32, hook: Hook) -> io::Result<()> {
         match self.0.request(libc::RTM_DELTFILTER, 0, &bytes(&filter(interface, hook))) {
             Err(error) if is_missing(&error) => Ok(()),
@@ -138,7 +141,7 @@ impl Tc {
     }
 }
 
-/// Whether the filter, its hook or the interface does not exist, or the kernel has no filters.
+/// Whether the `tc` filter, its hook or the interface does not exist, or the kernel has no filters.
 fn is_missing(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EINVAL | libc::ENODEV | libc::EOPNOTSUPP))
 }

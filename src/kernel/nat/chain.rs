@@ -18,7 +18,7 @@ impl Chain {
         Self::VARIANTS.iter().copied().find(|chain| Some(chain.owner()) == owner).unwrap_or(Self::Nat)
     }
 
-    /// The `Rule::owner` of all rules in this chain. Only the rules in [`Self::Nat`] have various owners.
+    /// The owner named in the nftables comment of all rules in this chain. Only the rules in [`Self::Nat`] have various owners.
     pub(super) const fn owner(self) -> &'static str {
         match self {
             Self::Checks => "checks",

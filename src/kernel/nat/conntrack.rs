@@ -60,24 +60,24 @@ pub struct Flow {
 /// The addresses of one direction of a flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuple {
-    /// The port is 0 for protocols without ports.
+    /// The flow's source. The port is 0 for protocols without ports.
     pub source: SocketAddr,
     pub destination: SocketAddr,
 }
 
-/// Decides which flows have a wrong source.
+/// Decides which conntrack entries have a source address that no longer fits the NAT rules.
 #[derive(Clone, Debug, Default)]
 pub struct StaleFlows {
-    /// The installed rules.
+    /// The NAT rules that are in the kernel.
     pub rules: Vec<Rule>,
-    /// All addresses that rules have ever set as the source.
+    /// All addresses that SNAT rules have ever set as the source.
     pub former_sources: BTreeSet<IpAddr>,
-    /// The addresses of this node and of its services. Flows to them are never deleted.
+    /// The addresses of this node and of its services. Conntrack entries of flows to them are never deleted.
     pub local: BTreeSet<IpAddr>,
 }
 
 impl StaleFlows {
-    /// Whether a flow is stale, given that its packets leave by the interface `egress`.
+    /// Whether a flow's source no longer fits the NAT rules, given that its packets leave by the interface `egress`.
     #[must_use]
     pub fn contains(&self, flow: &Flow, egress: Option<&Interface>) -> bool {
         if self.local.contains(&flow.original.destination.ip()) {
@@ -104,7 +104,7 @@ impl StaleFlows {
         }
     }
 
-    /// The interfaces on which rules depend.
+    /// The outgoing interfaces on which NAT rules match.
     fn interfaces(&self) -> BTreeSet<Interface> {
         let interfaces = self.rules.iter().filter_map(|rule| match &rule.matches {
             Match::Traffic(_, traffic) => traffic.out.clone(),
@@ -123,7 +123,7 @@ impl Match {
                 (destination, port) == (*address, *heartbeat_port)
                     && flow.protocol == IpProtocol::Udp.number()
             }
-            // Flows to services are excluded by `StaleFlows::local`, and flows do not show firewall marks.
+            // These rules match no conntrack entry here: flows to services were already excluded, and entries do not show firewall marks.
             Self::Service(_) | Self::CheckMarks | Self::ForLocalNode(_) | Self::OwnClient(..) => false,
             Self::Traffic(family, traffic) => {
                 let Traffic { out, source: from, destination: to, protocol, ports } = traffic;
@@ -138,7 +138,7 @@ impl Match {
     }
 }
 
-/// Deletes the stale flows from the kernel and returns their number.
+/// Deletes the conntrack entries whose source no longer fits the NAT rules, and returns their number.
 pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
     let (context, address_error) = (KernelError::during::<io::Error>, KernelError::during("find the flows"));
     let mut addresses = Addresses::open().map_err(address_error)?;
@@ -154,7 +154,7 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
     for family in [libc::AF_INET, libc::AF_INET6] {
         let header = [u8::try_from(family).unwrap_or_default(), 0, 0, 0];
         let mut add = |body: Vec<u8>| {
-            // No rule applies to a flow that cannot be parsed.
+            // No NAT rule applies to a conntrack entry that cannot be parsed.
             if let Ok(Some(flow)) = parse_flow(&body)
                 && may_be_stale(&flow)
             {
@@ -176,7 +176,7 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
         let identifier = flow_identifier(body).map_err(context("describe a flow"))?;
         match requests.request(DELETE, 0, &identifier) {
             Ok(_) => deleted += 1,
-            // The flow has expired since the dump.
+            // The conntrack entry has expired since the dump.
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => {}
             Err(error) => return Err(context("delete a flow")(error)),
         }
@@ -184,7 +184,7 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
     Ok(deleted)
 }
 
-/// Parses a message from the kernel. Returns `None` for protocols without IP addresses.
+/// Parses a conntrack entry from the kernel. Returns `None` for protocols without IP addresses.
 pub fn parse_flow(body: &[u8]) -> io::Result<Option<Flow>> {
     let attributes = body.get(HEADER..).ok_or_else(|| malformed("truncated flow"))?;
     let original = attribute(attributes, CTA_TUPLE_ORIG)?.map(parse_tuple).transpose()?.flatten();
@@ -192,7 +192,7 @@ pub fn parse_flow(body: &[u8]) -> io::Result<Option<Flow>> {
     Ok(original.zip(reply).map(|((protocol, original), (_, reply))| Flow { protocol, original, reply }))
 }
 
-/// Returns the protocol number and the addresses.
+/// Parses a conntrack tuple into its protocol number and addresses.
 fn parse_tuple(nested: &[u8]) -> io::Result<Option<(u8, Tuple)>> {
     let parts = attribute(nested, CTA_TUPLE_IP)?.zip(attribute(nested, CTA_TUPLE_PROTO)?);
     let Some((ip, transport)) = parts else { return Ok(None) };

@@ -10,7 +10,7 @@ use super::nft::{Error, Table, TableChange};
 use super::rules::InstalledRule;
 use crate::kernel::KernelError;
 
-/// Clones share the table.
+/// An in-memory nftables table for tests. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fake {
     kernel: Arc<Mutex<Kernel>>,
@@ -20,17 +20,17 @@ pub(crate) struct Fake {
 #[derive(Debug, Default)]
 pub(crate) struct Kernel {
     pub(crate) rules: Vec<InstalledRule>,
-    /// Every write fails with this error.
+    /// If set, every write to the fake nftables table fails with this error.
     pub(crate) error: Option<String>,
     pub(crate) not_installed: bool,
     pub(crate) writes: usize,
-    /// The arguments of `delete_flows`.
+    /// The recorded requests to delete stale conntrack entries.
     pub(crate) stale: Vec<StaleFlows>,
     pub(crate) change: TableChange,
 }
 
 impl Fake {
-    /// Its file descriptor is always readable, so its thread never waits.
+    /// A fake nftables table that always signals a change, so that the `rules` thread never waits.
     pub(crate) fn with_permanent_change() -> Self {
         Self { change_fd: Some(Arc::new(EventFd::from_value(1).unwrap())), ..Self::default() }
     }

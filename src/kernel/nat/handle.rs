@@ -15,34 +15,36 @@ use super::rules::{Change, InstalledRule, Rule, RuleSet, changes};
 use crate::kernel::KernelError;
 use crate::support::threads;
 
-/// How long `Rules::installed` waits. It covers several runs of `nft`, each of which has its own timeout once it has started.
+/// How long to wait for NAT rules to be installed. This covers several runs of `nft`, each of which has its own timeout once it has
+/// started.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Identifies a request. A revision includes all earlier ones.
+/// Identifies a request for NAT rules. A revision includes all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Revision(u64);
 
-/// The outcome of a request.
+/// The outcome of a request to install NAT rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Pending,
-    /// The rules are in the kernel.
+    /// The requested NAT rules are in the kernel.
     Done,
-    /// Installing the rules has failed with this error. The `rules` thread retries until it succeeds.
+    /// Installing the NAT rules has failed with this error. The `rules` thread retries until it succeeds.
     Failed(KernelError),
 }
 
-/// The handle to the [`RulesThread`](super::RulesThread).
+/// The handle for requesting NAT rules from the [`RulesThread`](super::RulesThread).
 #[derive(Clone, Debug)]
 pub struct Rules(pub(super) Arc<Shared>);
 
-/// The state that the thread shares with its handles.
+/// The state that the `rules` thread shares with its handles.
 #[derive(Debug)]
 pub(super) struct Shared {
     state: Mutex<State>,
-    /// Wakes the thread.
+    /// Wakes the thread that installs NAT rules.
     pub(super) wake: EventFd,
-    /// `outcome_fd` and `outcome` both signal new outcomes: the cluster polls the eventfd, and the director awaits the channel.
+    /// `outcome_fd` and `outcome` both signal the end of an attempt to install NAT rules: the cluster polls the eventfd, and the director
+    /// awaits the channel.
     outcome_fd: EventFd,
     outcome: watch::Sender<()>,
 }
@@ -52,9 +54,9 @@ struct State {
     requested: Requested,
     revision: Revision,
     installed: Revision,
-    /// The last attempt, if it failed.
+    /// The last attempt to install the NAT rules, if it failed.
     failure: Option<Failure>,
-    /// Before the first configuration, the table stays as the last run left it.
+    /// Whether a configuration has requested NAT rules. Until then, the nftables table stays as the previous daemon left it.
     is_configured: bool,
     is_stopping: bool,
 }
@@ -69,19 +71,19 @@ pub(super) struct Requested {
 #[derive(Debug)]
 struct Failure {
     revision: Revision,
-    /// The time of the first attempt that failed with this error.
+    /// The time of the first attempt to install NAT rules that failed with this error.
     since: Timestamp,
     error: KernelError,
 }
 
-/// The current request, as the `rules` thread sees it.
+/// The current request for NAT rules, as the `rules` thread sees it.
 pub(super) struct Task {
-    /// The rules to install. `None` without a configuration.
+    /// The NAT rules to install. `None` without a configuration.
     pub(super) rules: Option<Vec<Rule>>,
     pub(super) revision: Revision,
-    /// This revision was installed before.
+    /// Whether this revision of the NAT rules was installed before.
     pub(super) is_installed: bool,
-    /// This revision was not attempted yet.
+    /// Whether installing this revision of the NAT rules has not been attempted yet.
     pub(super) is_new: bool,
     pub(super) is_stopping: bool,
 }
@@ -93,7 +95,7 @@ impl Requested {
 }
 
 impl Rules {
-    /// Requests the rules of a new configuration.
+    /// Requests the NAT rules of a new configuration.
     #[must_use]
     pub fn configure(&self, rule_set: RuleSet) -> Revision {
         let mut state = self.0.lock();
@@ -101,13 +103,13 @@ impl Rules {
         self.request(state, is_first, |requested| requested.rule_set = rule_set)
     }
 
-    /// Requests the table that the last run left, since no configuration is active yet.
+    /// Requests the nftables table that the previous daemon left, since no configuration is active yet.
     pub fn restore(&self) {
         self.0.lock().is_configured = false;
         self.0.wake();
     }
 
-    /// Requests the rules of a VIP that this node acquires. Returns `None` if the VIP has no rules.
+    /// Requests the NAT rules of a VIP that this node acquires. Returns `None` if the VIP has no rules.
     #[must_use]
     pub fn add_vip(&self, vip: VipId) -> Option<Revision> {
         let revision = self.request(self.0.lock(), false, |requested| {
@@ -117,19 +119,20 @@ impl Rules {
         has_rules.then_some(revision)
     }
 
-    /// Requests the removal of the rules of a VIP that this node has released.
+    /// Requests the removal of the NAT rules of a VIP that this node has released.
     pub fn remove_vip(&self, vip: VipId) {
         self.request(self.0.lock(), false, |requested| {
             requested.vips.remove(&vip);
         });
     }
 
-    /// Requests the removal of the rules of all VIPs that are not in `vips`.
+    /// Requests the removal of the NAT rules of all VIPs that are not in `vips`.
     pub fn retain_vips(&self, vips: &BTreeSet<VipId>) {
         self.request(self.0.lock(), false, |requested| requested.vips.retain(|vip| vips.contains(vip)));
     }
 
-    /// Applies `change` to the request. Starts a revision and wakes the thread only if the rules change, or for the `first` configuration.
+    /// Applies `change` to the requested NAT rules. Starts a revision and wakes the `rules` thread only if the rules change, or for the
+    /// `first` configuration.
     fn request(
         &self,
         mut state: MutexGuard<'_, State>,
@@ -145,7 +148,7 @@ impl Rules {
         state.revision
     }
 
-    /// What would change with the rules of another configuration.
+    /// How the NAT rules would change with another configuration.
     #[must_use]
     pub fn changes(&self, rule_set: &RuleSet) -> Vec<Change> {
         let state = self.0.lock();
@@ -163,7 +166,7 @@ impl Rules {
         }
     }
 
-    /// Waits until the rules are in the kernel, or until the first failure.
+    /// Waits until the requested NAT rules are in the kernel, or until the first failure.
     pub async fn installed(&self, revision: Revision) -> Result<(), KernelError> {
         let deadline = tokio::time::Instant::now() + INSTALL_TIMEOUT;
         let mut changed = self.0.outcome.subscribe();
@@ -181,7 +184,7 @@ impl Rules {
         }
     }
 
-    /// The descriptions of a VIP's rules, and whether they are in the kernel.
+    /// The descriptions of a VIP's NAT rules, and whether they are in the kernel.
     #[must_use]
     pub fn vip_rules(&self, vip: VipId) -> (Vec<String>, bool) {
         let state = self.0.lock();
@@ -192,19 +195,19 @@ impl Rules {
         (rules.iter().map(ToString::to_string).collect(), is_current && !rules.is_empty())
     }
 
-    /// Why the rules cannot be read or installed at present, and since when.
+    /// Why the NAT rules cannot be read or installed at present, and since when.
     #[must_use]
     pub fn error(&self) -> Option<(Timestamp, String)> {
         self.0.lock().failure.as_ref().map(|failure| (failure.since, failure.error.to_string()))
     }
 
-    /// Makes the file descriptor unreadable until the next outcome.
+    /// Clears the eventfd that signals the end of an attempt to install NAT rules.
     pub fn clear_outcome_fd(&self) {
         let _ = self.0.outcome_fd.read();
     }
 }
 
-/// Becomes readable when there is a new outcome.
+/// The file descriptor becomes readable when an attempt to install NAT rules has ended.
 impl AsFd for Rules {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.outcome_fd.as_fd()
@@ -248,7 +251,7 @@ impl Shared {
         }
     }
 
-    /// Records the end of an attempt, with its error. Returns whether the error differs from that of the last attempt.
+    /// Records the end of an attempt to install NAT rules, with its error. Returns whether the error differs from that of the last attempt.
     pub(super) fn finish(&self, revision: Revision, error: Option<KernelError>) -> bool {
         let mut state = self.lock();
         let previous = state.failure.take();

@@ -29,25 +29,25 @@ use crate::kernel::KernelError;
 use crate::kernel::NullKernel;
 use crate::kernel::netlink::{DATAGRAM, datagram, messages};
 
-/// No other program uses this table, and lvsd uses no other table.
+/// No other program uses this nftables table, and lvsd uses no other table.
 const FAMILY: &str = "inet";
 const TABLE: &str = "lvsd";
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two checks whether `nft` has ended. It usually runs for about ten times as long.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// The number of characters of an error message that are reported.
+/// The number of characters of an error message of `nft` that are reported.
 const MAX_MESSAGE: usize = 500;
 /// The directories with administration programs, which are not in the `PATH` of every user.
 const SBIN: [&str; 2] = ["/usr/sbin", "/sbin"];
 
-/// The maximum number of datagrams that one call of `Monitor::take_change` reads.
+/// The maximum number of datagrams with nftables notifications that are read at once.
 const MAX_DATAGRAMS: usize = 1000;
 /// `NFNLGRP_NFTABLES`; group n is bit n - 1.
 const GROUP: u32 = 7;
 /// The size of `struct nfgenmsg`.
 const HEADER: usize = 4;
-/// The attribute with the name of the table, in the messages about tables, chains, rules and sets alike.
+/// The netlink attribute with the name of the nftables table, in the messages about tables, chains, rules and sets alike.
 const TABLE_NAME: u16 = 1;
 /// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_DELTABLE`
 const DELETE_TABLE: u16 = 10 << 8 | 2;
@@ -65,7 +65,7 @@ pub enum Error {
     Failed(String),
 }
 
-/// What happened to the table.
+/// What happened to lvsd's nftables table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TableChange {
     #[default]
@@ -76,23 +76,23 @@ pub enum TableChange {
 
 /// Access to lvsd's nftables table in the kernel.
 pub trait Table: Send {
-    /// The installed rules; none if there is no table.
+    /// Reads the rules in lvsd's nftables table; none if the table does not exist.
     fn read(&mut self) -> Result<Vec<InstalledRule>, Error>;
 
-    /// Replaces all rules in one transaction.
+    /// Replaces all rules of lvsd's nftables table in one transaction.
     fn replace(&mut self, rules: &[InstalledRule]) -> Result<(), Error>;
 
     /// Deletes stale flows from conntrack, and returns their number.
     fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError>;
 
-    /// The last change by any program, including this one, since the last call.
+    /// The last change to lvsd's nftables table by any program, including this one, since the last call.
     fn take_change(&mut self) -> Result<TableChange, KernelError>;
 
-    /// Becomes readable when the table changes.
+    /// A file descriptor that becomes readable when lvsd's nftables table changes.
     fn change_fd(&self) -> Option<BorrowedFd<'_>>;
 }
 
-/// The table of the current network namespace.
+/// lvsd's nftables table in the current network namespace.
 #[derive(Debug, Default)]
 pub struct Nft {
     /// The receiver of nftables notifications. `None` until the kernel has loaded nftables; there is no table before that.
@@ -132,7 +132,7 @@ impl Table for Nft {
     }
 }
 
-/// The table of a witness, which needs no rules.
+/// A witness node forwards no traffic, so its nftables table is always empty.
 impl Table for NullKernel {
     fn read(&mut self) -> Result<Vec<InstalledRule>, Error> {
         Ok(Vec::new())
@@ -155,7 +155,7 @@ impl Table for NullKernel {
     }
 }
 
-/// The rules in the kernel; none if there is no table.
+/// The rules in lvsd's nftables table; none if the table does not exist.
 pub fn installed_rules() -> Result<Vec<InstalledRule>, Error> {
     match run(&["list", "table", FAMILY, TABLE], "") {
         Ok(listing) => Ok(parse_listing(&listing)),
@@ -164,9 +164,9 @@ pub fn installed_rules() -> Result<Vec<InstalledRule>, Error> {
     }
 }
 
-/// A transaction that replaces the table, or deletes it if there are no rules.
+/// An `nft` script that atomically replaces lvsd's table, or deletes it if there are no rules.
 pub(super) fn script(rules: &[InstalledRule]) -> String {
-    // `delete` fails if there is no table, so it is added before.
+    // nft's `delete table` fails if the table does not exist, so add it first.
     let mut script = format!("add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n");
     if rules.is_empty() {
         return script;
@@ -305,7 +305,7 @@ impl Monitor {
                     io::ErrorKind::WouldBlock => break,
                     io::ErrorKind::Interrupted => {}
                     io::ErrorKind::InvalidData => change = TableChange::Changed,
-                    // Notifications were lost.
+                    // The socket's buffer was full, so nftables notifications were lost.
                     _ if error.raw_os_error() == Some(libc::ENOBUFS) => change = TableChange::Changed,
                     _ => return Err(error),
                 },
@@ -315,7 +315,7 @@ impl Monitor {
     }
 }
 
-/// The last change of the table in a datagram. A malformed message counts as a change.
+/// The last change to lvsd's nftables table in a datagram of notifications. A malformed message counts as a change.
 pub(super) fn last_change(datagram: &[u8]) -> Option<TableChange> {
     let change = |message: io::Result<NetlinkBuffer<&[u8]>>| {
         let Ok(message) = message else { return Some(TableChange::Changed) };

@@ -19,7 +19,7 @@ use super::chain::Chain;
 use crate::config::{Config, Traffic, Vip, VirtualService, port_text};
 use crate::kernel::lease_filter::FOR_LOCAL_NODE;
 
-/// A rule. The first rule that matches a packet applies.
+/// A rule of lvsd's nftables table. The first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// The part of the configuration that requires the rule: `vip web`, `service http`, `host`, `cluster` or `checks`. Local-node rules
@@ -29,15 +29,15 @@ pub struct Rule {
     pub action: Action,
 }
 
-/// The packets to which a rule applies. Netfilter checks only the first packet of a flow.
+/// The packets to which an nftables rule applies. Netfilter checks only the first packet of a flow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Match {
     Traffic(Family, Traffic),
     /// Packets from clients to a service.
     Service(ServiceId),
-    /// Heartbeats to this address and port of another node.
+    /// Matches cluster heartbeats to this address and port of another node.
     Heartbeat(IpAddr, u16),
-    /// All arriving packets with a firewall mark of checks through VIPs. IPVS would take them for checks.
+    /// Matches arriving packets with a firewall mark reserved for health checks through VIPs. IPVS would take them for such checks.
     CheckMarks,
     /// Packets that are tagged for the local node, optionally only with the given firewall mark.
     ForLocalNode(Option<NonZeroU32>),
@@ -184,7 +184,7 @@ fn priority() -> String {
     format!("{:x}:{:x}", FOR_LOCAL_NODE >> 16, FOR_LOCAL_NODE & 0xffff)
 }
 
-/// The family to which the addresses or the protocol restrict the traffic.
+/// The address family to which a NAT rule's addresses or protocol restrict it.
 fn traffic_family(traffic: &Traffic) -> Option<Family> {
     let net = traffic.source.or(traffic.destination);
     net.map(|net| Family::from(net.addr())).or_else(|| traffic.protocol?.family())
@@ -209,7 +209,7 @@ fn nfproto(family: Family) -> &'static str {
 pub struct RuleSet {
     checks: Option<Rule>,
     local_node: Vec<Rule>,
-    /// Exempt heartbeats from the rules of VIPs and of the host.
+    /// The rules that exempt cluster heartbeats from the source NAT of VIPs and of the host.
     heartbeats: Vec<Rule>,
     services: Vec<Rule>,
     vips: Vec<(VipId, Vec<Rule>)>,
@@ -248,7 +248,7 @@ impl RuleSet {
         !self.local_node.is_empty()
     }
 
-    /// The rules of a node that has these VIPs, in the order of the table.
+    /// The NAT rules of a node that has these VIPs, in the order of the table.
     #[must_use]
     pub fn rules(&self, vips: &BTreeSet<VipId>) -> Vec<Rule> {
         let vips = self.vips.iter().filter(|(vip, _)| self.standalone || vips.contains(vip));
@@ -264,13 +264,13 @@ impl RuleSet {
             .collect()
     }
 
-    /// The rules that this node has only while it has the VIP.
+    /// The NAT rules that this node has only while it has the VIP.
     #[must_use]
     pub fn vip_rules(&self, vip: VipId) -> &[Rule] {
         self.vips.iter().find(|(id, _)| *id == vip).map(|(_, rules)| &rules[..]).unwrap_or_default()
     }
 
-    /// The VIPs whose rules are installed.
+    /// The VIPs whose NAT rules are installed.
     #[must_use]
     pub fn installed_vips(&self, installed: &[InstalledRule]) -> BTreeSet<VipId> {
         let is_installed = |rule: &Rule| installed.iter().any(|other| other.owner() == Some(&rule.owner));
@@ -278,13 +278,13 @@ impl RuleSet {
         vips.map(|(vip, _)| *vip).collect()
     }
 
-    /// Whether the configuration requires rules even while this node owns no VIP of a cluster. Local-node rules do not count.
+    /// Whether the configuration requires NAT rules even while this node owns no VIP of a cluster. Local-node rules do not count.
     #[must_use]
     pub fn has_permanent_rules(&self) -> bool {
         self.rules(&BTreeSet::new()).len() > self.local_node.len()
     }
 
-    /// Whether the configuration requires no rule on any node.
+    /// Whether the configuration requires no NAT rule on any node.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.checks.is_none() && self.services.is_empty() && self.vips.is_empty() && self.host.is_empty()
@@ -301,7 +301,7 @@ fn heartbeat_rules(config: &Config) -> Vec<Rule> {
     cluster.nodes.iter().flat_map(|node| &node.links).map(rule).collect()
 }
 
-/// The rules of all services. If one service has `source_nat`, netfilter sees the packets of all services, so the other services need a
+/// The NAT rules of all services. If one service has `source_nat`, netfilter sees the packets of all services, so the other services need a
 /// rule that keeps their source address.
 fn service_rules(config: &Config) -> Vec<Rule> {
     if !config.services.iter().any(|service| service.source_nat) {
@@ -351,7 +351,7 @@ fn masquerade_rules(traffic: &Traffic) -> Vec<Rule> {
     families.map(rule).collect()
 }
 
-/// A rule in the kernel, possibly from another program.
+/// An nftables rule in the kernel, possibly from another program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstalledRule {
     /// The rule's nftables comment, or an empty string. See [`Rule::tag`].
@@ -376,14 +376,14 @@ impl InstalledRule {
     }
 }
 
-/// A difference between the requested and the installed rules.
+/// A difference between the requested and the installed NAT rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The owner and the description of a missing rule.
+    /// A NAT rule is missing. Holds the part of the configuration that requires it, and its description.
     Add(String, String),
-    /// The owner and the text of an installed rule that was not requested.
+    /// An installed NAT rule was not requested. Holds the owner from its nftables comment, and its text.
     Remove(String, String),
-    /// The right rules are installed in the wrong order.
+    /// The right NAT rules are installed in the wrong order.
     Reorder,
 }
 
@@ -397,7 +397,7 @@ impl fmt::Display for Change {
     }
 }
 
-/// The changes that lead from the installed to the requested rules.
+/// The changes that lead from the installed to the requested NAT rules.
 #[must_use]
 pub fn changes(requested: &[Rule], installed: &[InstalledRule]) -> Vec<Change> {
     let tags: Vec<String> = requested.iter().map(Rule::tag).collect();

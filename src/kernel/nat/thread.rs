@@ -21,23 +21,23 @@ use crate::support::events::{Cause, Events, Kind};
 use crate::support::threads;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum time between two reads of the table, in case another program changes it all the time.
+/// The minimum time between two reads of the nftables table, in case another program changes it all the time.
 const READ_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_EVENTS: usize = 256;
-/// The number of changes that an event lists.
+/// The maximum number of changed NAT rules that one event lists.
 const MAX_LISTED: usize = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NatEvent {
-    /// Requested changes are in the kernel.
+    /// Requested changes to the NAT rules are in the kernel.
     Changed(String),
-    /// Changes by another program were undone.
+    /// Changes to the NAT rules by another program were undone.
     Repaired(String),
-    /// Rules or flows cannot be read or written. Reported once for each error.
+    /// NAT rules or conntrack entries cannot be read or written. Reported once for each error.
     Failed(String),
-    /// The rules can be read and written again.
+    /// The NAT rules can be read and written again.
     Recovered,
-    /// The number of flows that were deleted, since their source address is obsolete.
+    /// The number of conntrack entries that were deleted, since their source address is obsolete.
     FlowsDeleted(usize),
 }
 
@@ -92,15 +92,15 @@ struct Worker<'a, T> {
     shared: &'a Shared,
     table: T,
     events: mpsc::Sender<NatEvent>,
-    /// The rules in the kernel. `None` if another program may have changed them.
+    /// The NAT rules in the kernel. `None` if another program may have changed them.
     installed: Option<Vec<InstalledRule>>,
-    /// The rules in the kernel before the first change.
+    /// The NAT rules that the kernel had before this process first changed them.
     initial: Option<Vec<InstalledRule>>,
-    /// All addresses that rules have ever set as the source.
+    /// All addresses that SNAT rules have ever set as the source.
     former_sources: BTreeSet<IpAddr>,
-    /// Another program deleted the table.
+    /// Whether another program has deleted lvsd's nftables table.
     is_deleted: bool,
-    /// The rules have changed since the last search for stale flows.
+    /// Whether the NAT rules have changed since the last search for stale conntrack entries.
     check_flows: bool,
     next_retry: Option<Instant>,
     next_read: Instant,
@@ -128,7 +128,7 @@ impl<'a, T: Table> Worker<'a, T> {
         }
     }
 
-    /// Installs rules or deletes stale flows, if either is due. Returns whether the thread should exit.
+    /// Installs NAT rules or deletes stale conntrack entries, if either is due. Returns whether the thread should exit.
     fn update(&mut self) -> bool {
         let _ = self.shared.wake.read();
         match self.table.take_change() {
@@ -142,20 +142,20 @@ impl<'a, T: Table> Worker<'a, T> {
         let Task { rules, revision, is_installed, is_new, is_stopping } = self.shared.task();
         let Some(rules) = rules else {
             self.restore();
-            // Work left from a first configuration that was undone would keep `wait` from sleeping.
+            // If the first configuration was rolled back, its pending retry and conntrack clean-up would keep this thread awake.
             (self.next_retry, self.check_flows) = (None, false);
-            // There is nothing to read before the first configuration.
+            // The nftables table need not be read before the first configuration.
             self.next_read = Instant::now() + READ_INTERVAL;
             return is_stopping;
         };
         let now = Instant::now();
         let is_due = match self.next_retry {
             Some(at) => at <= now,
-            // A deleted table is restored at once.
+            // A deleted nftables table is restored at once.
             None => self.is_deleted || (self.installed.is_none() && self.next_read <= now),
         };
         if !is_due && !is_new {
-            // Deleting stale flows can take long, so it waits until no installation of rules is due.
+            // Deleting stale conntrack entries can take long, so it waits until no installation of rules is due.
             if std::mem::take(&mut self.check_flows) {
                 self.delete_flows(rules);
             }
@@ -183,7 +183,7 @@ impl<'a, T: Table> Worker<'a, T> {
         is_stopping && !self.check_flows
     }
 
-    /// Installs the rules if they differ from those in the kernel, and returns the differences.
+    /// Installs the NAT rules if they differ from those in the kernel, and returns the differences.
     fn install(&mut self, rules: &[Rule]) -> Result<Vec<Change>, KernelError> {
         self.former_sources.extend(sources(rules));
         let installed = match self.installed.take() {
@@ -207,7 +207,7 @@ impl<'a, T: Table> Worker<'a, T> {
         Ok(changes)
     }
 
-    /// Restores the rules that the table had before this process first changed it.
+    /// Restores the rules that the nftables table had before this process first changed it.
     fn restore(&mut self) {
         let Some(initial) = self.initial.take() else { return };
         self.installed = None;
@@ -242,7 +242,7 @@ impl<'a, T: Table> Worker<'a, T> {
         }
         let next_read = self.installed.is_none().then_some(self.next_read);
         let timeout = self.next_retry.or(next_read).map_or(PollTimeout::NONE, |at| {
-            // Rounded up, since `poll` has a resolution of a millisecond.
+            // Round the timeout up, since `poll` has a resolution of a millisecond.
             let timeout = at.saturating_duration_since(Instant::now()) + Duration::from_millis(1);
             PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX)
         });
@@ -260,7 +260,7 @@ fn sources(rules: &[Rule]) -> impl Iterator<Item = IpAddr> {
     })
 }
 
-/// The source that an installed rule sets, such as one from an earlier run.
+/// The source address that an installed SNAT rule sets. The rule may come from an earlier daemon.
 fn installed_source(rule: &InstalledRule) -> Option<IpAddr> {
     rule.text.rsplit_once(" to ")?.1.trim().parse().ok()
 }

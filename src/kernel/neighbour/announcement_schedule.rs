@@ -18,20 +18,20 @@ use crate::kernel::state::InterfaceAddress;
 const INTERVALS: [Duration; 4] =
     [Duration::from_millis(250), Duration::from_millis(750), Duration::from_secs(2), Duration::from_secs(7)];
 
-/// The minimum time between two announcements. Switches and neighbours drop bursts of hundreds.
+/// The minimum time between two gratuitous ARP or IPv6 announcements. Switches and neighbours drop bursts of hundreds.
 const SPACING: Duration = Duration::from_millis(1);
 
-/// Decides when each address is announced.
+/// Decides when each VIP address is announced to the neighbours.
 ///
 /// A late caller delays the remaining announcements of an address, but never causes a burst.
 #[derive(Debug, Default)]
 pub(super) struct AnnouncementSchedule {
     series: BTreeMap<InterfaceAddress, Series>,
-    /// [`SPACING`] after the last announcement.
+    /// The earliest time for the next announcement of any VIP address: [`SPACING`] after the last one.
     paused_until: Option<BootTime>,
 }
 
-/// The remaining announcements of an address.
+/// The gratuitous ARP or neighbour advertisements that remain to be sent for an address.
 #[derive(Debug)]
 struct Series {
     due: BootTime,
@@ -39,7 +39,7 @@ struct Series {
 }
 
 impl AnnouncementSchedule {
-    /// Begins to announce an address, or begins again.
+    /// Starts or restarts the series of gratuitous ARP or neighbour advertisements for an address.
     pub(super) fn start(&mut self, now: BootTime, address: InterfaceAddress) {
         self.series.insert(address, Series { due: now, intervals: INTERVALS.iter() });
     }
@@ -66,7 +66,7 @@ impl AnnouncementSchedule {
         Some(address)
     }
 
-    /// When to call [`poll`](Self::poll) next.
+    /// When the next announcement of a VIP address is due.
     #[must_use]
     pub(super) fn poll_timeout(&self) -> Option<BootTime> {
         let due = self.series.values().map(|series| series.due).min()?;

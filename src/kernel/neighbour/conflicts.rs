@@ -14,9 +14,9 @@ use crate::kernel::state::mac_text;
 pub struct Conflict {
     pub address: IpAddr,
     pub mac: MacAddr,
-    /// How long the address conflict lasts unless the other host is heard again.
+    /// How long the address conflict lasts unless the other host claims the address again.
     pub hold_time: Duration,
-    /// Whether the observation is counted and logged. Otherwise it only prolongs a known address conflict.
+    /// Whether this sighting of an address conflict is counted and logged. Otherwise it only prolongs a known conflict.
     pub is_reported: bool,
 }
 

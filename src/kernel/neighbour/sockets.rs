@@ -16,8 +16,8 @@ use crate::kernel::rtnetlink::Link;
 use crate::kernel::state::{InterfaceAddress, KernelState};
 use crate::kernel::sysctl::{Sysctl, Sysctls};
 
-/// How many messages are read at once, so that a flood cannot keep the caller busy. By default the kernel queues fewer, so all replies to
-/// a probe are read before its result is determined.
+/// How many ARP packets or neighbour advertisements are read at once, so that a flood cannot keep the caller busy. By default the kernel
+/// queues fewer, so all replies to a probe are read before its result is determined.
 const BATCH: usize = 512;
 /// The size of the receive buffer: room for an ARP frame, or for a neighbour advertisement with several options.
 const MESSAGE_BYTES: usize = 256;
@@ -42,7 +42,7 @@ impl Listener {
 }
 
 impl Listeners {
-    /// Listens on exactly these interfaces, except those that do not exist or are not Ethernet.
+    /// Listens for ARP and neighbour advertisements on exactly these interfaces, except those that do not exist or are not Ethernet.
     pub(crate) fn listen(&mut self, links: &BTreeMap<Interface, Link>, interfaces: &BTreeSet<Interface>) {
         let mut before = std::mem::take(&mut self.0);
         for (name, link) in links.iter().filter(|(name, it)| it.mac.is_some() && interfaces.contains(name)) {

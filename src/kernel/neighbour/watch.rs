@@ -18,13 +18,14 @@ use crate::config::Interface;
 use crate::kernel::rtnetlink::Link;
 use crate::kernel::state::InterfaceAddress;
 
-/// The time between two probes for an address.
+/// The time between two probes for other hosts that use a VIP address.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The minimum average time between any two probes. With many addresses, the interval grows to keep to ten probes per second.
+/// The minimum average time between any two address conflict probes. With many addresses, the interval grows to keep to ten probes per
+/// second.
 pub(super) const SPACING: Duration = Duration::from_millis(100);
 /// The maximum number of probes in a burst, since switches rate-limit ARP.
 pub(super) const BURST: usize = 16;
-/// The number of unanswered probes after which a conflict counts as over.
+/// The number of unanswered probes after which an address conflict counts as over.
 const MAX_LOST: u32 = 3;
 /// A cluster repeats the announcements of an address after this time, since the entries of switches and neighbours expire.
 const REFRESH: Duration = Duration::from_secs(30);
@@ -37,7 +38,7 @@ pub struct Claim {
     pub interface: Interface,
     pub address: IpAddr,
     pub mac: MacAddr,
-    /// Whether the claim answers a probe. Such a reply reaches only this machine, and misleads no neighbour.
+    /// Whether the other host's address claim answers a probe. Such a reply reaches only this machine, and misleads no neighbour.
     pub is_solicited: bool,
 }
 
@@ -53,7 +54,7 @@ pub enum Transmit {
 pub(crate) struct AddressWatch {
     watched: BTreeMap<InterfaceAddress, Watched>,
     announcements: AnnouncementSchedule,
-    /// The end of the pause after a full burst of probes.
+    /// The end of the pause after a full burst of address conflict probes.
     paused_until: BootTime,
     is_in_cluster: bool,
 }
@@ -63,7 +64,7 @@ struct Watched {
     has_carrier: bool,
     next_probe: BootTime,
     next_refresh: Option<BootTime>,
-    /// When the watch last returned a conflict about the address, and whether that conflict was reported.
+    /// When a conflict over this VIP address was last noted, and whether it was counted and logged.
     last_conflict: Option<(BootTime, bool)>,
 }
 
@@ -83,7 +84,7 @@ impl AddressWatch {
         let mut before = std::mem::take(&mut self.watched);
         for address in addresses {
             let has_carrier = links.get(&address.interface).is_some_and(|link| link.carrier);
-            // A cluster probes IPv4 addresses before it acquires them.
+            // A cluster has checked an IPv4 address for conflicts before acquiring it, so the next probe can wait.
             let delay = if self.is_in_cluster && address.net.addr().is_ipv4() { INTERVAL } else { SPACING };
             let new = Watched { has_carrier, next_probe: now + delay, ..Watched::default() };
             let known = before.remove(address).unwrap_or(new);
@@ -107,7 +108,7 @@ impl AddressWatch {
 
     /// Returns a conflict if another host claims a watched address. For a conflict that is reported, the address is announced again.
     pub(crate) fn on_claim(&mut self, now: BootTime, claim: &Claim) -> Option<Conflict> {
-        // The conflict outlasts `MAX_LOST` probes, and leaves the last probe time for a reply.
+        // The address conflict lasts for `MAX_LOST` probes, plus time for a reply to the last one.
         let hold_time = self.interval() * MAX_LOST + 2 * DEFEND_INTERVAL;
         let is_claimed =
             |it: &InterfaceAddress| it.net.addr() == claim.address && it.interface == claim.interface;
@@ -125,7 +126,7 @@ impl AddressWatch {
         Some(Conflict { address: claim.address, mac: claim.mac, hold_time, is_reported })
     }
 
-    /// Returns the announcements and probes that are due.
+    /// Returns the announcements and conflict probes of VIP addresses that are due.
     pub(crate) fn poll(&mut self, now: BootTime) -> Vec<(InterfaceAddress, Transmit)> {
         let (interval, mut probes) = (self.interval(), Vec::new());
         for (address, it) in &mut self.watched {

@@ -16,8 +16,8 @@ pub struct Found {
 }
 
 impl Found {
-    /// Keeps the `saved` servers of the last daemon while a target has no address, since any of them may be that target. A server leaves
-    /// `saved` when a lookup has found it. Both lists are sorted.
+    /// Keeps the `saved` realservers of the previous daemon while an SRV target has no address, since any of them may be that target. A
+    /// server leaves `saved` when a lookup has found it. Both lists are sorted.
     pub(super) fn with_saved(mut self, saved: &mut Vec<Server>) -> Self {
         let key = |server: &Server| (server.address, server.port);
         saved.retain(|server| {
@@ -35,7 +35,7 @@ impl From<Vec<Server>> for Found {
     }
 }
 
-/// Why the realservers of a source are unknown.
+/// Why the realservers of a DNS name or file could not be looked up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Error {
     #[error("it has more realservers than the limit of {MAX_SERVERS} for a name in DNS")]

@@ -13,10 +13,10 @@ use crate::config::{Server, text};
 /// The maximum size of a realserver list, enough for a hundred thousand IPv6 addresses with ports.
 const MAX_BYTES: u64 = 8 * 1024 * 1024;
 
-/// How much of a line an error shows.
+/// How much of an invalid line in a realserver list is quoted in the error message.
 const MAX_SHOWN: usize = 80;
 
-/// Why a file cannot be used.
+/// Why a file that lists realservers cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]

@@ -22,18 +22,18 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// without setting the TC flag. A datagram holds 1232 bytes, and a record takes at most 300.
 const MAYBE_SHORTENED: usize = 900;
 
-/// How many targets a warning names.
+/// The maximum number of unresolved SRV targets that a warning names.
 const MAX_NAMED: usize = 5;
 
-/// The addresses of the targets of an answer, by their names in lower case.
+/// The addresses of the targets in an SRV answer, by their names in lower case.
 pub(super) type Targets = HashMap<String, Vec<IpAddr>>;
 
-/// Returns the realservers, and for how long the answer is valid.
+/// Looks up a name's SRV records. Returns the realservers, and for how long the DNS answer is valid.
 pub(super) fn look_up(name: &str, last: &mut Targets) -> Result<(Found, Duration), Error> {
     let name: Name<Vec<u8>> = name.parse().map_err(Error::of)?;
     let mut conf = ResolvConf::new();
     for line in fs::read_to_string(RESOLV_CONF).unwrap_or_default().lines() {
-        // Parse each line separately, since the parser stops at the first line that it does not know.
+        // Parse each line of `resolv.conf` separately, since the parser stops at the first line that it does not know.
         drop(conf.parse(&mut line.as_bytes()));
     }
     conf.finalize();
@@ -91,7 +91,7 @@ fn servers(
         let record = record?;
         let srv = record.data();
         valid = valid.min(record.ttl().into_duration());
-        // The target `.` means that the service is not available.
+        // The SRV target `.` means that the service is not available.
         if srv.target().is_root() {
             continue;
         }
@@ -103,7 +103,7 @@ fn servers(
                         unresolved.insert(target.clone());
                         last.get(target).cloned().unwrap_or_default()
                     });
-                // Some servers repeat the addresses of a target for each of its records.
+                // Some name servers repeat the addresses of an SRV target for each of its records.
                 addresses.sort_unstable();
                 addresses.dedup();
                 addresses

@@ -56,8 +56,8 @@ impl HealthTracker {
         }
     }
 
-    /// The VIP and the realserver of each broken path that other directors should know. Leaves out held realservers, and services without
-    /// any working path, since the cause may then be this director.
+    /// The VIP and the realserver of each broken forwarding path that other directors should know. Leaves out realservers that are held in
+    /// service, and services without any working path, since the cause may then be this director.
     #[must_use]
     pub fn broken_paths(&self) -> Vec<(SocketAddr, SocketAddr)> {
         let (mut working, mut broken) = (BTreeSet::new(), Vec::new());

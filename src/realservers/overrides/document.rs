@@ -16,7 +16,7 @@ use toml::{Table, Value};
 
 use super::{Action, Override, Overrides};
 
-/// The size limit for overrides: half of the document. The rest is for nodes, VIPs and constraints.
+/// The size limit for overrides: half of the cluster's replicated document. The rest is for nodes, VIPs and constraints.
 pub const MAX_BYTES: usize = 32 * 1024;
 
 const KEY: &str = "realservers";
@@ -59,7 +59,8 @@ pub fn read(cib: &Cib) -> Overrides {
     overrides.into_iter().collect()
 }
 
-/// Replaces the overrides. Without any, the table is left out, so that the first releases can read the document.
+/// Replaces the overrides in the cluster's replicated document. Without any, their TOML table is left out, so that lvsd's first releases
+/// can read the document.
 pub fn write(cib: &mut Cib, overrides: &Overrides) {
     let mut extensions = extensions(cib);
     extensions.remove(KEY);
@@ -67,7 +68,7 @@ pub fn write(cib: &mut Cib, overrides: &Overrides) {
     cib.extensions = if extensions.is_empty() { String::new() } else { Value::Table(extensions).to_string() };
 }
 
-/// How many bytes the overrides take in the cluster's document.
+/// How many bytes the overrides take in the cluster's replicated document.
 #[must_use]
 pub fn size(overrides: &Overrides) -> usize {
     table(overrides).to_string().len()

@@ -25,12 +25,12 @@ struct Fields {
     overrides: Vec<Override>,
 }
 
-/// The service under which `words` lists an override. `None` if `words` cannot express the override.
+/// The service under which the state file's legacy format lists an override. `None` if that format cannot express it.
 fn word_service(it: &Override) -> Option<&String> {
     it.service.as_ref().filter(|_| matches!(it.action, Action::Drain | Action::Disable))
 }
 
-/// Converts overrides to `words`. The overrides of a realserver are sorted by time, so the latest wins.
+/// Converts overrides to the state file's legacy format. The overrides of a realserver are sorted by time, so the latest wins.
 fn to_words(overrides: &[Override]) -> Words {
     let mut words = Words::new();
     for (service, it) in overrides.iter().filter_map(|it| Some((word_service(it)?, it))) {

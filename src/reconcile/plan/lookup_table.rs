@@ -22,8 +22,8 @@ pub(super) struct LookupTables<'a> {
 }
 
 impl<'a> LookupTables<'a> {
-    /// The kernel's table, except for destinations that have the wrong place or weight in the lookup table. These differ from
-    /// `target`, so that there is an operation for each.
+    /// The kernel's IPVS table, altered so that destinations with the wrong place or weight in the `mh` lookup table differ from `target`.
+    /// The diff then has an operation for each.
     pub(super) fn assumed_table(self, target: &Table) -> Cow<'a, Table> {
         let mut assumed = Cow::Borrowed(&self.observed.table);
         for (&id, service) in target.iter().filter(|(id, _)| uses_maglev(self.desired, **id)) {
@@ -31,7 +31,7 @@ impl<'a> LookupTables<'a> {
             let mut by_age = self.observed.by_age(id);
             for (endpoint, destination) in &service.destinations {
                 let weight = counted_weight(self.desired, id, *endpoint, destination);
-                // A failed search exhausts `by_age`, so all following destinations are added again too.
+                // A destination that is out of order exhausts the iterator, so all following destinations are added again too.
                 let is_in_order = weight == Weight::QUIESCED || by_age.any(|present| present == endpoint);
                 let is_quiesced = destination.weight == Weight::QUIESCED;
                 let is_counted = !is_quiesced || self.present_weight(id, *endpoint) == Some(weight);
@@ -49,7 +49,7 @@ impl<'a> LookupTables<'a> {
         assumed
     }
 
-    /// The operations that do the same as `op`, and give the destination the right place and weight in the lookup table.
+    /// Expands an IPVS operation so that it also gives the destination the right place and weight in the `mh` lookup table.
     pub(super) fn complete(self, op: Op) -> Vec<Op> {
         let (Op::AddDestination { service, endpoint, destination }
         | Op::EditDestination { service, endpoint, destination }) = op
@@ -70,7 +70,7 @@ impl<'a> LookupTables<'a> {
         if is_edit && weight != Weight::QUIESCED {
             ops.push(Op::EditDestination { service, endpoint, destination: counted });
         } else {
-            // The last weight of a destination becomes 0 only when it is added.
+            // The kernel's `last_weight` of a destination, which `mh` uses, becomes 0 only when the destination is added.
             ops.extend(is_present.then_some(Op::DeleteDestination { service, endpoint }));
             ops.push(Op::AddDestination { service, endpoint, destination: counted });
         }
@@ -82,7 +82,7 @@ impl<'a> LookupTables<'a> {
         ops
     }
 
-    /// The weight by which a destination counts in the kernel's lookup table, if it is known.
+    /// The weight by which a destination counts in the kernel's `mh` lookup table, if it is known.
     fn present_weight(self, id: ServiceId, endpoint: Endpoint) -> Option<Weight> {
         match self.observed.table.get(&id)?.destinations.get(&endpoint)?.weight {
             Weight::QUIESCED => Weight::new(*self.state.hash_weights.get(&id)?.get(&endpoint)?).ok(),
@@ -107,7 +107,7 @@ fn counted_weight(desired: &Desired, id: ServiceId, endpoint: Endpoint, destinat
     }
 }
 
-/// The weights by which quiesced destinations count when the kernel is as desired.
+/// The weights by which quiesced destinations count in the `mh` lookup table when the kernel is as desired.
 pub(in crate::reconcile) fn hash_weights(desired: &Desired, observed: &KernelState) -> HashWeights {
     let services = observed.table.iter().filter(|(id, _)| uses_maglev(desired, **id));
     let weights = services.map(|(&id, service)| {

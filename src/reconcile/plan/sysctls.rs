@@ -13,19 +13,19 @@ fn differs(sysctl: &Sysctl, one: &Values, other: &Values) -> bool {
     one.get(sysctl).zip(other.get(sysctl)).is_some_and(|(one, other)| one != other)
 }
 
-/// Whether a sysctl must be written on the way from `current` to `wanted`.
+/// Whether a sysctl must be written: its value is wrong, or writing another sysctl will overwrite it.
 fn is_due(sysctl: &Sysctl, wanted: &Values, current: &Values) -> bool {
     let is_overwritten = sysctl.overwritten_by().is_some_and(|it| differs(&it, wanted, current));
     differs(sysctl, wanted, current) || is_overwritten && current.contains_key(sysctl)
 }
 
-/// The changes that lead from `current` to `wanted`. A sysctl comes after the one that overwrites it.
+/// The sysctl writes that lead from the current to the wanted values. A sysctl comes after the one that overwrites it.
 pub(super) fn changes(wanted: &Values, current: &Values) -> Vec<KernelChange> {
     let changed = wanted.iter().filter(|(sysctl, _)| is_due(sysctl, wanted, current));
     changed.map(|(sysctl, value)| KernelChange::Sysctl(sysctl.clone(), value.clone())).collect()
 }
 
-/// The changes for the sysctls that lvsd does not need any more.
+/// The changes that restore the original values of the sysctls that lvsd does not need any more.
 pub(super) fn restoration(state: &State, desired: &Desired, observed: &KernelState) -> Vec<KernelChange> {
     let mut unneeded = state.sysctls.clone();
     unneeded.retain(|sysctl, _| !is_needed(sysctl, desired));

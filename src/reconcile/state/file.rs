@@ -28,7 +28,7 @@ pub(super) type Replace = fn(&Path, &[u8]) -> io::Result<()>;
 
 #[derive(Debug)]
 pub(super) struct StateFile {
-    /// The writer thread, which gets each content with its sequence number.
+    /// The writer thread, which gets each version of the file's content with its sequence number.
     writer: LatestWriter<(u64, Vec<u8>)>,
     shared: Arc<Shared>,
 }
@@ -43,11 +43,11 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Progress {
-    /// The sequence number of the latest content.
+    /// The sequence number of the latest content queued for writing to the file.
     requested: u64,
-    /// The sequence number of the latest write that has succeeded or failed.
+    /// The sequence number of the latest write to disk that has succeeded or failed.
     attempted: u64,
-    /// The error of the latest write, if it failed.
+    /// The error of the latest write to disk, if it failed.
     error: Option<io::Error>,
     /// Since when content has been waiting without any successful write. `None` if the disk is up to date.
     behind_since: Option<(Instant, Timestamp)>,
@@ -84,7 +84,7 @@ impl StateFile {
         self.writer.write((progress.requested, content));
     }
 
-    /// Waits until the disk has the latest content, has refused it, or `limit` is over.
+    /// Waits until the disk has the file's latest content, the write has failed, or the time `limit` has passed.
     pub(super) fn flush(&self, limit: Duration) -> Result<(), StoreError> {
         let progress = self.shared.progress();
         let latest = progress.requested;
@@ -115,7 +115,7 @@ impl Shared {
         threads::lock(&self.progress)
     }
 
-    /// Notes the result of a write, and returns whether it is a success.
+    /// Records the result of writing the file to disk, and returns whether the write succeeded.
     fn record(&self, number: u64, result: io::Result<()>) -> bool {
         let mut progress = self.progress();
         (progress.attempted, progress.error) = (number, result.err());

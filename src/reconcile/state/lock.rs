@@ -13,8 +13,8 @@ use nix::fcntl::{Flock, FlockArg};
 use super::StoreError;
 use super::file::in_memory;
 
-/// How long a start waits for the lock: if a daemon is killed while it starts a program, the child process holds the lock until it
-/// executes that program.
+/// How long a starting daemon waits for the lock on the state directory: if a daemon is killed while it starts a program, the child process
+/// holds the lock until it executes that program.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Takes two locks: on a file in the state directory, which all releases know, and on a file on tmpfs, which works even if the disk fails.

@@ -23,7 +23,7 @@ const STATE: &str = "state";
 const HEALTH: &str = "verdicts";
 const DISCOVERED: &str = "discovered";
 
-/// How long the end of a process waits for the disk.
+/// How long an exiting process waits for its state files to reach the disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The locked directory of the state. Only one process can have it. Saving never waits for the disk, and failed writes are repeated.
@@ -56,13 +56,13 @@ impl StoreError {
 pub enum Found {
     /// The saved state. After a reboot, it has only the overrides, standby and the cluster's format level.
     State(State),
-    /// There is no file, or it is useless after a restart of the machine.
+    /// There is no state file, or it is useless after a restart of the machine.
     Nothing,
-    /// The file is damaged. [`Store::load`] has kept it under this name.
+    /// The state file is damaged. [`Store::load`] has kept it under this name.
     Damaged(PathBuf),
 }
 
-/// The content of the file. The kernel's tables do not survive a restart of the machine, which changes `boot`.
+/// The content of the state file. The kernel's tables do not survive a restart of the machine, which changes `boot`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Document {
     pub(super) boot: String,
@@ -70,12 +70,12 @@ pub(super) struct Document {
 }
 
 impl Store {
-    /// The directory that systemd provides, or `/var/lib/lvsd`.
+    /// The state directory that systemd provides, or `/var/lib/lvsd`.
     pub fn default_directory() -> PathBuf {
         std::env::var_os("STATE_DIRECTORY").map_or_else(|| "/var/lib/lvsd".into(), PathBuf::from)
     }
 
-    /// Locks a directory, and creates it if necessary. A full or read-only disk is no error.
+    /// Locks the state directory, and creates it if necessary. A full or read-only disk is no error.
     pub fn open(directory: &Path) -> Result<Self, StoreError> {
         let start = |name, replace| {
             let path = path(directory, name);
@@ -96,7 +96,7 @@ impl Store {
         &self.directory
     }
 
-    /// Reads the state, and renames a damaged file if the disk allows that.
+    /// Reads the state file, and renames a damaged one if the disk allows that.
     pub fn load(&self) -> Result<Found, StoreError> {
         let path = path(&self.directory, STATE);
         match peek(&self.directory)? {
@@ -109,7 +109,7 @@ impl Store {
         }
     }
 
-    /// See [`read_health`].
+    /// The health of realservers that the previous daemon saved, see [`read_health`].
     #[must_use]
     pub fn health(&self) -> SavedHealth {
         read_health(&self.directory)
@@ -177,7 +177,7 @@ fn save(file: &StateFile, document: &impl Serialize) {
     }
 }
 
-/// The maximum age at which saved health is still restored.
+/// The maximum age at which the saved health of realservers is still restored.
 pub const MAX_HEALTH_AGE: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]
@@ -200,8 +200,8 @@ pub fn read_health(directory: &Path) -> SavedHealth {
     document.unwrap_or_default()
 }
 
-/// Reads what [`Store::save_discovered`] has saved, without locking the directory. Returns nothing if it is damaged, and leaves out unknown
-/// sources of later releases.
+/// Reads the saved realservers from DNS and files, without locking the state directory. Returns nothing if the file is damaged, and leaves
+/// out unknown sources of later releases.
 #[must_use]
 pub fn read_discovered(directory: &Path) -> Discovered {
     let text = file::read(&path(directory, DISCOVERED)).ok();
@@ -209,7 +209,7 @@ pub fn read_discovered(directory: &Path) -> Discovered {
     saved.into_iter().flatten().filter_map(|entry| serde_json::from_value(entry).ok()).collect()
 }
 
-/// Reads the state without locking the directory.
+/// Reads the state file without locking the directory.
 pub fn peek(directory: &Path) -> Result<Found, StoreError> {
     let path = path(directory, STATE);
     let text = match file::read(&path) {

@@ -52,7 +52,7 @@ pub struct ServiceFlow {
     /// The IP protocol number of TCP or UDP.
     pub protocol: u8,
     pub client: SocketAddr,
-    /// The endpoint of the service.
+    /// The address and port of the virtual service.
     pub service: SocketAddr,
     pub realserver: SocketAddr,
     /// The source after SNAT, which the realserver sees instead of the client.
@@ -90,7 +90,7 @@ impl ServiceFlow {
 
     /// The attributes of the ctnetlink request that creates this flow.
     fn attributes(&self) -> io::Result<Vec<u8>> {
-        // The kernel puts the new source into the reply's tuple.
+        // The kernel itself puts the SNAT source into the conntrack entry's reply tuple.
         let mut attributes = tuple(CTA_TUPLE_ORIG, self.protocol, self.client, self.service)?;
         attributes.extend(tuple(CTA_TUPLE_REPLY, self.protocol, self.realserver, self.client)?);
         let port = self.source.port().to_be_bytes();
@@ -163,7 +163,7 @@ pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
     Ok(flows)
 }
 
-/// Adds flows to the kernel. If some cannot be added, adds the others, and returns the last error.
+/// Adds flows to the conntrack table. If some cannot be added, adds the others, and returns the last error.
 ///
 /// Replaces conflicting entries from before the VIP moved away: conntrack would refuse newer sequence numbers of the same connection, and
 /// another connection may use the port by now.

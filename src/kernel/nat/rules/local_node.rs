@@ -10,7 +10,7 @@ use ipvs::{Family, ServiceId};
 use super::{Action, Match, Rule};
 use crate::kernel::nat::chain::Chain;
 
-/// The local-node rules for `services`, in the order of the table.
+/// The nftables rules that let the local node's packets for `services` bypass IPVS, in the order of the table.
 pub(super) fn rules(services: &BTreeSet<ServiceId>) -> Vec<Rule> {
     let rule = |chain: Chain, matches, action| Rule { owner: chain.owner().to_owned(), matches, action };
     let invert = |chain| {
