@@ -70,17 +70,17 @@ use sync::SyncThread;
 
 /// The capacity of the command queue. The cluster thread empties it whenever it wakes, so a full queue means that it hangs or has ended.
 const COMMAND_QUEUE: usize = 64;
-/// The capacity of the event queue. Further events are dropped and counted.
+/// The capacity of the cluster thread's event queue. Further events are dropped and counted.
 const EVENT_QUEUE: usize = 1024;
 
 /// Controls the cluster thread. Dropping it ends the thread, which first removes the addresses of all VIPs.
 pub struct Handle {
-    /// The command queue. `None` only while the handle is dropped, and in tests.
+    /// The cluster thread's command queue. `None` only while the handle is dropped, and in tests.
     commands: Option<Arc<SyncSender<Command>>>,
     waker: Waker,
-    /// Events for the log. Closed when the thread ends.
+    /// The cluster thread's events for the log. Closed when the thread ends.
     pub events: async_mpsc::Receiver<ClusterEvent>,
-    /// The latest report. Receivers are not woken if only heartbeat timestamps and counters have changed.
+    /// The cluster thread's latest report. Receivers are not woken if only heartbeat timestamps and counters have changed.
     pub report: watch::Receiver<Arc<Report>>,
     /// The names of nodes and VIPs.
     pub names: Names,
@@ -89,7 +89,7 @@ pub struct Handle {
     /// The sync thread. It must outlive the cluster thread, which hands VIPs over until it exits.
     pub sync: SyncThread,
     sync_settings: Option<peers::Settings>,
-    /// The mutex is never locked. It makes the handle `Sync`, which [`Driver`] is not.
+    /// The cluster thread. The mutex is never locked: it only makes the handle `Sync`, which [`Driver`] is not.
     thread: Mutex<Option<Thread>>,
 }
 
@@ -136,7 +136,7 @@ impl Handle {
         })
     }
 
-    /// Starts the thread. From now on, this node takes part in the cluster.
+    /// Starts the cluster thread. From now on, this node takes part in the cluster.
     pub fn start(&mut self) -> io::Result<()> {
         self.resume_sync();
         let place = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
@@ -147,12 +147,12 @@ impl Handle {
         Ok(())
     }
 
-    /// Synchronises connections as the active configuration says.
+    /// Resumes connection synchronisation with the settings of the active configuration.
     pub fn resume_sync(&self) {
         self.sync.configure(self.sync_settings.clone());
     }
 
-    /// Applies a new configuration.
+    /// Passes a reloaded configuration to the cluster and sync threads.
     pub fn configure(&mut self, names: Names, settings: ClusterSettings) {
         self.names = names;
         self.sync_settings.clone_from(&settings.sync);
@@ -160,7 +160,7 @@ impl Handle {
         self.send(Command::Reconfigure(Box::new(settings)));
     }
 
-    /// Sends a command. Logs an error if the thread has ended.
+    /// Sends a command to the cluster thread. Logs an error if the thread has ended.
     pub fn send(&self, command: Command) {
         if self.commands.as_ref().is_some_and(|commands| commands.try_send(command).is_ok()) {
             self.waker.wake();
@@ -178,7 +178,7 @@ impl Handle {
         }
     }
 
-    /// Why the thread ended. Call it only after [`events`](Self::events) was closed, since it waits for the thread.
+    /// Why the cluster thread ended. Call it only after [`events`](Self::events) was closed, since it waits for the thread.
     pub fn failure(&mut self) -> anyhow::Error {
         let place = self.thread.get_mut().unwrap_or_else(PoisonError::into_inner);
         match place.take() {

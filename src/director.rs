@@ -67,14 +67,14 @@ use status::StatusPublisher;
 use storage::Storage;
 use vip_programs::VipPrograms;
 
-/// What a director is made of.
+/// The components and options with which the daemon starts a director.
 pub struct DirectorParts {
     pub store: Store,
     pub kernel: kernel::Handle,
     pub events: Events,
     pub checks: Checks,
     pub nat: RulesThread,
-    /// `None` without a cluster.
+    /// The handle of the cluster thread. `None` without a cluster.
     pub cluster: Option<cluster_thread::Handle>,
     pub watchdog: Watchdog,
     /// The name of this node.
@@ -83,19 +83,19 @@ pub struct DirectorParts {
     pub adopt: bool,
 }
 
-/// What the director waits for.
+/// An event that wakes the director's event loop.
 enum Wakeup {
     Request(Request),
     Health(Vec<HealthChange<Key>>),
     Loading(Job, Step),
-    /// `None` if the cluster thread has ended.
+    /// An event from the cluster, or `None` if the cluster thread has ended.
     Cluster(Option<NextEvent>),
     Nat(NatEvent),
     Drift,
     Examined(Option<Diagnosis>),
     Timeout,
     ThreadEnd(&'static str),
-    /// Overrides, readiness, routed VIPs or programs need new decisions, with which each round begins.
+    /// Only wakes the event loop, whose every iteration begins by re-evaluating overrides, readiness, routed VIPs and VIP programs.
     Update,
 }
 
@@ -108,7 +108,7 @@ pub struct Director {
     reconciler: Reconciler,
     routed_vips: RoutedVips,
     alerts: Alerts,
-    /// Must be dropped before `nat`, which then removes the NAT rules of this node's VIPs.
+    /// This director's cluster membership. Must be dropped before `nat`, which then removes the NAT rules of this node's VIPs.
     cluster: Option<ClusterMember>,
     vip_programs: VipPrograms,
     nat: RulesThread,
@@ -120,7 +120,7 @@ pub struct Director {
 }
 
 impl Director {
-    /// Puts `config` into force. If that fails, the kernel is left as it was.
+    /// Starts the director and applies `config`. If that fails, the kernel is left as it was.
     pub async fn start(config: Config, parts: DirectorParts) -> Result<Self, RequestError> {
         let DirectorParts { store, kernel, events, checks, nat, cluster, watchdog, node, adopt } = parts;
         let config =
@@ -161,7 +161,7 @@ impl Director {
         Ok(director)
     }
 
-    /// Receives each status that is published.
+    /// Subscribes to the status snapshots that the director publishes.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<Arc<Status>> {
         self.status.subscribe()
@@ -211,15 +211,15 @@ impl Director {
         }
     }
 
-    /// Lets all components follow the last event, in the order of their dependencies: overrides and paths decide which realservers serve,
-    /// routed VIPs depend on these realservers, and the cluster is told about both.
+    /// Updates all components after the last event, in the order of their dependencies: overrides and via-VIP checks decide which
+    /// realservers serve, routed VIPs depend on these realservers, and the cluster is told about both.
     async fn propagate(&mut self) {
         self.update_overrides(false);
         if let Some(member) = &self.cluster {
             let reports = member.peer_reports.borrow().clone();
             self.realservers.follow_peers(&self.config, &mut self.reconciler, &reports);
         }
-        // During an examination, the reconciler also lists the doctor's probes, which must not become regular checks.
+        // While `lvsd doctor` runs, the reconciler also lists the doctor's probes, which must not become regular checks.
         if self.examination.is_none() && self.reconciler.has_new_paths() {
             self.realservers.follow_paths(&self.config, &mut self.reconciler).await;
         }
@@ -229,14 +229,14 @@ impl Director {
     }
 
     async fn wait(&mut self, requests: &mut mpsc::Receiver<Request>) -> Wakeup {
-        // A member of a cluster compares its realservers with those of its peers in each round.
+        // Wake more often in a cluster: each iteration of the event loop compares this director's realservers with those of its peers.
         let latest =
             Instant::now() + if self.cluster.is_some() { REPORT_INTERVAL } else { IDLE_REPORT_INTERVAL };
         let timeout = self.next_timeout().map_or(latest, |timeout| timeout.min(latest));
         let recovery_change = cluster::recovery_change(self.cluster.as_ref());
         let routes_change = cluster::routes_change(self.cluster.as_ref());
         tokio::select! {
-            // The queue closes when the API has ended.
+            // The request queue closes when the API has ended.
             request = requests.recv() => Wakeup::Request(request.unwrap_or(Request::Stop)),
             changes = self.realservers.next_changes() => changes.map_or(Wakeup::ThreadEnd("checks"), Wakeup::Health),
             (job, step) = self.loader.next(&self.config) => Wakeup::Loading(job, step),

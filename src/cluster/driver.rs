@@ -33,13 +33,13 @@ use crate::kernel::nat::Rules;
 use crate::kernel::{error_text, random};
 use crate::support::watchdog::{Component, Watchdog};
 
-/// The shortest time between two reports if nothing happens.
+/// The minimum interval between the cluster thread's state reports while nothing happens.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a report that is due waits for the thread to wake for another reason, such as a heartbeat.
+/// How long a state report that is due waits for the cluster thread to wake for another reason, such as a heartbeat.
 const REPORT_DELAY: Duration = Duration::from_millis(800);
 /// After this fraction of `keepalive`, the answers to heartbeats are usually there. Reading them together saves wake-ups.
 const ANSWER_TIME_DIVISOR: u32 = 20;
-/// During a flood, reading pauses for at most this fraction of `keepalive`, so that heartbeats are still read in time.
+/// During a flood of datagrams, reading pauses for at most this fraction of `keepalive`, so that heartbeats are still read in time.
 const MAX_PAUSE_DIVISOR: u32 = 10;
 
 /// How long outgoing TCP resets are dropped after a planned move, because half-open connections are synchronised later than the VIP moves.
@@ -51,7 +51,7 @@ pub(super) struct Driver {
     core: Core,
     channel: Channel,
     links: Links,
-    /// `None` on a witness.
+    /// The thread that adds and removes VIP addresses. `None` on a witness.
     takeover: Option<TakeoverThread>,
     takeover_status: takeover::Status,
     /// The VIPs that the takeover thread believes to be on other nodes.
@@ -61,20 +61,20 @@ pub(super) struct Driver {
     /// Why the kernel cannot enforce any lease.
     lease_filter_error: Option<String>,
     storage: Storage,
-    /// The unusable stored documents that were not reported to the director yet.
+    /// The unusable CIB files that were not reported to the director yet.
     rejected_files: Vec<String>,
 
     settings: ClusterSettings,
-    /// The nodes on which another program may still manage the VIPs: with `adopt`, every peer that has not been heard yet.
+    /// The nodes on which another program may still manage the VIPs: with `adopt`, every peer from which no heartbeat has arrived yet.
     foreign: BTreeSet<NodeId>,
     watchdog: Watchdog,
     director_status: LocalStatus,
-    /// The local status last passed to the core, kept to detect changes.
+    /// This node's status as last passed to the failover core, kept to detect changes.
     reported_status: Option<LocalStatus>,
-    /// The reply channels of pending proposals, by ticket.
+    /// The reply channels of pending CIB proposals, by ticket number.
     proposals: BTreeMap<u64, ProposalReply>,
     last_ticket: u64,
-    /// Results of proposals. They are sent after the next report, in which the proposer finds its document.
+    /// Results of CIB proposals, held back until the next cluster report so that the proposer finds its change in that report.
     proposal_results: Vec<(ProposalReply, Result<Version, ProposalError>)>,
 
     commands: Receiver<Command>,
@@ -82,7 +82,7 @@ pub(super) struct Driver {
     timer: Timer,
     /// Which sockets of [`Links::fds`] were readable when the thread woke; `None` if they were not polled.
     readable: Option<Vec<bool>>,
-    /// No datagrams are read before this time.
+    /// The end of the pause in reading datagrams during a flood.
     paused_until: BootTime,
 
     events: mpsc::Sender<ClusterEvent>,
@@ -186,14 +186,14 @@ impl Driver {
         Ok((driver, reports))
     }
 
-    /// Runs until the sender of the commands is dropped, or until the thread cannot wait for events any more. Then
-    /// removes the addresses of all VIPs.
+    /// Runs the cluster thread until its command queue is closed, or until the thread cannot wait for events any more. Then removes the
+    /// addresses of all VIPs.
     pub(super) fn run(mut self: Box<Self>) -> anyhow::Result<()> {
         for file in std::mem::take(&mut self.rejected_files) {
             self.send_event(ClusterEvent::StoredFileRejected(file));
         }
         for denied in os::use_realtime() {
-            // A witness may run without privileges.
+            // A witness may run without privileges, so it does not warn that real-time scheduling is denied.
             if !self.settings.is_witness() {
                 self.send_event(ClusterEvent::RealtimeDenied(denied));
             }
@@ -274,7 +274,7 @@ impl Driver {
         self.process_outputs();
     }
 
-    /// Executes the outputs of the core. Returns whether all of them were message transmissions.
+    /// Executes the outputs of the failover core. Returns whether all of them were message transmissions.
     fn process_outputs(&mut self) -> bool {
         let mut only_messages = true;
         while let Some(output) = self.core.poll_output() {
@@ -454,7 +454,7 @@ impl Driver {
         while let Some(reply) = self.takeover.as_mut().map_or(Ok(None), TakeoverThread::poll)? {
             match reply {
                 Reply::Outcome(Outcome::Released(vip), _) => {
-                    // The VIP may have been acquired again since.
+                    // Keep the lease if the VIP was acquired again while its addresses were being removed.
                     if self.core.lease(vip).is_none() {
                         self.leases.remove(vip);
                     }
@@ -550,7 +550,7 @@ fn start_takeover(
         Err(error) => (None, Some(not_enforced_text(&error_text(&error), settings.core.deadtime))),
     };
     if let Some(filter) = filter.as_mut().filter(|_| !foreign.is_empty()) {
-        // Other nodes that start at the same time grant leases after `initdead`.
+        // Leases on adopted VIPs must outlast `initdead`: other nodes that start at the same time grant leases only after that.
         let end = now() + settings.core.initdead * 2;
         adopt_vips(filter, &settings.vips, end).context("take over vips of another program")?;
     }

@@ -21,7 +21,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Handovers {
     vips: Vips,
     waker: Waker,
-    /// The handovers in progress, each with its sequence number and deadline.
+    /// The VIP handovers in progress, each with its sequence number and deadline.
     pending: BTreeMap<VipId, (u64, BootTime)>,
     count: u64,
     sender: Sender<(VipId, u64)>,
@@ -59,7 +59,7 @@ impl Handovers {
         });
     }
 
-    /// Returns the VIPs whose connections were transferred or whose time is up, and whether they were transferred.
+    /// Returns the VIPs whose connections were transferred or whose handover has timed out, and whether they were transferred.
     pub(super) fn finish(&mut self, now: BootTime) -> Vec<(VipId, bool)> {
         let transferred: Vec<_> = self.transferred.try_iter().collect();
         let mut finished = Vec::new();

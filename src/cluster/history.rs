@@ -10,18 +10,19 @@ use jiff::Timestamp;
 use super::report::ClusterEvent;
 use crate::kernel::neighbour::conflicts::{Conflict, Conflicts};
 
-/// How long the status shows a host that has answered the probe before a takeover. A node without the VIP cannot tell when that ends.
+/// How long the status shows an address conflict found by the ARP probe before a takeover. A node without the VIP cannot tell when the
+/// conflict ends.
 const TAKEOVER_CONFLICT: Duration = Duration::from_secs(600);
 
 /// A part of the cluster whose changes are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Subject {
     Quorum,
-    /// The state of a node.
+    /// A node's membership state, such as online or dead.
     Node(NodeId),
     /// Whether heartbeats of a node arrive on a link.
     Link(NodeId, LinkId),
-    /// The placement of a VIP.
+    /// Which node a VIP is placed on.
     Vip(VipId),
 }
 
@@ -75,7 +76,7 @@ impl History {
         }
     }
 
-    /// Compares the realservers that all nodes which are heard select for routed VIPs.
+    /// Records which live nodes select different realservers for a routed VIP than this node does.
     pub(crate) fn compare_selections(&mut self, view: &View, me: NodeId, now: Timestamp) {
         let own = view.node(me).map(|own| &own.status.routed_vips[..]).unwrap_or_default();
         let nodes = view.nodes().filter(|(_, node)| node.state.is_heard());
@@ -92,12 +93,12 @@ impl History {
         self.selection_mismatches.get(&(vip, node)).copied()
     }
 
-    /// When a part last changed, or the start of the director if it has not.
+    /// When a node, link or VIP last changed, or the start of the director if it has not.
     pub(crate) fn since(&self, subject: Subject) -> Timestamp {
         self.changes.get(&subject).map_or(self.start, |changes| changes.last)
     }
 
-    /// How often a part of the cluster has changed.
+    /// How often a node, link or VIP has changed.
     pub(crate) fn changes(&self, subject: Subject) -> u64 {
         self.changes.get(&subject).map_or(0, |changes| changes.count)
     }

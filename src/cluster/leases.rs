@@ -1,4 +1,4 @@
-//! When the leases of this node expire, in memory that the takeover thread and the kernel read.
+//! The expiry times of this node's VIP leases, in memory that the takeover thread and the kernel read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,12 +18,12 @@ pub(super) struct HeldLeases {
     all: Leases,
     /// The leases of all VIPs whose addresses can be on an interface.
     held: BTreeMap<VipId, Lease>,
-    /// The number of leases that have begun.
+    /// The number of VIP leases begun so far, used to allocate lease table entries round-robin.
     begun: usize,
 }
 
 impl HeldLeases {
-    /// `held` are the leases that the previous process had.
+    /// Starts with the VIP leases in `held`, which the previous lvsd process had.
     pub(super) fn new(all: Leases, held: Vec<(VipId, Lease)>) -> Self {
         Self { all, held: held.into_iter().collect(), begun: 0 }
     }
@@ -32,10 +32,11 @@ impl HeldLeases {
         self.held.iter().map(|(vip, lease)| (*vip, *lease))
     }
 
-    /// Begins a lease that expires at `end`, unless [`renew`](Self::renew) changes that. Returns `None` if no lease slot is free.
+    /// Begins a VIP lease that expires at `end`, unless [`renew`](Self::renew) changes that. Returns `None` if the lease table is full.
     pub(super) fn begin(&mut self, vip: VipId, end: BootTime) -> Option<Lease> {
         let is_free = |lease: &Lease| !self.held.values().any(|held| held == lease);
-        // Allocate slots round-robin to delay reuse: the kernel drops a released VIP's packets for a moment longer, based on its old slot.
+        // Allocate lease table entries round-robin to delay reuse: the kernel drops a released VIP's packets for a moment longer, based on
+        // its old entry.
         let all = self.all.iter();
         let mut next = all.clone().chain(all).skip(self.begun % self.all.iter().count());
         let lease = self.held.get(&vip).copied().or_else(|| next.find(is_free))?;
@@ -45,14 +46,14 @@ impl HeldLeases {
         Some(lease)
     }
 
-    /// Copies the current expiry time of each lease from the core.
+    /// Copies the current expiry time of each VIP lease from the failover core.
     pub(super) fn renew(&self, core: &Core) {
         for (vip, lease) in &self.held {
             lease.set_end(core.lease(*vip).unwrap_or_default());
         }
     }
 
-    /// Forgets a lease. No interface has the VIP's addresses any more.
+    /// Forgets a VIP's lease once no interface has the VIP's addresses any more.
     pub(super) fn remove(&mut self, vip: VipId) {
         self.held.remove(&vip);
     }
@@ -65,7 +66,7 @@ impl HeldLeases {
     }
 }
 
-/// Describes what follows if the kernel does not enforce leases because of this error.
+/// Builds the warning that the kernel does not enforce VIP leases, with the consequence and the cause.
 #[must_use]
 pub fn not_enforced_text(error: &str, deadtime: Duration) -> String {
     let consequence = if deadtime >= MIN_LIFETIME_DEADTIME {

@@ -22,7 +22,7 @@ const BATCH: usize = 16;
 /// The traffic class of network control, which routers and the interface's queue prefer: class selector 6 of RFC 4594
 /// section 3.1.
 const NETWORK_CONTROL: u32 = 0xc0;
-/// The size of the receive buffers in bytes. Heartbeats wait there while the thread cannot run.
+/// The size of the receive buffers in bytes. Heartbeats wait there while the cluster thread cannot run.
 const RECEIVE_BUFFER: usize = 1 << 20;
 /// A BPF program that accepts 0 bytes of each datagram: `BPF_RET | BPF_K` of `linux/bpf_common.h`.
 const DROP_ALL: [SockFilter; 1] = [SockFilter::new(0x06, 0, 0, 0)];
@@ -49,7 +49,7 @@ pub(super) struct Dropped {
 
 #[derive(Debug)]
 struct Link {
-    /// This node's address.
+    /// This node's IP address on the heartbeat link.
     own: IpAddr,
     /// The catch-all socket, which drops and counts datagrams that are not from a peer.
     other_senders: Option<CountingSocket>,
@@ -71,7 +71,7 @@ struct CountingSocket {
 }
 
 impl Links {
-    /// Opens the sockets. `own` has this node's address on each link, and `peers` those of the other nodes.
+    /// Opens the heartbeat sockets. `own` has this node's address on each link, and `peers` those of the other nodes.
     pub(super) fn open(now: BootTime, port: u16, own: &[IpAddr], peers: &[(NodeId, Vec<IpAddr>)]) -> Self {
         let links = own.iter().enumerate().map(|(at, own)| Link {
             own: *own,

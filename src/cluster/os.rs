@@ -40,7 +40,7 @@ impl Timer {
         if self.at == Some(at) {
             return Ok(());
         }
-        // Zero would disarm the timer.
+        // An expiry time of zero would disarm the timerfd.
         let time = TimeSpec::from_duration(at.since_origin().max(Duration::from_nanos(1)));
         self.timer.set(Expiration::OneShot(time), TimerSetTimeFlags::TFD_TIMER_ABSTIME)?;
         self.at = Some(at);
@@ -65,7 +65,7 @@ impl Waker {
     }
 
     pub(super) fn wake(&self) {
-        // Fails only if the counter is full, and then the thread wakes anyway.
+        // The write fails only if the eventfd's counter is full, and then the thread wakes anyway.
         let _ = self.0.write(1);
     }
 
@@ -85,7 +85,7 @@ impl AsFd for Waker {
 pub(super) fn poll(fds: &[&dyn AsFd]) -> io::Result<Vec<bool>> {
     let mut fds: Vec<PollFd<'_>> = fds.iter().map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN)).collect();
     match nix::poll::poll(&mut fds, PollTimeout::NONE) {
-        // An error counts as readable: reading returns it.
+        // A descriptor with an error counts as readable: the next read returns the error.
         Ok(_) | Err(Errno::EINTR) => Ok(fds.iter().map(|fd| fd.any() != Some(false)).collect()),
         Err(errno) => Err(errno.into()),
     }

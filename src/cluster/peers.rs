@@ -33,11 +33,11 @@ pub struct Settings {
     pub cluster: String,
     pub me: NodeId,
     pub keys: KeyRing,
-    /// The TCP port.
+    /// The TCP port on which directors accept each other's streams.
     pub port: u16,
-    /// The address of this director on each link.
+    /// The address of this director on each heartbeat link.
     pub own: Vec<IpAddr>,
-    /// The other directors.
+    /// The other directors of the cluster.
     pub peers: Vec<Peer>,
     pub vips: Vec<Vip>,
     /// Whether connections are synchronised. Otherwise the directors exchange only summaries of their status.
@@ -50,7 +50,7 @@ pub struct Settings {
 pub struct Peer {
     pub id: NodeId,
     pub name: String,
-    /// The peer's address on each link.
+    /// The peer's address on each heartbeat link.
     pub links: Vec<IpAddr>,
 }
 

@@ -1,4 +1,4 @@
-//! Changes the cluster's document.
+//! Proposes changes to the CIB, the cluster's replicated document.
 
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Weak};
@@ -11,23 +11,23 @@ use tokio::sync::{oneshot, watch};
 use super::os::Waker;
 use super::report::{Command, Report};
 
-/// How often [`Proposer::edit`] tries if other changes are committed first.
+/// How often [`Proposer::edit`] tries if other changes of the CIB are committed first.
 const ATTEMPTS: usize = 8;
-/// How long `Proposer::edit` waits for the conflicting document before it tries again.
+/// How long `Proposer::edit` waits for the conflicting CIB version before it tries again.
 const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why [`Proposer::edit`] failed.
+/// Why an edit of the CIB failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EditError {
-    /// The edited document is invalid.
+    /// The edited CIB is invalid.
     #[error("{0}")]
     Invalid(#[from] Problems),
-    /// The cluster did not commit the document.
+    /// The cluster did not commit the edited CIB.
     #[error(transparent)]
     Declined(#[from] ProposalError),
 }
 
-/// Proposes documents to the cluster. It does not keep the cluster thread running.
+/// Proposes new versions of the CIB to the cluster. It does not keep the cluster thread running.
 #[derive(Clone, Debug)]
 pub struct Proposer {
     pub(super) commands: Weak<SyncSender<Command>>,
@@ -36,13 +36,13 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// The latest document that this node knows to be committed.
+    /// The latest version of the CIB that this node knows to be committed.
     #[must_use]
     pub fn committed(&self) -> Document {
         self.report.borrow().view.document.clone()
     }
 
-    /// Proposes a document that replaces version `base`, and waits for the result.
+    /// Proposes a CIB that replaces version `base`, and waits for the result.
     pub async fn propose(&self, base: Version, document: Document) -> Result<Version, ProposalError> {
         let (reply, result) = oneshot::channel();
         let sent = self
@@ -56,10 +56,9 @@ impl Proposer {
         result.await.unwrap_or(Err(ProposalError::Uncertain))
     }
 
-    /// Edits the committed document, again if another change is committed first.
+    /// Edits the committed CIB, and retries if another change is committed first.
     ///
-    /// A document that `change` leaves as it is gets proposed as well, since only the DC knows whether it is the
-    /// latest.
+    /// A CIB that `change` leaves as it is gets proposed as well, since only the DC knows whether it is the latest.
     pub async fn edit(&mut self, change: impl Fn(&mut Cib)) -> Result<Version, EditError> {
         let mut attempts = ATTEMPTS;
         loop {

@@ -15,15 +15,15 @@ use crate::kernel::neighbour::conflicts::Conflict;
 /// A command to the cluster thread.
 #[derive(Debug)]
 pub enum Command {
-    /// Replaces the status of this node. The thread adds the digest of the configuration, and what it knows of the interfaces.
+    /// Replaces the status that this node sends in heartbeats. The cluster thread adds the digest of the configuration, and what it knows
+    /// of the interfaces.
     SetStatus(LocalStatus),
-    /// Proposes a new document to the cluster.
+    /// Proposes a new version of the CIB to the cluster.
     Propose {
-        /// The version that the document replaces. The proposal fails if another version is committed.
+        /// The CIB version that the proposal replaces. The proposal fails if another version is committed.
         base: Version,
-        /// The new document.
         document: Document,
-        /// Receives the committed version, or why the proposal failed.
+        /// Receives the committed CIB version, or why the proposal failed.
         reply: oneshot::Sender<Result<Version, ProposalError>>,
     },
     /// Hands all VIPs over to other nodes, since the daemon shuts down. [`Report::left`] says when that is done.
@@ -35,7 +35,7 @@ pub enum Command {
 /// An event for the director's log. Each is sent once.
 #[derive(Clone, Debug)]
 pub enum ClusterEvent {
-    /// A notice of the failover core.
+    /// A notification from the failover core, for example that a node is up or has restarted.
     Notice(Notice),
     /// Another program removed an address of a VIP that this node owns, and it was added again.
     AddressRestored(InterfaceAddress),
@@ -57,15 +57,15 @@ pub enum ClusterEvent {
     AddressConflict(Conflict),
     /// A VIP moves although its next owner has not confirmed in time that it has the connections.
     ConnectionsLate(VipId),
-    /// The thread may not use real-time scheduling or lock its memory, so heartbeats can be late.
+    /// The cluster thread may not use real-time scheduling or lock its memory, so heartbeats can be late.
     RealtimeDenied(String),
-    /// Why the kernel does not enforce leases, and what it does instead.
+    /// Why the kernel does not enforce VIP leases, and what it does instead.
     LeasesNotEnforced(String),
     /// Another program removed the filter that enforces leases from an interface, and it was attached again.
     LeaseFilterRestored,
     /// Writing to disk failed: what could not be stored, and the error.
     StorageError(&'static str, String),
-    /// A stored document was not usable.
+    /// A CIB file on disk was unusable at start-up.
     StoredFileRejected(String),
     /// The number of events that were dropped because the queue was full.
     EventsLost(u64),
@@ -74,11 +74,11 @@ pub enum ClusterEvent {
 /// The state of the cluster as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// When the report was made.
+    /// When the cluster thread took this snapshot of its state.
     pub at: BootTime,
     /// The state of the failover core.
     pub view: View,
-    /// The announcements of the VIPs on this node.
+    /// How far each of this node's VIPs has been announced to its neighbours.
     pub announced: Vec<(VipId, Announced)>,
     /// The number of dropped datagrams by reason: the reasons of [`Rejection`](failover::channel::Rejection), and
     /// `overrun` for those from a peer's address that the kernel dropped.
@@ -87,9 +87,9 @@ pub struct Report {
     pub unknown_senders: u64,
     /// The VIPs of this node whose leases the kernel enforces.
     pub enforced: Vec<VipId>,
-    /// Why the kernel does not enforce the other leases, and what it does instead.
+    /// Why the kernel does not enforce some VIP leases, and what it does instead.
     pub enforcement_error: Option<String>,
-    /// The file that cannot be written, and the error.
+    /// The cluster state file that cannot be written, and the error.
     pub storage_error: Option<String>,
     /// Whether this node has left the cluster, after [`Command::Leave`].
     pub left: bool,
@@ -114,13 +114,13 @@ impl Report {
     }
 }
 
-/// How far the announcement of a VIP has got.
+/// The progress of announcing a VIP's new location to the neighbours.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Announced {
     /// How many announcements were sent since the VIP was acquired.
     pub times: u64,
     /// The neighbours that were sent ARP requests from the VIP's addresses.
     pub asked: Vec<IpAddr>,
-    /// The neighbours that replied, and so know the VIP's new location.
+    /// The neighbours that replied to ARP requests from the VIP, and so know the VIP's new location.
     pub confirmed: Vec<IpAddr>,
 }

@@ -21,9 +21,9 @@ pub struct ClusterSettings {
     pub(super) core: Settings,
     pub(super) keys: KeyRing,
     pub(super) port: u16,
-    /// This node's address on each link.
+    /// This node's address on each heartbeat link.
     pub(super) own: Vec<IpAddr>,
-    /// The other nodes with their address on each link.
+    /// The other nodes with their address on each heartbeat link.
     pub(super) peers: Vec<(NodeId, Vec<IpAddr>)>,
     pub(super) vips: Vec<(VipId, Vec<InterfaceAddress>)>,
     /// The hosts that every node pings to measure its connectivity.
@@ -47,16 +47,12 @@ pub enum SettingsError {
     NotAMember {
         /// The name of this node.
         node: String,
-        /// The names of the listed nodes.
+        /// The names of the nodes in `[cluster] nodes`.
         present: Vec<String>,
     },
-    /// The keys cannot be read.
+    /// The cluster's authentication keys cannot be read.
     #[error("keys {path}: {cause}")]
-    Keys {
-        /// The key file.
-        path: String,
-        cause: keys::ReadError,
-    },
+    Keys { path: String, cause: keys::ReadError },
     /// A reload changes a setting that must be the same on all running directors.
     #[error(
         "[cluster] {0} cannot change while lvsd runs: restart the directors one at a time \
@@ -119,7 +115,7 @@ impl Names {
         )
     }
 
-    /// Why a VIP is where it is.
+    /// Describes why the cluster has placed a VIP on its node.
     #[must_use]
     pub fn reason(&self, reason: PlacementReason) -> String {
         match reason {
@@ -136,7 +132,7 @@ impl Names {
     }
 }
 
-/// The configuration of [`Takeover`](super::takeover::Takeover).
+/// The configuration of the thread that adds and removes VIP addresses.
 #[derive(Clone, Debug)]
 pub(super) struct TakeoverConfig {
     pub(super) vips: Vec<(VipId, Vec<InterfaceAddress>)>,
@@ -150,7 +146,7 @@ pub(super) struct TakeoverConfig {
 }
 
 impl ClusterSettings {
-    /// The settings for `node`, or `None` if no cluster is configured.
+    /// The cluster settings for `node`, or `None` if no cluster is configured.
     pub fn new(config: &Config, node: &str) -> Result<Option<Self>, SettingsError> {
         let Some(cluster) = &config.cluster else { return Ok(None) };
         let names = Names::of(config);
@@ -255,7 +251,7 @@ impl ClusterSettings {
         }
     }
 
-    /// Warnings about weak keys.
+    /// Warnings about weak cluster authentication keys.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         self.keys.warnings()
@@ -279,7 +275,7 @@ impl ClusterSettings {
     }
 }
 
-/// See [`LocalStatus::config_digest`](failover::core::LocalStatus::config_digest).
+/// A hash of this node's configuration, by which peers notice that their configurations differ.
 fn config_digest(config: &Config) -> u64 {
     let start = |digest: &[u8]| digest.first_chunk().map_or(0, |start| u64::from_be_bytes(*start));
     let file = start(&config.digest());

@@ -35,16 +35,16 @@ const HARD_STATE: &str = "vote.json";
 const ACCEPTED: &str = "cib-accepted.toml";
 const COMMITTED: &str = "cib-committed.toml";
 
-/// The maximum length of a stored document's header.
+/// The maximum length of the comment header of a CIB file.
 const MAX_HEADER_BYTES: u64 = 4096;
 
-/// The committed document in a state directory, without locking it. Empty if it cannot be read.
+/// Reads the committed CIB from a state directory, without locking it. Empty if it cannot be read.
 #[must_use]
 pub fn stored_cib(directory: &Path) -> Cib {
     fs::read(directory.join(COMMITTED)).ok().and_then(|text| Cib::read(&text).ok()).unwrap_or_default()
 }
 
-/// The node to which the files belong. Files of another node or cluster are not used.
+/// The node to which the cluster state files belong. Files of another node or cluster are not used.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) cluster: String,
@@ -56,31 +56,31 @@ pub(super) struct Storage {
     pub(super) hard_state: Writer<HardState>,
     pub(super) accepted: Writer<Document>,
     pub(super) committed: Writer<Document>,
-    /// The files that cannot be written, each with the error.
+    /// The cluster state files that cannot be written, each with the error.
     errors: BTreeMap<&'static str, String>,
 }
 
-/// The result of a write.
+/// The result of writing the Raft hard state or a CIB to disk.
 pub(super) enum Written {
     HardState(HardState),
     Accepted(DocumentId),
     Committed,
-    /// What could not be written, and the error. The write is retried, which does not return the error again.
+    /// Which cluster state could not be written, and the error. The write is retried, which does not return the error again.
     Failed(&'static str, String),
 }
 
-/// What the previous run stored.
+/// The cluster state that the previous lvsd process left on disk.
 #[derive(Debug, Default)]
 pub(super) struct Recovered {
     /// The Raft hard state. `None` if its file is missing, damaged or of another node.
     pub(super) hard_state: Option<HardState>,
     pub(super) documents: StoredDocuments,
-    /// The unusable documents, which were renamed, and why each is unusable.
+    /// The unusable CIB files, which were renamed, and why each is unusable.
     pub(super) rejected: Vec<String>,
 }
 
 impl Storage {
-    /// Reads the files, and starts the writer threads. They wake the cluster thread after each write.
+    /// Reads the cluster state files, and starts the writer threads. They wake the cluster thread after each write.
     pub(super) fn open(
         directory: &Path,
         identity: &Identity,
@@ -106,7 +106,7 @@ impl Storage {
         Ok((Self { hard_state, accepted, committed, errors: BTreeMap::new() }, recovered))
     }
 
-    /// Returns the result of the next completed write, without blocking.
+    /// Returns the result of the next completed write of a state file, without blocking.
     pub(super) fn poll(&mut self) -> Option<Written> {
         if let Ok(result) = self.hard_state.written.try_recv() {
             return Some(self.check("vote", HARD_STATE, result, Written::HardState));
@@ -137,17 +137,17 @@ impl Storage {
         }
     }
 
-    /// A file that cannot be written, with the error.
+    /// A cluster state file that cannot be written, with the error.
     pub(super) fn error(&self) -> Option<String> {
         self.errors.iter().next().map(|(file, error)| format!("{file}: {error}"))
     }
 }
 
-/// Writes a file, and tells the cluster thread the results.
+/// Writes one state file in the background, and tells the cluster thread the results.
 #[derive(Debug)]
 pub(super) struct Writer<T> {
     thread: background::LatestWriter<T>,
-    /// Receives each value that is on disk. When writing begins to fail, it receives the error once.
+    /// Receives each value once the writer thread has it on disk. When writing begins to fail, it receives the error once.
     written: Receiver<io::Result<T>>,
 }
 
@@ -182,7 +182,7 @@ impl<T: Clone + Send + 'static> Writer<T> {
     }
 }
 
-/// Reads both documents. Renames each file that is unusable, and describes it in `rejected`.
+/// Reads the accepted and the committed CIB. Renames each file that is unusable, and describes it in `rejected`.
 fn read_documents(
     directory: &Path,
     identity: &Identity,

@@ -52,14 +52,14 @@ use connections::{Listings, OwnConnections};
 use daemons::{BackupSocket, Daemons, MasterSocket};
 use report::Reporter;
 
-/// How long to wait after a failure of the daemons, of their sockets or of the listing of connections.
+/// How long to wait after a failure of the IPVS sync daemons, of their sockets or of the listing of connections.
 const RETRY: Duration = Duration::from_secs(2);
-/// How long the kernel may take to stop its daemons.
+/// How long the kernel may take to stop its IPVS sync daemons.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The handover to a peer that has been silent for this long is skipped, since nobody serves a VIP during the transfer. A working peer
 /// answers every second.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The capacity of the update queue. A peer that lags further behind gets a copy of the whole table instead.
+/// The capacity of the queue of connection updates. A peer that lags further behind gets a copy of the whole connection table instead.
 const MAX_UPDATES: usize = 1024;
 
 /// A planned move of a VIP that this node no longer serves. Dropping the `Handover` lets the new owner acquire the VIP.
@@ -85,7 +85,7 @@ impl fmt::Debug for Handover {
 
 #[derive(Debug)]
 enum Request {
-    /// This node owns a VIP from now on, or does not own it any more.
+    /// Tells the sync thread that this node has acquired or released a VIP.
     SetOwned(VipId, bool),
     HandOver(Handover),
 }
@@ -95,7 +95,7 @@ enum Request {
 pub struct Vips(mpsc::UnboundedSender<Request>);
 
 impl Vips {
-    /// The receiver gets the requests instead of a thread.
+    /// A handle for tests, whose requests go to the returned receiver instead of the sync thread.
     #[cfg(test)]
     pub(crate) fn channel() -> (Self, mpsc::UnboundedReceiver<impl Sized>) {
         let (requests, inbox) = mpsc::unbounded_channel::<Request>();
@@ -116,7 +116,7 @@ impl Vips {
 
 /// A handle that ends the sync thread when dropped. The kernel's sync daemons keep running for the next lvsd process.
 pub struct SyncThread {
-    /// Sends new settings to the thread. `None` only during `drop`.
+    /// Sends new settings to the sync thread. `None` only during `drop`.
     settings: Option<watch::Sender<Mode>>,
     pub vips: Vips,
     pub report: watch::Receiver<Arc<Report>>,
@@ -153,7 +153,7 @@ impl SyncThread {
                 connections: watch::Sender::default(),
             };
             runtime.block_on(worker.run());
-            // A thread that reads the connections may take seconds to end.
+            // Do not wait for blocking tasks: a thread that reads the IPVS connection table may take seconds to end.
             runtime.shutdown_background();
         };
         let thread = Some(threads::spawn("sync", run)?);
@@ -188,8 +188,8 @@ impl SyncThread {
         }
     }
 
-    /// Ends the synchronisation, and waits until the kernel's daemons are removed. While they run, the kernel refuses realservers of
-    /// another address family than their service.
+    /// Ends connection synchronisation, and waits until the kernel's sync daemons are removed. While they run, the kernel refuses
+    /// realservers of another address family than their service.
     pub async fn stop(&mut self) {
         self.configure(None);
         let removed = self.report.wait_for(|report| !report.has_daemons);
@@ -210,7 +210,7 @@ impl Drop for SyncThread {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Mode {
-    /// Before the first configuration, the daemons stay as an earlier process left them.
+    /// Before the first configuration, the IPVS sync daemons stay as an earlier process left them.
     #[default]
     Starting,
     Disabled,
@@ -229,7 +229,7 @@ struct Worker {
     connections: watch::Sender<Option<Arc<Context>>>,
 }
 
-/// What the tasks of all peers share.
+/// The state that the connection sync tasks of all peers share.
 struct Context {
     settings: Arc<Settings>,
     owned: watch::Receiver<BTreeSet<VipId>>,
@@ -239,7 +239,7 @@ struct Context {
     /// The port of the latest dummy connection of [`BackupSocket::flush`] that the master daemon has sent.
     flushed: watch::Sender<u16>,
     listings: Listings,
-    /// The latest stream to each peer.
+    /// The latest connection sync stream to each peer.
     streams: Mutex<BTreeMap<NodeId, Stream>>,
     reporter: Reporter,
 }
@@ -248,7 +248,7 @@ struct Context {
 #[derive(Clone)]
 struct Stream {
     handovers: mpsc::Sender<Handover>,
-    /// Whether the peer has a copy of the whole table.
+    /// Whether the peer has a copy of the whole IPVS connection table.
     is_complete: bool,
     last_message: Instant,
 }
@@ -259,21 +259,21 @@ impl Stream {
     }
 }
 
-/// An update that is broadcast to the sender tasks of all peers.
+/// A connection update that is broadcast to the sender tasks of all peers.
 #[derive(Clone, Debug)]
 enum Update {
     /// Connections of this director's VIPs that have changed.
     Records(Arc<[u8]>),
-    /// The kernel dropped this many messages of the master daemon.
+    /// The kernel dropped this many messages of the master sync daemon.
     Lost(u64),
     Moved(Moved),
 }
 
 impl Worker {
-    /// Runs until the settings' sender is dropped.
+    /// Runs the sync thread until its settings channel is closed.
     async fn run(mut self) {
         let mut mode = Mode::Starting;
-        // The listener and summary tasks keep running when the kernel's daemons fail.
+        // The listener and status summary tasks keep running when the kernel's sync daemons fail.
         let mut streams = JoinSet::new();
         loop {
             let current = self.settings.borrow_and_update().clone();
@@ -321,7 +321,7 @@ impl Worker {
                 if let Some(context) = context {
                     tokio::select! {
                         () = sender::serve(&context, peer, reader, writer) => {}
-                        // The daemons have failed. The peer connects again.
+                        // The IPVS sync daemons have failed, so close the stream. The peer reconnects.
                         _ = connections.changed() => {}
                     }
                 } else if first == Message::SubscribeSummaries {
@@ -345,7 +345,7 @@ impl Worker {
         tasks
     }
 
-    /// Synchronises connections until the settings change or the daemons fail.
+    /// Synchronises connections until the settings change or the IPVS sync daemons fail.
     async fn synchronise(&mut self, settings: Arc<Settings>) -> anyhow::Result<()> {
         let daemons = tokio::task::spawn_blocking(Daemons::start).await??;
         let context = Arc::new(Context {
@@ -382,7 +382,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Processes requests until the settings change.
+    /// Processes VIP ownership changes and handovers until the sync settings change.
     async fn process_requests(&mut self, context: Option<&Context>) -> anyhow::Result<()> {
         loop {
             let request = tokio::select! {
@@ -410,7 +410,7 @@ impl Worker {
 }
 
 impl Context {
-    /// Passes a handover to the task that sends to the next owner.
+    /// Passes a VIP handover to the task that sends connections to the next owner.
     fn hand_over(&self, handover: Handover) {
         let stream = self.streams().get(&handover.to).filter(|stream| stream.is_ready()).cloned();
         let (vip, to) = (handover.vip, handover.to);
@@ -463,7 +463,7 @@ impl Context {
         Ok(())
     }
 
-    /// Selects the connections of these VIPs.
+    /// Returns a filter that matches the IPVS connections of the given VIPs.
     fn own_connections(&self, vips: &BTreeSet<VipId>) -> OwnConnections {
         OwnConnections { addresses: self.settings.addresses(vips) }
     }
@@ -473,16 +473,16 @@ impl Context {
     }
 }
 
-/// Sends the messages of the master daemon to the tasks of all peers.
+/// Sends the messages of the master sync daemon to the sender tasks of all peers.
 async fn relay(context: Arc<Context>, mut master: MasterSocket) -> anyhow::Result<()> {
     loop {
         let mut messages = Vec::new();
         master.receive(|message| messages.push(message.to_vec())).await?;
-        // This node may have acquired a VIP while it waited.
+        // Look up the owned VIPs only now: this node may have acquired one while it waited for sync messages.
         let own = context.own_connections(&context.owned());
         let mut flushed = None;
         for records in connections::split(own.select(&messages, |port| flushed = Some(port))) {
-            // Fails if no peer is connected.
+            // Sending fails only if no peer is connected, and then nobody needs the records.
             drop(context.updates.send(Update::Records(records.into())));
         }
         if let Some(port) = flushed {
@@ -496,7 +496,7 @@ async fn relay(context: Arc<Context>, mut master: MasterSocket) -> anyhow::Resul
 }
 
 async fn watch_daemons(context: Arc<Context>, daemons: Daemons) -> anyhow::Result<()> {
-    // Fails if the backup daemon does not process its messages.
+    // Test the sync daemons with a flush, which fails if the backup daemon does not process its messages.
     context.flush().await?;
     context.reporter.recover();
     let mut daemons = Some(daemons);

@@ -43,9 +43,9 @@ pub(super) use thread::{Command, Reply, Status, TakeoverThread};
 const ADDRESS_IN_USE_HOLD: Duration = Duration::from_secs(30);
 /// The bounds of the ARP probe timeout, which is 1/15 of the deadtime.
 const PROBE_TIMEOUT: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
-/// How long the result of a probe is valid.
+/// How long the result of an ARP probe for a VIP's addresses is valid.
 const PROBE_VALID: Duration = Duration::from_secs(1);
-/// The time between two attempts to add an address from a reload.
+/// The time between two attempts to add an address that a reload gave to an acquired VIP.
 const ADDITION_RETRY: Duration = Duration::from_secs(1);
 
 pub(super) struct Takeover<I = Linux> {
@@ -58,7 +58,7 @@ pub(super) struct Takeover<I = Linux> {
     rules_revisions: BTreeMap<VipId, Revision>,
     /// The VIPs whose addresses are added once their SNAT rules are in the kernel.
     awaiting_rules: BTreeSet<VipId>,
-    /// The acquired VIPs that lack addresses from a reload.
+    /// The acquired VIPs that still lack addresses which a reload added to their configuration.
     additions: BTreeMap<VipId, Addition>,
     /// The VIPs with an address that an unknown host uses, each with the end of [`ADDRESS_IN_USE_HOLD`].
     in_use: BTreeMap<VipId, BootTime>,
@@ -67,20 +67,20 @@ pub(super) struct Takeover<I = Linux> {
     events: Vec<ClusterEvent>,
 }
 
-/// The probe that precedes a takeover.
+/// The state of the ARP probe that precedes a VIP takeover.
 #[derive(Clone, Copy, Debug)]
 enum ProbeState {
-    /// A probe started before the lease is granted, because the VIP's owner is silent.
+    /// An ARP probe started before the lease is granted, because the VIP's owner is silent.
     Early,
-    /// An early probe has ended.
+    /// An ARP probe that started before the lease was granted has ended, at this time and with this result.
     Finished(BootTime, ProbeResult),
-    /// The result decides whether the VIP is acquired. `last` if this is the second probe, which is not repeated.
+    /// An ARP probe whose result decides whether the VIP is acquired. `last` if this is the second probe, which is not repeated.
     Acquiring { last: bool },
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Addition {
-    /// When to probe the added addresses again. `None` during a probe.
+    /// When to probe again by ARP for the addresses that a reload added to the VIP. `None` during a probe.
     next_probe: Option<BootTime>,
     last_result: ProbeResult,
 }
@@ -144,7 +144,7 @@ impl<I: Interfaces> Takeover<I> {
         self.neighbours.listen(self.addresses.links(), &self.addresses.interfaces());
     }
 
-    /// Acquires a VIP while this node has the lease, after a probe unless its previous owner has `released` it.
+    /// Acquires a VIP while this node has the lease, after an ARP probe unless its previous owner has `released` it.
     fn acquire(&mut self, vip: VipId, now: BootTime, released: bool, lease: Lease) {
         self.addresses.set_lease(vip, lease);
         self.request_rules(vip);
@@ -185,7 +185,7 @@ impl<I: Interfaces> Takeover<I> {
         self.forget_removed_addresses();
     }
 
-    /// Ends the confirmations of addresses that are not on this node any more.
+    /// Stops asking neighbours by ARP to confirm VIP addresses that are not on this node any more.
     fn forget_removed_addresses(&mut self) {
         let present = self.addresses.acquired().flat_map(|vip| self.addresses.present(vip));
         let present: BTreeSet<Ipv4Addr> = ipv4(present).map(|(_, address)| address).collect();
@@ -275,13 +275,13 @@ impl<I: Interfaces> Takeover<I> {
         }
     }
 
-    /// Adds addresses from a reload, unless another host has one. The VIP stays acquired in any case.
+    /// Adds the addresses that a reload gave to a VIP, unless the ARP probe found one on another host. The VIP stays acquired in any case.
     fn on_addition_probed(&mut self, vip: VipId, result: ProbeResult, now: BootTime) {
         let Some(addition) = self.additions.get_mut(&vip) else { return };
         addition.next_probe = Some(now + ADDITION_RETRY);
         let is_new = std::mem::replace(&mut addition.last_result, result) != result;
         if matches!(result, ProbeResult::Unknown(..)) {
-            // The next probe can tell whether the unknown host is a realserver.
+            // Resolve the realservers' MAC addresses, so that the next ARP probe can tell whether the unknown host is a realserver.
             self.neighbours.resolve_realservers(now);
         }
         match result {
@@ -364,7 +364,7 @@ impl<I: Interfaces> Takeover<I> {
         events
     }
 
-    /// When [`update`](Self::update) must be called at the latest.
+    /// The next timer deadline of the VIP takeovers, by which [`update`](Self::update) must be called.
     fn poll_timeout(&self) -> Option<BootTime> {
         let timeouts = [
             self.addresses.poll_timeout(),
@@ -382,7 +382,7 @@ impl<I: Interfaces> Takeover<I> {
         self.neighbours.fds().chain([addresses, rules])
     }
 
-    /// Removes all addresses and then the SNAT rules, since the daemon ends. Unmanaged VIPs keep both.
+    /// Removes all VIP addresses and then the SNAT rules, since the daemon ends. Unmanaged VIPs keep both.
     fn clear(&mut self) {
         let unmanaged = self.addresses.clear();
         self.rules.retain_vips(&unmanaged);

@@ -40,9 +40,9 @@ use routes::ClusterRoutes;
 const HANDOVER: Duration = Duration::from_secs(2);
 /// How often a stopping director checks whether its VIPs have new owners.
 const HANDOVER_CHECK: Duration = Duration::from_millis(5);
-/// How long a director that starts waits for the latest document, in addition to the deadtime.
+/// How long a director that starts waits for the latest CIB, in addition to the deadtime.
 const DOCUMENT_TRANSFER: Duration = Duration::from_secs(1);
-/// The [format level](failover::wire) of nodes that report outages in place of a director that is cut off.
+/// The lowest protocol version ([format level](failover::wire)) at which nodes report outages in place of a director that is cut off.
 const CUT_OFF_LEVEL: u8 = 3;
 
 pub(super) struct ClusterMember {
@@ -54,34 +54,35 @@ pub(super) struct ClusterMember {
     /// The number of ping hosts and monitors of the cluster.
     connectivity_checks: u32,
     pub(super) history: History,
-    /// How often other nodes have restarted without being dead in between.
+    /// How often other nodes have restarted without being declared dead in between.
     restarts: BTreeMap<NodeId, u32>,
-    /// The readiness last sent to the cluster thread.
+    /// This director's readiness to take VIPs over, as last sent to the cluster thread.
     reported_status: Option<LocalStatus>,
-    /// The object in the event of each open VIP fault. The end must name the same object, also if a reload has removed the VIP.
+    /// The object named in the event that reported each ongoing VIP fault. The recovery event must name the same object, even if a reload
+    /// has removed the VIP.
     fault_objects: BTreeMap<VipId, Object>,
     recovery: RecoveryTracker,
     pub(super) overrides: SharedOverrides,
-    /// Until when this director waits for the latest document after its start.
+    /// Until when this director waits for the latest CIB after its start.
     awaits_document: Option<Instant>,
-    /// What the last decisions about VIPs were based on.
+    /// The cluster state on which the last decisions about routed VIPs and VIP programs were based.
     pub(super) routes: ClusterRoutes,
     pub(super) peer_reports: watch::Receiver<BTreeMap<NodeId, PeerReport>>,
     events: Events,
 }
 
-/// What a member of a cluster waits for.
+/// A cluster-related event that wakes the director's event loop.
 pub(super) enum NextEvent {
     Cluster(ClusterEvent),
-    /// All checks have been repeated since this director returned to the cluster.
+    /// All health checks have been repeated since this director returned to the cluster.
     ChecksRenewed,
     /// The report of a peer has changed or expired.
     PeerReport,
-    /// The cluster has stored an override, or has not.
+    /// The attempt to store a realserver override in the CIB has succeeded or failed.
     Override(Box<SharedCommand>),
 }
 
-/// Waits for the next event, forever if there is no cluster. Returns `None` if the cluster thread has ended.
+/// Waits for the next cluster event, forever if there is no cluster. Returns `None` if the cluster thread has ended.
 pub(super) async fn next_event(member: &mut Option<ClusterMember>) -> Option<NextEvent> {
     let Some(ClusterMember { handle, recovery, overrides, peer_reports, .. }) = member else {
         return std::future::pending().await;
@@ -94,7 +95,7 @@ pub(super) async fn next_event(member: &mut Option<ClusterMember>) -> Option<Nex
     }
 }
 
-/// Waits until this director gets or loses the connections of others, or returns to the cluster.
+/// Waits until the set of peers whose connections are fully synchronised to this director changes, or this director rejoins the cluster.
 pub(super) fn recovery_change(member: Option<&ClusterMember>) -> impl Future<Output = ()> + use<> {
     let change = member.map(|member| {
         let Handle { report, sync, .. } = &member.handle;
@@ -109,7 +110,7 @@ pub(super) fn recovery_change(member: Option<&ClusterMember>) -> impl Future<Out
     }
 }
 
-/// Waits until [`ClusterMember::routes`] is outdated.
+/// Waits for a change of the cluster state that routed VIPs and VIP programs depend on.
 pub(super) fn routes_change(member: Option<&ClusterMember>) -> impl Future<Output = ()> + use<> {
     let known = member.map(|member| (member.handle.report.clone(), member.me, member.routes.clone()));
     async move {
@@ -160,7 +161,7 @@ impl ClusterMember {
         }
     }
 
-    /// Applies a new configuration.
+    /// Applies a reloaded configuration to this director's cluster membership.
     pub(super) fn configure(&mut self, config: &Config, settings: ClusterSettings) {
         self.read_config(config);
         self.handle.configure(Names::of(config), settings);
@@ -186,7 +187,7 @@ impl ClusterMember {
 
     /// Tells the peers what only this director can observe, and tells the synchronisation which realservers have lost their connections here.
     pub(super) fn report_to_peers(&self, config: &Config, health: &HealthTracker, reconciler: &Reconciler) {
-        // Only the owner's checks take the path of the clients. With a routed VIP, each director has paths of its own.
+        // Only the checks of a VIP's owner take the same network path as the clients. With a routed VIP, each director has its own path.
         let is_authoritative = |address: IpAddr| match config
             .vips
             .iter()
@@ -205,7 +206,7 @@ impl ClusterMember {
         }
     }
 
-    /// The results of the repeated checks have been handled.
+    /// Notes that the results of the health checks repeated after rejoining the cluster have been handled.
     pub(super) fn finish_renewal(&mut self) {
         self.recovery.finish_renewal();
     }
@@ -220,7 +221,7 @@ impl ClusterMember {
         }
     }
 
-    /// Whether realservers may have been drained while this director was stopped.
+    /// Whether this director still waits for the latest CIB, in which realservers may have been drained while it was stopped.
     pub(super) const fn awaits_document(&self) -> bool {
         self.awaits_document.is_some()
     }
@@ -245,12 +246,12 @@ impl ClusterMember {
                 has_interfaces: node.status.faults.iter().all(|(_, fault)| *fault != VipFault::LinkDown),
                 connectivity: node.status.connectivity,
             };
-            // Earlier releases leave all messages to the first director.
+            // Earlier lvsd releases leave all alerts to the first director, so ignore connectivity while the cluster has such a node.
             let reach = if report.view.format_level < CUT_OFF_LEVEL { Reach::default() } else { reach };
             DirectorState { id, state: node.state, restarts, reach }
         };
         let states = nodes.map(state).collect();
-        // Routed VIPs need no majority.
+        // Routed VIPs need no cluster quorum.
         let needs_majority = !config.vips.is_empty() && config.routed_vips.is_empty();
         let is_isolated = needs_majority && !report.view.quorate && report.announced.is_empty();
         Some(Directors { me: self.me?, states, deadtime: self.deadtime, is_isolated })
@@ -361,7 +362,7 @@ impl ClusterMember {
 
 const CLUSTER: &str = "cluster";
 
-/// The kind, object and text of the event for a notice of the core.
+/// The kind, object and text of the logged event for a notice of the failover core.
 fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, String) {
     let node = |id: NodeId| Object::Node(names.node(id));
     let vip = |id: VipId| Object::Vip(names.vip(id));

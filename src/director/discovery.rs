@@ -8,12 +8,12 @@ use crate::config::{Discovered, Server, Source};
 use crate::realservers::discovery::{Discovery, Lookup};
 use crate::support::events::{Cause, Events, Kind};
 
-/// A result that was not applied, so that the realservers of its source stay as they are.
+/// The result of a DNS or file lookup that was not applied, so that the realservers of its source stay as they are.
 #[derive(Debug)]
 struct RejectedLookup {
     why: String,
     since: Timestamp,
-    /// The realservers, if a reload accepts them.
+    /// The realservers that the rejected lookup found, if `lvsd reload` would accept them.
     servers: Option<Vec<Server>>,
 }
 
@@ -21,12 +21,12 @@ struct RejectedLookup {
 pub(super) struct Lookups {
     discovery: Discovery,
     rejected: BTreeMap<Source, RejectedLookup>,
-    /// The sources whose latest result has a warning, with the start of the warning.
+    /// The DNS names and realserver files whose latest lookup has a warning, with the time when the warning began.
     warnings: BTreeMap<Source, (Timestamp, String)>,
     events: Events,
 }
 
-/// Refuses a result that lacks most of the realservers of a family.
+/// Refuses a lookup result that leaves fewer than half as many IPv4 or IPv6 realservers as before.
 fn check_loss(current: &[Server], found: &[Server]) -> Result<(), String> {
     let count =
         |servers: &[Server], is_ipv4| servers.iter().filter(|it| it.address.is_ipv4() == is_ipv4).count();
@@ -46,7 +46,7 @@ impl Lookups {
         Self { discovery: Discovery::default(), rejected: BTreeMap::new(), warnings: BTreeMap::new(), events }
     }
 
-    /// Follows the sources of a new configuration, and forgets the rejections that it has accepted.
+    /// Watches the DNS names and realserver files of a new configuration, and forgets the rejected lookups that it has accepted.
     pub(super) fn follow(&mut self, active: &Discovered) {
         self.discovery.follow(active);
         self.warnings.retain(|source, _| active.contains_key(source));
@@ -59,14 +59,14 @@ impl Lookups {
         self.discovery.next().await
     }
 
-    /// Returns the new realservers of a source, unless there are many fewer than before.
+    /// Returns the new realservers of a DNS name or file, unless there are many fewer than before.
     pub(super) fn on_lookup(
         &mut self,
         active: &Discovered,
         (source, result): Lookup,
     ) -> Option<(Source, Vec<Server>)> {
         self.set_warning(active, &source, result.as_ref().ok().and_then(|found| found.warning.clone()));
-        // A reload may have removed the source.
+        // A reload may have removed the DNS name or file that was looked up.
         let current = active.get(&source)?;
         let rejection = match result.map(|found| found.servers) {
             Ok(servers) if servers == *current => None,
@@ -89,7 +89,7 @@ impl Lookups {
         self.warnings.insert(source.clone(), (since.unwrap_or_else(Timestamp::now), warning));
     }
 
-    /// The rejections and warnings of all sources, for the status.
+    /// The rejected lookups and the warnings of all DNS names and realserver files, for the status.
     pub(super) fn problems(&self) -> Vec<(&Source, Timestamp, String)> {
         let rejections = self
             .rejected
@@ -99,7 +99,7 @@ impl Lookups {
         rejections.chain(warnings).collect()
     }
 
-    /// Notes why the latest result of a source is not used, with the realservers if a reload accepts them.
+    /// Notes why the latest lookup of a DNS name or realserver file is not used, with the realservers if a reload accepts them.
     pub(super) fn set_rejection(&mut self, source: Source, rejection: Option<(String, Option<Vec<Server>>)>) {
         let Some((why, servers)) = rejection else {
             self.rejected.remove(&source);
@@ -113,7 +113,7 @@ impl Lookups {
         self.rejected.insert(source, RejectedLookup { why, since, servers });
     }
 
-    /// The realservers that a reload takes for the sources of the active configuration.
+    /// The discovered realservers that a reload uses: the active ones, or those of a rejected lookup that a reload accepts.
     pub(super) fn accepted(&self, active: &Discovered) -> Discovered {
         let rejected = self.rejected.iter();
         let accepted =

@@ -16,16 +16,16 @@ use crate::support::threads;
 
 type Reply = oneshot::Sender<Result<Diagnosis, RequestError>>;
 
-/// An examination that runs in a thread of its own.
+/// An `lvsd doctor` examination that runs in a thread of its own.
 pub(super) struct Running {
     result: oneshot::Receiver<Diagnosis>,
     reply: Reply,
     services: BTreeSet<Name>,
-    /// The VIPs of this director at the start of the examination. A move invalidates the result.
+    /// The VIPs of this director at the start of the `lvsd doctor` examination. A VIP move invalidates the result.
     vips: BTreeSet<IpAddr>,
 }
 
-/// Waits for the end of an examination, and forever without one. `None` if it has failed.
+/// Waits for the end of an `lvsd doctor` examination, and forever without one. `None` if it has failed.
 pub(super) async fn end(running: &mut Option<Running>) -> Option<Diagnosis> {
     match running {
         Some(running) => (&mut running.result).await.ok(),
@@ -34,7 +34,7 @@ pub(super) async fn end(running: &mut Option<Running>) -> Option<Diagnosis> {
 }
 
 impl Director {
-    /// Starts to examine one service, or all services if `service` is `None`.
+    /// Starts an `lvsd doctor` examination of one service, or of all services if `service` is `None`.
     pub(super) async fn examine(&mut self, service: Option<String>, reply: Reply) {
         let all = self.config.services.iter().map(|it| &it.name);
         let is_wanted = |name: &&Name| service.as_ref().is_none_or(|wanted| wanted == name.as_str());
@@ -63,7 +63,7 @@ impl Director {
             config: self.config.clone(),
         };
         let (sender, result) = oneshot::channel();
-        // Without the thread, the sender is dropped, which ends the examination.
+        // If the `doctor` thread cannot start, its result channel closes, which ends the examination.
         let run = move || examination.run().map(|diagnosis| sender.send(diagnosis));
         drop(threads::spawn("doctor", run));
         self.examination =
@@ -83,11 +83,11 @@ impl Director {
         drop(reply.send(result));
     }
 
-    /// Removes what only an examination has needed. After a failure, the next call tries again.
+    /// Removes from the kernel what only `lvsd doctor` has needed. After a failure, the next call tries again.
     pub(super) async fn clean_up_examination(&mut self) {
         if self.examination.is_none() && !self.reconciler.examined().is_empty() {
             match self.set_examined(BTreeSet::new()).await {
-                // Addresses may have changed meanwhile.
+                // Update the via-VIP checks: this machine's addresses may have changed while `lvsd doctor` ran.
                 Ok(()) => self.realservers.follow_paths(&self.config, &mut self.reconciler).await,
                 Err(refusal) => tracing::debug!(%refusal, "the checks of an examination are removed later"),
             }

@@ -12,10 +12,10 @@ use crate::reconcile::state::StoreError;
 use crate::reconcile::{ApplyError, ReleaseError};
 use crate::support::object::Object;
 
-/// Receives a sentence about the result.
+/// The channel that answers an operator's request with a sentence about the result, or an error.
 pub(super) type Reply = oneshot::Sender<Result<String, RequestError>>;
 
-/// Why a request failed. It has changed nothing, except for [`Pending`](Self::Pending) and failed releases.
+/// Why a request to the director failed. It has changed nothing, except for [`Pending`](Self::Pending) and a failed `lvsd release`.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     #[error("{0}")]
@@ -25,7 +25,7 @@ pub enum RequestError {
     /// The change of the cluster's configuration needs a restart.
     #[error(transparent)]
     Cluster(#[from] SettingsError),
-    /// The cluster's document was not changed.
+    /// The edit of the cluster's CIB failed.
     #[error(transparent)]
     Unchanged(#[from] EditError),
     #[error("this director is standalone; the file has no [cluster]")]
@@ -40,7 +40,7 @@ pub enum RequestError {
     /// A VIP cannot be managed or unmanaged now.
     #[error("vip {vip}: {why}")]
     Unmanageable { vip: String, why: String },
-    /// The cluster has the command, but has not carried it out in time.
+    /// The cluster has accepted the operator's command, but has not carried it out in time.
     #[error("{object}: accepted, but not completed: {why}")]
     Pending { object: Object, why: String },
     #[error(transparent)]
@@ -51,12 +51,12 @@ pub enum RequestError {
     Apply(#[from] ApplyError),
     #[error(transparent)]
     Release(#[from] ReleaseError),
-    /// The active configuration does not have this source of realservers, so there is no earlier result.
+    /// The lookup of a DNS name or realserver file failed. It is not in the active configuration, so there is no earlier result to use.
     #[error("cannot find the realservers of {from}: {why}; nothing was changed")]
     Undiscovered { from: Source, why: String },
     #[error("{0}")]
     NoInterface(String),
-    /// Other programs have added services of the configuration.
+    /// The kernel already has IPVS services of the configuration, which other programs have added.
     #[error(
         "the kernel already has {}, not created by lvsd and different from the file: {}\n\
          run `ipvsadm -D` to delete such services, or `lvsd run --adopt` to take them over",
@@ -78,13 +78,13 @@ pub enum RequestError {
     TooManyOverrides,
     #[error("no examination: {0}; try again")]
     Examination(&'static str),
-    /// Not every recipient has got the test message.
+    /// Not every recipient has got the test alert.
     #[error("{0}")]
     AlertTest(String),
 }
 
 impl RequestError {
-    /// The refusal for the operator who has asked. Unlike the other forms, it has excerpts of the file.
+    /// The error message for the operator who made the request. Unlike the other forms, it has excerpts of the configuration file.
     #[must_use]
     pub fn for_caller(&self) -> String {
         match self {
@@ -93,7 +93,7 @@ impl RequestError {
         }
     }
 
-    /// The refusal in one line.
+    /// Why the request failed, in one line.
     #[must_use]
     pub fn headline(&self) -> String {
         match self {

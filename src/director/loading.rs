@@ -1,4 +1,4 @@
-//! Reads configurations and waits until their state is on disk, while the director goes on. One job runs at a time.
+//! Reads configurations and waits for the state file to be saved, without blocking the director. One load runs at a time.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -20,18 +20,18 @@ use crate::status::ActiveConfig;
 use crate::support::background::Pending;
 use crate::support::events::{Cause, Events, Kind};
 
-/// How long it may take to read a file, with all files, users and hosts that it names.
+/// How long it may take to read a configuration file, with all files, users and hosts that it names.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a reload waits for the realservers of new DNS names and lists.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a reload waits for the disk before it is refused.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long realservers that were found wait for the disk before they are used nevertheless.
+/// How long newly discovered realservers wait for the state file to be saved before they are used nevertheless.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Why a configuration is loaded.
 pub(super) enum Job {
-    /// `cut` ends connections instead of draining them.
+    /// A reload of the configuration file. `cut` ends connections instead of draining them.
     Reload {
         cut: bool,
         reply: Reply,
@@ -47,26 +47,26 @@ pub(super) enum Job {
     },
 }
 
-/// A configuration, with all that has to be read for it.
+/// A fully loaded configuration, with its warnings and cluster settings.
 pub(super) struct Loaded {
     pub(super) config: Config,
     pub(super) warnings: Vec<String>,
     pub(super) cluster: Option<cluster::ClusterSettings>,
 }
 
-/// How far a job has got.
+/// How far the loading of a configuration has got.
 pub(super) enum Step {
     Read(Result<Box<Loaded>, RequestError>),
     Saved(Box<Loaded>, Result<(), StoreError>),
 }
 
-/// Runs the jobs one at a time, and remembers the outcome of the last reload for the status.
+/// Runs reloads and updates of discovered realservers one at a time, and remembers the outcome of the last reload for the status.
 pub(super) struct ConfigLoader {
     waiting: VecDeque<Job>,
     running: JoinSet<(Job, Step)>,
     pub(super) lookups: Lookups,
     file: ActiveConfig,
-    /// When and why the latest version of the file was rejected.
+    /// When and why the latest version of the configuration file was rejected.
     rejected: Option<(Timestamp, String)>,
     /// Whether to take over services and addresses of the configuration that other programs have added.
     pub(super) adopt: bool,
@@ -100,9 +100,9 @@ impl ConfigLoader {
         self.running.is_empty()
     }
 
-    /// Waits for the next step of a job. Cancelling loses nothing.
+    /// Waits for the next step of loading a configuration. Cancelling loses nothing.
     pub(super) async fn next(&mut self, active: &Config) -> (Job, Step) {
-        // Results of DNS wait while a job runs, since the job may replace the realservers that they are compared with.
+        // Hold DNS results back while a configuration loads, since it may replace the realservers that they are compared with.
         loop {
             match self.running.join_next().await {
                 Some(Ok(step)) => return step,
@@ -126,7 +126,7 @@ impl ConfigLoader {
         self.start_next_job(active);
     }
 
-    /// Continues a job with [`Step::Saved`] when the disk has the planned state.
+    /// Continues loading a configuration with [`Step::Saved`] once the planned state file is on disk.
     pub(super) fn wait_for_disk(&mut self, job: Job, loaded: Box<Loaded>, store: &Arc<Store>) {
         let is_discovery = matches!(job, Job::Discovery { .. });
         let flushed = store.flushed(if is_discovery { DISCOVERY_TIMEOUT } else { RELOAD_TIMEOUT });
@@ -183,7 +183,7 @@ impl ConfigLoader {
     }
 }
 
-/// Adds the discovered realservers, and derives the cluster's settings. Looks up only the sources that are not `known`.
+/// Adds the discovered realservers, and derives the cluster's settings. Looks up only the DNS names and files that are not `known`.
 fn complete(
     mut config: Config,
     mut known: Discovered,
@@ -204,7 +204,7 @@ fn complete(
     cluster::ClusterSettings::refuse_change(active, &config)?;
     let cluster = cluster::ClusterSettings::new(&config, node)?;
     let mut config = if active.is_witness { config.for_witness() } else { config };
-    // The warnings about the status page read its certificate, on which new realservers must not depend.
+    // Skip the status page's warnings for discovered realservers: computing them reads its certificate, on which discovery must not depend.
     let status = config.status.take_if(|_| is_discovery);
     let warnings = config.warnings();
     config.status = config.status.or(status);

@@ -15,16 +15,16 @@ use crate::realservers::overrides::{Action, Override, Overrides};
 use crate::reconcile::Reconciler;
 use crate::support::events::{Cause, Kind};
 
-/// What an operator wants for a realserver.
+/// An operator's command that overrides the state of a realserver.
 #[derive(Clone, Debug)]
 pub struct OverrideCommand {
-    /// The service, or `None` for all services. `realserver` can then also be an address.
+    /// The service in which the realserver is overridden, or `None` for all services. `realserver` can then also be an address.
     pub service: Option<String>,
     pub realserver: String,
     pub action: Action,
     pub duration: Option<Duration>,
     pub user: Option<String>,
-    /// Whether the override is only for this director.
+    /// Whether the realserver override is only for this director.
     pub is_local: bool,
 }
 
@@ -48,7 +48,7 @@ impl Director {
         self.finish_override(SharedCommand { accepted, result: Err(outcome) });
     }
 
-    /// Answers a command. An override that the cluster has not stored applies only to this director.
+    /// Answers an operator's realserver override command. An override that the cluster has not stored applies only to this director.
     pub(super) fn finish_override(&mut self, SharedCommand { accepted, result }: SharedCommand) {
         let Accepted { new, effect, reply } = accepted;
         let scope = match &result {
@@ -72,7 +72,8 @@ impl Director {
         }
     }
 
-    /// Applies a new document of the cluster, and ends the overrides whose time is over. `has_changed` says that local overrides are new.
+    /// Applies the realserver overrides of a new CIB, and ends the overrides whose time is over. `has_changed` says that local overrides
+    /// are new.
     pub(super) fn update_overrides(&mut self, mut has_changed: bool) {
         if let Some(member) = &mut self.cluster {
             has_changed |= member.read_overrides();
@@ -91,12 +92,12 @@ impl Director {
     }
 }
 
-/// The overrides in the cluster's committed document.
+/// The realserver overrides in the cluster's committed CIB.
 pub(super) fn shared_overrides(cluster: Option<&ClusterMember>) -> Overrides {
     cluster.map(|member| member.overrides.committed.clone()).unwrap_or_default()
 }
 
-/// Saves an override in this director's state file, once for each service that it applies to.
+/// Saves a realserver override in this director's state file, once for each service that it applies to.
 fn set_locally(config: &Config, reconciler: &mut Reconciler, new: &Override) {
     let mut local = reconciler.state().overrides.clone();
     let members = config.realservers().filter(|(service, it)| new.applies_to(service, it));

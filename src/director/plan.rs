@@ -25,14 +25,14 @@ use crate::reconcile::{self, Observed};
 pub struct Current<'a> {
     pub health: &'a HealthTracker,
     pub state: &'a State,
-    /// The overrides in the cluster's document.
+    /// The realserver overrides in the cluster's CIB.
     pub overrides: &'a Overrides,
     pub routed_vips: &'a RoutedVips,
     /// Whether to take over services and addresses of the configuration that other programs have added.
     pub adopt: bool,
 }
 
-/// The changes of a new configuration, and the state after them.
+/// The changes that a new configuration requires, and the director's state after them.
 pub struct ReloadPlan {
     pub(super) overrides: Overrides,
     pub(super) health: HealthTracker,
@@ -41,17 +41,17 @@ pub struct ReloadPlan {
     pub kernel: reconcile::Plan,
 }
 
-/// The description of a plan.
+/// What a reload would change, as text for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Preview {
-    /// One line for each change, in their order, and for each service whose clients get other realservers.
+    /// One line for each change of the reload, in order, and for each service whose clients get other realservers.
     pub changes: Vec<String>,
-    /// The number of changes of each kind.
+    /// How many changes of each kind the reload would make.
     pub summary: String,
 }
 
 impl ReloadPlan {
-    /// `rules` are the changes of NAT rules.
+    /// Describes the planned reload for the operator. `rules` are the changes of NAT rules.
     #[must_use]
     pub fn preview(&self, rules: &[nat::Change]) -> Preview {
         let reconcile::Plan { changes, later, .. } = &self.kernel;

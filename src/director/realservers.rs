@@ -29,7 +29,7 @@ const SAVE_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct Realservers {
     health: HealthTracker,
-    /// The overrides in force, of this director and of its cluster.
+    /// The realserver overrides in force, of this director and of its cluster.
     overrides: Overrides,
     checks: Checks,
     /// The via-VIP monitors last sent to the check thread, kept to detect changes.
@@ -42,7 +42,7 @@ pub(super) struct Realservers {
 }
 
 impl Realservers {
-    /// Starts with the health that the last daemon has saved. Nothing is checked before [`Self::configure`].
+    /// Starts with the realserver health that the last daemon has saved. Nothing is checked before [`Self::configure`].
     pub(super) fn new(config: &Config, checks: Checks, store: &Store, state: &State, events: Events) -> Self {
         let mut health = HealthTracker::default();
         let is_known = |ids: &[ServiceId], endpoint| state.has_realserver(ids, endpoint);
@@ -93,12 +93,12 @@ impl Realservers {
         &self.path_limits
     }
 
-    /// Waits for changes of health. `None` if the check thread has ended.
+    /// Waits for changes of realserver health. `None` if the check thread has ended.
     pub(super) async fn next_changes(&mut self) -> Option<Vec<HealthChange<Key>>> {
         self.checks.changes.recv().await
     }
 
-    /// When [`Self::save_health`] is due.
+    /// When the health of the realservers must next be saved to disk.
     pub(super) fn next_save(&self) -> Instant {
         self.saved_at + if self.has_unsaved_changes { SAVE_DELAY } else { SAVE_INTERVAL }
     }

@@ -49,7 +49,7 @@ impl Director {
         self.loader.start_next_job(&self.config);
     }
 
-    /// `cut` ends connections instead of draining them.
+    /// Applies a reloaded configuration. `cut` ends connections instead of draining them.
     async fn reload(
         &mut self,
         loaded: Result<Loaded, RequestError>,
@@ -80,7 +80,7 @@ impl Director {
         self.dry_run(config, false).map(|plan| plan.preview(&self.nat.rules.changes(&plan.kernel.rules)))
     }
 
-    /// Makes a plan that is not applied now.
+    /// Plans the changes for a configuration without applying them.
     fn dry_run(&mut self, config: &Config, cut: bool) -> Result<ReloadPlan, RequestError> {
         let plan = self.plan(config, BTreeSet::new(), cut);
         // Planning makes the kernel thread watch the sysctls of the planned configuration. Return to those of the active one.
@@ -88,7 +88,8 @@ impl Director {
         plan
     }
 
-    /// Changes the kernel first, and everything else only after that has succeeded. Returns which clients move, and a summary.
+    /// Applies a configuration to the kernel first, and to everything else only after that has succeeded. Returns which clients get other
+    /// realservers, and a summary.
     pub(super) async fn replace_config(
         &mut self,
         config: Config,

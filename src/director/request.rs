@@ -18,13 +18,13 @@ pub enum Request {
         cut: bool,
         reply: Reply,
     },
-    /// Returns what a reload with this text of a file would change.
+    /// Returns what a reload with this configuration text would change.
     Plan {
         path: PathBuf,
         text: Vec<u8>,
         reply: oneshot::Sender<Result<Preview, RequestError>>,
     },
-    /// Examines this director with one service, or with all.
+    /// Runs `lvsd doctor` on this director, for one service or for all.
     Examine {
         service: Option<String>,
         reply: oneshot::Sender<Result<Diagnosis, RequestError>>,
@@ -55,7 +55,7 @@ pub enum Request {
         force: bool,
         reply: Reply,
     },
-    /// Removes the failures of a VIP on one node, or on all.
+    /// Resets the fail count of a VIP on one node, or on all.
     CleanUpVip {
         vip: String,
         node: Option<String>,
@@ -65,15 +65,15 @@ pub enum Request {
     TestAlerts {
         reply: Reply,
     },
-    /// Returns access to the cluster's document.
+    /// Opens a session for reading and replacing the cluster's CIB.
     OpenCib {
         reply: oneshot::Sender<Result<CibSession, RequestError>>,
     },
-    /// Publishes the status unless it was published just before.
+    /// Publishes the director's status unless it was published just before.
     PublishStatus {
         reply: oneshot::Sender<()>,
     },
-    /// Returns whether no figure has changed since the status with this number.
+    /// Returns whether the figures of the status snapshot with the number `since` are still current.
     IsIdle {
         since: u64,
         reply: oneshot::Sender<bool>,
@@ -90,14 +90,14 @@ pub enum Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MoveTarget {
     Node(String),
-    /// The best other node.
+    /// Moves the VIP to the best node other than its current owner.
     Elsewhere,
-    /// Where the cluster places it.
+    /// Undoes an earlier move, so that the cluster chooses the VIP's node.
     Anywhere,
 }
 
 impl Director {
-    /// Breaks if the request ends the director.
+    /// Handles an API request. Returns `Break` if the request ends the director.
     pub(super) async fn on_request(&mut self, request: Request) -> ControlFlow<anyhow::Result<()>> {
         let cluster = self.cluster.as_ref();
         match request {
@@ -169,7 +169,7 @@ impl Director {
                 if is_released {
                     return ControlFlow::Break(Ok(()));
                 }
-                // Only a start joins the cluster again.
+                // Exit after a failed `lvsd release`: this director has left the cluster, and only a restart joins it again.
                 if was_member {
                     let error =
                         "the release failed after this director had left the cluster, so the daemon exits";

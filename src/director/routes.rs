@@ -27,7 +27,7 @@ impl Director {
         }
     }
 
-    /// Decides about all routed VIPs again.
+    /// Decides again whether to advertise or withdraw each routed VIP.
     pub(super) fn update_routes(&mut self) {
         if let Some(member) = &mut self.cluster {
             member.update_routes();
@@ -41,7 +41,8 @@ impl Director {
         self.apply_routes(&changes, None);
     }
 
-    /// Leaves the cluster, withdraws the VIPs that other directors can serve, or `all`, and waits until routers send no more packets.
+    /// Leaves the cluster, withdraws the routed VIPs that other directors can serve, or `all`, and waits until routers send no more
+    /// packets.
     pub(super) async fn leave(&mut self, all: bool) {
         self.reconciler.renew_routes();
         let mut unmanaged = Vec::new();

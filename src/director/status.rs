@@ -46,7 +46,8 @@ impl StatusPublisher {
         Arc::clone(&self.status.borrow())
     }
 
-    /// Whether the latest status has the number `snapshot`, and still shows the active file and the current counters of the kernel.
+    /// Whether the latest status has the number `snapshot`, and still shows the active configuration file and the current counters of the
+    /// kernel.
     pub(super) fn is_current(&self, snapshot: u64, file: &ActiveConfig, reconciler: &Reconciler) -> bool {
         let (last, (kernel, counters)) = (self.status.borrow(), &self.shown);
         last.snapshot == snapshot
@@ -55,7 +56,7 @@ impl StatusPublisher {
             && counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
     }
 
-    /// Whether the last status is recent and has the current cluster document: `lvsd cib replace` takes effect at once.
+    /// Whether the last status is recent and has the current CIB: `lvsd cib replace` takes effect at once.
     fn is_recent(&self, cluster: Option<&ClusterMember>, now: Timestamp) -> bool {
         let last = self.status.borrow();
         let age = now.duration_since(last.generated_at);
@@ -156,7 +157,7 @@ impl ClusterMember {
 
     fn snapshot(&self, now: Timestamp) -> Option<ClusterSnapshot<'_>> {
         let state = self.cluster_state();
-        // The last summary of a dead director is outdated.
+        // The last status summary of a dead director is outdated.
         let heard = state.view().nodes().filter(|(_, node)| node.state.is_heard());
         let summaries = heard.filter_map(|(id, _)| Some((id, Arc::new(self.summary(id)?)))).collect();
         Some(ClusterSnapshot {

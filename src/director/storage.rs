@@ -7,7 +7,7 @@ use super::error::Reply;
 use crate::reconcile::state::Store;
 use crate::support::events::{Events, Kind};
 
-/// How long the answer to a command waits for the disk.
+/// How long the answer to an operator's command waits for the state file to be saved.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Storage {
@@ -21,7 +21,7 @@ impl Storage {
         Self { store, failing_files: Vec::new() }
     }
 
-    /// Records an event when a file begins to fail.
+    /// Records an event when writing a state file begins to fail.
     pub(super) fn report_failures(&mut self, events: &Events) {
         let before = std::mem::take(&mut self.failing_files);
         for (name, _, error) in self.store.failures() {
@@ -32,7 +32,7 @@ impl Storage {
         }
     }
 
-    /// Answers a command that is in force and has changed the state, as soon as the disk has taken or refused that.
+    /// Answers an operator's command that has already taken effect, as soon as saving the state file has succeeded or failed.
     pub(super) fn reply_when_saved(&self, reply: Reply, message: String) {
         let flushed = self.store.flushed(COMMAND_TIMEOUT);
         tokio::spawn(async move {

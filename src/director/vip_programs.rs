@@ -29,10 +29,11 @@ pub(super) struct VipPrograms {
 struct VipState {
     /// The VIP's last configuration, kept so that `on_release` still runs after a reload has removed the VIP.
     vip: Vip,
-    /// The ownership that was last acted on. `None`, as at start-up, makes the next update run a program in either case.
+    /// Whether this director owned the VIP at the last update that was acted on. `None`, as at start-up, makes the next update run
+    /// `on_acquire` or `on_release` in any case.
     is_owned: Option<bool>,
     is_running: bool,
-    /// Why the last program failed.
+    /// Why the VIP's last `on_acquire` or `on_release` program failed.
     failure: Option<Finding>,
 }
 
@@ -41,8 +42,8 @@ impl VipPrograms {
         Self { vips: BTreeMap::new(), running: JoinSet::new(), events }
     }
 
-    /// Starts the programs of VIPs whose ownership has changed, and of all VIPs at start-up. Each VIP runs one program at a time. A failed
-    /// program is retried when the VIP's configuration changes.
+    /// Starts the `on_acquire` or `on_release` programs of VIPs whose ownership has changed, and of all VIPs at start-up. Each VIP runs one
+    /// program at a time. A failed program is retried when the VIP's configuration changes.
     pub(super) fn update(&mut self, configured: &[Vip], owned: &[VipId]) {
         for vip in configured {
             let state = self.vips.entry(vip.name.clone()).or_insert_with(|| VipState {
@@ -76,7 +77,7 @@ impl VipPrograms {
         });
     }
 
-    /// Waits until a program ends, forever if none runs.
+    /// Waits until an `on_acquire` or `on_release` program ends, forever if none runs.
     pub(super) async fn next_end(&mut self) {
         let Some(Ok((name, result))) = self.running.join_next().await else { return pending().await };
         let Some(state) = self.vips.get_mut(&name) else { return };
@@ -95,7 +96,7 @@ impl VipPrograms {
         self.running.is_empty()
     }
 
-    /// The VIPs whose last program failed.
+    /// The VIPs whose last `on_acquire` or `on_release` program failed.
     pub(super) fn problems(&self) -> impl Iterator<Item = Finding> {
         self.vips.values().filter_map(|state| state.failure.clone())
     }

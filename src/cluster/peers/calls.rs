@@ -11,14 +11,14 @@ use super::message::Message;
 use super::stream::{self, Reader, Text, Writer};
 use super::{Peer, PeerError, Settings};
 
-/// How long a caller may pause while it sends its request.
+/// How long a calling director may pause while it sends its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many incoming calls may be being read or queued. Further calls fail.
+/// How many calls from other directors may be being read or queued. Further calls fail.
 const MAX_WAITING: usize = 64;
 
 /// A request from another director, with the channel for the response.
 pub struct Call {
-    /// The name of the director that has authenticated itself.
+    /// The authenticated name of the calling director.
     pub caller: String,
     pub pseudonyms: Pseudonyms,
     pub request: Vec<u8>,
@@ -35,7 +35,7 @@ pub struct Pseudonyms {
 impl Pseudonyms {
     #[must_use]
     pub fn new(keys: &KeyRing, cluster: &str, caller: NodeId) -> Self {
-        // No node sends to itself, so these keys sign nothing else.
+        // Derive the keys with the caller as both sender and receiver. No node sends to itself, so these keys sign nothing else.
         let cluster = ClusterId::of(cluster);
         let accepted = keys.keys().iter().map(|key| key.derive(cluster, caller, caller)).collect();
         Self { signer: keys.signer().derive(cluster, caller, caller), accepted }
@@ -52,7 +52,7 @@ impl Pseudonyms {
     }
 }
 
-/// Makes and accepts calls. Clones share their state. The default value has no peers.
+/// Makes and accepts remote procedure calls between directors. Clones share their state. The default value has no peers.
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
     settings: watch::Sender<Option<Arc<Settings>>>,
@@ -64,7 +64,7 @@ impl Calls {
         self.settings.send_replace(settings);
     }
 
-    /// The other directors, beginning with the one after this one in the file.
+    /// The other directors, beginning with the one after this one in the configuration file.
     #[must_use]
     pub fn peers(&self) -> Vec<Peer> {
         let Some(settings) = self.settings.borrow().clone() else { return Vec::new() };
@@ -73,13 +73,14 @@ impl Calls {
         peers
     }
 
-    /// The pseudonym keys for the outgoing calls of this director; `None` without a cluster.
+    /// The keys with which this director hashes the secrets that it names in calls to peers; `None` without a cluster.
     #[must_use]
     pub fn pseudonyms(&self) -> Option<Pseudonyms> {
         self.settings.borrow().as_ref().map(|it| Pseudonyms::new(&it.keys, &it.cluster, it.me))
     }
 
-    /// Returns the answer, unless the director cannot be reached, has an earlier release, or needs longer than `patience`.
+    /// Sends a request to another director and returns the answer, unless that director cannot be reached, has an earlier release, or is
+    /// silent for longer than `patience`.
     pub async fn call(&self, peer: &Peer, request: &[u8], patience: Duration) -> Option<Vec<u8>> {
         let settings = self.settings.borrow().clone()?;
         let answer = async {
@@ -94,7 +95,7 @@ impl Calls {
             .ok()
     }
 
-    /// Returns the calls of other directors from now on.
+    /// Returns a channel that receives all future requests from other directors.
     #[must_use]
     pub fn incoming(&self) -> mpsc::Receiver<Call> {
         let (callee, calls) = mpsc::channel(MAX_WAITING);
@@ -102,7 +103,7 @@ impl Calls {
         calls
     }
 
-    /// Serves an incoming call. Closes the stream without a response if no handler is registered or its queue is full.
+    /// Serves a request from another director. Closes the stream without a response if no handler is registered or its queue is full.
     pub(in crate::cluster) async fn answer(
         &self,
         peer: NodeId,

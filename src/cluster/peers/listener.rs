@@ -18,7 +18,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The maximum number of connections per link that are not authenticated yet.
 const MAX_UNKNOWN: usize = 16;
 
-/// Accepts streams on one link, and serves each according to its first message.
+/// Accepts TCP streams from other directors on one link, and serves each according to its first message.
 pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
     settings: Arc<Settings>,
     own: IpAddr,

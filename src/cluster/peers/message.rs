@@ -29,48 +29,50 @@ use failover::{MAX_VIPS, NodeId, VipId};
 
 use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 
-/// Protocol (1), client, service, realserver and source (IPv6 or mapped IPv4 address, port), timeout (4).
+/// The size of an encoded conntrack entry in bytes: protocol (1), client, service, realserver and source (IPv6 or mapped IPv4 address,
+/// port), timeout (4).
 const FLOW_BYTES: usize = 1 + 4 * (16 + 2) + 4;
-/// How many bytes of a text fit into a message.
+/// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
 const KINDS: u8 = 16;
-/// How many flows fit into a message.
+/// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / FLOW_BYTES;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cluster) enum Message {
-    /// The first message of the receiver: requests all connections.
+    /// Requests all IPVS connections of a director. The receiving director sends this as its first message.
     Subscribe,
-    /// Connections, as [`ipvs::sync`] describes them.
+    /// IPVS connections, as sync records in the format of [`ipvs::sync`].
     Records(Vec<u8>),
-    /// The receiver has the whole table.
+    /// Marks the end of a full copy of the IPVS connection table.
     CopyComplete,
-    /// The VIPs of the sender, and the number of their connections.
+    /// The VIPs that the sending director owns, and the number of their connections.
     Owned { total: u64, vips: Vec<VipId> },
-    /// How many connections of these VIPs the receiver has.
+    /// How many connections of the sending director's VIPs the receiving director has.
     Synced(u64),
-    /// The sender has stopped to serve a VIP, and all its connections were sent.
+    /// The sending director has stopped serving a VIP, and all its connections were sent.
     HandOver(VipId),
-    /// The receiver's kernel has the connections of the VIP.
+    /// Acknowledges a handover: the next owner's kernel has the connections of the VIP.
     HandedOver(VipId),
-    /// The number of connections that the receiver has got in a handover.
+    /// The number of connections that the next owner has received in a VIP handover.
     Received { vip: VipId, connections: u64 },
-    /// Connections that the master daemon had not sent when the sender stopped to serve their VIP. The receiver may own it already.
+    /// Connections that the master sync daemon had not sent when the sending director stopped serving their VIP. The receiver may own the
+    /// VIP already.
     Remaining(Vec<u8>),
-    /// The flows of services with `source_nat`. They belong to a VIP that the sender does not serve any more.
+    /// The conntrack entries of services with `source_nat`. They belong to a VIP that the sending director does not serve any more.
     Flows(Vec<ServiceFlow>),
-    /// Requests summaries of the sender's status instead of connections.
+    /// Requests summaries of the other director's status instead of its IPVS connections.
     SubscribeSummaries,
     /// Follows `SubscribeSummaries`, and requests peer reports on the same stream. Earlier releases never read a second message.
     SubscribeReports,
-    /// A part of a [`PeerReport`](super::PeerReport).
+    /// One fragment of a JSON-encoded [`PeerReport`](super::PeerReport).
     ReportPart { is_last: bool, part: Vec<u8> },
     /// Announces a request, to which the other director sends one answer.
     Call,
-    /// A part of a summary, of a request or of an answer.
+    /// One fragment of a status summary, or of a remote call's request or answer.
     Part { is_last: bool, part: Vec<u8> },
-    /// The result of a handover, for all directors.
+    /// Tells all directors how many connections survived a VIP handover.
     Moved { vip: VipId, to: NodeId, synced: u64, total: u64 },
 }
 
@@ -110,7 +112,7 @@ impl Message {
         body.first().is_some_and(|kind| *kind >= KINDS)
     }
 
-    /// Returns `None` if the body is malformed.
+    /// Decodes a message from another director. Returns `None` if the body is malformed.
     pub(in crate::cluster) fn decode(mut body: Vec<u8>) -> Option<Self> {
         let (kind, fields) = body.split_first()?;
         let mut reader = Reader(fields);

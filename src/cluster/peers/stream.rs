@@ -17,28 +17,28 @@ use super::message::{MAX_PART, Message};
 use super::{Peer, PeerError, Settings};
 use crate::kernel::random;
 
-/// How long a connection and the greetings may take.
+/// The timeout for connecting to another director and exchanging greetings.
 pub(in crate::cluster) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A peer that does not receive anything for so long is cut off.
+/// The send timeout: a peer that accepts no data for this long is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The TCP MSS in bytes, so that segments also pass links that lose larger packets than those of heartbeats, which have up to 1,400 bytes.
 const MAX_SEGMENT: u32 = 1300;
 /// The traffic class of bulk data, which heartbeats overtake: class selector 1 of RFC 4594 section 3.1.
 const BULK: u32 = 0x20;
-/// The pacing rate in bytes per second, so that a copy of the table leaves room for other traffic on a link of 1 Gbit/s.
+/// The pacing rate in bytes per second, so that a copy of the connection table leaves room for other traffic on a link of 1 Gbit/s.
 const MAX_RATE: u32 = 25_000_000;
-/// The longest JSON text in bytes. A summary of 10,000 realservers with connections has about 400 kB.
+/// The longest JSON text between directors, in bytes. A status summary of 10,000 realservers with connections has about 400 kB.
 pub(in crate::cluster) const MAX_TEXT: usize = 8 << 20;
 
 /// The kind of a JSON text that is sent in parts. The parts of two texts never interleave.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::cluster) enum Text {
-    /// A summary, or the request or the answer of a call.
+    /// A status summary, or the request or answer of a call between directors.
     Plain,
     Report,
 }
 
-/// Receives messages. [`receive`](Self::receive) can be cancelled without a loss.
+/// Receives messages from another director. [`receive`](Self::receive) can be cancelled without losing data.
 pub(in crate::cluster) struct Reader {
     stream: OwnedReadHalf,
     opener: Opener,
@@ -65,7 +65,7 @@ impl Reader {
         }
     }
 
-    /// Receives what [`Writer::send_parts`] has sent. Fails if the other director is silent for `patience`.
+    /// Reassembles the JSON text that [`Writer::send_parts`] has sent in fragments. Fails if the other director is silent for `patience`.
     pub(in crate::cluster) async fn receive_parts(
         &mut self,
         patience: Duration,
@@ -91,7 +91,7 @@ impl Reader {
 }
 
 impl Writer {
-    /// Sends a text that may be too long for one message. It must not be empty.
+    /// Sends a JSON text to another director, in fragments if it is too long for one message. The text must not be empty.
     pub(in crate::cluster) async fn send_parts(&mut self, kind: Text, text: &[u8]) -> Result<(), PeerError> {
         let mut parts = text.chunks(MAX_PART).peekable();
         while let Some(part) = parts.next() {
@@ -127,7 +127,7 @@ pub(in crate::cluster) fn listen(settings: &Settings, own: IpAddr) -> io::Result
     TcpListener::from_std(socket.into())
 }
 
-/// Connects to a director on the first link that works. Begins with the link of this number, modulo the number of links.
+/// Connects to a director on the first link that works. Begins with link number `first`, modulo the number of links.
 pub(in crate::cluster) async fn connect(
     first: usize,
     settings: &Settings,
@@ -220,7 +220,7 @@ fn prefer_other_traffic(stream: &TcpStream) {
     let _ = nix::sys::socket::setsockopt(stream, MaxPacingRate, &MAX_RATE);
 }
 
-/// The option `SO_MAX_PACING_RATE`.
+/// The socket option `SO_MAX_PACING_RATE`, which limits the sending rate.
 #[derive(Clone, Copy)]
 struct MaxPacingRate;
 nix::setsockopt_impl!(

@@ -17,29 +17,29 @@ use super::message::Message;
 use super::stream::{self, MAX_TEXT, Reader, Text, Writer};
 use super::{Peer, PeerError, PeerReport, Settings};
 
-/// The time between two attempts to connect, and the minimum time between two summaries.
+/// The time between two attempts to connect to a peer, and the minimum time between two status summaries.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum time between two reports, which limits the traffic when many paths break one after the other.
+/// The minimum time between two reports to a peer, which limits the traffic when many via-VIP checks fail one after the other.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// The event loop repeats an unchanged report after this time. The report of a director that hangs therefore expires at its peers.
+/// The event loop repeats an unchanged peer report after this time. The report of a director that hangs therefore expires at its peers.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Json = Arc<[u8]>;
 
-/// The reports and summaries of all directors. Clones share the content.
+/// The peer reports and status summaries of all directors. Clones share the content.
 #[derive(Clone, Debug, Default)]
 pub struct Summaries {
     own_summary: watch::Sender<Json>,
-    /// This director's report, and when the event loop last published it.
+    /// This director's report to its peers, and when the event loop last published it.
     own_report: watch::Sender<(PeerReport, Option<Instant>)>,
-    /// The summary of each peer, with the time of its arrival.
+    /// The status summary of each peer, with the time of its arrival.
     received: watch::Sender<BTreeMap<NodeId, (Json, Timestamp)>>,
     peer_reports: watch::Sender<BTreeMap<NodeId, PeerReport>>,
 }
 
 impl Summaries {
-    /// Sends the report to all peers if it has changed, or needs a refresh.
+    /// Sends this director's report to all peers if it has changed, or needs a refresh.
     pub fn publish_report(&self, report: PeerReport) {
         self.own_report.send_if_modified(|(known, at)| {
             let is_due = *known != report || at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL);
@@ -50,7 +50,8 @@ impl Summaries {
         });
     }
 
-    /// Sends a summary, if any peer is connected. `encode` must include the fields of the report, for peers of earlier releases.
+    /// Sends this director's status summary, if any peer is connected. `encode` must include the fields of the peer report, for peers of
+    /// earlier releases.
     pub fn publish_summary(&self, encode: impl FnOnce(PeerReport) -> Vec<u8>) {
         if self.own_summary.receiver_count() == 0 {
             return;
@@ -71,7 +72,7 @@ impl Summaries {
         self.peer_reports.subscribe()
     }
 
-    /// The latest summary of a connected peer, and the time of its arrival.
+    /// The latest status summary of a connected peer, and the time of its arrival.
     #[must_use]
     pub fn summary(&self, peer: NodeId) -> Option<(Json, Timestamp)> {
         self.received.borrow().get(&peer).cloned()
@@ -101,7 +102,8 @@ impl Summaries {
                     next_report = Instant::now() + REPORT_INTERVAL;
                 }
                 summary = next_change(&mut summaries, next_summary) => {
-                    // The peer would end the stream at a longer text, and lose the report.
+                    // Send `null` instead of an oversized status summary: the peer would close the stream, and so lose this director's
+                    // report too.
                     writer.send_parts(Text::Plain, if summary.len() > MAX_TEXT { b"null" } else { &summary }).await?;
                     next_summary = Instant::now() + INTERVAL;
                 }
@@ -109,7 +111,7 @@ impl Summaries {
         }
     }
 
-    /// Follows one peer, and connects again whenever the stream ends.
+    /// Receives one peer's status summaries and reports, and reconnects whenever the stream ends.
     pub(in crate::cluster) async fn receive(self, settings: Arc<Settings>, peer: Peer) -> anyhow::Result<()> {
         let mut first_link = 0;
         loop {
@@ -132,7 +134,8 @@ impl Summaries {
         let mut sends_reports = false;
         loop {
             let (kind, json) = reader.receive_parts(SILENCE_TIMEOUT).await?;
-            // The copy in a summary can be older than the last report. It counts only for a peer of an earlier release.
+            // The peer report embedded in a status summary can be outdated. Use it only for earlier releases, which send no separate
+            // reports.
             sends_reports |= kind == Text::Report;
             if kind == Text::Report || !sends_reports {
                 let report: PeerReport = serde_json::from_slice(&json).map_err(|_| PeerError::Malformed)?;
@@ -146,10 +149,10 @@ impl Summaries {
     }
 }
 
-/// Returns the latest value after a change, but not before `earliest`. Cancelling loses no change.
+/// Returns a watch channel's latest value after a change, but not before `earliest`. Cancelling loses no change.
 async fn next_change<T: Clone>(values: &mut watch::Receiver<T>, earliest: Instant) -> T {
     sleep_until(earliest).await;
-    // The sender lives as long as the `Summaries` of the caller.
+    // The watch channel cannot close: its sender lives as long as the `Summaries` of the caller.
     drop(values.changed().await);
     values.borrow_and_update().clone()
 }

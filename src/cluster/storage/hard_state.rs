@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Identity, sha256};
 
-/// The size of a slot in bytes: the largest sector and the usual block of a file system.
+/// The size of each of the two copies of the Raft hard state, in bytes: the largest sector and the usual block of a file system.
 const SLOT: usize = 4096;
 const SLOTS: u64 = 2;
 
@@ -25,12 +25,12 @@ const SLOTS: u64 = 2;
 pub(super) struct HardStateFile {
     path: PathBuf,
     identity: Identity,
-    /// The file, opened once disk space for both slots is allocated.
+    /// The Raft vote file, opened once disk space for both copies of the state is allocated.
     file: Option<File>,
 }
 
-/// The JSON of a slot. Fields of later releases are ignored, since a node that loses its vote could vote twice. The first releases refuse
-/// unknown fields, so none may be added as long as a downgrade to these releases is possible.
+/// The Raft hard state as it is stored in JSON. Fields of later releases are ignored, since a node that loses its vote could vote twice.
+/// The first releases refuse unknown fields, so none may be added as long as a downgrade to these releases is possible.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     cluster: String,
@@ -41,18 +41,18 @@ struct Stored {
 }
 
 impl HardStateFile {
-    /// Reads the file and returns the latest state, unless the file is missing, damaged or of another node.
+    /// Reads the vote file and returns the latest Raft hard state, unless the file is missing, damaged or of another node.
     pub(super) fn open(path: PathBuf, identity: Identity) -> (Self, Option<HardState>) {
         let slots = File::open(&path).ok().into_iter().flat_map(|file| {
             let slot = |slot| read(&file, slot, &identity);
             (0..SLOTS).filter_map(slot).collect::<Vec<_>>()
         });
-        // Term, vote and lease only ever increase in this sort order, so the greatest slot is the latest.
+        // Term, vote and lease only ever increase in this sort order, so the greatest of the stored copies is the latest.
         let latest = slots.max_by_key(|state| (state.term, state.vote.is_some(), state.lease));
         (Self { path, identity, file: None }, latest)
     }
 
-    /// Preallocates the file before the disk can fill up. [`Self::write`] returns the error if it persists.
+    /// Preallocates the Raft vote file before the disk can fill up. [`Self::write`] returns the error if it persists.
     pub(super) fn reserve(&mut self) {
         self.file = self.allocate().ok();
     }
@@ -83,7 +83,7 @@ impl HardStateFile {
         Ok(())
     }
 
-    /// Opens the file and reserves space for both slots. Existing content is kept.
+    /// Opens the Raft vote file and reserves space for both copies of the state. Existing content is kept.
     fn allocate(&self) -> io::Result<File> {
         let mut file = OpenOptions::new().read(true).append(true).create(true).open(&self.path)?;
         let missing = (SLOTS * SLOT as u64).saturating_sub(file.metadata()?.len());

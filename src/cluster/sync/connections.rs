@@ -22,13 +22,13 @@ use crate::support::threads;
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// The size in bytes at which a batch of sync records is sent. A message still has room for the record that crosses this limit.
 const MAX_RECORDS: usize = MAX_BODY / 2;
-/// How many messages of a table copy may be queued for sending.
+/// How many messages of a connection table copy may be queued for sending.
 const MAX_WAITING: usize = 4;
 
 /// The IPVS table is listed every second, but less often if listing would take more than 1/100 of the time.
 const INTERVAL_DIVISOR: u32 = 100;
 
-/// The kernel's services with the numbers of their connections.
+/// The kernel's IPVS services with the numbers of their connections.
 #[derive(Clone)]
 pub(super) struct Listings {
     connection: Arc<Mutex<Connection>>,
@@ -43,7 +43,7 @@ impl Listings {
         Ok(listings)
     }
 
-    /// Reads the kernel's table now.
+    /// Reads the IPVS services and their connection counts from the kernel, bypassing the cache.
     pub(super) async fn read(&self) -> anyhow::Result<Arc<Listing>> {
         let connection = Arc::clone(&self.connection);
         let read = move || threads::lock(&connection).list();
@@ -52,13 +52,13 @@ impl Listings {
         Ok(listing)
     }
 
-    /// The cached result of the last `read`.
+    /// The cached listing of IPVS services from the last `read`.
     pub(super) fn latest(&self) -> Arc<Listing> {
         self.latest.borrow().clone()
     }
 }
 
-/// Keeps the latest listing up to date.
+/// Periodically refreshes the cached listing of IPVS services.
 pub(super) async fn keep_reading(context: Arc<Context>) -> anyhow::Result<()> {
     loop {
         let start = Instant::now();
@@ -68,7 +68,7 @@ pub(super) async fn keep_reading(context: Arc<Context>) -> anyhow::Result<()> {
     }
 }
 
-/// The connections of some VIPs.
+/// A filter that matches the IPVS connections of a set of VIPs.
 #[derive(Clone, Debug)]
 pub(super) struct OwnConnections {
     pub(super) addresses: BTreeSet<IpAddr>,
@@ -81,8 +81,8 @@ impl OwnConnections {
         self.addresses.contains(&address) || is_mark_template && !self.addresses.is_empty()
     }
 
-    /// Returns the records of these connections in messages of the master daemon. Calls `on_flush` with the port of each connection
-    /// that [`BackupSocket::flush`](super::daemons::BackupSocket::flush) has made.
+    /// Extracts the sync records of the selected VIPs from messages of the master daemon. Calls `on_flush` with the port of each dummy
+    /// connection that [`BackupSocket::flush`](super::daemons::BackupSocket::flush) has made.
     pub(super) fn select(&self, messages: &[Vec<u8>], mut on_flush: impl FnMut(u16)) -> Vec<u8> {
         let mut selected = Vec::new();
         let records = messages.iter().filter_map(|message| message_records(message).ok()).flatten();
@@ -97,7 +97,7 @@ impl OwnConnections {
         selected
     }
 
-    /// The number of connections that can continue after a move.
+    /// The number of connections that can continue after their VIP moves.
     pub(super) fn count(&self, listing: &Listing) -> u64 {
         let count = |service: &ServiceListing| {
             // IPVS counts established and half-open connections as active. UDP has neither state, so its flows count as inactive.
@@ -117,7 +117,8 @@ impl OwnConnections {
         listing.services.iter().map(count).sum()
     }
 
-    /// Reads the connections and sends their records, or only those that are half-open. The channel ends when no connection is missing.
+    /// Streams the VIPs' connections from the kernel's table as sync records, optionally only half-open ones. The channel closes once the
+    /// copy is complete.
     pub(super) fn copy(self, listing: Arc<Listing>, only_half_open: bool) -> mpsc::Receiver<Vec<u8>> {
         let (sender, receiver) = mpsc::channel(MAX_WAITING);
         tokio::task::spawn_blocking(move || {
@@ -159,7 +160,7 @@ impl OwnConnections {
     ) -> io::Result<()> {
         let (mut line, mut records) = (Vec::new(), Vec::new());
         while lines.read_until(b'\n', &mut line)? > 0 {
-            // The first line has the titles, and is not parsed as a connection.
+            // The first line of `/proc/net/ip_vs_conn` has the column titles, and is not parsed as a connection.
             if let Some(entry) = ConnectionEntry::parse_bytes(&line)
                 && self.contains(entry.virtual_endpoint().address(), entry.protocol().is_none())
                 && !NAT_SOURCES.contains(&entry.source.address())
@@ -223,7 +224,7 @@ impl Services {
     }
 }
 
-/// Splits records so that each part fits into a message.
+/// Splits IPVS sync records so that each part fits into a message.
 pub(super) fn split(all: Vec<u8>) -> Vec<Vec<u8>> {
     if all.len() <= MAX_RECORDS {
         return if all.is_empty() { Vec::new() } else { vec![all] };

@@ -29,7 +29,7 @@ use crate::kernel::address::Addresses;
 use crate::kernel::rtnetlink;
 
 const INTERFACE: &str = "lvsd-sync";
-/// The master daemon needs an address. This one is link-local and has no network, so nothing else uses it.
+/// The master sync daemon needs an address on its interface. This one is link-local and has no network, so nothing else uses it.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 7, 1);
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 81);
 const PORT: u16 = 8848;
@@ -40,22 +40,23 @@ const MASTER_LENGTH: u16 = 8 + 4 * 36;
 
 /// The size of the socket receive buffers in bytes. Sync messages wait there while the sync thread is busy.
 const RECEIVE_BUFFER: usize = 8 << 20;
-/// The number of dummy connections per flush, which fill eight messages. The master daemon sends at once when it has eight messages, and
-/// otherwise after 20 ms.
+/// The number of dummy connections that flush the master sync daemon's buffer. They fill eight messages. The master daemon sends at once
+/// when it has eight messages, and otherwise after 20 ms.
 const FLUSH_RECORDS: u16 = 8 * 4;
-/// The ports of a flush's dummy connections. Servers seldom use them, and they lie above the default ephemeral port range.
+/// The ports of the dummy connections that flush the master sync daemon. Servers seldom use these ports, and they lie above the default
+/// ephemeral port range.
 const FLUSH_PORTS: Range<u16> = 61_000..65_000;
-/// The addresses of a flush's dummy connections.
+/// The addresses of the dummy connections that flush the master sync daemon.
 pub(super) const FLUSH_ADDRESSES: [IpAddr; 2] = [IpAddr::V4(ADDRESS), IpAddr::V6(Ipv6Addr::LOCALHOST)];
-/// How long a flush waits for the master daemon to send a dummy connection.
+/// How long to wait for the master sync daemon to send one of the dummy connections that flush its buffer.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
-/// The timeout of a flush's dummy connections, in seconds.
+/// The timeout of the dummy connections that flush the master sync daemon, in seconds.
 const FLUSH_EXPIRY: u32 = 1;
 
 /// How many messages are delivered before the backup daemon has to process them. More would not fit into its receive buffer, whose default
 /// size is 208 KiB.
 const MAX_QUEUED: usize = 32;
-/// How long the backup daemon may take to empty its receive queue.
+/// How long the backup sync daemon may take to empty its receive queue.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -76,11 +77,11 @@ pub enum Error {
     Interface(#[from] rtnetlink::Error),
 }
 
-/// The kernel's running master and backup daemons.
+/// The kernel's running master and backup IPVS sync daemons.
 pub(super) struct Daemons {
     ipvs: Connection,
     addresses: Addresses,
-    /// The index of the interface, which changes if it is created again.
+    /// The index of the sync daemons' dummy interface, which changes if it is created again.
     interface: u32,
 }
 
@@ -101,7 +102,7 @@ fn daemon(role: Role) -> SyncDaemon {
 }
 
 impl Daemons {
-    /// Starts the daemons, unless an earlier process has left them running.
+    /// Starts the IPVS sync daemons, unless an earlier process has left them running.
     pub(super) fn start() -> Result<Self, Error> {
         let (mut ipvs, mut addresses) = (Connection::open()?, Addresses::open()?);
         let name = interface();
@@ -132,7 +133,7 @@ impl Daemons {
         self.interface
     }
 
-    /// Fails if another program has stopped the daemons or removed their interface.
+    /// Fails if another program has stopped the IPVS sync daemons or removed their interface.
     pub(super) fn check(&mut self) -> Result<(), Error> {
         let links = self.addresses.links()?;
         let is_present = links.get(&interface()).is_some_and(|link| link.index == self.interface && link.up);
@@ -143,7 +144,7 @@ impl Daemons {
     }
 }
 
-/// Stops the daemons and removes their interface, if they exist.
+/// Stops the IPVS sync daemons and removes their interface, if they exist.
 pub fn remove() -> Result<(), Error> {
     let (name, mut addresses) = (interface(), Addresses::open()?);
     if addresses.links()?.contains_key(&name) {
@@ -156,14 +157,14 @@ pub fn remove() -> Result<(), Error> {
     Ok(())
 }
 
-/// Receives the messages of the master daemon.
+/// Receives the messages of the kernel's master sync daemon.
 pub(super) struct MasterSocket {
     listener: AsyncFd<PacketListener>,
     frame: Vec<u8>,
 }
 
 impl MasterSocket {
-    /// `interface` is the index of the daemon's interface.
+    /// Opens a packet socket on the master sync daemon's interface, given by its index.
     #[expect(unsafe_code, reason = "tokio has no safe function for sockets of this kind")]
     pub(super) fn open(interface: u32) -> io::Result<Self> {
         let listener = PacketListener::outgoing(interface).map_err(io::Error::other)?;
@@ -173,7 +174,7 @@ impl MasterSocket {
         Ok(Self { listener, frame: vec![0; 2048] })
     }
 
-    /// Waits for messages, and passes all that have arrived to `handle`.
+    /// Waits for messages of the master sync daemon, and passes all that have arrived to `handle`.
     pub(super) async fn receive(&mut self, mut handle: impl FnMut(&[u8])) -> io::Result<()> {
         let mut ready = self.listener.readable().await?;
         while let Some(length) = ready.get_inner().receive(&mut self.frame)? {
@@ -185,7 +186,7 @@ impl MasterSocket {
         Ok(())
     }
 
-    /// The number of messages that the kernel has dropped since the last call, because this thread was busy.
+    /// The number of sync messages that the kernel has dropped since the last call, because this thread was busy.
     pub(super) fn lost(&self) -> io::Result<u64> {
         let [_, dropped] = getsockopt(self.listener.get_ref(), PacketStatistics)?;
         Ok(dropped.into())
@@ -203,21 +204,21 @@ getsockopt_impl!(
     nix::sys::socket::sockopt::GetStruct<[u32; 2]>
 );
 
-/// The payload of an Ethernet frame with a UDP datagram to the daemons' port.
+/// The payload of an Ethernet frame with a UDP datagram to the IPVS sync daemons' port.
 fn payload(frame: &[u8]) -> Option<&[u8]> {
     let packet = SlicedPacket::from_ip(frame.get(Ethernet2Header::LEN..)?).ok()?;
     let TransportSlice::Udp(udp) = packet.transport? else { return None };
     (udp.destination_port() == PORT).then(|| udp.payload())
 }
 
-/// Sends messages to the backup daemon.
+/// Sends messages to the kernel's backup sync daemon.
 pub(super) struct BackupSocket {
     socket: UdpSocket,
     /// Receives the same multicast messages as the backup daemon, which shows when they have reached the daemon's queue.
     observer: UdpSocket,
-    /// The number of messages that the daemon may not have processed yet.
+    /// The number of messages that the backup sync daemon may not have processed yet.
     queued: usize,
-    /// The first port for the next [`flush`](Self::flush).
+    /// The first port for the dummy connections that next flush the master sync daemon.
     flush_port: u16,
 }
 
@@ -228,7 +229,7 @@ impl BackupSocket {
         socket.bind(&SocketAddr::from((ADDRESS, 0)).into())?;
         socket.set_multicast_if_v4(&ADDRESS)?;
         socket.set_multicast_loop_v4(true)?;
-        // With TTL 0, the messages do not leave this machine, and the packet socket does not see them.
+        // With TTL 0, the sync messages do not leave this machine, and the packet socket does not see them.
         socket.set_multicast_ttl_v4(0)?;
         // The backup daemon also binds this port with `SO_REUSEADDR`.
         observer.set_reuse_address(true)?;
@@ -286,7 +287,7 @@ impl BackupSocket {
         Ok(is_flushed)
     }
 
-    /// Waits until the daemon has received all messages.
+    /// Waits until the backup sync daemon has received all messages.
     pub(super) async fn drain(&mut self) -> io::Result<()> {
         let timed_out = |_| Err(io::Error::new(io::ErrorKind::TimedOut, "it does not process its messages"));
         timeout(DRAIN_TIMEOUT, self.until_received()).await.unwrap_or_else(timed_out)
@@ -306,7 +307,8 @@ impl BackupSocket {
     }
 }
 
-/// Chooses the address for a flush's dummy connections. The kernel passes packets to IPVS only if a service has the same address family.
+/// Chooses the address for the dummy connections that flush the master sync daemon. The kernel passes packets to IPVS only if a service has
+/// the same address family.
 fn flush_address(services: &Listing) -> IpAddr {
     let [v4, v6] = FLUSH_ADDRESSES;
     match services.services.iter().map(|service| service.id.family()).min() {
@@ -322,7 +324,7 @@ fn queue_length() -> io::Result<u64> {
     })
 }
 
-/// Finds the queue of the daemon's socket, for example in
+/// Finds the receive queue length of the backup sync daemon's socket in `/proc/net/udp`, for example in
 /// `42: 510000E0:2290 00000000:0000 07 00000000:00000900 00:00000000 00000000 0 0 31337 2 0000000000000000 0`.
 fn parse_queue_length(sockets: &str) -> Option<u64> {
     // The kernel prints the address as a number in the machine's byte order.

@@ -19,7 +19,7 @@ use crate::cluster::peers::stream::{self, Reader, Writer};
 use crate::cluster::peers::{Peer, PeerError};
 use crate::kernel::Destinations;
 
-/// The time between two attempts to connect.
+/// The time between two attempts to connect to another director.
 const RETRY: Duration = Duration::from_millis(500);
 /// The silence after which a stream counts as dead. The other director sends at least one message each second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -44,7 +44,7 @@ pub(super) async fn run(context: Arc<Context>, peer: Peer) -> anyhow::Result<()>
     }
 }
 
-/// Explains the most frequent errors.
+/// Describes why the sync stream from a peer failed, with the likely cause of the most frequent errors.
 fn reason(context: &Context, error: &PeerError) -> String {
     let port = context.settings.port;
     let PeerError::Io(cause) = error else { return error.to_string() };
@@ -103,13 +103,13 @@ async fn receive(
                 let moved = Moved { vip, to, at: Instant::now(), synced, total };
                 context.reporter.moved(&context.settings, moved);
             }
-            // Only a later release sends other kinds of messages to a receiver.
+            // Ignore other message kinds: only a later lvsd release sends them to the receiving director.
             _ => {}
         }
     }
 }
 
-/// Delivers records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
+/// Delivers a peer's sync records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
 async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<(), PeerError> {
     let all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
     let expired = Arc::clone(&context.expired.borrow());

@@ -14,16 +14,17 @@ use crate::support::format::connections;
 use crate::support::object::Object;
 
 const CAUSE: &str = "sync";
-/// The expected gap between two reports of a peer, which are sent every second. Any other gap means that a report was delayed.
+/// The expected gap between two connection count reports of a peer, which are sent every second. Any other gap means that a report was
+/// delayed.
 const PUNCTUAL: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(1500);
 
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// Why connections are not synchronised at all.
     pub error: Option<String>,
-    /// Whether the kernel's daemons may be running.
+    /// Whether the kernel's IPVS sync daemons may be running.
     pub has_daemons: bool,
-    /// The other directors.
+    /// The progress of connection synchronisation with each other director.
     pub peers: BTreeMap<NodeId, PeerProgress>,
     /// The last planned move of each VIP.
     pub moved: BTreeMap<VipId, Moved>,
@@ -38,29 +39,29 @@ pub struct PeerProgress {
     pub receiving: Direction,
 }
 
-/// The synchronisation in one direction.
+/// The progress of connection synchronisation with one peer, in one direction.
 #[derive(Clone, Debug)]
 pub struct Direction {
     pub state: State,
     pub since: Instant,
-    /// How many connections the receiver has.
+    /// How many connections the receiving director has.
     pub synced: u64,
-    /// How many connections the sender has.
+    /// How many connections the sending director has.
     pub total: u64,
     /// When the peer last reported its connection count.
     pub last_message: Option<Instant>,
-    /// When a report last arrived after a [`PUNCTUAL`] gap.
+    /// When the peer's connection count last arrived on time, that is, after a [`PUNCTUAL`] gap.
     last_punctual: Option<Instant>,
-    /// The number of updates that were lost. After each loss, all connections are sent again.
+    /// The number of connection updates that were lost. After each loss, all connections are sent again.
     pub lost: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
     Connecting,
-    /// The receiver gets a copy of all connections.
+    /// The receiving director is getting a copy of all connections.
     Copying,
-    /// The receiver has all connections, and gets every change.
+    /// The receiving director has all connections, and gets every change.
     Complete,
     Failed(String),
 }
@@ -71,13 +72,13 @@ pub struct Moved {
     pub vip: VipId,
     pub to: NodeId,
     pub at: Instant,
-    /// How many connections continue at the new owner.
+    /// How many connections continue at the VIP's new owner.
     pub synced: u64,
     pub total: u64,
 }
 
 impl Moved {
-    /// Describes the result, such as `1,204 of 1,204 connections survived`.
+    /// Describes the result of a VIP move, such as `1,204 of 1,204 connections survived`.
     #[must_use]
     pub fn text(&self) -> String {
         format!("{} survived", connections(self.synced, self.total))
@@ -98,8 +99,8 @@ impl Direction {
         }
     }
 
-    /// Whether the receiver has all connections, and has heard from the sender within this time. The messages keep their order, so it then
-    /// also has what was sent before.
+    /// Whether the receiving director has all connections, and has heard from the sender within `time`. The messages keep their order, so
+    /// it then also has what was sent before.
     ///
     /// The messages that TCP retransmits after an interruption do not count. More of them follow, and the sender has no answer yet, so it
     /// would release a VIP without a handover.
@@ -123,7 +124,7 @@ impl Direction {
     }
 }
 
-/// Changes the report, and records events.
+/// Updates the published progress of connection synchronisation, and records events.
 #[derive(Clone)]
 pub(super) struct Reporter {
     report: watch::Sender<Arc<Report>>,
@@ -143,7 +144,7 @@ impl Reporter {
         self.report.send_modify(|report| change(Arc::make_mut(report)));
     }
 
-    /// Resets the report for new settings. `peers` is `None` if connections are not synchronised.
+    /// Resets the synchronisation progress for new settings. `peers` is `None` if connections are not synchronised.
     pub(super) fn reset(&self, peers: Option<&[Peer]>) {
         let report = |peer: &Peer| {
             let (name, sending, receiving) = (peer.name.clone(), Direction::new(), Direction::new());
@@ -171,7 +172,7 @@ impl Reporter {
         self.modify(|report| report.error = None);
     }
 
-    /// Updates the progress of sending to a peer. Wakes no subscriber, since only the status shows this direction.
+    /// Updates the progress of sending connections to a peer. Wakes no subscriber, since only the status shows this direction.
     pub(super) fn sending(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
         self.report.send_if_modified(|report| {
             if let Some(peer) = Arc::make_mut(report).peers.get_mut(&peer) {

@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Reports follow the reads after this time, so that their numbers are recent.
+/// The delay between reading the IPVS table and reporting connection counts to peers, so that the counts are recent.
 const READ_TIME: Duration = Duration::from_millis(100);
 
-/// When to read the kernel's table and daemons: at the next full second.
+/// When to read the IPVS table and check the sync daemons: at the next full second.
 pub(super) fn next_read() -> Instant {
     let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
     Instant::now() + INTERVAL.saturating_sub(Duration::from_nanos(elapsed.into()))

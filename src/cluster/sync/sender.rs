@@ -16,13 +16,14 @@ use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::{MAX_FLOWS, Message};
 use crate::cluster::peers::stream::{Reader, Writer};
 
-/// The silence after which a stream counts as dead. The receiver answers every second, but only after processing all earlier messages.
+/// The silence after which a sync stream counts as dead. The receiving director answers every second, but only after processing all earlier
+/// messages.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum time between two copies of the connection table. Reading it takes a long time on kernels before 6.14.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
-/// The receiver may lack this many connections, or 1 %, because some begin and end all the time.
+/// The receiving director may lack this many connections, or 1 % if that is more, because some begin and end all the time.
 const TOLERANCE: u64 = 64;
-/// The table is copied again after this many consecutive reports in which the peer lacks more connections than tolerated.
+/// The connection table is copied again after this many consecutive reports in which the peer lacks more connections than tolerated.
 const MAX_INCOMPLETE: u32 = 5;
 
 /// Sends the connections of this director to another one, until the stream ends.
@@ -62,18 +63,18 @@ struct Sender<'a> {
     peer: NodeId,
     writer: Writer,
     updates: broadcast::Receiver<Update>,
-    /// The handover channel registered in `Context::streams`, which identifies this stream there.
+    /// The channel for VIP handovers to this peer. It also identifies this stream in `Context::streams`.
     handovers: mpsc::Sender<Handover>,
-    /// The handovers that the peer has not acknowledged yet.
+    /// The VIP handovers that the peer has not acknowledged yet.
     pending: BTreeMap<VipId, Handover>,
-    /// The records of a copy of the whole table that is being read.
+    /// Yields the sync records while a full copy of the connection table is in progress.
     copy: Option<mpsc::Receiver<Vec<u8>>>,
     /// A running table scan for those connections of moved VIPs that the master daemon has not sent.
     remaining: Option<mpsc::Receiver<Vec<u8>>>,
-    /// When the last copy began.
+    /// When the last full copy of the connection table began.
     last_copy: Instant,
     last_message: Instant,
-    /// Updates were lost since the last copy.
+    /// Whether the peer needs another full copy of the connection table, because it has missed updates.
     needs_copy: bool,
     missing: Missing,
 }
@@ -81,7 +82,7 @@ struct Sender<'a> {
 /// Decides whether the peer lacks so many connections that a copy of the table can help.
 #[derive(Default)]
 struct Missing {
-    /// The number of successive reports with too many missing connections.
+    /// How many times in a row the peer's connection count was too low.
     reports: u32,
     /// The shortfall that copying does not fix: the connections missing before the last copy, lowered once their number has halved. For
     /// example, the kernel counts half-open connections as active, but does not synchronise them.
@@ -139,7 +140,7 @@ impl Sender<'_> {
         self.context.reporter.sending(self.peer, |direction| direction.set_state(State::Copying));
     }
 
-    /// Sends the next records of a table copy, or completes the copy if `records` is `None`.
+    /// Sends the next records of a connection table copy, or completes the copy if `records` is `None`.
     async fn on_copied(&mut self, records: Option<Vec<u8>>) -> Result<(), PeerError> {
         if let Some(records) = records {
             return self.writer.send(&Message::Records(records)).await;
@@ -151,7 +152,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Changes what other tasks know of this stream, unless a later one to the same peer has replaced it.
+    /// Changes what other tasks know of this sync stream, unless a later one to the same peer has replaced it.
     fn update_stream(&self, change: impl FnOnce(&mut Stream)) {
         let mut streams = self.context.streams();
         if let Some(stream) = streams.get_mut(&self.peer).filter(|stream| self.is_same(stream)) {
@@ -163,7 +164,8 @@ impl Sender<'_> {
         stream.handovers.same_channel(&self.handovers)
     }
 
-    /// Removes this stream from the context. Returns `false` if a later stream to the same peer has already replaced it.
+    /// Removes this sync stream from the shared list of streams. Returns `false` if a later stream to the same peer has already replaced
+    /// it.
     fn deregister(&self) -> bool {
         let mut streams = self.context.streams();
         let is_current = streams.get(&self.peer).is_some_and(|stream| self.is_same(stream));
@@ -184,7 +186,7 @@ impl Sender<'_> {
                 self.context.reporter.sending(self.peer, |direction| direction.lost += count);
                 Ok(())
             }
-            // Unreachable: the context keeps the broadcast channel open.
+            // Unreachable: the sync tasks' shared `Context` keeps the broadcast channel open.
             Err(RecvError::Closed) => Err(PeerError::Malformed),
         }
     }
@@ -199,7 +201,7 @@ impl Sender<'_> {
                 self.context
                     .reporter
                     .sending(self.peer, |direction| direction.set_counts(synced, total, now));
-                // The peer's connection count is meaningless while a copy is in progress.
+                // The peer's connection count is meaningless while a full table copy is in progress.
                 self.needs_copy |= self.copy.is_none() && self.missing.report(synced, total);
             }
             Message::HandedOver(vip) => drop(self.pending.remove(&vip)),
@@ -211,7 +213,7 @@ impl Sender<'_> {
                 let synced = synced.min(total);
                 self.context.report_moved(Moved { vip, to: self.peer, at: Instant::now(), synced, total });
             }
-            // Only a later release sends other kinds of messages to a sender.
+            // Ignore other message kinds: only a later lvsd release sends them to the sending director.
             _ => {}
         }
         Ok(())
@@ -267,7 +269,7 @@ impl Sender<'_> {
     }
 }
 
-/// Returns the next records of a table copy. Never completes if no copy is in progress.
+/// Returns the next records of a connection table copy. Never completes if no copy is in progress.
 async fn next_records(copy: &mut Option<mpsc::Receiver<Vec<u8>>>) -> Option<Vec<u8>> {
     match copy {
         Some(copy) => copy.recv().await,

@@ -38,7 +38,7 @@ const REMOVE_RETRY: Duration = Duration::from_millis(20);
 /// How long the former owner drops the packets that neighbours still send it for a released VIP. Forwarding them could cause a routing
 /// loop, since the next owner also forwards them until it has the address.
 const DROP_AFTER_RELEASE: Duration = Duration::from_secs(1);
-/// How soon failed operations other than removals are retried.
+/// How soon failed operations on VIP addresses, other than removals, are retried.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// The result of [`VipAddresses::acquire`] or [`VipAddresses::release`], for the failover core.
@@ -46,7 +46,7 @@ const RETRY: Duration = Duration::from_millis(200);
 pub(in crate::cluster) enum Outcome {
     /// The kernel lists no address of the VIP any more.
     Released(VipId),
-    /// An address could not be added, and the others were removed again.
+    /// An address of the VIP could not be added, and the others were removed again.
     AcquireFailed(VipId),
 }
 
@@ -64,7 +64,7 @@ pub(in crate::cluster) struct VipAddresses<I> {
     /// All addresses of this machine. Neighbour solicitations need a link-local address as their source.
     own_addresses: BTreeSet<InterfaceAddress>,
     links: BTreeMap<Interface, Link>,
-    /// The links have changed, but reading them failed.
+    /// The network interfaces have changed, but reading them failed.
     links_outdated: bool,
     vips: BTreeMap<VipId, Vip>,
     /// The addresses that this node has added and for which VIP. An address stays here until the kernel does not
@@ -72,7 +72,7 @@ pub(in crate::cluster) struct VipAddresses<I> {
     held: BTreeMap<InterfaceAddress, VipId>,
     /// The addresses that were removed a moment ago, and until when the kernel drops packets for them.
     removed: BTreeMap<IpAddr, BootTime>,
-    /// When to compare `held` with the interfaces, even if the kernel notifies of no change.
+    /// When to compare the VIP addresses that this node has added with those on the interfaces, even if the kernel notifies of no change.
     next_check: Option<BootTime>,
     /// The last error for each address, so that a retry reports only other errors.
     failures: BTreeMap<InterfaceAddress, String>,
@@ -89,17 +89,17 @@ pub(in crate::cluster) struct VipAddresses<I> {
 
 #[derive(Debug, Default)]
 struct Vip {
-    /// The configured addresses. Empty if a reload removed the VIP.
+    /// The VIP's configured addresses. Empty if a reload removed the VIP.
     addresses: Vec<InterfaceAddress>,
     state: VipState,
-    /// The lease that allows this node to have the addresses.
+    /// The lease that allows this node to have the VIP's addresses.
     lease: Option<Lease>,
     /// The number of announcements since the VIP was acquired.
     announcements: u64,
 }
 
 impl Vip {
-    /// Whether this node has the lease now.
+    /// Whether this node has a valid lease on the VIP now.
     fn has_lease(&self) -> bool {
         self.lease.is_some_and(|lease| now() < lease.end())
     }
@@ -115,7 +115,8 @@ enum VipState {
     #[default]
     Released,
     Acquired,
-    /// Some addresses may still be on their interfaces. `failed` if this began because an address could not be added.
+    /// The VIP is being released, and some addresses may still be on their interfaces. `failed` if this began because an address could not
+    /// be added.
     Releasing {
         failed: bool,
     },
@@ -164,7 +165,7 @@ impl<I: Interfaces> VipAddresses<I> {
 
     /// Resumes each VIP with all its addresses under one lease that is still valid, and that no other VIP has.
     fn resume(&mut self, present: &BTreeSet<InterfaceAddress>) {
-        // If this fails, no lease is resumed.
+        // If the previous process's leases cannot be read from the kernel, none is resumed.
         let known = self.interfaces.leased_addresses().unwrap_or_default();
         let (mut resumed, mut taken) = (Vec::new(), Vec::new());
         for (id, vip) in &mut self.vips {
@@ -216,7 +217,8 @@ impl<I: Interfaces> VipAddresses<I> {
         self.next_check = Some(BootTime::default());
     }
 
-    /// Takes effect with the next [`update`](Self::update) after [`configure`](Self::configure).
+    /// Sets the realserver addresses, by which this director recognises that it is a realserver itself. Takes effect with the next
+    /// [`update`](Self::update) after [`configure`](Self::configure).
     pub(in crate::cluster) fn set_realservers(&mut self, realservers: BTreeSet<IpAddr>) {
         self.local_node.realservers = realservers;
     }
@@ -251,7 +253,7 @@ impl<I: Interfaces> VipAddresses<I> {
         for address in self.missing(id).cloned().collect::<Vec<_>>() {
             let added = self.add(&address, lease);
             if self.check_result(&address, added) {
-                // If a reload changed the prefix length, removing the old entry would remove the new one as well.
+                // If a reload changed the prefix length, removing the old address would remove the new one as well.
                 self.held.retain(|held, _| !held.is_same_address(&address));
                 self.held.insert(address, id);
                 changed = true;
@@ -273,7 +275,7 @@ impl<I: Interfaces> VipAddresses<I> {
         changed
     }
 
-    /// Reports that a VIP cannot be acquired. One that is acquired only lacks addresses from a reload, and stays.
+    /// Reports that a VIP cannot be acquired. A VIP that is already acquired stays, since it only lacks addresses that a reload added.
     pub(in crate::cluster) fn fail(&mut self, id: VipId, now: BootTime, error: String) {
         if !self.acquired().any(|acquired| acquired == id) {
             self.events.push(ClusterEvent::InterfaceError(error));
@@ -293,7 +295,7 @@ impl<I: Interfaces> VipAddresses<I> {
         for address in &vip.addresses {
             self.held.entry(address.clone()).or_insert(id);
         }
-        // If this fails, `update` retries it and returns the error.
+        // If removing the addresses fails, `update` retries it and returns the error.
         let _ = self.remove_released(now);
     }
 
@@ -364,12 +366,12 @@ impl<I: Interfaces> VipAddresses<I> {
         if is_due || changes.filters || read_links {
             self.repair_enforcement();
         }
-        // Clear the flag last, since the caller does not learn of new links if anything above fails.
+        // Clear `links_outdated` last, since the caller does not learn of new interfaces if anything above fails.
         self.links_outdated &= !read_links;
         Ok(read_links)
     }
 
-    /// Adds addresses again that another program removed, and removes those that it added.
+    /// Restores VIP addresses that another program removed, and removes VIP addresses that it added.
     fn repair(&mut self, now: BootTime) -> Result<(), Error> {
         let kernel = self.interfaces.read()?;
         self.local_node.follow(&kernel);
@@ -433,13 +435,13 @@ impl<I: Interfaces> VipAddresses<I> {
         let is_unowned = |address: &InterfaceAddress| {
             // A realserver in direct routing has the addresses on a loopback interface, which does not answer ARP.
             let loopback = self.links.get(&address.interface).is_some_and(|link| link.loopback);
-            // `remove_released` removes what is held.
+            // Skip the addresses that this node has added itself: `remove_released` removes those.
             released.contains(&address.net.addr()) && !loopback && !self.held.contains_key(address)
         };
         present.into_iter().filter(is_unowned).collect()
     }
 
-    /// Schedules a check of all addresses, at `at` or earlier.
+    /// Schedules a check of all VIP addresses, at `at` or earlier.
     fn check_by(&mut self, at: BootTime) {
         self.next_check = Some(self.next_check.map_or(at, |next| next.min(at)));
     }
@@ -506,7 +508,7 @@ impl<I: Interfaces> VipAddresses<I> {
         std::mem::take(&mut self.events)
     }
 
-    /// When [`update`](Self::update) must be called at the latest.
+    /// The next timer deadline for the VIP addresses, by which [`update`](Self::update) must be called.
     pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
         let renewal = self.renewal_interval.filter(|_| !self.held.is_empty()).map(|_| self.next_renewal);
         let removed = self.removed.values().min().copied();
@@ -520,7 +522,7 @@ impl<I: Interfaces> VipAddresses<I> {
         &self.interfaces
     }
 
-    /// Lets the kernel forward packets for addresses that were removed long enough ago.
+    /// Lets the kernel forward packets again for VIP addresses that were removed long enough ago.
     fn remove_leases(&mut self, now: BootTime) {
         let due = self.removed.iter().filter(|(_, at)| **at <= now).map(|(ip, _)| *ip);
         for ip in due.collect::<Vec<_>>() {

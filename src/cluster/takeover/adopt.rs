@@ -31,7 +31,7 @@ pub(in crate::cluster) fn adopt_vips(
         lease.set_end(until);
         for address in addresses {
             tracing::info!("{address}: taken over from another program");
-            // On failure, the takeover thread retries the enforcement and reports the error.
+            // On failure, the takeover thread retries enforcing the lease and reports the error.
             if let Some(link) = links.get(&address.interface)
                 && let Err(error) = filter.insert(link, address.net.addr(), lease)
             {

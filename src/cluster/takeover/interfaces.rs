@@ -17,12 +17,12 @@ use crate::kernel::{InterfaceAddress, KernelState};
 
 /// Network interfaces, which tests replace. Readable when an address or a link has changed.
 pub(in crate::cluster) trait Interfaces: AsFd {
-    /// Returns what has changed since the last call, without blocking.
+    /// Returns what has changed on the network interfaces since the last call, without blocking.
     fn changes(&mut self) -> Result<Changes, Error>;
 
     fn links(&mut self) -> Result<BTreeMap<Interface, Link>, Error>;
 
-    /// See [`Addresses::read`].
+    /// Reads all interfaces, and their IPv4 and IPv6 addresses.
     fn read(&mut self) -> Result<KernelState, Error>;
 
     /// Adds an address, or changes its lifetime. The kernel removes it after `lifetime` seconds.
@@ -34,7 +34,7 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// Sends an Ethernet frame on the interface with this index.
     fn send(&mut self, interface: u32, frame: &[u8]) -> Result<(), PacketError>;
 
-    /// All addresses that have a lease, also of the previous process.
+    /// All VIP addresses that have a lease in the kernel, including leases of the previous lvsd process.
     fn leased_addresses(&mut self) -> Result<BTreeMap<IpAddr, Lease>, lease_filter::Error>;
 
     /// Whether the kernel can enforce leases.
@@ -54,17 +54,17 @@ pub(in crate::cluster) trait Interfaces: AsFd {
     /// Whether another program has removed a filter that enforces leases. [`enforce_lease`](Self::enforce_lease) restores it.
     fn lost_lease_filters(&mut self) -> bool;
 
-    /// Removes the filter that an earlier process left, unless an address needs it.
+    /// Removes the eBPF lease filter that an earlier process left on an interface, unless an address needs it.
     fn remove_lease_filter(&mut self, link: &Link);
 
-    /// See [`LeaseFilter::serve`].
+    /// Tells the eBPF lease filter which VIP addresses this machine serves as a realserver, without a lease.
     fn serve(&mut self, served: Served) -> Result<(), lease_filter::Error>;
 
-    /// See [`LeaseFilter::accept_from_all`].
+    /// Accepts packets from all hosts for a VIP address that this machine serves as a realserver, until its next lease.
     fn accept_from_all(&mut self, address: IpAddr) -> Result<(), lease_filter::Error>;
 }
 
-/// The interfaces of the network namespace in which this was created.
+/// The kernel's interfaces, in the network namespace in which this value was created.
 pub(in crate::cluster) struct Linux {
     addresses: Addresses,
     notices: NetlinkMonitor,

@@ -30,8 +30,7 @@ use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts
 
 pub(in crate::cluster) use requests::ProbeResult;
 
-/// The time between two requests to a neighbour that does not reply. They are sent after 0, 100 ms, 300 ms, 1 s and
-/// 3 s.
+/// The time between two ARP requests to a neighbour that does not reply. They are sent after 0, 100 ms, 300 ms, 1 s and 3 s.
 const CONFIRM_GAPS: [Duration; 4] = [
     Duration::from_millis(100),
     Duration::from_millis(200),
@@ -41,9 +40,9 @@ const CONFIRM_GAPS: [Duration; 4] = [
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cluster) enum ArpEvent {
-    /// A probe has ended.
+    /// The ARP probe for a VIP's addresses has ended.
     Probed(VipId, ProbeResult),
-    /// A neighbour has replied to requests from all addresses of a VIP.
+    /// A neighbour has replied to ARP requests from all addresses of a VIP.
     Confirmed(VipId, Ipv4Addr),
     /// Another host claims an address, which may belong to a VIP of this node.
     Claim(Claim),
@@ -75,7 +74,7 @@ struct Port {
 }
 
 impl Neighbours {
-    /// Listens on exactly these interfaces, except those that do not exist or are not Ethernet.
+    /// Listens for ARP on exactly these interfaces, except those that do not exist or are not Ethernet.
     pub(in crate::cluster) fn listen(
         &mut self,
         links: &BTreeMap<Interface, Link>,
@@ -117,7 +116,7 @@ impl Neighbours {
         self.directors.configure(addresses);
     }
 
-    /// Sets the hosts that answer if an interface passes packets.
+    /// Sets the hosts that are asked by ARP to test whether an interface passes packets.
     pub(in crate::cluster) fn set_test_hosts(&mut self, addresses: BTreeSet<Ipv4Addr>) {
         self.link_probes.set_hosts(addresses);
     }
@@ -135,7 +134,7 @@ impl Neighbours {
     /// they have the addresses of VIPs as well, and misconfigured ones answer ARP for them.
     pub(in crate::cluster) fn resolve_realservers(&mut self, now: BootTime) {
         for request in self.realservers.poll(now, self.interfaces.keys()) {
-            // Send each request twice, since the first request can be lost.
+            // Send each ARP request twice, since the first request can be lost.
             self.requests.start(now, request, vec![BURST_INTERVAL]);
         }
     }
@@ -160,7 +159,7 @@ impl Neighbours {
         self.probes.insert(vip, probe);
     }
 
-    /// Ends a probe without a result.
+    /// Cancels a VIP's ARP probe without reporting a result.
     pub(in crate::cluster) fn cancel_probe(&mut self, vip: VipId) {
         self.probes.remove(&vip);
         self.requests.retain(|it| !matches!(it, ArpRequest::Probe { vip: probed, .. } if *probed == vip));
@@ -171,7 +170,7 @@ impl Neighbours {
         self.own_addresses.insert(address, interface);
     }
 
-    /// Stops the confirmations for all addresses that are not in `present`.
+    /// Stops asking neighbours by ARP to confirm the VIP addresses that are not in `present`.
     pub(in crate::cluster) fn retain_addresses(&mut self, present: &BTreeSet<Ipv4Addr>) {
         let gone: Vec<Ipv4Addr> =
             self.own_addresses.keys().copied().filter(|it| !present.contains(it)).collect();
@@ -208,12 +207,12 @@ impl Neighbours {
         }
     }
 
-    /// Which neighbours have confirmed a VIP. [`Announced::times`] is not set.
+    /// Which neighbours have confirmed a VIP's new location by an ARP reply. [`Announced::times`] is not set.
     pub(in crate::cluster) fn confirmed(&self, vip: VipId) -> Announced {
         self.confirmations.get(&vip).map(Confirmation::announced).unwrap_or_default()
     }
 
-    /// Handles all frames that have arrived, and then the probes that have ended.
+    /// Handles all frames that have arrived, and then the ARP probes that have ended.
     pub(in crate::cluster) fn receive(&mut self, now: BootTime) -> Vec<ArpEvent> {
         let frames: Vec<(Interface, Arp)> = self.listeners.arp().collect();
         let mut events: Vec<ArpEvent> =
@@ -245,8 +244,7 @@ impl Neighbours {
     }
 
     fn handle_probe_reply(&mut self, interface: &Interface, arp: &Arp) {
-        // From a director, only a reply to this node counts: its last announcement can arrive after it has released the
-        // address.
+        // From a director, only an ARP reply to this node counts: its last announcement can arrive after it has released the address.
         if self.directors.contains(arp.sender_mac) && !self.is_reply_to_us(interface, arp) {
             return;
         }
@@ -290,7 +288,7 @@ impl Neighbours {
         results.into_iter().map(|(vip, result)| ArpEvent::Probed(vip, result)).collect()
     }
 
-    /// Returns the frames to send now, each with the index of its interface.
+    /// Returns the ARP frames to send now, each with the index of its interface.
     pub(in crate::cluster) fn poll(&mut self, now: BootTime) -> Vec<(u32, Vec<u8>)> {
         let mut unanswered = self.link_probes.poll(now);
         unanswered.extend(self.directors.poll(now, self.interfaces.keys()));
@@ -312,7 +310,7 @@ impl Neighbours {
         requests.iter().filter_map(frame).collect()
     }
 
-    /// When [`receive`](Self::receive) and [`poll`](Self::poll) must be called at the latest.
+    /// The next ARP timer deadline, by which [`receive`](Self::receive) and [`poll`](Self::poll) must be called.
     pub(in crate::cluster) fn poll_timeout(&self) -> Option<BootTime> {
         let directors = self.directors.poll_timeout().filter(|_| !self.interfaces.is_empty());
         let probes = self.probes.values().filter_map(Probe::end);

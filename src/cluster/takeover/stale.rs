@@ -17,7 +17,7 @@ use crate::reconcile::state::{self, Found, State, Store};
 #[derive(Debug, Default)]
 pub struct StaleVips {
     pub removed: Vec<InterfaceAddress>,
-    /// The addresses that stay until their leases end. The addresses of unmanaged VIPs never expire and are not listed.
+    /// The VIP addresses that stay until their leases end. The addresses of unmanaged VIPs never expire and are not listed.
     pub expiring: Vec<InterfaceAddress>,
 }
 
@@ -25,7 +25,7 @@ pub struct StaleVips {
 ///
 /// Addresses with a valid lease stay for a restarted daemon. After the lease has ended, the kernel drops their traffic.
 pub fn release_expired_vips(store: &Store) -> anyhow::Result<StaleVips> {
-    // Fails if the kernel does not enforce leases.
+    // Reading the leases fails if the kernel does not enforce them. No address has a valid lease then.
     let leases = lease_filter::last_leases().unwrap_or_default();
     let is_valid =
         |address: &InterfaceAddress| leases.get(&address.net.addr()).is_some_and(|end| now() < *end);
@@ -58,7 +58,7 @@ fn last_state(store: &Store) -> anyhow::Result<Option<State>> {
     })
 }
 
-/// Removes as many addresses as possible, and the filters unless one of `vips` needs them. Returns the first error.
+/// Removes as many stale VIP addresses as possible, and the eBPF lease filters unless one of `vips` needs them. Returns the first error.
 fn remove(
     state: &State,
     vips: &BTreeSet<InterfaceAddress>,
@@ -82,7 +82,7 @@ fn remove(
         }
     }
     result.context("remove the addresses that an earlier run left")?;
-    // A director that is also a realserver keeps its filters when it stops.
+    // A director that is also a realserver keeps its eBPF lease filters when it stops.
     let has_filters = !state.cluster_addresses.is_empty() || kernel.on_loopback().next().is_some();
     let is_realserver = kernel.on_loopback().any(|ip| vips.iter().any(|vip| vip.net.addr() == ip));
     if has_filters

@@ -18,24 +18,24 @@ use crate::kernel::error_text;
 use crate::kernel::lease_filter::Lease;
 use crate::support::threads;
 
-/// How long the thread sleeps if it has nothing to do.
+/// How long the takeover thread sleeps if it has nothing to do.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// The thread and its queues. Dropping this removes all addresses and ends the thread.
+/// The takeover thread and its queues. Dropping this removes all VIP addresses and ends the thread.
 #[derive(Debug)]
 pub(in crate::cluster) struct TakeoverThread {
-    /// The command queue. `None` only during `drop`.
+    /// The takeover thread's command queue. `None` only during `drop`.
     commands: Option<Sender<Command>>,
     waker: Waker,
     replies: Receiver<Reply>,
     thread: Option<JoinHandle<anyhow::Result<()>>>,
-    /// The number of commands sent so far.
+    /// The number of commands sent to the takeover thread so far.
     sent: u64,
-    /// The number of the last command for each VIP.
+    /// The sequence number of the last takeover command for each VIP.
     last: BTreeMap<VipId, u64>,
 }
 
-/// What the thread has to do, see the methods of [`Takeover`].
+/// A command to the takeover thread; see the methods of [`Takeover`].
 #[derive(Debug)]
 pub(in crate::cluster) enum Command {
     Configure(TakeoverConfig),
@@ -48,7 +48,7 @@ pub(in crate::cluster) enum Command {
 
 #[derive(Debug)]
 pub(in crate::cluster) enum Reply {
-    /// The result of an acquisition or release, with the number of commands processed by then, which identifies outdated results.
+    /// The result of acquiring or releasing a VIP, with the number of commands processed by then, which identifies outdated results.
     Outcome(Outcome, u64),
     Event(ClusterEvent),
     Status(Status),
@@ -95,12 +95,13 @@ impl TakeoverThread {
         if let Command::Acquire { vip, .. } | Command::Release(vip) = command {
             self.last.insert(vip, self.sent);
         }
-        // If the thread has ended, `poll` returns the reason.
+        // Ignore a failed send: if the takeover thread has ended, `poll` returns the reason.
         let _ = self.commands.as_ref().map(|commands| commands.send(command));
         self.waker.wake();
     }
 
-    /// Returns the next reply, if there is one. Skips outcomes for VIPs that have a later command. Fails if the thread has ended.
+    /// Returns the takeover thread's next reply, if there is one. Skips outcomes for VIPs that have a later command. Fails if the thread
+    /// has ended.
     pub(in crate::cluster) fn poll(&mut self) -> anyhow::Result<Option<Reply>> {
         loop {
             match self.replies.try_recv() {
@@ -123,7 +124,7 @@ impl Drop for TakeoverThread {
     fn drop(&mut self) {
         self.commands = None;
         self.waker.wake();
-        // An error was returned by `poll`, or does not matter any more.
+        // Ignore the takeover thread's result: `poll` has already returned any error that still matters.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
@@ -135,15 +136,15 @@ struct Worker {
     timer: Timer,
     replies: Sender<Reply>,
     user: Waker,
-    /// The number of commands processed so far.
+    /// The number of commands that the takeover thread has processed so far.
     processed: u64,
     status: Status,
-    /// Why addresses and links cannot be read.
+    /// Why the kernel's interfaces and their addresses cannot be read.
     error: Option<String>,
 }
 
 impl Worker {
-    /// Runs until the sender of the commands is dropped, or until the thread cannot wait for events any more.
+    /// Runs the takeover thread until its command queue is closed, or until the thread cannot wait for events any more.
     fn run(mut self) -> anyhow::Result<()> {
         // The cluster thread already reports a lack of permission for real-time priority.
         let _ = os::raise_priority();

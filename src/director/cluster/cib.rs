@@ -1,4 +1,4 @@
-//! Access to the cluster's document for the API.
+//! Access to the CIB, the cluster's replicated document, for the API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use crate::cluster::{Proposer, Report, now};
 use crate::config::{Cluster, Config, TimingWarning};
 use crate::support::events::{Events, Kind};
 
-/// How long [`CibSession::replace`] waits for a conflicting document, to show what it changed.
+/// How long [`CibSession::replace`] waits for a conflicting CIB version, to show what it changed.
 const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A handle with which an API request reads and replaces the cluster document.
+/// A handle with which an API request reads and replaces the CIB.
 pub struct CibSession {
-    /// The document and the state of the cluster when the session was opened.
+    /// The CIB and the state of the cluster when the API session was opened.
     pub state: ClusterState,
     /// The names of nodes and VIPs.
     pub names: Names,
@@ -31,7 +31,7 @@ pub struct CibSession {
 }
 
 impl ClusterMember {
-    /// Opens a session on the cluster document. `config` is the active configuration.
+    /// Opens an API session on the CIB. `config` is the active configuration.
     pub(in crate::director) fn cib_session(&self, config: &Config) -> CibSession {
         CibSession {
             state: self.cluster_state(),
@@ -43,7 +43,7 @@ impl ClusterMember {
         }
     }
 
-    /// The current document and state of the cluster.
+    /// The current CIB and state of the cluster.
     pub(in crate::director) fn cluster_state(&self) -> ClusterState {
         ClusterState { report: self.report(), ping_hosts: self.connectivity_checks, without: None }
     }
@@ -67,7 +67,7 @@ impl ClusterMember {
 }
 
 impl CibSession {
-    /// Proposes a new document. Fails with a conflict unless it is based on the currently committed version.
+    /// Proposes a new CIB. Fails with a conflict unless it is based on the currently committed version.
     pub async fn replace(mut self, replacement: &Replacement) -> Result<Version, ReplaceError> {
         let document = Document::write(&replacement.cib).map_err(ReadError::Toml)?;
         let text = format!("changes from {} to {}", replacement.base, document.version());
@@ -80,7 +80,7 @@ impl CibSession {
         }
     }
 
-    /// Waits for the conflicting document, and reports how it differs from the document that this session read.
+    /// Waits for the conflicting CIB version, and reports how it differs from the version that this session read.
     async fn conflict(&mut self, version: Version) -> ReplaceError {
         let newer = self.report.wait_for(|report| report.view.document.version() >= version);
         drop(tokio::time::timeout(DOCUMENT_TIMEOUT, newer).await);

@@ -18,7 +18,7 @@ use crate::cluster::cib::ClusterState;
 use crate::cluster::{Proposer, Report, sync};
 use crate::support::object::Object;
 
-/// How long a command waits for its effect.
+/// How long an operator's node or VIP command waits to take effect.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits, after a VIP has moved, for the number of transferred connections.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,14 +27,14 @@ const RESET: &str = "its fail count is reset, and the node is trusted again";
 
 type Change = Box<dyn Fn(&mut Cib) + Send + Sync>;
 
-/// The state that a command waits for.
+/// The cluster state that an operator's command waits for.
 #[derive(Clone, Debug)]
 enum ExpectedEffect {
     /// A node is in standby and owns no VIP, or is online.
     Standby { node: NodeId, standby: bool },
     /// A VIP was moved to a node, or that move was undone and the cluster places the VIP.
     Move { vip: String, to: Option<NodeId> },
-    /// The failures of a VIP were removed from the document.
+    /// A VIP's fail counts were reset in the CIB.
     CleanUp { vip: String },
 }
 
@@ -48,7 +48,7 @@ pub(in crate::director) struct PendingCommand {
     sync: watch::Receiver<Arc<sync::Report>>,
     /// The number of configured ping hosts.
     ping_hosts: u32,
-    /// How long the command waits for its effect.
+    /// How long the operator's command waits to take effect in the cluster.
     timeout: Duration,
 }
 
@@ -139,7 +139,7 @@ impl ClusterMember {
         Ok(self.prepare(Box::new(change), effect, RESET))
     }
 
-    /// Builds a pending command, and records `text` as an operator event.
+    /// Builds an operator's cluster command without running it, and records `text` as an operator event.
     fn prepare(&self, change: Change, effect: ExpectedEffect, text: &str) -> PendingCommand {
         let names = self.handle.names.clone();
         self.events.record(Kind::OperatorCommand, effect.object(&names), text, Cause::Operator);
@@ -179,7 +179,8 @@ impl ClusterMember {
 }
 
 impl PendingCommand {
-    /// Runs the command and describes the result. Returns [`RequestError::Pending`] if the command does not take effect in time.
+    /// Runs the operator's cluster command and describes the result. Returns [`RequestError::Pending`] if the command does not take effect
+    /// in time.
     pub(in crate::director) async fn run(mut self) -> Result<String, RequestError> {
         let start = Instant::now();
         let moving = self.effect.moving(&self.report.borrow().view);
@@ -240,7 +241,7 @@ async fn moved_connections(
 }
 
 impl ExpectedEffect {
-    /// The VIPs that the command moves, each with its current owner.
+    /// The VIPs that the operator's command moves, each with its current owner.
     fn moving(&self, view: &View) -> Vec<(VipId, NodeId)> {
         let leaves = |vip: VipId, owner: NodeId| match self {
             Self::Move { vip: name, to } => vip == VipId::of(name) && *to != Some(owner),
@@ -251,7 +252,7 @@ impl ExpectedEffect {
         owned.filter(|(vip, owner)| leaves(*vip, *owner)).collect()
     }
 
-    /// The object of the command, for events and messages.
+    /// The node or VIP that the operator's command applies to, for events and messages.
     fn object(&self, names: &Names) -> Object {
         match self {
             Self::Standby { node, .. } => Object::Node(names.node(*node)),
@@ -261,7 +262,7 @@ impl ExpectedEffect {
 
     fn is_reached(&self, view: &View, me: Option<NodeId>) -> bool {
         match self {
-            // Committing the document is all there is to do.
+            // Resetting fail counts is complete as soon as the CIB is committed.
             Self::CleanUp { .. } => true,
             Self::Standby { node, standby: false } => state(view, *node) == Some(NodeState::Online),
             Self::Standby { node, standby: true } => {
@@ -323,7 +324,7 @@ impl ExpectedEffect {
         }
     }
 
-    /// Explains why the command has not taken effect.
+    /// Explains why the operator's node or VIP command has not taken effect.
     fn obstacle(&self, names: &Names, state: &ClusterState, me: Option<NodeId>) -> String {
         let view = state.view();
         let quorum = || (!view.quorate).then(|| "no majority of nodes with a DC is heard".to_owned());

@@ -25,7 +25,7 @@ use super::{Names, RequestError};
 use crate::cluster::{Proposer, Report};
 use crate::support::object::Object;
 
-/// How long to wait for a node to commit a new version of the document.
+/// How long to wait for a node to commit a new version of the CIB.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(in crate::director) struct Maintenance {
@@ -86,7 +86,7 @@ impl Maintenance {
         self.proposer.committed().cib().reservations.get(&self.vip).cloned()
     }
 
-    /// Replaces the reservation, unless another command has changed it.
+    /// Replaces the CIB entry that reserves a VIP for one node, unless another command has changed it.
     async fn replace(
         &mut self,
         before: Option<Reservation>,
@@ -100,7 +100,7 @@ impl Maintenance {
             }
         };
         let version = self.proposer.edit(change).await?;
-        // The DC can know that the edit is committed before this node does.
+        // The designated coordinator can know that the CIB edit is committed before this node does.
         let is_known = |report: &Arc<Report>| report.view.document.version() >= version;
         if !matches!(timeout(TIMEOUT, self.report.wait_for(is_known)).await, Ok(Ok(_))) {
             return Err(self.pending("this node"));
@@ -112,7 +112,7 @@ impl Maintenance {
         }
     }
 
-    /// Waits until a node has committed this version of the document, or a later one.
+    /// Waits until a node has committed this version of the CIB, or a later one.
     async fn wait_for(&mut self, node: NodeId, version: Version) -> Result<(), RequestError> {
         let has_it = |view: &View| {
             let document = view.node(node).and_then(|node| node.document);
@@ -137,7 +137,7 @@ impl Maintenance {
         vip.owner.filter(|_| report.view.quorate)
     }
 
-    /// Whether this node is the owner and its kernel does not enforce the lease. Then stopping the daemon removes the addresses.
+    /// Whether this node owns the VIP and its kernel does not enforce the lease. Then stopping the daemon removes the addresses.
     fn is_unenforced(&self) -> bool {
         let id = VipId::of(&self.vip);
         let report = self.report.borrow();

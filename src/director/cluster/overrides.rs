@@ -1,4 +1,4 @@
-//! Keeps the overrides of realservers in the cluster's document.
+//! Keeps the overrides of realservers in the CIB, the cluster's replicated document.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use crate::config::Config;
 use crate::director::error::Reply;
 use crate::realservers::overrides::{Action, Override, Overrides, document};
 
-/// The [format level](failover::wire) of nodes that apply overrides.
+/// The lowest protocol version ([format level](failover::wire)) at which nodes apply realserver overrides from the CIB.
 const FORMAT_LEVEL: u8 = 2;
-/// For how long a command waits until the other directors have the document.
+/// How long a realserver override command waits for the other directors to have the new CIB.
 const CONFIRMATION: Duration = Duration::from_secs(2);
-/// How often overrides that are not needed are removed.
+/// How often obsolete realserver overrides are removed from the CIB.
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
-/// For how long an `enable` waits for a director that is not heard, to end the local overrides there.
+/// How long a realserver's `enable` stays in the CIB for an unreachable director, to end the local overrides there when it returns.
 const MAX_ENABLE_AGE: SignedDuration = SignedDuration::from_hours(30 * 24);
-/// Only `enable` may use these last bytes, so that it works in a full document.
+/// The bytes of the CIB's size limit that only `enable` may use, so that a realserver can be enabled even if the CIB is full.
 const RESERVE: usize = 1024;
 
-/// Why a command does not apply to the whole cluster.
+/// Why a realserver override does not apply to the whole cluster.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::director) enum Unshared {
     #[error("only on this director")]
@@ -50,15 +50,15 @@ pub(in crate::director) enum Unshared {
     Full,
 }
 
-/// A command that was checked.
+/// A realserver override command that has passed validation.
 pub(in crate::director) struct Accepted {
     pub(in crate::director) new: Override,
-    /// A sentence about the effect of the override.
+    /// A sentence about the effect of the realserver override, for the operator.
     pub(in crate::director) effect: String,
     pub(in crate::director) reply: Reply,
 }
 
-/// A command, and the directors that have not confirmed it.
+/// A realserver override command with its result: the directors that have not confirmed it, or why the cluster did not store it.
 pub(in crate::director) struct SharedCommand {
     pub(in crate::director) accepted: Accepted,
     pub(in crate::director) result: Result<Vec<String>, Unshared>,
@@ -66,9 +66,9 @@ pub(in crate::director) struct SharedCommand {
 
 pub(in crate::director) struct SharedOverrides {
     pub(in crate::director) committed: Overrides,
-    /// The digest of the document that the committed overrides come from.
+    /// The digest of the CIB that the committed realserver overrides come from.
     pub(super) digest: Option<Digest>,
-    /// When this director next looks for needless overrides, and the digest of the document at the last look.
+    /// When this director next looks for obsolete realserver overrides, and the digest of the CIB at the last look.
     next_tidy: (Instant, Option<Digest>),
     pub(super) commands: JoinSet<SharedCommand>,
 }
@@ -85,7 +85,7 @@ impl Default for SharedOverrides {
 }
 
 impl ClusterMember {
-    /// Reads the committed document. Returns whether its overrides have changed.
+    /// Reads the committed CIB. Returns whether its realserver overrides have changed.
     pub(in crate::director) fn read_overrides(&mut self) -> bool {
         let committed = self.handle.report.borrow().view.document.clone();
         if self.overrides.digest.replace(committed.digest()) == Some(committed.digest()) {
@@ -95,13 +95,14 @@ impl ClusterMember {
         before != self.overrides.committed
     }
 
-    /// The format level that all nodes can read, if all were heard since this daemon started.
+    /// The protocol version (format level) that all nodes can read, if heartbeats from all have arrived since this daemon started.
     pub(in crate::director) fn format_level(&self) -> Option<u8> {
         let view = &self.handle.report.borrow().view;
         unheard(view, self.me).is_none().then_some(view.format_level)
     }
 
-    /// `known_level` is the last result of [`Self::format_level`], also of an earlier daemon.
+    /// Why a realserver override cannot be stored in the CIB now, if anything prevents it. `known_level` is the last result of
+    /// [`Self::format_level`], also of an earlier daemon.
     pub(in crate::director) fn sharing_obstacle(&self, known_level: u8) -> Option<Unshared> {
         let view = &self.handle.report.borrow().view;
         if !view.quorate {
@@ -109,13 +110,13 @@ impl ClusterMember {
         } else if view.format_level < FORMAT_LEVEL {
             Some(Unshared::EarlierRelease)
         } else {
-            // An unheard node could have a release that refuses the document.
+            // A node from which no heartbeat has arrived could run an lvsd release that refuses a CIB with realserver overrides.
             let is_unknown = known_level < FORMAT_LEVEL && self.overrides.committed.is_empty();
             unheard(view, self.me).filter(|_| is_unknown).map(|node| Unshared::Unheard(node.name.clone()))
         }
     }
 
-    /// Stores an override in the background. [`next_event`](super::next_event) returns the result.
+    /// Stores a realserver override in the CIB, in the background. [`next_event`](super::next_event) returns the result.
     pub(in crate::director) fn share(&mut self, accepted: Accepted, config: &Config) {
         let committed = &self.overrides.committed;
         let needed = committed.needed(config);
@@ -140,7 +141,7 @@ impl ClusterMember {
         });
     }
 
-    /// Removes overrides that are not needed from the document, if this is the first director that is heard.
+    /// Removes obsolete realserver overrides from the CIB. Only the first live director does this.
     pub(in crate::director) fn tidy_overrides(&mut self, config: &Config) {
         let SharedOverrides { committed, digest, next_tidy, .. } = &mut self.overrides;
         if committed.is_empty() || Instant::now() < next_tidy.0 {
@@ -151,7 +152,7 @@ impl ClusterMember {
         let view = &report.view;
         let first = directors(view).find(|(_, node)| node.state.is_heard());
         let Some((_, own)) = first.filter(|(id, _)| Some(*id) == self.me && view.quorate) else { return };
-        // All directors have had time to apply this document, and have the same realservers.
+        // All directors have had time to apply this version of the CIB, and have the same realservers.
         let is_settled = last_digest == *digest
             && lagging(view, self.me, view.document.version()).next().is_none()
             && directors(view)
@@ -168,7 +169,7 @@ impl ClusterMember {
         let surplus: BTreeSet<_> = surplus.cloned().collect();
         if !surplus.is_empty() {
             let mut proposer = self.handle.proposer();
-            // If it fails, it is repeated the next time.
+            // If removing the obsolete overrides from the CIB fails, the next periodic clean-up tries again.
             tokio::spawn(async move {
                 proposer.edit(|cib| edit(cib, |all| all.retain(|it| !surplus.contains(it)))).await
             });
@@ -176,7 +177,7 @@ impl ClusterMember {
     }
 }
 
-/// Removes `dispensable` if there is no room otherwise.
+/// Commits a realserver override to the CIB. Removes the `dispensable` overrides if there is no room otherwise.
 async fn store(
     proposer: &mut Proposer,
     new: &Override,
@@ -210,7 +211,7 @@ fn directors(view: &View) -> impl Iterator<Item = (NodeId, &NodeView)> {
     view.nodes().filter(|(_, node)| node.role != Role::Witness)
 }
 
-/// The other directors that are not known to use this version of the document.
+/// The other directors that are not known to use this version of the CIB.
 fn lagging(view: &View, me: Option<NodeId>, version: Version) -> impl Iterator<Item = &NodeView> {
     let others = directors(view).filter(move |(id, _)| Some(*id) != me).map(|(_, node)| node);
     others.filter(move |node| node.document.is_none_or(|it| !it.committed || it.id.version < version))

@@ -24,12 +24,12 @@ pub(in crate::director) struct RecoveryTracker {
     pub(super) checked: BootTime,
     /// When this director rejoined, and a task that finishes once all health checks have been repeated since then.
     renewal: Option<(BootTime, JoinHandle<Option<()>>)>,
-    /// When this director rejoined, according to the last report that [`update`](Self::update) has seen.
+    /// When this director rejoined the cluster, according to the last report that [`update`](Self::update) has seen.
     pub(super) returned: Option<BootTime>,
 }
 
 impl RecoveryTracker {
-    /// Begins to wait for new results of all checks if this director has just returned.
+    /// Begins to wait for new results of all health checks if this director has just rejoined the cluster.
     pub(super) fn update(&mut self, handle: &Handle, checks: &Checks) {
         let report = handle.report.borrow();
         self.synced = synced(&report, &handle.sync.report.borrow());
@@ -46,7 +46,7 @@ impl RecoveryTracker {
             if let Ok(Some(())) = renewed.await {
                 return;
             }
-            // The thread of the checks has ended, so this director ends, too.
+            // The health check thread has ended, so this director ends, too.
             self.renewal = None;
         }
         std::future::pending().await

@@ -10,17 +10,17 @@ use crate::cluster::Report;
 /// What this director knows from its cluster about VIPs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::director) struct ClusterRoutes {
-    /// The VIPs with one owner that are on this director.
+    /// The failover VIPs that this director owns.
     pub(in crate::director) owned: Vec<VipId>,
     /// Whether this director is in standby.
     pub(in crate::director) standby: bool,
-    /// Whether this director hears no majority.
+    /// Whether this director is cut off from the majority of the cluster's nodes.
     pub(in crate::director) isolated: bool,
-    /// How many services of a VIP the best other director can serve that advertises it.
+    /// For each routed VIP, the highest number of its services that any other director advertising it can serve.
     pub(in crate::director) elsewhere: BTreeMap<VipId, u8>,
-    /// The committed document, which has the overrides of realservers.
+    /// The digest of the committed CIB, which has the overrides of realservers.
     pub(in crate::director) document: Digest,
-    /// Whether a majority is heard, and no node of it has a later document.
+    /// Whether this director is in contact with a majority of the nodes, and none of them has a later CIB.
     pub(in crate::director) is_latest: bool,
 }
 
@@ -41,7 +41,7 @@ impl ClusterRoutes {
         for (node, view) in report.view.nodes() {
             match view.state {
                 state if Some(node) == me => routes.standby = state == NodeState::Standby,
-                // The addresses of a director that hangs expire.
+                // Ignore a director that hangs: the addresses of its routed VIPs expire.
                 NodeState::Online | NodeState::Suspect if view.status.not_ready != Some(NotReady::Hung) => {
                     for vip in view.status.routed_vips.iter().filter(|vip| vip.advertised) {
                         let best = routes.elsewhere.entry(vip.vip).or_default();

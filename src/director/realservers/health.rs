@@ -1,4 +1,4 @@
-//! Applies changes of health to the IPVS table, and reports them.
+//! Applies changes of realserver health to the IPVS table, and reports them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -40,7 +40,7 @@ impl Realservers {
         let service_changes = self.update_services(config, reconciler, now, &services, Cause::Check);
         self.has_unsaved_changes = true;
         self.report_health_changes(changes, &before);
-        // Weights can change with each check, so they cause no events.
+        // Realserver weights can change with each health check, so they cause no events.
         let describe =
             |it: &HealthChange<Key>| (it.key.object(), format!("it says {}", it.findings.agent_report));
         self.events.record_all(Kind::OverrideChanged, overrides, describe, "not listed", Cause::Check);
@@ -81,7 +81,7 @@ impl Realservers {
         }
     }
 
-    /// `before` has the former state of each realserver, and the start of that state.
+    /// Records events for changes of health. `before` has the former state of each realserver, and the start of that state.
     fn report_health_changes(
         &self,
         changes: &[HealthChange<Key>],
@@ -150,7 +150,7 @@ impl Realservers {
     }
 }
 
-/// What a change of health did to the IPVS table.
+/// What a change of a realserver's health did to the IPVS table.
 fn effect(before: Option<&MemberState>, after: Option<&MemberState>) -> &'static str {
     let entry = |state: Option<&MemberState>| state.map(|state| state.entry);
     let serves = |state| matches!(entry(state), Some(TableEntry::Serving { .. }));

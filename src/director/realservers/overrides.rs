@@ -16,7 +16,7 @@ use crate::support::format::instant;
 use crate::support::object::Object;
 
 impl Realservers {
-    /// Returns the override for a command on the director `node`, and a sentence about its effect.
+    /// Returns the realserver override for an operator's command on the director `node`, and a sentence about its effect.
     pub(in crate::director) fn check_override(
         &self,
         config: &Config,

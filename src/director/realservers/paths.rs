@@ -1,4 +1,4 @@
-//! Keeps the checks through VIPs up to date, and reports what they find.
+//! Keeps the health checks that reach realservers through their VIPs up to date, and reports what they find.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +16,13 @@ use crate::reconcile::path_checks::limit_warnings;
 use crate::support::events::{Cause, Kind};
 
 impl Realservers {
-    /// Sends all targets of the configuration to the check thread.
+    /// Sends all health check targets of the configuration to the check thread.
     pub(super) async fn watch(&mut self, config: &Config, reconciler: &mut Reconciler) {
         self.path_monitors = reconciler.path_monitors(config);
         self.checks.watch(config, &self.health, reconciler.observed(), &self.path_monitors).await;
     }
 
-    /// Records which checks of a new configuration get no firewall mark.
+    /// Records which via-VIP checks of a new configuration get no firewall mark.
     pub(super) fn report_path_limits(&mut self, config: &Config, reconciler: &Reconciler, cause: Cause) {
         let warnings = limit_warnings(config, &reconciler.state().path_slots);
         for warning in warnings.iter().filter(|warning| !self.path_limits.contains(warning)) {
@@ -39,8 +39,8 @@ impl Realservers {
         }
     }
 
-    /// Applies what the owners of other VIPs have found. Without the VIP, a director cannot test the gateway of NAT, and a realserver that
-    /// lacks the VIP may pass this director's checks on to the owner.
+    /// Applies the results of via-VIP checks that the owners of other VIPs report. Without the VIP, a director cannot test the gateway of
+    /// NAT, and a realserver that lacks the VIP may pass this director's checks on to the owner.
     pub(in crate::director) fn follow_peers(
         &mut self,
         config: &Config,
@@ -56,7 +56,7 @@ impl Realservers {
         self.checks.set_broken_at_owners(broken);
     }
 
-    /// Records the paths that break or recover while their realserver stays up. Must run before the health records are updated.
+    /// Records events for realservers that stay up but stop or resume answering via a VIP. Must run before the health records are updated.
     pub(super) fn report_path_changes(&self, changes: &[HealthChange<Key>]) {
         let broken = |path| match path {
             Some(PathHealth::Broken { vip, .. }) => Some(vip.ip()),

@@ -24,7 +24,7 @@ impl Routing<'_> {
         self.config.routed_vips.iter().map(|vip| (vip.name.clone(), self.inputs(vip))).collect()
     }
 
-    /// What the decision about a VIP depends on.
+    /// The inputs for deciding whether to advertise a routed VIP.
     pub(in crate::director) fn inputs(&self, vip: &RoutedVip) -> RouteInputs {
         let services = || self.services_of(vip);
         let is_known = services().all(|service| self.health.is_known(&service.name))
@@ -54,7 +54,7 @@ impl Routing<'_> {
         self.config.services.iter().filter(|service| vip.has_service(service))
     }
 
-    /// The number of services of a VIP that have a server here.
+    /// The number of services of a routed VIP that have a server available on this director.
     fn serving(&self, vip: &RoutedVip) -> u8 {
         number(self.services_of(vip).filter(|service| self.reconciler.serves(service)).count())
     }

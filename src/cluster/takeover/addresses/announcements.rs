@@ -1,4 +1,4 @@
-//! Drives the `AddressWatch` for the addresses of acquired VIPs.
+//! Announces the addresses of acquired VIPs and detects address conflicts, using `AddressWatch`.
 
 use failover::packet::PacketError;
 use failover::{BootTime, VipId};

@@ -18,7 +18,7 @@ use crate::kernel::{InterfaceAddress, error_text};
 const LIFETIME_DELAY: Duration = Duration::from_millis(1250);
 
 impl<I: Interfaces> VipAddresses<I> {
-    /// Adds an address to its interface, under a lease.
+    /// Adds a VIP address to its interface, and ties it to the VIP's lease.
     pub(super) fn add(&mut self, address: &InterfaceAddress, lease: Lease) -> Result<(), Error> {
         self.removed.remove(&address.net.addr());
         self.enforce(address, lease);
@@ -60,7 +60,8 @@ impl<I: Interfaces> VipAddresses<I> {
             return;
         };
         let error = format!("{}: {}", address.interface, error_text(&error));
-        // Addresses have lifetimes only if the kernel enforces no lease at all.
+        // A zero deadtime keeps the warning from promising that the address expires: addresses have lifetimes only if the kernel enforces
+        // no lease at all.
         let error = not_enforced_text(&error, Duration::ZERO);
         if !self.unenforced.values().any(|known| *known == error) {
             self.events.push(ClusterEvent::LeasesNotEnforced(error.clone()));

@@ -28,7 +28,8 @@ pub(super) struct LocalNode {
     on_loopback: BTreeSet<IpAddr>,
     /// The interfaces that have ever had a realserver's address. A realserver removed from the configuration may still be draining.
     interfaces: BTreeSet<Interface>,
-    /// The VIPs that this node has owned, whose packets it accepts only from their owner, and until when.
+    /// The VIPs that this node has owned, each with the time until which this node, as a realserver, accepts the VIP's packets only from
+    /// its owner.
     restricted: BTreeMap<VipId, Option<BootTime>>,
     error: Option<String>,
 }
@@ -40,7 +41,8 @@ impl LocalNode {
         self.interfaces.extend(own.map(|own| own.interface.clone()));
     }
 
-    /// Records that a VIP's packets are accepted only from its owner. The filter starts this restriction with each lease.
+    /// Records that this node, as a realserver, accepts a VIP's packets only from the VIP's owner. The eBPF filter starts this restriction
+    /// with each lease.
     pub(super) fn restrict(&mut self, vip: VipId) {
         self.restricted.insert(vip, None);
     }
@@ -68,7 +70,8 @@ impl<I: Interfaces> VipAddresses<I> {
         self.report_serving(result);
     }
 
-    /// Ends the restrictions of VIPs that have been on other nodes for long enough. Nobody forwards packets of a VIP without an owner.
+    /// Accepts a VIP's packets from all hosts again, not only from its owner, once it has been on another node for long enough. Nobody
+    /// forwards packets of a VIP without an owner.
     pub(super) fn lift_restrictions(&mut self, now: BootTime) {
         let LocalNode { restricted, elsewhere, .. } = &mut self.local_node;
         restricted.retain(|id, _| self.vips.contains_key(id));

@@ -13,19 +13,19 @@ use super::requests::ArpRequest;
 use crate::config::Interface;
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// A test ends after this time: the hosts may be silent for another reason.
+/// The ARP test of an interface gives up after this time: the hosts may be silent although the interface works.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct LinkProbes {
-    /// The hosts to ask by ARP. One reply is enough to pass the test.
+    /// The hosts to ask by ARP. One reply is enough to show that an interface passes packets.
     hosts: BTreeSet<Ipv4Addr>,
     running: BTreeMap<Interface, LinkTest>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct LinkTest {
-    /// The deadline of the test. `None` before the first request.
+    /// The deadline of the interface's ARP test. `None` before the first request.
     end: Option<BootTime>,
     next_request: BootTime,
 }
@@ -40,17 +40,17 @@ impl LinkProbes {
         self.running.insert(interface, LinkTest::default());
     }
 
-    /// Ends the test of an interface, because a host has answered or the carrier is lost.
+    /// Ends the ARP test of an interface, because a host has answered or the carrier is lost.
     pub(super) fn end(&mut self, interface: &Interface) {
         self.running.remove(interface);
     }
 
-    /// Whether an interface has not passed any packet yet.
+    /// Whether any interface that has gained a carrier is still waiting for its first ARP reply.
     pub(super) fn is_any_running(&self) -> bool {
         !self.hosts.is_empty() && !self.running.is_empty()
     }
 
-    /// Returns the requests to send now.
+    /// Returns the ARP requests that are due for the interfaces under test.
     pub(super) fn poll(&mut self, now: BootTime) -> Vec<ArpRequest> {
         let (hosts, mut requests) = (&self.hosts, Vec::new());
         self.running.retain(|interface, test| {

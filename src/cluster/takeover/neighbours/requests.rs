@@ -15,7 +15,7 @@ use crate::kernel::neighbour::MacAddr;
 /// At most this many requests are sent within [`BURST_INTERVAL`], since switches limit the rate of ARP.
 pub(super) const BURST: usize = 16;
 pub(super) const BURST_INTERVAL: Duration = Duration::from_millis(10);
-/// How many replies to one probe are kept.
+/// How many replies to one ARP probe are kept.
 const MAX_REPLIES: usize = 256;
 /// How often the MAC addresses of [`KnownHosts`] are requested.
 const REFRESH: Duration = Duration::from_secs(60);
@@ -41,7 +41,7 @@ impl ArpRequest {
         }
     }
 
-    /// The ARP packet if it is sent from an interface with this MAC address.
+    /// Builds the request's ARP packet for an interface with this MAC address.
     pub(super) const fn arp(&self, mac: MacAddr) -> Arp {
         match *self {
             Self::Probe { address, .. } | Self::Resolve { address, .. } => Arp::probe(mac, address),
@@ -50,24 +50,24 @@ impl ArpRequest {
     }
 }
 
-/// The requests that are still to be sent. If [`poll`](Self::poll) is called late, later requests are delayed as
-/// well, so that there is no burst.
+/// The ARP requests that are still to be sent. If [`poll`](Self::poll) is called late, later requests are delayed as well, so that there is
+/// no burst.
 #[derive(Debug, Default)]
 pub(super) struct ArpRequests {
     pending: BTreeMap<ArpRequest, Schedule>,
-    /// When the latest requests were sent, at most [`BURST`] of them, the oldest first.
+    /// When the latest ARP requests were sent, at most [`BURST`] of them, the oldest first.
     sent: VecDeque<BootTime>,
 }
 
 #[derive(Debug)]
 struct Schedule {
     due: BootTime,
-    /// The time until each further repetition.
+    /// The delay before each remaining retransmission of the ARP request.
     gaps: IntoIter<Duration>,
 }
 
 impl ArpRequests {
-    /// Sends a request now, and again after each of the gaps.
+    /// Sends an ARP request now, and again after each of the delays in `gaps`.
     pub(super) fn start(&mut self, now: BootTime, request: ArpRequest, gaps: Vec<Duration>) {
         self.pending.insert(request, Schedule { due: now, gaps: gaps.into_iter() });
     }
@@ -80,7 +80,7 @@ impl ArpRequests {
         self.pending.retain(|request, _| keep(request));
     }
 
-    /// Returns the requests to send now.
+    /// Returns the ARP requests to send now.
     pub(super) fn poll(&mut self, now: BootTime) -> Vec<ArpRequest> {
         self.sent.retain(|at| now < *at + BURST_INTERVAL);
         let mut requests = Vec::new();
@@ -107,21 +107,21 @@ impl ArpRequests {
 /// Which host has an address that this node wants to acquire. The most serious case is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::cluster) enum ProbeResult {
-    /// No host replied.
+    /// No host replied to the ARP probe.
     Free,
-    /// A realserver in direct routing, which should not answer ARP for the address.
+    /// A direct-routing realserver replied, although it should not answer ARP for the VIP address.
     Realserver(IpAddr, MacAddr),
-    /// Another director, which should have released the address.
+    /// Another director replied to the ARP probe, although it should have released the VIP address.
     Director(IpAddr, MacAddr),
-    /// Any other host.
+    /// A host that is not known as a director or realserver replied to the ARP probe.
     Unknown(IpAddr, MacAddr),
 }
 
-/// A probe of all addresses of a VIP. Each address is requested twice.
+/// An ARP probe of all addresses of a VIP. Each address is requested twice.
 #[derive(Debug)]
 pub(super) struct Probe {
     addresses: BTreeSet<(Interface, Ipv4Addr)>,
-    /// The time between the two requests, and the time to wait for replies after the second.
+    /// The time between the two requests of an ARP probe, and the time to wait for replies after the second.
     gap: Duration,
     unsent: usize,
     end: BootTime,
@@ -144,7 +144,7 @@ impl Probe {
         self.gap
     }
 
-    /// Records that a request was sent. If it was late, extends the probe to leave time for the reply.
+    /// Records that an ARP request was sent. If it was late, extends the probe to leave time for the reply.
     pub(super) fn sent(&mut self, now: BootTime) {
         self.unsent -= 1;
         self.end = self.end.max(now + self.gap);
@@ -156,25 +156,25 @@ impl Probe {
         }
     }
 
-    /// When the probe ends. `None` if there are requests to send.
+    /// When the ARP probe ends. `None` if there are requests to send.
     pub(super) fn end(&self) -> Option<BootTime> {
         (self.unsent == 0).then_some(self.end)
     }
 
-    /// The most serious of the replies, each classified by `classify`.
+    /// The most serious of the replies to the ARP probe, each classified by `classify`.
     pub(super) fn result(&self, classify: impl Fn(IpAddr, MacAddr) -> ProbeResult) -> ProbeResult {
         let results = self.replies.iter().map(|(address, mac)| classify((*address).into(), *mac));
         results.max().unwrap_or(ProbeResult::Free)
     }
 }
 
-/// Which neighbours know the location of a VIP: for each neighbour, the addresses of the VIP from which it was sent
-/// requests, and whether it has replied.
+/// Which neighbours know the location of a VIP: for each neighbour, the addresses of the VIP from which it was sent ARP requests, and
+/// whether it has replied.
 #[derive(Debug, Default)]
 pub(super) struct Confirmation(BTreeMap<Ipv4Addr, BTreeMap<Ipv4Addr, bool>>);
 
 impl Confirmation {
-    /// Replaces the neighbours that must confirm an address.
+    /// Replaces the neighbours that must confirm the new location of a VIP address.
     pub(super) fn start(&mut self, address: Ipv4Addr, neighbours: &[Ipv4Addr]) {
         self.remove_address(address);
         for neighbour in neighbours {
@@ -193,8 +193,8 @@ impl Confirmation {
         self.0.is_empty()
     }
 
-    /// Records a reply. Returns whether the neighbour has now confirmed all addresses, or `None` if the reply was
-    /// not expected.
+    /// Records a neighbour's ARP reply. Returns whether the neighbour has now confirmed all addresses of the VIP, or `None` if the reply
+    /// was not expected.
     pub(super) fn received(&mut self, address: Ipv4Addr, neighbour: Ipv4Addr) -> Option<bool> {
         let replied = self.0.get_mut(&neighbour)?;
         *replied.get_mut(&address).filter(|replied| !**replied)? = true;
@@ -232,7 +232,7 @@ impl KnownHosts {
         self.refresh();
     }
 
-    /// Requests the MAC addresses again at the next [`poll`](Self::poll).
+    /// Requests the known hosts' MAC addresses by ARP again at the next [`poll`](Self::poll).
     pub(super) const fn refresh(&mut self) {
         self.next_request = BootTime::from_origin(Duration::ZERO);
     }
@@ -247,7 +247,7 @@ impl KnownHosts {
         self.macs.values().any(|known| *known == mac)
     }
 
-    /// Returns the requests to send on each interface if they are due.
+    /// Returns the ARP requests for the known hosts' MAC addresses on each interface, if a refresh is due.
     pub(super) fn poll<'a>(
         &mut self,
         now: BootTime,
