@@ -12,7 +12,7 @@ use failover::BootTime;
 use failover::keys::ReadError;
 
 use crate::cluster::not_enforced_text;
-use crate::config::{Cluster, Config, Realserver, Role, read_keys};
+use crate::config::{Cluster, Config, Diagnostic, Realserver, Role, read_keys};
 use crate::daemon;
 use crate::kernel::address::Addresses;
 use crate::kernel::nat::{RuleSet, nft};
@@ -20,7 +20,6 @@ use crate::kernel::{error_text, lease_filter, missing_interface, rtnetlink};
 use crate::reconcile::path_checks::{assign_slots, limit_warnings};
 use crate::reconcile::paths::Paths;
 use crate::reconcile::state::PathSlots;
-use sources::Remarks;
 
 /// Prints a summary or the configuration, and warnings; or the problems of the file. Does not change the system.
 #[must_use]
@@ -34,7 +33,8 @@ pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
             };
             // Ignore write errors: standard output may be closed.
             let _ = io::stdout().write_all(text.as_bytes());
-            let Remarks { mut warnings, errors } = Remarks::about(&config, &lookups);
+            let (errors, mut warnings): (Vec<_>, Vec<_>) =
+                sources::check(&config, &lookups).partition(Diagnostic::is_error);
             warnings.extend(config.permission_warning());
             print_warnings(path, &config, warnings);
             for problem in &errors {
@@ -53,7 +53,7 @@ pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
     }
 }
 
-fn print_warnings(path: &Path, config: &Config, sources: Vec<String>) {
+fn print_warnings(path: &Path, config: &Config, sources: Vec<Diagnostic>) {
     let mut stderr = io::stderr().lock();
     let rules = !RuleSet::new(config).is_empty();
     let nft = (rules && !nft::is_installed()).then(|| nft::Error::NotInstalled.to_string());
@@ -61,7 +61,7 @@ fn print_warnings(path: &Path, config: &Config, sources: Vec<String>) {
     let host = host_warnings(config);
     let paths =
         limit_warnings(config, &assign_slots(config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()));
-    let file = config.warnings().into_iter().chain(sources).chain(paths);
+    let file = config.warnings().into_iter().chain(sources).map(|warning| warning.to_string()).chain(paths);
     for warning in file.chain(nft).chain(keys).chain(lease_warning(config)).chain(host) {
         let _ = writeln!(stderr, "{}: warning: {warning}", path.display());
     }

@@ -13,9 +13,9 @@ use formats::xml::{self, Dialect};
 use super::client::converse;
 use crate::api::{Committed, Form, FormQuery, ReplaceQuery, Replaced};
 use crate::cluster::cib::diff::diff;
-use crate::cluster::cib::lint::{Severity, lint};
+use crate::cluster::cib::lint::lint;
 use crate::cluster::cib::{Source, Xml, match_declaration, read};
-use crate::config::text;
+use crate::config::{Diagnostic, text};
 use crate::support::format::printable;
 
 pub const XML: Xml = Xml {
@@ -198,8 +198,7 @@ fn verify(name: &str, Imported { cib, whole, .. }: &Imported, ping_hosts: Option
     for finding in &findings {
         eprintln!("{name}: {}", printable(&finding.to_string()));
     }
-    let errors = findings.iter().filter(|finding| finding.severity == Severity::Error).count();
-    if errors > 0 {
+    if findings.iter().any(Diagnostic::is_error) {
         return ExitCode::FAILURE;
     }
     println!("{name}: {}", summary(cib));

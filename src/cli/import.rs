@@ -7,7 +7,9 @@ use std::process::ExitCode;
 
 use anyhow::{anyhow, bail};
 use clap::Args;
-use formats::import::{self, Converted, Format, Note};
+use formats::import::{self, Converted, Format};
+
+use crate::config::Diagnostic;
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -72,13 +74,13 @@ pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
         offline: false,
     };
     let Converted { text, notes } =
-        import::convert(format, &files, options).inspect_err(|error| print(error.notes()))?;
+        import::convert(format, &files, options).inspect_err(|error| print(&error.notes))?;
     io::stdout().lock().write_all(text.as_bytes())?;
     print(&notes);
     Ok(if notes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
 }
 
-fn print(notes: &[Note]) {
+fn print(notes: &[Diagnostic]) {
     let mut stderr = BufWriter::new(io::stderr().lock());
     // Ignore write errors: standard error may be closed.
     let _ = notes.iter().try_for_each(|note| writeln!(stderr, "{note}"));

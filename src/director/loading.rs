@@ -206,7 +206,7 @@ fn complete(
     let mut config = if active.is_witness { config.for_witness() } else { config };
     // Skip the status page's warnings for discovered realservers: computing them reads its certificate, on which discovery must not depend.
     let status = config.status.take_if(|_| is_discovery);
-    let warnings = config.warnings();
+    let warnings = config.warnings().iter().map(ToString::to_string).collect();
     config.status = config.status.or(status);
     Ok(Loaded { config, warnings, cluster })
 }

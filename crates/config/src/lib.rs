@@ -25,6 +25,7 @@ mod alert;
 mod certificate;
 mod cluster;
 mod credentials;
+mod diagnostic;
 mod discovered;
 mod event_kind;
 mod file_cache;
@@ -70,12 +71,13 @@ use toml::de::DeTable;
 use files::Directory;
 use monitor::MonitorContext;
 use pool::Sources;
-use report::{Problems, Reported, Span};
+use report::{Problems, Reported};
 use section::{Schema, Section};
 
 pub use alert::{Action, After, Alert, Compare, Mail, Occasion, Webhook, WebhookFormat};
-pub use certificate::CertificateFiles;
+pub use certificate::{CertificateError, CertificateFiles};
 pub use cluster::{Cluster, Ping, TieBreak};
+pub use diagnostic::{Diagnostic, Location, Place, Severity, Span};
 pub use discovered::{Discovered, Preference, Server, Source};
 pub use event_kind::Kind;
 pub use failover::{NoQuorumPolicy, Role};
@@ -99,7 +101,7 @@ pub use source::MAX_BYTES;
 pub use status_page::StatusPage;
 pub use value::parse_duration;
 pub use vip::{Vip, VipProgram};
-pub use warnings::TimingWarning;
+pub use warnings::QuorumRisk;
 
 const FILE: Schema = Schema {
     title: "the file",
@@ -126,7 +128,7 @@ pub struct Config {
     /// The realservers that were found by host name or in files.
     pub discovered: Discovered,
     /// Warnings that refer to a line of the file, for example about the permissions of a program.
-    pub line_warnings: Vec<String>,
+    pub line_warnings: Vec<Diagnostic>,
     /// The number of the first line that contains a secret inline instead of naming a secret file.
     pub first_secret: Option<usize>,
     /// Whether the configuration has been reduced [for a witness](Self::for_witness).
@@ -271,23 +273,24 @@ impl Config {
     }
 
     /// Warns about a director that is a realserver by another method than direct routing.
-    fn combined_warning(&self, service: &VirtualService) -> Option<String> {
+    fn combined_warning(&self, service: &VirtualService) -> Option<Diagnostic> {
         let is_routed = self.routed_vips.iter().any(|vip| vip.has_service(service));
         let servers =
             service.servers().filter(|_| !service.ids.is_empty() && !service.source_nat && !is_routed);
         let mut others = servers.filter(|(_, destination)| destination.forward != ipvs::Forward::Route);
         let (server, node) =
             others.find_map(|(it, _)| Some((it.address(), self.director_at(it.address())?)))?;
-        Some(format!(
-            "service {}: {server} is the director {}, which lvsd prepares as a realserver only for forward = \"dr\"; without that, \
+        let what = format!(
+            "{server} is the director {}, which lvsd prepares as a realserver only for forward = \"dr\"; without that, \
              its clients may hang while another director owns the vip",
-            service.name, node.name
-        ))
+            node.name
+        );
+        Some(service.warning(what, ""))
     }
 
     /// Returns a one-line warning for each setting that is valid but may be unintended.
     #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Diagnostic> {
         let mut warnings = Vec::new();
         if let Some(cluster) = &self.cluster {
             warnings.extend(cluster.warnings());
@@ -296,23 +299,23 @@ impl Config {
             warnings.extend(sync::warning(&self.services).filter(|_| self.sync.is_none()));
         }
         let unknown = self.discovered.iter().filter(|(_, servers)| servers.is_empty());
-        warnings.extend(unknown.map(|(source, _)| format!("the realservers of {source} are unknown")));
+        let unknown = unknown.map(|(source, _)| format!("the realservers of {source} are unknown"));
+        warnings.extend(unknown.map(|what| Diagnostic::warning(Place::File, what, "")));
         warnings.extend(self.services.iter().flat_map(VirtualService::warnings));
         warnings.extend(self.routed_vips.iter().flat_map(|vip| vip.warnings(&self.services)));
-        warnings.extend(self.status.iter().flat_map(StatusPage::warnings));
+        warnings.extend(self.status.as_ref().and_then(StatusPage::warning));
         warnings.extend(self.line_warnings.iter().cloned());
         warnings
     }
 
     /// Warns if the file contains a secret and is world-readable. Group access is accepted, because a witness needs it.
     #[must_use]
-    pub fn permission_warning(&self) -> Option<String> {
+    pub fn permission_warning(&self) -> Option<Diagnostic> {
         fs::metadata(&self.path).ok().filter(|file| file.is_file() && file.mode() & 0o004 != 0)?;
-        Some(format!(
-            "line {}: all users can read this secret; run `chmod o= {}`, or keep secrets in files of their own",
-            self.first_secret?,
-            text::shell_word(&self.path.to_string_lossy())
-        ))
+        let path = self.path.to_string_lossy();
+        let help =
+            format!("run `chmod o= {}`, or keep secrets in files of their own", text::shell_word(&path));
+        Some(Diagnostic::warning(Place::Line(self.first_secret?), "all users can read this secret", help))
     }
 
     /// Whether this director synchronises its IPVS connection entries with the other directors.

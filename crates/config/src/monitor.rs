@@ -305,7 +305,7 @@ fn note_passwords(section: &Section<'_>, monitor: &Monitor) {
         Check::Exchange(_) => "type = \"tls\", or an account without rights",
         _ => "an account without rights",
     };
-    section.problems.warn(section.span, format!("this monitor sends a password without TLS; use {remedy}"));
+    section.problems.warn(section.span, "this monitor sends a password without TLS", format!("use {remedy}"));
 }
 
 /// Refuses `via = "vip"` for a monitor that cannot test the path through the VIP.

@@ -28,10 +28,6 @@ use access::{Access, Obstacle};
 /// The users that run programs without a `user` key, in order of preference. The Debian package creates `_lvsd`.
 const DEFAULT_USERS: [&str; 2] = ["_lvsd", "nobody"];
 
-/// Why root cannot run programs as another user.
-const NO_CAPABILITY: &str =
-    "because lvsd has no CAP_SETUID or no CAP_SETGID; install the lvsd.service of this version";
-
 /// A program with its arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Program {
@@ -89,21 +85,21 @@ pub(crate) struct Runnable {
     path: PathBuf,
     /// The user that runs the program; `None` means the user of this process.
     user: Option<User>,
-    warning: Option<String>,
+    warning: Option<Fault>,
 }
 
 impl Runnable {
     /// Adds any warning about the program to `problems`, and returns the program's path and user.
     pub(crate) fn accept(at: At<Self>, problems: &Problems) -> (PathBuf, Option<User>) {
         let Self { path, user, warning } = at.value;
-        let unanswered = user.as_ref().filter(|user| users::is_unanswered(&user.name)).map(|user| {
-            format!(
-                "a directory service does not answer, so {} may lack groups until the service answers",
-                user.name
-            )
-        });
-        if let Some(warning) = warning.or(unanswered) {
-            problems.warn(at.span, warning);
+        if let Some(Fault { what, help }) = warning {
+            problems.warn(at.span, &what, help);
+        } else if let Some(User { name, .. }) = user.as_ref().filter(|user| users::is_unanswered(&user.name))
+        {
+            let what = format!(
+                "a directory service does not answer, so {name} may lack groups until the service answers"
+            );
+            problems.warn(at.span, &what, "");
         }
         (path, user)
     }
@@ -129,16 +125,10 @@ impl Directory<'_> {
         let name = quoted(text);
         let (path, access) = self.executable(text, help)?;
         if let Some(user) = named {
-            let is_unable = is_unprivileged_root() && user.uid != 0;
-            return match fault(&name, &access, Some(user)) {
-                Some(fault) => Err(fault),
-                None => Ok(Runnable {
-                    path,
-                    user: named.cloned(),
-                    warning: is_unable
-                        .then(|| format!("the user {} cannot run {name}, {NO_CAPABILITY}", user.name)),
-                }),
-            };
+            let warning =
+                no_capability(&format!("the user {} cannot run {name}", user.name)).filter(|_| user.uid != 0);
+            return fault(&name, &access, named)
+                .map_or_else(|| Ok(Runnable { path, user: named.cloned(), warning }), Err);
         }
         let default = default_user();
         if default.is_none() && can_change_user() {
@@ -147,15 +137,11 @@ impl Directory<'_> {
         }
         let closed = default.as_ref().and_then(|user| closed(&name, &access, user));
         let (user, warning) = match (replaceable(&name, &access), closed) {
-            (None, None) => {
-                let warning = is_unprivileged_root().then(|| format!("root runs {name}, {NO_CAPABILITY}"));
-                (default, warning)
-            }
-            (Some(Fault { what, help }), None) if !is_unprivileged_root() => {
-                (default, Some(format!("{what}; {help}")))
-            }
+            (None, None) => (default, no_capability(&format!("root runs {name}"))),
+            (Some(fault), None) if !is_unprivileged_root() => (default, Some(fault)),
             (None, Some(Fault { what, help })) if access.closed_to(&root()).is_none() => {
-                (None, Some(format!("{what}, so root runs it; {help}, or write user = \"root\"")))
+                let help = format!("{help}, or write user = \"root\"");
+                (None, Some(Fault::new(format!("{what}, so root runs it"), help)))
             }
             (Some(fault), _) | (None, Some(fault)) => return Err(fault),
         };
@@ -203,6 +189,12 @@ fn closed(name: &str, access: &Access, user: &User) -> Option<Fault> {
 /// Whether this process is root but lacks `CAP_SETUID` or `CAP_SETGID`, as under an outdated `lvsd.service`.
 fn is_unprivileged_root() -> bool {
     geteuid().is_root() && !can_change_user()
+}
+
+/// Warns about a `consequence` if this process is root but cannot run programs as another user.
+fn no_capability(consequence: &str) -> Option<Fault> {
+    let what = format!("{consequence}, because lvsd has no CAP_SETUID or no CAP_SETGID");
+    is_unprivileged_root().then(|| Fault::new(what, "install the lvsd.service of this version"))
 }
 
 fn root() -> User {

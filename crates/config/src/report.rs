@@ -13,20 +13,10 @@ use healthcheck::Secret;
 use regex::Regex;
 
 use crate::text::{nearest, shell_word};
+use crate::{Diagnostic, Place};
 use excerpt::Source;
 
-/// A range of bytes in the file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Span {
-    pub(crate) start: usize,
-    pub(crate) end: usize,
-}
-
-impl From<std::ops::Range<usize>> for Span {
-    fn from(range: std::ops::Range<usize>) -> Self {
-        Self { start: range.start, end: range.end }
-    }
-}
+pub(crate) use crate::diagnostic::Span;
 
 /// Proof that a problem was added to [`Problems`].
 ///
@@ -42,25 +32,13 @@ impl From<&Self> for Reported {
     }
 }
 
-/// A mistake in the file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Problem {
-    /// Where the problem is; `None` if it concerns the whole file.
-    pub(crate) span: Option<Span>,
-    /// The error message. Text from the file must be [`quoted`], so that logs can redact it, unless it is a valid name, address or number.
-    pub(crate) what: String,
-    /// For a conflict between two items, the span of the earlier item.
-    pub(crate) earlier: Option<Span>,
-    pub(crate) help: Cow<'static, str>,
-}
-
 /// The problems found so far.
 #[derive(Debug, Default)]
 pub(crate) struct Problems {
-    kept: RefCell<Vec<Problem>>,
+    kept: RefCell<Vec<Diagnostic>>,
     dropped: Cell<usize>,
-    /// Warnings with their byte offsets. The set removes duplicates from tables that are read once for each service sharing them.
-    warnings: RefCell<BTreeSet<(usize, String)>>,
+    /// The warnings in file order. The set removes duplicates from tables that are read once for each service sharing them.
+    warnings: RefCell<BTreeSet<Diagnostic>>,
     first_secret: Cell<Option<Span>>,
 }
 
@@ -75,7 +53,7 @@ impl Problems {
         what: impl Into<String>,
         help: impl Into<Cow<'static, str>>,
     ) -> Reported {
-        self.push(Some(span), what.into(), None, help.into())
+        self.push(Diagnostic::error(Place::Span(span, None), what, help))
     }
 
     pub(crate) fn add_collision(
@@ -85,20 +63,16 @@ impl Problems {
         what: impl Into<String>,
         help: impl Into<Cow<'static, str>>,
     ) -> Reported {
-        self.push(Some(span), what.into(), Some(earlier), help.into())
+        self.push(Diagnostic::error(Place::Span(span, Some(earlier)), what, help))
     }
 
-    pub(crate) fn add_to_file(
-        &self,
-        what: impl Into<String>,
-        help: impl Into<Cow<'static, str>>,
-    ) -> Reported {
-        self.push(None, what.into(), None, help.into())
+    pub(crate) fn add_to_file(&self, what: impl Into<String>, help: &'static str) -> Reported {
+        self.push(Diagnostic::error(Place::File, what, help))
     }
 
     /// Records a warning about a setting that is valid but may be unintended.
-    pub(crate) fn warn(&self, span: Span, warning: String) {
-        self.warnings.borrow_mut().insert((span.start, warning));
+    pub(crate) fn warn(&self, span: Span, what: &str, help: impl Into<Cow<'static, str>>) {
+        self.warnings.borrow_mut().insert(Diagnostic::warning(Place::Span(span, None), what, help));
     }
 
     /// Records that a secret is written inline at `span`.
@@ -111,23 +85,18 @@ impl Problems {
         self.first_secret.get().map(|span| Source::new(text).position(span.start).0)
     }
 
-    /// Returns the warnings, each prefixed with its line number. `text` is the content of the file.
-    pub(crate) fn into_warnings(self, text: &str) -> Vec<String> {
+    /// Returns the warnings, with line numbers instead of spans. `text` is the content of the file.
+    pub(crate) fn into_warnings(self, text: &str) -> Vec<Diagnostic> {
         let source = Source::new(text);
+        let line = |span: Span| Place::Line(source.position(span.start).0);
         let warnings = self.warnings.into_inner().into_iter();
-        warnings.map(|(start, warning)| format!("line {}: {warning}", source.position(start).0)).collect()
+        warnings.map(|it| Diagnostic { place: it.span().map_or(Place::File, line), ..it }).collect()
     }
 
-    fn push(
-        &self,
-        span: Option<Span>,
-        what: String,
-        earlier: Option<Span>,
-        help: Cow<'static, str>,
-    ) -> Reported {
+    fn push(&self, error: Diagnostic) -> Reported {
         let mut kept = self.kept.borrow_mut();
         if kept.len() < Self::KEPT {
-            kept.push(Problem { span, what, earlier, help });
+            kept.push(error);
         } else {
             self.dropped.set(self.dropped.get().saturating_add(1));
         }
@@ -164,7 +133,7 @@ impl Problems {
     pub(crate) fn into_report(self, path: &Path, text: String) -> Report {
         let mut problems = self.kept.into_inner();
         // Remove duplicates: each service that uses a pool reports the pool's problems again.
-        problems.sort_by(|a, b| (a.span, &a.what).cmp(&(b.span, &b.what)));
+        problems.sort_by(|a, b| (a.span(), &a.message).cmp(&(b.span(), &b.message)));
         problems.dedup();
         let count = problems.len() + self.dropped.get();
         Report { path: path.to_owned(), text: Secret::new(text), count, problems }
@@ -178,7 +147,7 @@ impl Problems {
 pub struct Report {
     path: PathBuf,
     text: Secret,
-    problems: Vec<Problem>,
+    problems: Vec<Diagnostic>,
     count: usize,
 }
 
@@ -196,8 +165,8 @@ impl Report {
     #[must_use]
     pub fn by_line(&self) -> Vec<(usize, String)> {
         let source = Source::new(self.text.expose());
-        let line = |problem: &Problem| problem.span.map_or(0, |span| source.position(span.start).0);
-        self.problems.iter().map(|it| (line(it), format!("{}; {}", it.what, it.help))).collect()
+        let line = |problem: &Diagnostic| problem.span().map_or(0, |span| source.position(span.start).0);
+        self.problems.iter().map(|it| (line(it), format!("{}; {}", it.message, it.help))).collect()
     }
 
     /// Formats the report with excerpts of the file, which only the caller of `lvsd check`, `plan` or `reload` may see.
@@ -216,7 +185,11 @@ impl Report {
         };
         match self.problems.first() {
             Some(problem) => {
-                format!("{}: {}{more}", self.place(&source, problem.span), without_quotations(&problem.what))
+                format!(
+                    "{}: {}{more}",
+                    self.place(&source, problem.span()),
+                    without_quotations(&problem.message)
+                )
             }
             None => self.path.display().to_string(),
         }
@@ -265,19 +238,22 @@ struct Rendered<'a> {
 }
 
 impl Rendered<'_> {
-    fn problem(&self, f: &mut fmt::Formatter<'_>, source: &Source<'_>, problem: &Problem) -> fmt::Result {
+    fn problem(&self, f: &mut fmt::Formatter<'_>, source: &Source<'_>, problem: &Diagnostic) -> fmt::Result {
         let Style { place, caret, help, end } = self.style;
-        let at = self.report.place(source, problem.span);
-        let what =
-            if self.has_excerpts { Cow::from(&problem.what) } else { without_quotations(&problem.what) };
+        let at = self.report.place(source, problem.span());
+        let what = if self.has_excerpts {
+            Cow::from(&problem.message)
+        } else {
+            without_quotations(&problem.message)
+        };
         writeln!(f, "{place}{at}:{end} {what}")?;
-        if let Some(span) = problem.span.filter(|_| self.has_excerpts) {
+        if let Some(span) = problem.span().filter(|_| self.has_excerpts) {
             let excerpt = source.excerpt(span.start..span.end);
             writeln!(f, "    {}", excerpt.line)?;
             writeln!(f, "    {}{caret}{}{end}", excerpt.indent, excerpt.carets)?;
         }
-        if problem.earlier.is_some() {
-            writeln!(f, "    the other one: {}", self.report.place(source, problem.earlier))?;
+        if let Place::Span(_, earlier @ Some(_)) = problem.place {
+            writeln!(f, "    the other one: {}", self.report.place(source, earlier))?;
         }
         // Borrowed help texts are constants and safe to log. Formatted help texts can contain a value from the file.
         if self.has_excerpts || matches!(problem.help, Cow::Borrowed(_)) {

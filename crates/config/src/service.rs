@@ -22,6 +22,7 @@ use crate::scheduling::scheduling;
 use crate::section::{At, Schema, Section, Unique, collect_all};
 use crate::value::{self, Fault, wrong_type};
 use crate::vip::VipIndex;
+use crate::{Diagnostic, Place};
 
 const SERVICE: Schema = Schema {
     title: "[[service]]",
@@ -134,20 +135,22 @@ impl VirtualService {
         self.monitors.iter().chain(own).map(AsRef::as_ref)
     }
 
+    pub(crate) fn warning(&self, what: impl Into<String>, help: impl Into<Cow<'static, str>>) -> Diagnostic {
+        Diagnostic::warning(Place::Named(format!("service {}", self.name)), what, help)
+    }
+
     /// Returns warnings about settings of the service that are valid but may be unintended.
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<Diagnostic> {
         let mut warnings = Vec::new();
         if self.all_monitors().any(accepts_any_certificate) {
-            warnings.push("verify = false: whoever answers for a realserver is believed".to_owned());
+            warnings.push(self.warning("verify = false: whoever answers for a realserver is believed", ""));
         }
         let only_agents = |monitors: &[Arc<Monitor>]| {
             !monitors.is_empty() && monitors.iter().all(|monitor| matches!(monitor.check, Check::Agent(_)))
         };
         if self.realservers.iter().any(|it| only_agents(it.monitors.as_ref().unwrap_or(&self.monitors))) {
-            warnings.push(
-                "a realserver whose agent does not answer counts as up; add another monitor, such as \"tcp\""
-                    .to_owned(),
-            );
+            let what = "a realserver whose agent does not answer counts as up";
+            warnings.push(self.warning(what, "add another monitor, such as \"tcp\""));
         }
         // A backup realserver is quiesced after it has served. That is harmless with `mh`, which omits the backup from its lookup table.
         let has_backups = self.realservers.iter().any(|it| it.priority > 0) && !self.definition.uses_maglev();
@@ -155,32 +158,30 @@ impl VirtualService {
             && policy::HASH_SCHEDULERS.contains(&self.definition.scheduler.as_str())
             && !self.definition.flags.contains(Flags::FALLBACK)
         {
-            let scheduler = &self.definition.scheduler;
-            warnings.push(format!(
-                "new clients of a quiesced realserver are refused; add the flag \"{scheduler}-fallback\" to give them another"
-            ));
+            let help =
+                format!("add the flag \"{}-fallback\" to give them another", self.definition.scheduler);
+            warnings.push(self.warning("new clients of a quiesced realserver are refused", help));
         }
         let count = self.realservers.len();
         if let MinServing::Count(minimum) = self.policy.min_serving
             && minimum as usize >= count.max(2)
             && !self.is_discovered
         {
-            let percent =
-                if minimum <= 100 { format!("; did you mean \"{minimum}%\"?") } else { String::new() };
-            warnings.push(format!(
-                "min_serving = {minimum} is not below the number of its realservers, {count}, so checks can remove none of them{percent}"
-            ));
+            let help = if minimum <= 100 { format!("did you mean \"{minimum}%\"?") } else { String::new() };
+            let what = format!(
+                "min_serving = {minimum} is not below the number of its realservers, {count}, so checks can remove none of them"
+            );
+            warnings.push(self.warning(what, help));
         }
         if let Some(endpoint) = self.one_packet_obstacle {
-            warnings.push(format!(
-                "`one_packet` is ignored, because {endpoint} is reached by NAT: IPVS would not translate its answers; use \
-                 forward = \"dr\" or \"tun\", or take `one_packet` out"
-            ));
+            let what = format!(
+                "`one_packet` is ignored, because {endpoint} is reached by NAT: IPVS would not translate its answers"
+            );
+            warnings.push(self.warning(what, "use forward = \"dr\" or \"tun\", or take `one_packet` out"));
         }
-        if let Some(fallback) = self.fallback {
-            warnings.extend(self.ids.iter().filter_map(|&id| fallback.warning(id)));
-        }
-        warnings.iter().map(|warning| format!("service {}: {warning}", self.name)).collect()
+        warnings
+            .extend(self.ids.iter().filter_map(|&id| Some(self.warning(self.fallback?.warning(id)?, ""))));
+        warnings
     }
 }
 
@@ -192,22 +193,21 @@ impl RoutedVip {
     }
 
     /// Warns about services for which directors may select different realservers.
-    pub(crate) fn warnings(&self, services: &[VirtualService]) -> Vec<String> {
+    pub(crate) fn warnings(&self, services: &[VirtualService]) -> Vec<Diagnostic> {
         let services = services.iter().filter(|service| self.has_service(service));
         let warning = |service: &VirtualService| {
-            let what = match service.definition.scheduler.as_str() {
-                "mh" if service.definition.persistence.is_none() => return None,
-                "mh" => {
-                    "each director remembers persistent clients for itself; take `persistent` out, and write \
-                         flags = [\"mh-fallback\"] to give all connections of a client the same realserver"
-                        .to_owned()
-                }
-                other => format!(
-                    "connections break when routers choose another director, since only scheduler = \"mh\" selects \
-                     the same realserver on all of them, and this is {other}"
-                ),
-            };
-            Some(format!("service {}: vip {} is routed: {what}", service.name, self.name))
+            let (scheduler, routed) = (&service.definition.scheduler, format!("vip {} is routed", self.name));
+            if scheduler.as_str() != "mh" {
+                let what = format!(
+                    "{routed}: connections break when routers choose another director, since only scheduler = \"mh\" selects \
+                     the same realserver on all of them, and this is {scheduler}"
+                );
+                return Some(service.warning(what, ""));
+            }
+            let what = format!("{routed}: each director remembers persistent clients for itself");
+            let help = "take `persistent` out, and write flags = [\"mh-fallback\"] to give all connections of a client the same \
+                        realserver";
+            service.definition.persistence.is_some().then(|| service.warning(what, help))
         };
         services.filter_map(warning).collect()
     }

@@ -14,6 +14,7 @@ use crate::report::{Reported, quoted};
 use crate::section::{Schema, Section};
 use crate::text::shell_word;
 use crate::value::{self, Fault};
+use crate::{Diagnostic, Place};
 
 const STATUS: Schema = Schema {
     title: "[status]",
@@ -35,21 +36,20 @@ pub struct StatusPage {
 }
 
 impl StatusPage {
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if let Some(files) = &self.certificate {
-            let is_readable = fs::metadata(&files.key).is_ok_and(|key| key.mode() & 0o007 != 0);
-            if let Err(error) = files.read() {
-                warnings.push(format!("the page cannot be served: {error:#}"));
-            } else if is_readable {
-                let key = files.key.to_string_lossy();
-                warnings
-                    .push(format!("everyone can read the private key; run `chmod o= {}`", shell_word(&key)));
-            }
-        } else if self.credentials.is_some() && !self.listen.ip().is_loopback() {
-            warnings.push("the network can read the password; add a `certificate`".to_owned());
+    pub(crate) fn warning(&self) -> Option<Diagnostic> {
+        let place = Place::Named("status".to_owned());
+        let Some(files) = &self.certificate else {
+            let is_exposed = self.credentials.is_some() && !self.listen.ip().is_loopback();
+            return is_exposed.then(|| {
+                Diagnostic::warning(place, "the network can read the password", "add a `certificate`")
+            });
+        };
+        if let Err(error) = files.read() {
+            return Some(Diagnostic::warning(place, format!("the page cannot be served: {error}"), ""));
         }
-        warnings.into_iter().map(|warning| format!("status: {warning}")).collect()
+        let is_readable = fs::metadata(&files.key).is_ok_and(|key| key.mode() & 0o007 != 0);
+        let help = format!("run `chmod o= {}`", shell_word(&files.key.to_string_lossy()));
+        is_readable.then(|| Diagnostic::warning(place, "everyone can read the private key", help))
     }
 }
 

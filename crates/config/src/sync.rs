@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::report::Reported;
 use crate::section::{Schema, Section};
 use crate::service::VirtualService;
-use crate::value;
+use crate::{Diagnostic, Place, value};
 
 const SYNC: Schema =
     Schema { title: "[sync]", help: "write [sync], with its keys on the lines below", keys: &["enabled"] };
@@ -51,10 +51,11 @@ fn has_mixed_families(service: &VirtualService) -> bool {
 }
 
 /// The warning for a cluster in which mixed address families implicitly disable connection synchronisation.
-pub(crate) fn warning(services: &[VirtualService]) -> Option<String> {
+pub(crate) fn warning(services: &[VirtualService]) -> Option<Diagnostic> {
     let VirtualService { name, .. } = services.iter().find(|service| has_mixed_families(service))?;
-    Some(format!(
+    let what = format!(
         "connections break when a vip moves: the kernel does not synchronise them while service {name} has realservers of \
-         another address family; write enabled = false in [sync] if that is intended"
-    ))
+         another address family"
+    );
+    Some(Diagnostic::warning(Place::File, what, "write enabled = false in [sync] if that is intended"))
 }

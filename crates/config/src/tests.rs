@@ -245,7 +245,8 @@ fn one_packet_is_ignored_with_nat() {
         let protocol = if keys.contains("fwmark") { "" } else { "protocol = 'udp'\nport = 53\n" };
         let realservers = "realservers = ['192.0.2.10', { address = '192.0.2.11', forward = 'dr' }]";
         let service = service(&format!("{keys}\n{protocol}one_packet = true\n{realservers}"));
-        let warned = service.warnings().iter().any(|warning| warning.contains("`one_packet` is ignored"));
+        let warned =
+            service.warnings().iter().any(|warning| warning.message.contains("`one_packet` is ignored"));
         assert_eq!((service.definition.one_packet, warned), (is_used, warns), "{keys}");
     }
 }

@@ -13,7 +13,7 @@ use crate::names;
 use crate::report::{listed, quoted};
 
 /// Why a value is invalid.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) what: String,
     pub(crate) help: Cow<'static, str>,

@@ -17,6 +17,7 @@ use crate::report::{Reported, Span, quoted};
 use crate::routed_vip::{self, RoutedVip, routed_vip};
 use crate::section::{At, Schema, Section, Unique, collect_all, read};
 use crate::value::{self, Fault, MAX_DURATION, wrong_type};
+use crate::{Diagnostic, Place};
 
 const VIP: Schema = Schema {
     title: "[[vip]]",
@@ -100,12 +101,11 @@ impl Vip {
     }
 
     /// Warns if `prefer` rules out all directors.
-    pub(crate) fn warning(&self, nodes: &[Node]) -> Option<String> {
+    pub(crate) fn warning(&self, nodes: &[Node]) -> Option<Diagnostic> {
         let mut directors = nodes.iter().filter(|node| node.role == Role::Director);
         let is_homeless = directors.all(|node| self.prefer.get(&node.name) == Some(&Score::NEG_INFINITY));
-        is_homeless.then(|| {
-            format!("vip {}: `prefer` says \"never\" of every director: nobody will own it", self.name)
-        })
+        let what = "`prefer` says \"never\" of every director: nobody will own it";
+        is_homeless.then(|| Diagnostic::warning(Place::Named(format!("vip {}", self.name)), what, ""))
     }
 }
 

@@ -1,165 +1,153 @@
 //! Warnings about clusters that are valid, but unsafe or unreliable.
 
-use std::fmt;
 use std::time::Duration;
 
 use failover::NoQuorumPolicy;
 use failover::cib::Time;
 
-use crate::cluster::{Cluster, TieBreak};
+use crate::{Cluster, Diagnostic, Place};
 
 /// A quarter of the longest `deadtime`. Above this `keepalive`, no valid `deadtime` covers four heartbeats.
 const MAX_SAFE_KEEPALIVE: Duration = Duration::from_secs(15);
 
+/// A weakness of a cluster's quorum. `lvsd check` and `lvsd cib verify` report the same risks, each in its own words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuorumRisk {
+    /// The number of voters is even, so a partition into halves leaves no majority.
+    EvenVoters(usize),
+    /// A director without a majority keeps its VIPs.
+    Freeze,
+    /// A director without a majority takes over VIPs.
+    Ignore,
+}
+
+impl QuorumRisk {
+    pub fn of(voters: usize, policy: NoQuorumPolicy) -> impl Iterator<Item = Self> {
+        let even = (voters > 0 && voters.is_multiple_of(2)).then_some(Self::EvenVoters(voters));
+        even.into_iter().chain(match policy {
+            NoQuorumPolicy::Stop => None,
+            NoQuorumPolicy::Freeze => Some(Self::Freeze),
+            NoQuorumPolicy::Ignore => Some(Self::Ignore),
+        })
+    }
+}
+
 impl Cluster {
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        let warnings = [self.single_link(), self.loopback_link(), self.voters(), self.unsafe_policy()];
-        let timing = self.timing().into_iter().map(|warning| format!("{}; {}", warning.what, warning.help));
-        let warnings = warnings.into_iter().flatten().chain(timing);
-        warnings.map(|warning| format!("cluster {}: {warning}", self.name))
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = Diagnostic> {
+        let quorum = QuorumRisk::of(self.nodes.len(), self.policy).map(|risk| self.quorum_warning(risk));
+        let all =
+            self.single_link().into_iter().chain(self.loopback_link()).chain(quorum).chain(self.timing());
+        all.map(|it| Diagnostic::warning(Place::Named(format!("cluster {}", self.name)), it.message, it.help))
     }
 
     /// Returns the settings with which two directors may own a VIP at once.
     #[must_use]
     pub fn risks(&self) -> Vec<String> {
-        [self.unsafe_tie_break(), self.unsafe_policy()].into_iter().flatten().collect()
+        let all = QuorumRisk::of(self.nodes.len(), self.policy);
+        let risks = all.filter(|risk| self.tie_break.is_some() || !matches!(risk, QuorumRisk::EvenVoters(_)));
+        risks.map(|risk| self.quorum_warning(risk).to_string()).collect()
     }
 
-    fn single_link(&self) -> Option<String> {
-        let single = self.nodes.iter().all(|node| node.links.len() == 1);
-        single.then(|| {
-            "a single heartbeat link: when it fails, directors that live count as dead; give each node a second link, \
-             through another network"
-                .to_owned()
-        })
+    fn single_link(&self) -> Option<Diagnostic> {
+        let what = "a single heartbeat link: when it fails, directors that live count as dead";
+        let help = "give each node a second link, through another network";
+        self.nodes
+            .iter()
+            .all(|node| node.links.len() == 1)
+            .then(|| Diagnostic::warning(Place::File, what, help))
     }
 
-    fn loopback_link(&self) -> Option<String> {
-        let mut links = self.nodes.iter().flat_map(|node| &node.links);
-        let link = links.find(|link| link.is_loopback())?;
-        Some(format!("no other machine can reach the link {link}"))
+    fn loopback_link(&self) -> Option<Diagnostic> {
+        let link = self.nodes.iter().flat_map(|node| &node.links).find(|link| link.is_loopback())?;
+        Some(Diagnostic::warning(Place::File, format!("no other machine can reach the link {link}"), ""))
     }
 
-    fn voters(&self) -> Option<String> {
-        match (self.nodes.len(), self.tie_break) {
-            (_, Some(TieBreak::Ping)) => self.unsafe_tie_break(),
-            (2, None) => {
-                let consequence = match self.policy {
-                    NoQuorumPolicy::Stop => "and gives up its vips",
-                    NoQuorumPolicy::Freeze => "and takes none",
-                    NoQuorumPolicy::Ignore => "and takes all, safe or not",
-                };
-                Some(format!(
-                    "two voters: when one of them dies, the other has no majority {consequence}; add a third node with \
-                     role = \"witness\""
-                ))
-            }
-            (even, None) if even % 2 == 0 => Some(format!(
-                "{even} voters: split in halves, neither has a majority, and they survive no more deaths than {} would; add a \
-                 node with role = \"witness\"",
-                even - 1
-            )),
-            _ => None,
-        }
-    }
-
-    fn unsafe_tie_break(&self) -> Option<String> {
-        self.tie_break.map(|TieBreak::Ping| {
-            "tie_break = \"ping\": when both nodes reach the ping hosts and not each other, two directors may answer at \
-             once; a third node with role = \"witness\" is safe"
-                .to_owned()
-        })
-    }
-
-    fn unsafe_policy(&self) -> Option<String> {
-        let keeps = match self.policy {
-            NoQuorumPolicy::Stop => return None,
-            NoQuorumPolicy::Freeze => "keeps its vips, which the majority may have given to another",
-            NoQuorumPolicy::Ignore => "takes all vips that it misses, as do those that it does not hear",
+    fn quorum_warning(&self, risk: QuorumRisk) -> Diagnostic {
+        let unsafe_policy = |action| {
+            let what = format!(
+                "no_quorum_policy = \"{}\" is unsafe: a director without a majority {action}: two may answer at once",
+                self.policy.name()
+            );
+            Diagnostic::warning(Place::File, what, "\"stop\" is safe")
         };
-        Some(format!(
-            "no_quorum_policy = \"{}\" is unsafe: a director without a majority {keeps}: two may answer at once; \
-             \"stop\" is safe",
-            self.policy.name()
-        ))
+        match risk {
+            QuorumRisk::Freeze => {
+                unsafe_policy("keeps its vips, which the majority may have given to another")
+            }
+            QuorumRisk::Ignore => {
+                unsafe_policy("takes all vips that it misses, as do those that it does not hear")
+            }
+            QuorumRisk::EvenVoters(_) if self.tie_break.is_some() => {
+                let what = "tie_break = \"ping\": when both nodes reach the ping hosts and not each other, two directors may answer \
+                            at once";
+                Diagnostic::warning(Place::File, what, "a third node with role = \"witness\" is safe")
+            }
+            QuorumRisk::EvenVoters(2) => {
+                let action = match self.policy {
+                    NoQuorumPolicy::Stop => "gives up its vips",
+                    NoQuorumPolicy::Freeze => "takes none",
+                    NoQuorumPolicy::Ignore => "takes all, safe or not",
+                };
+                let what =
+                    format!("two voters: when one of them dies, the other has no majority and {action}");
+                Diagnostic::warning(Place::File, what, "add a third node with role = \"witness\"")
+            }
+            QuorumRisk::EvenVoters(even) => {
+                let what = format!(
+                    "{even} voters: split in halves, neither has a majority, and they survive no more deaths than {} would",
+                    even - 1
+                );
+                Diagnostic::warning(Place::File, what, "add a node with role = \"witness\"")
+            }
+        }
     }
 
     /// Returns warnings about cluster timers that cause false alarms or needless failovers.
     #[must_use]
-    pub fn timing(&self) -> Vec<TimingWarning> {
-        let Self { keepalive, warntime, deadtime, initdead, .. } = *self;
-        let dampen = self.ping.as_ref().map(|ping| ping.dampen);
-        let (key, help) = if keepalive > MAX_SAFE_KEEPALIVE {
-            ("keepalive", format!("use a keepalive of {} or less", Time(MAX_SAFE_KEEPALIVE)))
-        } else {
-            ("deadtime", at_least(keepalive * 4))
+    pub fn timing(&self) -> Vec<Diagnostic> {
+        let [keepalive, warntime, deadtime, initdead] =
+            [self.keepalive, self.warntime, self.deadtime, self.initdead].map(Time);
+        let mut warnings = Vec::new();
+        let mut warn = |key: &str, what: String, help: String| {
+            let warning = Diagnostic::warning(Place::Named(key.to_owned()), what, help);
+            warnings.push(Diagnostic { code: Some("timing"), ..warning });
         };
-        // Each row has the condition of a warning, the key, the problem and the advice.
-        let table = [
-            (
-                deadtime < keepalive * 4,
-                key,
-                format!(
-                    "a deadtime of {} is less than four times the keepalive of {}: after a few lost heartbeats a node \
-                     counts as dead",
-                    Time(deadtime),
-                    Time(keepalive)
-                ),
-                help,
-            ),
-            (
-                warntime < keepalive * 2,
-                "warntime",
-                format!(
-                    "a warntime of {} is less than twice the keepalive of {}: each lost heartbeat is reported",
-                    Time(warntime),
-                    Time(keepalive)
-                ),
-                at_least(keepalive * 2),
-            ),
-            (
-                // The margin is 2 %, because the clock of each node may drift by 1 %.
-                initdead < deadtime + deadtime / 50,
-                "initdead",
-                format!(
-                    "an initdead of {} is hardly more than the deadtime of {}: clocks that differ use it up",
-                    Time(initdead),
-                    Time(deadtime)
-                ),
-                at_least(deadtime * 2),
-            ),
-            (
-                dampen.is_some_and(|dampen| dampen <= deadtime),
-                "ping",
-                format!(
-                    "a dampen of {} is not more than the deadtime of {}: VIPs move because of a ping host before a node \
-                     counts as dead",
-                    Time(dampen.unwrap_or_default()),
-                    Time(deadtime)
-                ),
-                at_least(deadtime * 2),
-            ),
-        ];
-        let warnings = table.into_iter().filter(|(applies, ..)| *applies);
-        warnings.map(|(_, key, what, help)| TimingWarning { key, what, help }).collect()
+        if self.deadtime < self.keepalive * 4 {
+            let what = format!(
+                "a deadtime of {deadtime} is less than four times the keepalive of {keepalive}: after a few lost heartbeats a node \
+                 counts as dead"
+            );
+            if self.keepalive > MAX_SAFE_KEEPALIVE {
+                warn("keepalive", what, format!("use a keepalive of {} or less", Time(MAX_SAFE_KEEPALIVE)));
+            } else {
+                warn("deadtime", what, at_least(self.keepalive * 4));
+            }
+        }
+        if self.warntime < self.keepalive * 2 {
+            let what = format!(
+                "a warntime of {warntime} is less than twice the keepalive of {keepalive}: each lost heartbeat is reported"
+            );
+            warn("warntime", what, at_least(self.keepalive * 2));
+        }
+        // The margin of `initdead` is 2 %, because the clock of each node may drift by 1 %.
+        if self.initdead < self.deadtime + self.deadtime / 50 {
+            let what = format!(
+                "an initdead of {initdead} is hardly more than the deadtime of {deadtime}: clocks that differ use it up"
+            );
+            warn("initdead", what, at_least(self.deadtime * 2));
+        }
+        if let Some(ping) = self.ping.as_ref().filter(|ping| ping.dampen <= self.deadtime) {
+            let what = format!(
+                "a dampen of {} is not more than the deadtime of {deadtime}: VIPs move because of a ping host before a node \
+                 counts as dead",
+                Time(ping.dampen)
+            );
+            warn("ping", what, at_least(self.deadtime * 2));
+        }
+        warnings
     }
 }
 
 fn at_least(min: Duration) -> String {
     format!("use {} or more", Time(min))
-}
-
-/// A warning about a timer of `[cluster]` that is valid, but does not suit the other timers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TimingWarning {
-    pub key: &'static str,
-    pub what: String,
-    pub help: String,
-}
-
-impl fmt::Display for TimingWarning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { key, what, help } = self;
-        write!(f, "warning[timing] {key}: {what}; {help}")
-    }
 }

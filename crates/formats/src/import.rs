@@ -1,6 +1,6 @@
 //! Converts the configurations of keepalived, ldirectord, Heartbeat, Pacemaker, mon and ipvsadm to `lvsd.toml`.
 //!
-//! `convert` runs on the calling thread and returns `Converted`: the new file, and a `Note` for each setting that was changed or left out.
+//! `convert` runs on the calling thread and returns `Converted`: the new file, and a `Diagnostic` for each setting that was changed or left out.
 //!
 //! 1. `source` reads and decodes each file, and the reader of its `Format` parses the text into a tree of `Directive`s.
 //! 2. The reader adds services and addresses to a `Draft`, which merges the files of several directors. Each directive records which of its
@@ -36,13 +36,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
+use config::Diagnostic;
 
 use draft::{Draft, Node};
 use machine::Machine;
 use source::Source;
 use unread::MAX_UNKNOWN;
 
-pub use source::{Error, Note};
+pub use source::Error;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -80,7 +81,7 @@ pub struct Converted {
     /// The content of `lvsd.toml`.
     pub text: String,
     /// Notes on settings that were changed or left out, sorted by file and line.
-    pub notes: Vec<Note>,
+    pub notes: Vec<Diagnostic>,
 }
 
 /// Reads files of a format and converts them.
@@ -125,24 +126,18 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
     }
     if draft.is_empty() {
         let help = match format {
-            _ if draft.notes.is_empty() => {
+            _ if draft.notes.count() == 0 => {
                 "name a file of this format; `lvsd import --help` lists the formats"
             }
             Format::Ipvsadm => ipvsadm::RUN_IT,
             _ => "the lines above tell why; correct a copy of the file, and import that",
         };
         let error = Error::new(&first, "there is neither a service nor an address to import", help);
-        return Err(Error { notes: sorted(draft.notes), ..error });
+        return Err(Error { notes: draft.notes.sorted(), ..error });
     }
     draft.finish(&first);
     let names: Vec<String> = sources.iter().map(|source| source.at(0).to_string()).collect();
     let title = format!("Imported from {} by lvsd {}.", names.join(", "), env!("CARGO_PKG_VERSION"));
     let (text, notes) = draft.render(&title, &first);
-    Ok(Converted { text, notes: sorted(notes) })
-}
-
-fn sorted(mut notes: Vec<Note>) -> Vec<Note> {
-    notes.sort();
-    notes.dedup();
-    notes
+    Ok(Converted { text, notes: notes.sorted() })
 }

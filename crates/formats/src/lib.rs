@@ -1,6 +1,6 @@
 //! The formats of other programs, and writers of `lvsd.toml`. This crate is internal to lvsd and has no stable API.
 //!
-//! - `import` converts the files of keepalived, ldirectord, Heartbeat, Pacemaker, mon and ipvsadm to `lvsd.toml`, with a `Note` for each
+//! - `import` converts the files of keepalived, ldirectord, Heartbeat, Pacemaker, mon and ipvsadm to `lvsd.toml`, with a warning for each
 //!   setting that is changed or left out.
 //! - `ipvsadm` parses ipvsadm's command line into a `Command`, and reproduces its listings and its save format.
 //! - `xml` reads and writes the cluster document (`Cib`) as the `cib.xml` of Heartbeat 2 or Pacemaker.

@@ -3,63 +3,38 @@
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::fmt;
 
 use failover::cib::{Cib, Constraint, LocationScore};
 use failover::placement::{AllocationInput, Constraints, NodeFacts, Readiness, Reason, ScoreTerm};
-use failover::{NoQuorumPolicy, NodeId, NodeState, Role, Score};
+use failover::{NodeId, NodeState, Role, Score};
 
-use self::Severity::{Error, Warning};
+use crate::config::{Diagnostic, Place, QuorumRisk};
 
 /// Lists the findings, errors first. `ping_hosts` is the number of ping hosts, if known.
 #[must_use]
-pub fn lint(cib: &Cib, ping_hosts: Option<u32>) -> Vec<Finding> {
+pub fn lint(cib: &Cib, ping_hosts: Option<u32>) -> Vec<Diagnostic> {
     let mut findings = unknown_names(cib);
     findings.extend(circles(cib));
     findings.extend(Scores { cib, constraints: Constraints::of(cib), ping_hosts }.findings());
-    findings.extend(voters(cib));
-    findings.extend(policy(cib));
+    findings.extend(QuorumRisk::of(cib.declaration.nodes.len(), cib.declaration.policy).map(quorum));
     findings.extend(standby(cib));
-    findings.sort();
+    findings.sort_by_cached_key(|finding| (finding.severity, finding.to_string()));
     findings
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// A document with an error is never committed.
-    Error,
-    Warning,
+fn error(code: &'static str, place: &str, what: &str, help: impl Into<Cow<'static, str>>) -> Diagnostic {
+    Diagnostic { code: Some(code), ..Diagnostic::error(Place::Named(place.to_owned()), what, help) }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Finding {
-    pub severity: Severity,
-    message: String,
-}
-
-impl Finding {
-    fn new(
-        severity: Severity,
-        code: &str,
-        place: impl fmt::Display,
-        what: impl fmt::Display,
-        help: impl fmt::Display,
-    ) -> Self {
-        Self { severity, message: format!("[{code}] {place}: {what}; {help}") }
-    }
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let severity = if self.severity == Error { "error" } else { "warning" };
-        write!(f, "{severity}{}", self.message)
-    }
+fn warning(code: &'static str, place: &str, what: &str, help: impl Into<Cow<'static, str>>) -> Diagnostic {
+    Diagnostic { code: Some(code), ..Diagnostic::warning(Place::Named(place.to_owned()), what, help) }
 }
 
 /// Names of nodes and VIPs that are not declared, and witnesses that should own a VIP.
-fn unknown_names(cib: &Cib) -> Vec<Finding> {
+fn unknown_names(cib: &Cib) -> Vec<Diagnostic> {
     let mut vips = Vec::new();
     let mut directors = Vec::new();
     for vip in &cib.declaration.vips {
@@ -86,7 +61,7 @@ fn unknown_names(cib: &Cib) -> Vec<Finding> {
     let unknown =
         vips.into_iter().filter(|(_, name)| !known.contains(&name.as_str())).map(|(place, name)| {
             let what = format!("there is no vip called {name:?}");
-            Finding::new(Error, "unknown-vip", place, what, format!("the vips are {}", listed(&known)))
+            error("unknown-vip", &place, &what, format!("the vips are {}", listed(&known)))
         });
     let nodes = &cib.declaration.nodes;
     let known = nodes.iter().filter(|(_, role)| *role == Role::Director);
@@ -98,7 +73,7 @@ fn unknown_names(cib: &Cib) -> Vec<Finding> {
         } else {
             ("unknown-node", format!("there is no node called {name:?}"))
         };
-        Finding::new(Error, code, place, what, format!("the directors are {}", listed(&known)))
+        error(code, &place, &what, format!("the directors are {}", listed(&known)))
     });
     unknown.chain(no_director).collect()
 }
@@ -117,7 +92,7 @@ struct Edge<'a> {
 }
 
 /// Finds dependency cycles among colocation and order constraints.
-fn circles(cib: &Cib) -> Vec<Finding> {
+fn circles(cib: &Cib) -> Vec<Diagnostic> {
     let colocations = cib.colocations().map(|(id, it)| Edge {
         place: format!("colocation {id}"),
         from: &it.vip,
@@ -135,11 +110,11 @@ fn circles(cib: &Cib) -> Vec<Finding> {
         let Edge { place, from, to, apart } = edge;
         if !apart && reaches(to, from, &edges, |edge| !edge.apart) {
             let what = format!("circular dependency between {from} and {to}");
-            Some(Finding::new(Error, "circle", place, what, "remove one of the constraints"))
+            Some(error("circle", place, &what, "remove one of the constraints"))
         } else if from < to && reaches(to, from, &edges, |_| true) {
             let what = format!("the placements of {from} and {to} depend on each other");
             let help = "one constraint is enough; `with` is placed first";
-            Some(Finding::new(Warning, "mutual", place, what, help))
+            Some(warning("mutual", place, &what, help))
         } else {
             None
         }
@@ -161,34 +136,30 @@ fn reaches(from: &str, to: &str, edges: &[Edge<'_>], counts: impl Fn(&Edge<'_>) 
     false
 }
 
-fn voters(cib: &Cib) -> Option<Finding> {
-    let voters = cib.declaration.nodes.len();
-    (voters > 0 && voters.is_multiple_of(2)).then(|| {
-        let what = format!("{voters} voters: if the network splits them into halves, neither has a majority");
-        Finding::new(Warning, "even-voters", "nodes", what, "add a node with role = \"witness\" to the file")
-    })
-}
-
-fn policy(cib: &Cib) -> Option<Finding> {
-    let what = match cib.declaration.policy {
-        NoQuorumPolicy::Stop => return None,
-        NoQuorumPolicy::Freeze => {
+fn quorum(risk: QuorumRisk) -> Diagnostic {
+    let what = match risk {
+        QuorumRisk::EvenVoters(voters) => {
+            let what =
+                format!("{voters} voters: if the network splits them into halves, neither has a majority");
+            return warning("even-voters", "nodes", &what, "add a node with role = \"witness\" to the file");
+        }
+        QuorumRisk::Freeze => {
             "a director without a majority keeps its vips, although the majority takes them over"
         }
-        NoQuorumPolicy::Ignore => {
+        QuorumRisk::Ignore => {
             "directors without a majority take over all vips, although the majority owns them"
         }
     };
     let help = "set no_quorum_policy = \"stop\" in the file, and add a witness";
-    Some(Finding::new(Warning, "unsafe-policy", "properties", what, help))
+    warning("unsafe-policy", "properties", what, help)
 }
 
-fn standby(cib: &Cib) -> Option<Finding> {
+fn standby(cib: &Cib) -> Option<Diagnostic> {
     let directors = cib.declaration.nodes.iter().filter(|(_, role)| *role == Role::Director);
     let mut directors = directors.map(|(name, _)| name).peekable();
     (directors.peek().is_some() && directors.all(|name| cib.standby.contains(name))).then(|| {
         let what = "all directors are in standby: no vip has an owner";
-        Finding::new(Warning, "all-standby", "nodes", what, "use `lvsd node online NODE`")
+        warning("all-standby", "nodes", what, "use `lvsd node online NODE`")
     })
 }
 
@@ -203,7 +174,7 @@ struct Scores<'a> {
 }
 
 impl Scores<'_> {
-    fn findings(&self) -> Vec<Finding> {
+    fn findings(&self) -> Vec<Diagnostic> {
         let locations =
             self.cib.locations().filter_map(|(id, it)| self.idle_location(id, &it.vip, &it.score));
         let vips = (0..self.cib.declaration.vips.len())
@@ -243,7 +214,7 @@ impl Scores<'_> {
     }
 
     /// A location whose rule matches no node, or that counts an attribute that no node has.
-    fn idle_location(&self, id: &str, vip: &str, score: &LocationScore) -> Option<Finding> {
+    fn idle_location(&self, id: &str, vip: &str, score: &LocationScore) -> Option<Diagnostic> {
         let vip = self.cib.declaration.vips.iter().position(|it| it.name == vip)?;
         let place = format!("location {id}");
         let pings = (0..=self.ping_hosts.unwrap_or(MAX_PING_HOSTS)).map(Some).chain([None]);
@@ -259,19 +230,19 @@ impl Scores<'_> {
         if !facts.any(can_match) {
             let help = "compare #uname with the name of a node, and pingd with at most the number of ping hosts times the \
                         multiplier";
-            return Some(Finding::new(Warning, "never-matches", place, "no node can match this rule", help));
+            return Some(warning("never-matches", &place, "no node can match this rule", help));
         }
         match score {
             LocationScore::Attribute(attribute) if attribute != "pingd" => {
                 let what = format!("no node has the attribute {attribute:?}");
-                Some(Finding::new(Warning, "counts-nothing", place, what, "use score_attribute = \"pingd\""))
+                Some(warning("counts-nothing", &place, &what, "use score_attribute = \"pingd\""))
             }
             _ => None,
         }
     }
 
     /// A VIP that no director may own.
-    fn without_director(&self, vip: usize) -> Option<Finding> {
+    fn without_director(&self, vip: usize) -> Option<Diagnostic> {
         let pings = self.ping_hosts.unwrap_or(MAX_PING_HOSTS);
         let mut directors = self.directors().peekable();
         directors.peek()?;
@@ -280,11 +251,11 @@ impl Scores<'_> {
         }
         let place = format!("vip {}", self.cib.declaration.vips.get(vip)?.name);
         let what = "every director has the score \"never\", so none can own it";
-        Some(Finding::new(Warning, "nowhere", place, what, "allow at least one director"))
+        Some(warning("nowhere", &place, what, "allow at least one director"))
     }
 
     /// Finds a VIP whose `pingd` rules are outweighed, so that it would stay on a director that reaches no ping host.
-    fn outweighed(&self, vip: usize) -> Option<Finding> {
+    fn outweighed(&self, vip: usize) -> Option<Diagnostic> {
         if !self.constraints.uses_pingd(vip) {
             return None;
         }
@@ -292,13 +263,7 @@ impl Scores<'_> {
         let hosts = self.ping_hosts.unwrap_or(1);
         if hosts == 0 {
             let what = "its rules use ping hosts, but there are none";
-            return Some(Finding::new(
-                Warning,
-                "no-ping-hosts",
-                place,
-                what,
-                "add ping = { hosts = [...] } to the file",
-            ));
+            return Some(warning("no-ping-hosts", &place, what, "add ping = { hosts = [...] } to the file"));
         }
         let stays = |(owner, name)| {
             let here = self.score(vip, owner, Some(owner), 0);
@@ -327,7 +292,7 @@ impl Scores<'_> {
                 hosts * multiplier
             )
         };
-        Some(Finding::new(Warning, "outweighed", place, what, help))
+        Some(warning("outweighed", &place, &what, help))
     }
 }
 

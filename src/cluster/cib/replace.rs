@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster_state::ClusterState;
 use super::diff::diff;
-use super::lint::{Finding, Severity, lint};
+use super::lint::lint;
+use crate::config::Diagnostic;
 
 /// The form of a document.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -162,8 +163,7 @@ impl ClusterState {
         refuse_declaration(committed, &cib)?;
         refuse_reservations(committed, &cib)?;
         let findings = lint(&cib, Some(self.ping_hosts));
-        let (wrong, odd): (Vec<Finding>, Vec<Finding>) =
-            findings.into_iter().partition(|finding| finding.severity == Severity::Error);
+        let (wrong, odd): (Vec<_>, Vec<_>) = findings.into_iter().partition(Diagnostic::is_error);
         if !wrong.is_empty() {
             return Err(ReplaceError::Wrong(wrong.iter().map(ToString::to_string).collect()));
         }

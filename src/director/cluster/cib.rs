@@ -11,7 +11,7 @@ use super::{Cause, ClusterMember, Names};
 use crate::cluster::cib::diff::diff;
 use crate::cluster::cib::{ClusterState, ReadError, ReplaceError, Replacement};
 use crate::cluster::{Proposer, Report, now};
-use crate::config::{Cluster, Config, TimingWarning};
+use crate::config::{Cluster, Config, Diagnostic};
 use crate::support::events::{Events, Kind};
 
 /// How long [`CibSession::replace`] waits for a conflicting CIB version, to show what it changed.
@@ -24,7 +24,7 @@ pub struct CibSession {
     /// The names of nodes and VIPs.
     pub names: Names,
     /// Warnings about inconsistent cluster timers in the configuration.
-    pub timing: Vec<TimingWarning>,
+    pub timing: Vec<Diagnostic>,
     pub(crate) proposer: Proposer,
     pub(crate) report: watch::Receiver<Arc<Report>>,
     pub(crate) events: Events,

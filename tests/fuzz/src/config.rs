@@ -19,7 +19,7 @@ pub fn check(bytes: &[u8]) -> bool {
                 None => assert!(config.vips.iter().all(|vip| vip.prefer.is_empty())),
             }
             let warnings = config.warnings();
-            assert!(!warnings.iter().any(|line| line.contains(char::is_control)), "{warnings:?}");
+            assert!(!warnings.iter().any(|it| it.to_string().contains(char::is_control)), "{warnings:?}");
             true
         }
         Err(report) => {

@@ -37,7 +37,7 @@ fn lvsd(directory: &TempDir, arguments: &[&str]) -> (bool, String) {
 /// What a daemon publishes about a file.
 fn published(path: &Path, text: &str) -> String {
     match Config::parse(path, text.as_bytes()) {
-        Ok(config) => config.warnings().join("\n"),
+        Ok(config) => config.warnings().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"),
         Err(report) => format!("{report}\n{report:?}\n{}", report.headline()),
     }
 }

@@ -81,9 +81,8 @@ fn check_login(section: &Section<'_>, mail: &Mail) -> Result<(), Reported> {
     let starttls = url.query_pairs().find_map(|(key, value)| (key == "tls").then_some(value));
     let has_tls = url.scheme() == "smtps" || starttls.as_deref() == Some("required");
     if (url.password().is_some() || mail.password.is_some()) && !has_tls && is_remote(url) {
-        let warning =
-            "the password for this mail server can be sent without TLS; use smtps:// or ?tls=required";
-        section.problems.warn(section.key_or_table_span("smtp"), warning.to_owned());
+        let what = "the password for this mail server can be sent without TLS";
+        section.problems.warn(section.key_or_table_span("smtp"), what, "use smtps:// or ?tls=required");
     }
     Ok(())
 }

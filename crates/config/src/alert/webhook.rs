@@ -91,8 +91,8 @@ pub(super) fn webhook(section: &Section<'_>, directory: Directory<'_>) -> Result
     let webhook = Webhook { url: url?, format: format?, headers: headers? };
     if webhook.url.expose().scheme() == "http" && is_remote(webhook.url.expose()) && webhook.has_credentials()
     {
-        let warning = "the password or token of this webhook is sent without TLS; use https://";
-        section.problems.warn(section.key_or_table_span("webhook"), warning.to_owned());
+        let what = "the password or token of this webhook is sent without TLS";
+        section.problems.warn(section.key_or_table_span("webhook"), what, "use https://");
     }
     if let Some(key) = webhook.key_with_secret() {
         section.problems.note_secret(section.key_or_table_span(key));

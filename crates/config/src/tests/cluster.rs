@@ -10,7 +10,7 @@ use failover::cib::{Cib, Document};
 use healthcheck::{Check, Hosts, Monitor};
 
 use super::{example, parse, repository};
-use crate::{Cluster, Config, Name, NoQuorumPolicy, Ping, Role, TieBreak, TimingWarning};
+use crate::{Cluster, Config, Diagnostic, Name, NoQuorumPolicy, Ping, Place, Role, TieBreak};
 
 const NODES: &str = "nodes = [
   { name = \"a\", links = [\"192.0.2.21\", \"2001:db8::21\"] },
@@ -292,7 +292,8 @@ fn times_that_a_warning_suggests_are_accepted() {
             let times: Vec<String> = keys.iter().map(|(key, time)| format!("{key} = '{time}'")).collect();
             let times = times.join("\n");
             findings = cluster(&format!("{NODES}\nping.hosts = ['198.51.100.1']\n{times}")).timing();
-            for TimingWarning { key, help, .. } in &findings {
+            for Diagnostic { place, help, .. } in &findings {
+                let Place::Named(key) = place else { panic!("{place:?}") };
                 let key = if *key == "ping" { "ping.dampen" } else { key };
                 let time = help.split(' ').find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
                 keys.insert(key.to_owned(), time.unwrap().to_owned());
@@ -327,8 +328,8 @@ fn unsuitable_times_are_reported() {
         (Cluster { ping: dampen(Duration::ZERO), ..suitable.clone() }, "ping", "use 2s or more"),
     ];
     for (cluster, key, help) in table {
-        let warnings: Vec<_> = cluster.timing().into_iter().map(|it| (it.key, it.help)).collect();
-        assert_eq!(warnings, [(key, help.to_owned())]);
+        let warnings: Vec<_> = cluster.timing().into_iter().map(|it| (it.place, it.help)).collect();
+        assert_eq!(warnings, [(Place::Named(key.to_owned()), help.into())]);
     }
     assert_eq!(Cluster { ping: None, ..suitable.clone() }.timing(), []);
 }
@@ -417,7 +418,7 @@ fn risky_settings_cause_warnings() {
         let warnings = config(keys).warnings();
         assert_eq!(warnings.len(), expected.len(), "{keys}: {warnings:?}");
         for (warning, beginning) in warnings.iter().zip(expected) {
-            assert!(warning.starts_with(&format!("cluster web: {beginning}")), "{warning}");
+            assert!(warning.to_string().starts_with(&format!("cluster web: {beginning}")), "{warning}");
         }
     }
 }
@@ -437,6 +438,10 @@ fn a_director_that_is_a_realserver_needs_direct_routing() {
             "[[service]]\nname = 's'\naddress = '192.0.2.205'\nport = 80\nmonitor = 'tcp'\nrealservers = ['{address}']\n{keys}"
         );
         let warnings = parse(&format!("{}\n{service}", file(NODES))).unwrap().warnings();
-        assert_eq!(warnings.iter().any(|it| it.contains("is the director b")), warns, "{keys}: {warnings:?}");
+        assert_eq!(
+            warnings.iter().any(|it| it.message.contains("is the director b")),
+            warns,
+            "{keys}: {warnings:?}"
+        );
     }
 }

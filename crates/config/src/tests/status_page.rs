@@ -11,7 +11,7 @@ fn warnings(directory: &Path, keys: &str) -> Vec<String> {
     let vip = "[[vip]]\nname = 'a'\naddresses = ['192.0.2.5/24']\ninterface = 'eth0'";
     let text = format!("[status]\n{keys}\n{vip}");
     let config = Config::parse(&directory.join("lvsd.toml"), text.as_bytes()).unwrap();
-    let warnings = config.warnings().into_iter();
+    let warnings = config.warnings().into_iter().map(|warning| warning.to_string());
     warnings.filter_map(|warning| warning.strip_prefix("status: ").map(ToOwned::to_owned)).collect()
 }
 

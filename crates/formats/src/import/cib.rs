@@ -47,7 +47,7 @@ impl File<'_> {
     fn read(&self, draft: &mut Draft) -> Result<(), Error> {
         let Salvaged { cib, losses, .. } = &self.salvaged;
         for Loss { offset, setting, advice } in losses {
-            draft.note(&self.at(*offset), setting, advice);
+            draft.notes.add(&self.at(*offset), setting, advice);
         }
         if cib.declaration.vips.is_empty() {
             return Ok(());
@@ -63,7 +63,7 @@ impl File<'_> {
                 shell_word(vip),
                 shell_word(node)
             );
-            draft.note(&self.place(&format!("{MOVE}{vip}")), format!("move of {vip}"), advice);
+            draft.notes.add(&self.place(&format!("{MOVE}{vip}")), format!("move of {vip}"), advice);
         }
         colocate(&mut groups, cib);
         for (id, constraint) in &cib.constraints {
@@ -78,7 +78,7 @@ impl File<'_> {
                 "it belongs into the cluster document: when lvsd runs, give `lvsd cib set` a {}",
                 table(id, constraint)
             );
-            draft.note(&self.place(id), format!("constraint {id}"), advice);
+            draft.notes.add(&self.place(id), format!("constraint {id}"), advice);
         }
         draft.add_groups(&self.source.at(0).to_string(), groups);
         Ok(())
@@ -107,7 +107,7 @@ impl File<'_> {
                 "left out: when lvsd runs, `lvsd node standby {}` does the same",
                 shell_word(&name.to_lowercase())
             );
-            draft.note(&self.place(name), format!("standby of {name}"), advice);
+            draft.notes.add(&self.place(name), format!("standby of {name}"), advice);
         }
         Ok(())
     }
@@ -118,7 +118,7 @@ impl File<'_> {
                 self.machine.locate(written.ip, written.prefix, written.interface.as_deref());
             let at = self.at(written.offset);
             if let Some(advice) = advice {
-                draft.note(&at, format!("ip {}", written.ip), advice);
+                draft.notes.add(&at, format!("ip {}", written.ip), advice);
             }
             Address { at, net, interface }
         };
@@ -131,7 +131,7 @@ impl File<'_> {
             group.prefer.push((node, score.unwrap_or(default)));
         }
         for name in vip.prefer.keys().filter(|name| !draft.has_node(name)).collect::<Vec<_>>() {
-            draft.note(&group.at, format!("score of {name}"), "left out: there is no such node");
+            draft.notes.add(&group.at, format!("score of {name}"), "left out: there is no such node");
         }
         group.keys.set_unless_default("stickiness", vip.stickiness, &Score::default());
         group.keys.set_unless_default("migration_threshold", vip.migration_threshold, &3);

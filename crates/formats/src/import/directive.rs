@@ -34,6 +34,8 @@ pub(super) struct Directive {
 pub(super) enum Remark {
     /// The directive is converted, but lvsd behaves differently.
     Changed(String),
+    /// A simple monitor replaces the directive's program. The fields are why the program cannot run, and the advice.
+    Substituted(String, String),
     /// Neither the directive nor its block is converted.
     LeftOut(String),
     /// lvsd behaves equivalently without the directive and its block.
@@ -104,7 +106,7 @@ impl Directive {
         self.remark(Remark::Needless(reason));
     }
 
-    fn remark(&self, remark: Remark) {
+    pub(super) fn remark(&self, remark: Remark) {
         self.word(0);
         self.remarks.borrow_mut().insert(remark);
     }

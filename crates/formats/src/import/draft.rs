@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 
 use super::monitor::Monitor;
-use super::source::{Location, Note};
+use super::source::{Location, Notes};
 use crate::document::Keys;
 
 pub(super) use group::{Address, Group, STICKINESS};
@@ -43,7 +43,7 @@ pub(super) struct Draft {
     pub(super) alerts: Vec<Alert>,
     pub(super) downtime: Keys,
     pub(super) host: Keys,
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Notes,
     /// The number of unknown directives seen so far.
     pub(super) unknown: usize,
     /// Whether a director's complete configuration has been read, so that the next file belongs to another director.
@@ -59,10 +59,6 @@ pub(super) struct Node {
 }
 
 impl Draft {
-    pub(super) fn note(&mut self, at: &Location, setting: impl Into<String>, advice: impl Into<String>) {
-        self.notes.push(Note::new(at, setting, advice));
-    }
-
     /// Lists a directive that lvsd does not need in a comment of the generated file.
     pub(super) fn excuse(&mut self, name: &str, reason: &'static str) {
         self.needless.entry(reason).or_default().insert(name.to_owned());
@@ -104,7 +100,7 @@ impl Draft {
         if self.nodes.len() == 2 && self.ping_hosts.is_empty() {
             let advice = "if one of them fails, the other one has no majority and releases its VIPs: add --witness \
                           NAME=ADDRESS, or --ping ADDRESS of the router";
-            self.note(first, "two nodes", advice);
+            self.notes.add(first, "two nodes", advice);
         }
         let vips: HashSet<IpAddr> =
             self.groups.iter().flat_map(|group| &group.addresses).map(|it| it.net.addr()).collect();
@@ -115,7 +111,7 @@ impl Draft {
             std::mem::take(&mut self.ping_hosts).into_iter().partition(is_used);
         self.ping_hosts = free;
         for address in used {
-            self.note(
+            self.notes.add(
                 first,
                 format!("ping {address}"),
                 "left out: it belongs to the cluster itself; choose the router",

@@ -73,7 +73,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     for source in of_kind(FileKind::Authkeys) {
         match KeyRing::parse(&source.text) {
             Ok(_) => _ = draft.comments.insert("Copy the file authkeys of Heartbeat to /etc/lvsd."),
-            Err(error) => draft.note(&source.at(0), "keys", format!("lvsd refuses them: {error}")),
+            Err(error) => draft.notes.add(&source.at(0), "keys", format!("lvsd refuses them: {error}")),
         }
     }
     for source in of_kind(FileKind::Haresources) {

@@ -62,7 +62,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
                 "it differs from that of {}; all directors now have both, or the first of two times: check the result",
                 other.origin
             );
-            draft.note(&director.file, format!("`{key}` of {}", director.origin), advice);
+            draft.notes.add(&director.file, format!("`{key}` of {}", director.origin), advice);
         }
         vocabulary::VOCABULARY.report(&director.tree, draft);
         draft.has_read_director = true;
@@ -129,7 +129,7 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
         for (id, at) in
             first.conditions.iter().filter(|(id, _)| names.iter().all(|name| config_id(name) != *id))
         {
-            draft.note(
+            draft.notes.add(
                 at,
                 format!("@{id}"),
                 format!("the lines for this director are left out: add --node {id}=ADDRESS"),

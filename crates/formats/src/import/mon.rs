@@ -61,7 +61,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     let unchecked: Vec<_> =
         draft.services.iter().filter(is_unchecked).map(|it| (it.at.clone(), it.derived_name())).collect();
     for (at, name) in unchecked {
-        draft.note(
+        draft.notes.add(
             &at,
             format!("service {name}"),
             "mon does not watch all its realservers, so lvsd does not check those: write a `monitor`",

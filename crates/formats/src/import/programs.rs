@@ -116,15 +116,13 @@ impl Programs {
     ) -> Monitor {
         let Some(obstacle) = self.obstacle(command) else { return wanted };
         // Add only one note per directive and cause, although the program's arguments can differ for each realserver.
-        if directive
-            .remarks()
-            .iter()
-            .any(|remark| matches!(remark, Remark::Changed(text) if text.starts_with(&obstacle)))
-        {
-            return substitute;
+        let is_noted =
+            |remark: &Remark| matches!(remark, Remark::Substituted(cause, _) if *cause == obstacle);
+        if !directive.remarks().iter().any(is_noted) {
+            let kind = substitute.get("type").map(Value::to_string).unwrap_or_default();
+            let advice = format!("the monitor is {kind} until you write {}", Value::from(wanted));
+            directive.remark(Remark::Substituted(obstacle, advice));
         }
-        let kind = substitute.get("type").map(Value::to_string).unwrap_or_default();
-        directive.note(format!("{obstacle}; the monitor is {kind} until you write {}", Value::from(wanted)));
         substitute
     }
 

@@ -1,15 +1,15 @@
 //! Imported files, locations in them, and the errors and notes that refer to these locations.
 
-use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use config::text;
+use config::{Diagnostic, Place, read_limited, text};
+
+pub(super) use config::Location;
 
 /// The maximum size of a file in bytes. The configuration of 30,000 realservers in keepalived takes less.
-const MAX_BYTES: u64 = 32 * 1024 * 1024;
+const MAX_BYTES: usize = 32 * 1024 * 1024;
 
 /// The text of a file.
 #[derive(Clone, Debug)]
@@ -21,22 +21,15 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn read(path: &Path) -> Result<Self, Error> {
         let name: Arc<str> = path.display().to_string().into();
-        let error = |what: String, help| Error::new(&Location { file: name.clone(), line: 0 }, what, help);
-        let mut bytes = Vec::new();
-        let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
-        if let Err(cause) = read {
-            let help = match cause.kind() {
-                io::ErrorKind::IsADirectory => "name a file in it",
-                _ => "name a file that this user can read",
-            };
-            return Err(error(format!("cannot read the file: {cause}"), help));
-        }
-        if bytes.len() as u64 > MAX_BYTES {
-            return Err(error("the file is larger than 32 MiB".to_owned(), "is it the right one?"));
-        }
+        let error = |what: &str, help| Error::new(&Location { file: name.clone(), line: 0 }, what, help);
+        let bytes = read_limited(path, MAX_BYTES).map_err(|cause| match cause.kind() {
+            ErrorKind::FileTooLarge => error("the file is larger than 32 MiB", "is it the right one?"),
+            ErrorKind::IsADirectory => error(&format!("cannot read the file: {cause}"), "name a file in it"),
+            _ => error(&format!("cannot read the file: {cause}"), "name a file that this user can read"),
+        })?;
         let text = text::decode(&bytes).into_owned();
         if text.contains('\0') {
-            return Err(error("this is not a text file".to_owned(), "is it the right one?"));
+            return Err(error("this is not a text file", "is it the right one?"));
         }
         Ok(Self { name, text })
     }
@@ -66,47 +59,42 @@ impl Source {
     }
 }
 
-/// A line of a file.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Location {
-    file: Arc<str>,
-    line: usize,
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.line {
-            0 => f.write_str(&self.file),
-            line => write!(f, "{}:{line}", self.file),
-        }
-    }
-}
-
 /// Why nothing can be imported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{cause}")]
 pub struct Error {
-    pub(super) at: Location,
-    pub(super) what: String,
-    pub(super) help: &'static str,
-    /// Notes on the settings that were left out before the import failed.
-    pub(super) notes: Vec<Note>,
+    pub(super) cause: Box<Diagnostic>,
+    /// Notes on the settings that were left out, which may explain why the import failed.
+    pub notes: Vec<Diagnostic>,
 }
 
 impl Error {
-    pub(super) fn new(at: &Location, what: impl Into<String>, help: &'static str) -> Self {
-        Self { at: at.clone(), what: what.into(), help, notes: Vec::new() }
-    }
-
-    /// Notes on the settings that were left out, which may explain why the import failed.
-    #[must_use]
-    pub fn notes(&self) -> &[Note] {
-        &self.notes
+    pub(super) fn new(at: &Location, what: impl AsRef<str>, help: &'static str) -> Self {
+        let cause = Diagnostic::error(Place::Named(at.to_string()), printable(what.as_ref()), help);
+        Self { cause: Box::new(cause), notes: Vec::new() }
     }
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}\n    help: {}", self.at, printable(&self.what), self.help)
+/// The warnings of an import about settings that lvsd does not have, or that need a decision.
+#[derive(Debug, Default)]
+pub(super) struct Notes(Vec<Diagnostic>);
+
+impl Notes {
+    /// Adds a note. `setting` is quoted from the imported file; `advice` says what changes, and what to do instead.
+    pub(super) fn add(&mut self, at: &Location, setting: impl AsRef<str>, advice: impl AsRef<str>) {
+        let place = Place::Setting(at.clone(), printable(setting.as_ref()));
+        self.0.push(Diagnostic::warning(place, printable(advice.as_ref()), ""));
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the notes by file and line, without duplicates.
+    pub(super) fn sorted(mut self) -> Vec<Diagnostic> {
+        self.0.sort();
+        self.0.dedup();
+        self.0
     }
 }
 
@@ -116,26 +104,4 @@ fn printable(text: &str) -> String {
     const MAX_LENGTH: usize = 2000;
     let (shown, rest) = text.split_at(text.char_indices().nth(MAX_LENGTH).map_or(text.len(), |(end, _)| end));
     text::readable(shown).replace(char::is_control, " ") + if rest.is_empty() { "" } else { "..." }
-}
-
-/// A setting that lvsd does not have, or that needs a decision.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Note {
-    pub(super) at: Location,
-    /// The setting as it is in the file.
-    pub(super) setting: String,
-    /// What changes, and what to do instead.
-    pub(super) advice: String,
-}
-
-impl Note {
-    pub(super) fn new(at: &Location, setting: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { at: at.clone(), setting: setting.into(), advice: advice.into() }
-    }
-}
-
-impl fmt::Display for Note {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}: {}", self.at, printable(&self.setting), printable(&self.advice))
-    }
 }

@@ -6,7 +6,6 @@ use config::text::nearest;
 
 use super::directive::{Block, Directive, Remark};
 use super::draft::Draft;
-use super::source::Note;
 
 /// The limit on unknown directives. A file above the limit has the wrong format, and nobody would read its notes.
 pub(super) const MAX_UNKNOWN: usize = 100_000;
@@ -62,7 +61,7 @@ impl Reporter<'_> {
                 continue;
             };
             let remarks = directive.remarks();
-            if remarks.iter().all(|remark| matches!(remark, Remark::Changed(_))) {
+            if remarks.iter().all(|remark| matches!(remark, Remark::Changed(_) | Remark::Substituted(..))) {
                 if !rest.is_empty() {
                     let advice = format!(
                         "{:?} is left out: it is superfluous, or lvsd has no equivalent",
@@ -87,7 +86,7 @@ impl Reporter<'_> {
             return Some(remark.clone());
         }
         self.draft.unknown += 1;
-        let is_short = name.len() < 64 && self.draft.notes.len() < Self::MAX_SUGGESTIONS;
+        let is_short = name.len() < 64 && self.draft.notes.count() < Self::MAX_SUGGESTIONS;
         let known = is_short.then(|| self.entries.keys()).into_iter().flatten();
         let advice = match nearest(name, known.copied(), name.len().div_ceil(4).min(3)) {
             Some(meant) => format!("it is unknown; did you mean `{meant}`?"),
@@ -97,10 +96,11 @@ impl Reporter<'_> {
     }
 
     fn add(&mut self, directive: &Directive, remark: Remark) {
-        let note = |advice: String| Note::new(&directive.at, directive.text(), advice);
+        let mut note = |advice| self.draft.notes.add(&directive.at, directive.text(), advice);
         match remark {
-            Remark::Changed(advice) => self.draft.notes.push(note(advice)),
-            Remark::LeftOut(advice) => self.draft.notes.push(note(format!("left out: {advice}"))),
+            Remark::Changed(advice) => note(advice),
+            Remark::Substituted(obstacle, advice) => note(format!("{obstacle}; {advice}")),
+            Remark::LeftOut(advice) => note(format!("left out: {advice}")),
             Remark::Needless(reason) => self.draft.excuse(directive.name(), reason),
         }
     }

@@ -119,7 +119,7 @@ impl Reader {
         for (element, fault) in found {
             match IGNORED.iter().find(|(name, _)| *name == tag(element)) {
                 Some(_) if !element.children().any(|child| child.is_element()) => {}
-                Some((name, advice)) => self.ignore(element, format!("<{name}> is ignored: {advice}")),
+                Some((name, advice)) => self.ignore(element, format!("<{name}> is ignored"), advice),
                 None => {
                     // Drop the whole enclosing constraint, whose meaning would change without the unsupported element.
                     let constraint = element
@@ -134,17 +134,15 @@ impl Reader {
         Ok(())
     }
 
-    /// Records that an element is left out. The `note` can have advice after a colon.
-    fn ignore(&mut self, element: Element<'_>, note: String) {
-        let (setting, advice) = note
-            .split_once(": ")
-            .unwrap_or((&note, "what it meant for VIPs is lost; use `prefer`, or a [[colocation]]"));
-        self.losses.push(Loss {
-            offset: element.range().start,
-            setting: setting.to_owned(),
-            advice: advice.to_owned(),
-        });
-        self.imported.notes.push(note);
+    /// Records a loss for `lvsd import cib`.
+    fn lose(&mut self, element: Element<'_>, setting: String, advice: &str) {
+        self.losses.push(Loss { offset: element.range().start, setting, advice: advice.to_owned() });
+    }
+
+    /// Records that an element is left out, for both `lvsd cib` and `lvsd import cib`.
+    fn ignore(&mut self, element: Element<'_>, what: String, advice: &str) {
+        self.imported.notes.push(format!("{what}: {advice}"));
+        self.lose(element, what, advice);
     }
 
     /// In lenient mode, records a fault in `element` as a loss and returns `Ok(None)`. In strict mode, passes the fault on.
@@ -199,11 +197,7 @@ impl Reader {
                 "{}={value:?}",
                 place.attribute("name").filter(|_| place.has_tag_name("nvpair")).unwrap_or(&name)
             );
-            self.losses.push(Loss {
-                offset: place.range().start,
-                setting,
-                advice: format!("left out: {advice}"),
-            });
+            self.lose(place, setting, &format!("left out: {advice}"));
         }
     }
 

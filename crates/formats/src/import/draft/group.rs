@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use super::merge::{self, Part};
 use super::names::Names;
 use crate::document::Keys;
-use crate::import::source::{Location, Note};
+use crate::import::source::{Location, Notes};
 
 /// A stickiness above any difference between two priorities, so that a VIP never fails back.
 pub(in crate::import) const STICKINESS: u32 = 1000;
@@ -65,17 +65,17 @@ impl Group {
         mut self,
         directors: Option<&[String]>,
         names: &mut Names,
-        notes: &mut Vec<Note>,
+        notes: &mut Notes,
     ) -> Vec<Vip> {
         let mut vips: Vec<Vip> = Vec::new();
         let mut indexes = HashMap::new();
         for Address { at, net, interface } in merge::distinct(std::mem::take(&mut self.addresses), notes) {
             if matches!(net.addr(), IpAddr::V6(address) if address.is_unicast_link_local()) {
-                notes.push(Note::new(
+                notes.add(
                     &at,
                     format!("address {net}"),
                     "left out: a VIP cannot be link-local; give neighbours a global one",
-                ));
+                );
                 continue;
             }
             let index = *indexes.entry(interface.clone()).or_insert(vips.len());
@@ -101,7 +101,7 @@ impl Group {
                 let advice = format!(
                     "{key} = {program} is left out: a single director always has its VIPs; run it from a unit of systemd"
                 );
-                notes.push(Note::new(&self.at, self.title(), advice));
+                notes.add(&self.at, self.title(), advice);
             }
             return vips;
         };
@@ -117,7 +117,7 @@ impl Group {
                      `lvsd cib set` a [[colocation]] with id = \"{name}\", vip = \"{name}\", with = \"{with}\", score = \"always\"",
                     with = first.name
                 );
-                notes.push(Note::new(&self.at, self.title(), advice));
+                notes.add(&self.at, self.title(), advice);
             }
         }
         vips
@@ -159,7 +159,7 @@ impl Group {
 }
 
 /// Names each new group after a known group with which it shares addresses. Addresses that move together in any file form one group.
-pub(super) fn match_names(known: &mut Vec<Group>, new: Vec<Group>, notes: &mut Vec<Note>) -> Vec<Group> {
+pub(super) fn match_names(known: &mut Vec<Group>, new: Vec<Group>, notes: &mut Notes) -> Vec<Group> {
     let addresses =
         known.iter().flat_map(|group| group.addresses.iter().map(|it| (it.key(), group.name.clone())));
     let mut names: HashMap<IpAddr, String> = addresses.collect();
@@ -189,11 +189,11 @@ pub(super) fn match_names(known: &mut Vec<Group>, new: Vec<Group>, notes: &mut V
     matched
 }
 
-fn join(groups: &mut [Group], name: &str, part: Group, notes: &mut Vec<Note>) {
+fn join(groups: &mut [Group], name: &str, part: Group, notes: &mut Notes) {
     let advice = format!(
         "its addresses now move with the VIP {name}, as in the file of another director, and have the settings of that"
     );
-    notes.push(Note::new(&part.at, part.title(), advice));
+    notes.add(&part.at, part.title(), advice);
     if let Some(group) = groups.iter_mut().find(|group| group.name == name) {
         group.addresses.extend(part.addresses);
     }
@@ -218,7 +218,7 @@ impl Part for Group {
         self.keys.iter().chain(self.hooks.iter()).map(|(key, value)| (key, value.clone())).collect()
     }
 
-    fn absorb(&mut self, mut other: Self, origin: &str, notes: &mut Vec<Note>) {
+    fn absorb(&mut self, mut other: Self, origin: &str, notes: &mut Notes) {
         // The settings of the director with the highest score win, because that director decides whether to preempt.
         let best = |group: &Self| group.prefer.iter().map(|(_, score)| score.get()).max();
         match best(&other).cmp(&best(self)) {

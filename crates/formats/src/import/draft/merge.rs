@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
 
 use crate::document::{Keys, Value};
-use crate::import::source::{Location, Note};
+use crate::import::source::{Location, Notes};
 
 /// A service, realserver, group or address that can appear in the files of several directors.
 pub(super) trait Part: Sized {
@@ -18,16 +18,16 @@ pub(super) trait Part: Sized {
     fn settings(&self) -> Keys;
 
     /// Merges in what another file's version of this part has in addition.
-    fn absorb(&mut self, _other: Self, _origin: &str, _notes: &mut Vec<Note>) {}
+    fn absorb(&mut self, _other: Self, _origin: &str, _notes: &mut Notes) {}
 }
 
 /// Removes the duplicates within one file, with a note for each. The first part with a given key is kept.
-pub(super) fn distinct<T: Part>(mut parts: Vec<T>, notes: &mut Vec<Note>) -> Vec<T> {
+pub(super) fn distinct<T: Part>(mut parts: Vec<T>, notes: &mut Notes) -> Vec<T> {
     let mut keys = HashSet::new();
     parts.retain(|part| {
         let is_new = keys.insert(part.key());
         if !is_new {
-            notes.push(Note::new(part.at(), part.title(), "left out: it is there a second time"));
+            notes.add(part.at(), part.title(), "left out: it is there a second time");
         }
         is_new
     });
@@ -40,7 +40,7 @@ pub(super) fn merge_lists<T: Part>(
     new: Vec<T>,
     origin: &str,
     is_other_director: bool,
-    notes: &mut Vec<Note>,
+    notes: &mut Notes,
 ) {
     let keys: HashSet<T::Key> = known.iter().map(T::key).collect();
     if is_other_director || new.iter().any(|part| keys.contains(&part.key())) {
@@ -51,7 +51,7 @@ pub(super) fn merge_lists<T: Part>(
 }
 
 /// Merges the parts from `origin` into `known`, and notes each difference. In a conflict, the earlier value wins by default.
-pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, notes: &mut Vec<Note>) {
+pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, notes: &mut Notes) {
     let mut unmatched: HashMap<T::Key, usize> =
         known.iter().enumerate().map(|(index, it)| (it.key(), index)).collect();
     for part in new {
@@ -59,7 +59,7 @@ pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, note
             let advice = format!(
                 "{origin} has it, but no director before; now all have it: delete it if it is outdated"
             );
-            notes.push(Note::new(part.at(), part.title(), advice));
+            notes.add(part.at(), part.title(), advice);
             known.push(part);
             continue;
         };
@@ -73,12 +73,12 @@ pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, note
                 "`{key}` is {here} for {origin}, but {there} at {}; all directors now have {used}",
                 same.at()
             );
-            notes.push(Note::new(&at, same.title(), advice));
+            notes.add(&at, same.title(), advice);
         }
     }
     for part in unmatched.into_values().filter_map(|index| known.get(index)) {
         let advice =
             format!("{origin} does not have it; now all directors have it: delete it if it is outdated");
-        notes.push(Note::new(part.at(), part.title(), advice));
+        notes.add(part.at(), part.title(), advice);
     }
 }

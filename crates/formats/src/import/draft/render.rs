@@ -11,14 +11,14 @@ use super::group::Vip;
 use super::names::{self, Names};
 use super::{Draft, pools, vip_services};
 use crate::document::{Comment, Keys, Section, Value};
-use crate::import::source::{Location, Note};
+use crate::import::source::{Location, Notes};
 
 /// The assumed location of the generated file, against which relative paths are validated.
 const PATH: &str = "/etc/lvsd/lvsd.toml";
 
 impl Draft {
     /// Returns the file and all notes. `first` is the first imported file.
-    pub(in crate::import) fn render(mut self, title: &str, first: &Location) -> (String, Vec<Note>) {
+    pub(in crate::import) fn render(mut self, title: &str, first: &Location) -> (String, Notes) {
         let sections = self.sections(first);
         let needless = self.needless.iter().map(|(reason, names)| {
             format!(
@@ -35,7 +35,7 @@ impl Draft {
         for (at, section) in &sections {
             let table = format!("\n{section}");
             if table.lines().any(|line| !line.starts_with('#') && text::find_raw(line).is_some()) {
-                self.note(at, section.header, "a value is not UTF-8, and was read as Latin-1: check it");
+                self.notes.add(at, section.header, "a value is not UTF-8, and was read as Latin-1: check it");
             }
             origins.push((lines, at, section.header));
             lines += table.lines().count();
@@ -45,7 +45,7 @@ impl Draft {
         if file.len() > config::MAX_BYTES {
             let advice =
                 "lvsd refuses it, since the limit is 16 MiB: move realservers into a [[pool]] or a `file`";
-            self.note(first, "the result", advice);
+            self.notes.add(first, "the result", advice);
         }
         // Validate the generated file: the source program may accept combinations of settings that lvsd refuses.
         let report = Config::parse(Path::new(PATH), file.as_bytes()).err();
@@ -55,7 +55,7 @@ impl Draft {
                 .checked_sub(1)
                 .and_then(|it| origins.get(it));
             let (at, header) = origin.map_or((first, "the file"), |(_, at, header)| (at, header));
-            self.note(at, header, format!("lvsd refuses line {line} of the result: {problem}"));
+            self.notes.add(at, header, format!("lvsd refuses line {line} of the result: {problem}"));
         }
         (file, self.notes)
     }
@@ -92,11 +92,11 @@ impl Draft {
             for needed in &service.depends {
                 match providers.get(needed) {
                     Some(names) => depends.extend(names.iter().filter(|other| **other != name)),
-                    None => self.notes.push(Note::new(
+                    None => self.notes.add(
                         &service.at,
                         format!("depend {needed}"),
                         "left out: that service is not imported",
-                    )),
+                    ),
                 }
             }
             let vip = service.id.and_then(|id| vip_names.get(&id));

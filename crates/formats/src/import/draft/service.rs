@@ -9,7 +9,7 @@ use super::merge::{self, Part};
 use crate::document::ipvs_keys::{forwarding, scheduling};
 use crate::document::{Keys, Value};
 use crate::import::monitor::Monitor;
-use crate::import::source::{Location, Note};
+use crate::import::source::{Location, Notes};
 
 #[derive(Clone, Debug)]
 pub(in crate::import) struct Service {
@@ -96,21 +96,21 @@ impl Service {
     }
 
     /// Removes settings that `lvsd.toml` does not allow, with notes. Returns `None` if the service has no realserver.
-    pub(super) fn checked(mut self, notes: &mut Vec<Note>) -> Option<Self> {
+    pub(super) fn checked(mut self, notes: &mut Notes) -> Option<Self> {
         self.realservers = merge::distinct(self.realservers, notes);
         let is_realserver =
             |(endpoint, _): &mut (Endpoint, _)| self.realservers.iter().any(|it| it.endpoint == *endpoint);
         if let Some((fallback, _)) = self.fallback.take_if(is_realserver) {
             let advice = "left out: a fallback cannot be a realserver; `min_serving = 1` keeps a failed one in service";
-            notes.push(Note::new(&self.at, format!("fallback {fallback}"), advice));
+            notes.add(&self.at, format!("fallback {fallback}"), advice);
         }
         if self.quiesces && self.is(Protocol::Udp) {
             self.quiesces = false;
             let advice = "lvsd removes failed realservers of UDP instead of setting their weight to 0, since flows to them would never end";
-            notes.push(Note::new(&self.at, self.title(), advice));
+            notes.add(&self.at, self.title(), advice);
         }
         if self.realservers.is_empty() {
-            notes.push(Note::new(&self.at, self.title(), "left out: it has no realserver"));
+            notes.add(&self.at, self.title(), "left out: it has no realserver");
             return None;
         }
         Some(self)
@@ -154,7 +154,7 @@ impl Part for Service {
             .with_some("fallback", self.fallback.map(|(endpoint, _)| endpoint.to_string()))
     }
 
-    fn absorb(&mut self, other: Self, origin: &str, notes: &mut Vec<Note>) {
+    fn absorb(&mut self, other: Self, origin: &str, notes: &mut Notes) {
         merge::merge(&mut self.realservers, other.realservers, origin, notes);
         self.fallback = self.fallback.or(other.fallback);
         self.alerts.extend(other.alerts);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use glob::{MatchOptions, Pattern, glob_with};
 
-use crate::import::source::{Error, Location, Note, Source};
+use crate::import::source::{Error, Location, Notes, Source};
 use crate::import::words::{self, Syntax, is_identifier, is_name_character};
 
 /// How deeply files can include each other, and definitions can contain each other.
@@ -30,7 +30,7 @@ pub(super) struct Preprocessed {
 }
 
 /// Reads a file as keepalived does if it runs with this identifier (`--config-id`).
-pub(super) fn preprocess(source: &Source, id: &str, notes: &mut Vec<Note>) -> Result<Preprocessed, Error> {
+pub(super) fn preprocess(source: &Source, id: &str, notes: &mut Notes) -> Result<Preprocessed, Error> {
     let result = Preprocessed { lines: Vec::new(), depends_on_id: false, conditions: HashMap::new() };
     let mut preprocessor = Preprocessor {
         id,
@@ -59,7 +59,7 @@ struct Preprocessor<'a> {
     count: usize,
     /// The bytes processed so far, limited by [`MAX_BYTES`].
     bytes: usize,
-    notes: &'a mut Vec<Note>,
+    notes: &'a mut Notes,
 }
 
 impl Preprocessor<'_> {
@@ -97,7 +97,7 @@ impl Preprocessor<'_> {
         if files.is_empty() {
             let advice =
                 "left out: there is no such file here; copy it to this machine, or import on the director";
-            self.notes.push(Note::new(at, format!("include {pattern}"), advice));
+            self.notes.add(at, format!("include {pattern}"), advice);
         }
         for file in files {
             let source = Source::read(&file)?;

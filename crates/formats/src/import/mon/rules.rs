@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use crate::document::Value;
 use crate::import::draft::{Realserver, Service};
 use crate::import::monitor::Monitor;
-use crate::import::source::Note;
+use crate::import::source::Notes;
 
 /// Moves the monitors of hosts that are realservers to their virtual services. All other hosts stay in `watched`.
-pub(super) fn attach(watched: &mut [Service], services: &mut [Service], notes: &mut Vec<Note>) {
+pub(super) fn attach(watched: &mut [Service], services: &mut [Service], notes: &mut Notes) {
     let mut by_address: HashMap<IpAddr, Vec<(usize, &Service, &Realserver)>> = HashMap::new();
     for (index, watch) in watched.iter().enumerate() {
         for host in &watch.realservers {
@@ -48,11 +48,7 @@ pub(super) fn attach(watched: &mut [Service], services: &mut [Service], notes: &
                             "no monitor is for the port of the service at {}, so this one decides about its realservers: check that",
                             service.at
                         );
-                        notes.push(Note::new(
-                            &watch.at,
-                            format!("service {}", watch.provides.concat()),
-                            advice,
-                        ));
+                        notes.add(&watch.at, format!("service {}", watch.provides.concat()), advice);
                     }
                     service.alerts.extend_from_slice(&watch.alerts);
                     service.provides.extend_from_slice(&watch.provides);

@@ -14,9 +14,12 @@ impl Reader {
         let id = settings.require(attribute, name)?;
         let vip = self.vips.get(&id).cloned().unwrap_or_else(|| Some(id.clone()));
         if vip.is_none() {
-            self.ignore(
+            let what = format!("a {} is ignored with resource {id}", tag(settings.element));
+            self.imported.notes.push(what.clone());
+            self.lose(
                 settings.element,
-                format!("a {} is ignored with resource {id}", tag(settings.element)),
+                what,
+                "what it meant for VIPs is lost; use `prefer`, or a [[colocation]]",
             );
         }
         Ok(vip)

@@ -8,7 +8,7 @@ use failover::Score;
 use failover::cib::Resource;
 use ipnet::{IpNet, ip_mask_to_prefix};
 
-use super::{Loss, Reader, name, only, score};
+use super::{Reader, name, only, score};
 use crate::xml::parse::{Element, Fault, RESOURCES, tag};
 use crate::xml::settings::Settings;
 
@@ -78,19 +78,15 @@ impl Reader {
                 } else {
                     "lvsd moves only addresses"
                 };
-                self.ignore(part, format!("resource {id} is ignored: {advice}"));
+                self.ignore(part, format!("resource {id} is ignored"), advice);
                 continue;
             }
             if let Some(operations) = part
                 .children()
                 .find(|it| it.has_tag_name("operations") && it.children().any(|op| op.is_element()))
             {
-                let advice = "left out: lvsd restores an address at once, and moves it after `migration_threshold` failures".to_owned();
-                self.losses.push(Loss {
-                    offset: operations.range().start,
-                    setting: format!("operations of {id}"),
-                    advice,
-                });
+                let advice = "left out: lvsd restores an address at once, and moves it after `migration_threshold` failures";
+                self.lose(operations, format!("operations of {id}"), advice);
             }
             if part == resource {
                 addresses.push(address(&mut settings)?);
