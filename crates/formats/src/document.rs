@@ -1,4 +1,8 @@
-//! Writes TOML that people can read.
+//! Builds the tables of `lvsd.toml`, and writes them with `toml_edit`.
+//!
+//! Importers compare and hash settings, which the values of `toml_edit` do not support. `Value` and `Keys` therefore hold the settings
+//! until they are written. A long list is converted element by element, because `toml_edit` needs several hundred bytes for each key, and a
+//! service can have a million realservers.
 
 pub(crate) mod ipvs_keys;
 
@@ -9,41 +13,24 @@ use std::time::Duration;
 use compact_str::CompactString;
 use failover::Score;
 use failover::cib::Time;
+use itertools::Itertools;
+use toml_edit::Key;
+use toml_writer::{ToTomlValue, TomlStringBuilder};
 
 /// The maximum line width. A list that would exceed the width is written with one element per line.
 const MAX_WIDTH: usize = 110;
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, derive_more::From)]
 pub(crate) enum Value {
+    #[from(String, &str)]
     Text(String),
+    #[from(u16, u32)]
     Number(i64),
+    #[from]
     Boolean(bool),
     List(Vec<Self>),
+    #[from]
     Table(Keys),
-}
-
-impl From<&str> for Value {
-    fn from(text: &str) -> Self {
-        Self::Text(text.to_owned())
-    }
-}
-
-impl From<String> for Value {
-    fn from(text: String) -> Self {
-        Self::Text(text)
-    }
-}
-
-impl From<u32> for Value {
-    fn from(number: u32) -> Self {
-        Self::Number(number.into())
-    }
-}
-
-impl From<u16> for Value {
-    fn from(number: u16) -> Self {
-        Self::Number(number.into())
-    }
 }
 
 impl From<Duration> for Value {
@@ -80,18 +67,6 @@ impl<T: AsRef<str>> From<&config::Secret<T>> for Value {
     }
 }
 
-impl From<Keys> for Value {
-    fn from(keys: Keys) -> Self {
-        Self::Table(keys)
-    }
-}
-
-impl From<bool> for Value {
-    fn from(boolean: bool) -> Self {
-        Self::Boolean(boolean)
-    }
-}
-
 impl<V: Into<Self>> FromIterator<V> for Value {
     fn from_iter<I: IntoIterator<Item = V>>(values: I) -> Self {
         Self::List(values.into_iter().map(Into::into).collect())
@@ -103,69 +78,40 @@ impl Value {
     pub(crate) fn texts(items: impl IntoIterator<Item = impl ToString>) -> Self {
         items.into_iter().map(|item| item.to_string()).collect()
     }
+
+    fn to_toml(&self) -> toml_edit::Value {
+        match self {
+            Self::Text(text) => string(text),
+            Self::Number(number) => (*number).into(),
+            Self::Boolean(boolean) => (*boolean).into(),
+            Self::List(values) => values.iter().map(Self::to_toml).collect(),
+            Self::Table(keys) => keys.iter().map(|(key, value)| (key, value.to_toml())).collect(),
+        }
+    }
 }
 
 /// Formats the value as inline TOML on one line.
 impl Display for Value {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Text(text) => write_text(f, text),
-            Self::Number(number) => write!(f, "{number}"),
-            Self::Boolean(boolean) => write!(f, "{boolean}"),
-            Self::List(values) => {
-                f.write_str("[")?;
-                for (index, value) in values.iter().enumerate() {
-                    write!(f, "{}{value}", if index == 0 { "" } else { ", " })?;
-                }
-                f.write_str("]")
-            }
-            Self::Table(keys) if keys.is_empty() => f.write_str("{}"),
-            Self::Table(keys) => {
-                f.write_str("{")?;
-                for (index, (key, value)) in keys.0.iter().enumerate() {
-                    write!(f, "{} {} = {value}", if index == 0 { "" } else { "," }, Key(key))?;
-                }
-                f.write_str(" }")
-            }
-        }
+        self.to_toml().fmt(f)
     }
 }
 
-/// Writes a TOML string. Text with backslashes becomes a literal string if possible, which keeps regular expressions readable.
-fn write_text(f: &mut Formatter<'_>, text: &str) -> fmt::Result {
-    if text.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\') {
-        return write!(f, "\"{text}\"");
+/// A TOML string on one line. Text with backslashes becomes a literal string if possible, which keeps regular expressions readable.
+fn string(text: &str) -> toml_edit::Value {
+    let needs_escapes = if text.contains('\\') { text.contains('\'') } else { text.contains('"') };
+    if !needs_escapes && !text.contains(char::is_control) {
+        return text.into();
     }
-    if text.contains('\\') && !text.contains(['\'', '\n']) && !text.contains(char::is_control) {
-        return write!(f, "'{text}'");
-    }
-    f.write_str("\"")?;
-    for character in text.chars() {
-        match character {
-            '"' | '\\' => write!(f, "\\{character}")?,
-            '\n' => f.write_str("\\n")?,
-            '\r' => f.write_str("\\r")?,
-            '\t' => f.write_str("\\t")?,
-            control if control.is_control() => write!(f, "\\u{:04X}", u32::from(control))?,
-            other => write!(f, "{other}")?,
-        }
-    }
-    f.write_str("\"")
+    // By itself, `toml_edit` would choose a multi-line string, and pass the control characters U+0080 to U+009F to the terminal.
+    let escape = |it: char| if it.is_control() { format!("\\u{:04X}", u32::from(it)) } else { it.into() };
+    let basic: String = TomlStringBuilder::new(text).as_basic().to_toml_value().chars().map(escape).collect();
+    basic.parse().unwrap_or_else(|_| text.into())
 }
 
 /// Formats bytes for `send_hex`.
 pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ")
-}
-
-/// A key, in quotes if it needs them.
-struct Key<'a>(&'a str);
-
-impl Display for Key<'_> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        if !self.0.is_empty() && self.0.bytes().all(is_bare) { f.pad(self.0) } else { write_text(f, self.0) }
-    }
+    bytes.iter().map(|byte| format!("{byte:02x}")).join(" ")
 }
 
 /// Keys with values, in the order in which they were set.
@@ -265,10 +211,6 @@ pub(crate) struct Section {
 }
 
 impl Section {
-    pub(crate) fn new(header: &'static str, comments: &[String]) -> Self {
-        Self { header, comments: comments.to_owned(), keys: Keys::default() }
-    }
-
     pub(crate) fn of(header: &'static str, keys: Keys) -> Self {
         Self { header, comments: Vec::new(), keys }
     }
@@ -280,28 +222,25 @@ impl Display for Section {
             writeln!(f, "{}", Comment(comment))?;
         }
         writeln!(f, "{}", self.header)?;
-        let width = self.keys.0.iter().map(|(key, _)| key.len()).max().unwrap_or_default();
-        for (key, value) in &self.keys.0 {
+        let width = self.keys.iter().map(|(key, _)| key.len()).max().unwrap_or_default();
+        for (key, value) in self.keys.iter() {
+            let start = format!("{:<width$} = ", Key::new(key).display_repr());
             match value {
                 Value::List(values)
-                    if has_several_tables(values)
-                        || width + " = ".len() + value.to_string().len() > MAX_WIDTH =>
+                    if is_long(values) || start.len() + value.to_string().len() > MAX_WIDTH =>
                 {
-                    writeln!(f, "{:<width$} = [", Key(key))?;
-                    for value in values {
-                        writeln!(f, "  {value},")?;
-                    }
-                    writeln!(f, "]")?;
+                    writeln!(f, "{start}[\n  {},\n]", values.iter().format(",\n  "))?
                 }
-                _ => writeln!(f, "{:<width$} = {value}", Key(key))?,
+                _ => writeln!(f, "{start}{value}")?,
             }
         }
         Ok(())
     }
 }
 
-fn has_several_tables(values: &[Value]) -> bool {
-    values.len() > 1 && values.iter().any(|value| matches!(value, Value::Table(_)))
+/// Whether a list gets one line for each element, however short the elements are.
+fn is_long(values: &[Value]) -> bool {
+    values.len() > MAX_WIDTH || values.len() > 1 && values.iter().any(|it| matches!(it, Value::Table(_)))
 }
 
 /// A TOML comment, wrapped at `MAX_WIDTH`.
@@ -323,5 +262,33 @@ impl Display for Comment<'_> {
             write!(f, " {word}")?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use toml_edit::DocumentMut;
+
+    use super::{Keys, Section, Value};
+
+    #[test]
+    fn any_text_stays_in_its_comment_key_or_value() {
+        let characters = ('\0'..='\u{a0}').chain(['\u{2028}']);
+        for text in
+            characters.flat_map(|it| ["", "\\", "'", "\"", "\nb = 1"].map(|end| format!("a{it}{end}")))
+        {
+            let keys = Keys::default().with("a", Keys::default().with(&text, text.as_str()));
+            let written = Section { header: "[t]", comments: vec![text.clone()], keys }.to_string();
+            let read: DocumentMut = written.parse().unwrap();
+            assert_eq!((read.len(), written.lines().count()), (1, 3), "{written}");
+            assert_eq!(read["t"]["a"][&text].as_str(), Some(&*text));
+            assert!(!Value::from(text).to_string().contains(char::is_control), "{written}");
+        }
+    }
+
+    #[test]
+    fn strings_are_readable_and_valid_in_toml_1_0() {
+        let list = Value::texts([r"\d+", "PING\r\n", "\"ok\"", "it's", "\t\x1b\x01"]);
+        assert_eq!(list.to_string(), r#"['\d+', "PING\r\n", "\"ok\"", "it's", "\t\u001B\u0001"]"#);
     }
 }

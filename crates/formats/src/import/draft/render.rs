@@ -121,8 +121,8 @@ impl Draft {
                 .with_some("role", node.is_witness.then_some("witness"))
         });
         let comment = "The file `authkeys` next to this one has the keys that sign heartbeats. All nodes need the same.";
-        let mut section = Section::new("[cluster]", &[comment.to_owned()]);
-        section.keys = Keys::default().with("name", "lvs").with("nodes", nodes.collect::<Value>());
+        let keys = Keys::default().with("name", "lvs").with("nodes", nodes.collect::<Value>());
+        let mut section = Section { header: "[cluster]", comments: vec![comment.to_owned()], keys };
         section.keys.extend(&self.cluster);
         if !self.cluster_monitors.is_empty() {
             let comment = "Each monitor counts for all VIPs, like a ping host. If it fails on all directors, the VIPs stay.";

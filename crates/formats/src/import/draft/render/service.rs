@@ -18,9 +18,7 @@ pub(super) fn pool(name: &str, pool: &Pool<'_>) -> Section {
 }
 
 pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool: Option<&String>) -> Section {
-    let mut section = Section::new("[[service]]", &service.comments);
-    let keys = &mut section.keys;
-    keys.set("name", name);
+    let mut keys = Keys::default().with("name", name);
     match service.id {
         None => keys.set("address", "none"),
         Some(ServiceId::Mark { mark, family }) => {
@@ -38,8 +36,8 @@ pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool:
     }
     let common = Common::of(service);
     if service.id.is_some() {
-        scheduling(keys, &service.settings);
-        forwarding(keys, common.forward);
+        scheduling(&mut keys, &service.settings);
+        forwarding(&mut keys, common.forward);
     }
     keys.set_if_some("on_failure", service.quiesces.then_some("quiesce"));
     if let Some((endpoint, forward)) = service.fallback {
@@ -55,7 +53,7 @@ pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool:
         Some(pool) => keys.set("pool", pool.as_str()),
         None => keys.set("realservers", realservers(service, Some(service.port()), &common)),
     }
-    section
+    Section { header: "[[service]]", comments: service.comments.clone(), keys }
 }
 
 /// The settings that most realservers share, which are written in the service. The remaining realservers override them.
