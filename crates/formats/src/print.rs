@@ -2,7 +2,6 @@
 
 mod monitor;
 
-use std::fmt::Write;
 use std::time::Duration;
 
 use config::{
@@ -12,6 +11,7 @@ use config::{
 };
 use healthcheck::{MinServing, OnFailure};
 use ipvs::{Family, Forward, ServiceId};
+use itertools::Itertools;
 
 use crate::document::ipvs_keys::{forwarding, scheduling, timeouts};
 use crate::document::{Keys, Section, Value};
@@ -20,23 +20,35 @@ use monitor::{credentials, monitors};
 #[must_use]
 pub fn print(config: &Config) -> String {
     let is_cluster = config.cluster.is_some();
-    let tables = config.cluster.iter().map(|it| ("[cluster]", cluster(it)));
+    let downtime = Keys::default().with_some("log", config.downtime_log.as_deref());
+    let sync = Keys::default().with_some("enabled", is_cluster.then(|| config.syncs_connections()));
+    let tables = config.cluster.iter().map(|it| Section::of("[cluster]", cluster(it)));
     let tables = tables
-        .chain(config.vips.iter().map(|it| ("[[vip]]", vip(it, is_cluster))))
-        .chain(config.routed_vips.iter().map(|it| ("[[vip]]", routed_vip(it))))
-        .chain(config.services.iter().map(|it| ("[[service]]", service(it, config))))
-        .chain(config.alerts.iter().map(|it| ("[[alert]]", alert(it))))
-        .chain(config.downtime_log.as_deref().map(|log| ("[downtime]", Keys::default().with("log", log))))
-        .chain([("[host]", host(&config.host))])
-        .chain(is_cluster.then(|| ("[sync]", Keys::default().with("enabled", config.syncs_connections()))))
-        .chain(config.status.iter().map(|it| ("[status]", status(it))));
-    let mut text = String::new();
-    for (header, keys) in tables.filter(|(_, keys)| !keys.is_empty()) {
-        // Writing to a string does not fail.
-        let _ = writeln!(text, "{}", Section::of(header, keys));
-    }
-    text.pop();
-    text
+        .chain(config.vips.iter().map(|it| Section::of("[[vip]]", vip(it, is_cluster))))
+        .chain(config.routed_vips.iter().map(|it| Section::of("[[vip]]", routed_vip(it))))
+        .chain(config.services.iter().map(|it| Section {
+            header: "[[service]]",
+            comments: backups(it),
+            keys: service(it, config),
+        }))
+        .chain(config.alerts.iter().map(|it| Section::of("[[alert]]", alert(it))))
+        .chain([Section::of("[downtime]", downtime)])
+        .chain([Section::of("[host]", host(&config.host))])
+        .chain([Section::of("[sync]", sync)])
+        .chain(config.status.iter().map(|it| Section::of("[status]", status(it))));
+    tables.filter(|table| !table.keys.is_empty()).join("\n")
+}
+
+/// Comments that list the backup realservers of a service. Their priorities come from SRV records, and `lvsd.toml` has no key for them.
+fn backups(service: &VirtualService) -> Vec<String> {
+    const TITLE: &str =
+        "These realservers are backups. In a copy of this output, they would serve like the others.";
+    let backups = service.realservers.iter().filter(|it| it.priority > 0);
+    let levels = backups.map(|it| (it.priority, it.name.as_str())).into_group_map();
+    let title = (!levels.is_empty()).then(|| TITLE.to_owned());
+    let line =
+        |(priority, names): (u16, Vec<&str>)| format!("SRV priority +{priority}: {}", names.join(", "));
+    title.into_iter().chain(levels.into_iter().sorted().map(line)).collect()
 }
 
 // The keys of `[cluster]`. The destructuring patterns in this module name all fields, so that a new field causes a compile error.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use lvsd::config::Config;
+use lvsd::config::{Config, Preference, Server, Source};
 
 use super::{root, toml_files};
 
@@ -54,6 +54,25 @@ fn the_output_means_the_same_as_the_file() {
         assert_eq!(difference, None, "{}:\n{text}", path.display());
         assert!(is_equal, "{}: a secret differs:\n{text}", path.display());
     }
+}
+
+#[test]
+fn the_output_names_the_backups_of_srv_records() {
+    let text = "[[service]]\nname = 'http'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\nmonitor = 'tcp'\n\
+                realservers = ['_http._tcp.example.com']";
+    let server = |(host, priority)| Server {
+        address: [10, 0, 0, host].into(),
+        port: Some(80),
+        preference: Some(Preference { priority, weight: 1 }),
+    };
+    let records = [(1, 10), (2, 30), (3, 20), (4, 20)].map(server).into();
+    let discovered = [(Source::Srv("_http._tcp.example.com".to_owned()), records)].into();
+    let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
+    let printed = formats::print::print(&config.with_discovered(&discovered).unwrap());
+    let backups =
+        "# SRV priority +10: 10.0.0.3:80, 10.0.0.4:80\n# SRV priority +20: 10.0.0.2:80\n[[service]]";
+    assert!(printed.contains(backups), "{printed}");
+    Config::parse(&config.path, printed.as_bytes()).unwrap();
 }
 
 #[test]
