@@ -17,11 +17,10 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use strum::VariantArray;
+use strum::{IntoStaticStr, VariantArray};
 use toml::de::DeValue;
 
 use crate::event_kind::Kind;
-use crate::files::Directory;
 use crate::name::Name;
 use crate::period::Period;
 use crate::program::{Program, program};
@@ -108,9 +107,6 @@ const DEFAULT_EVENTS: [Kind; 18] = [
     Kind::ClusterError,
     Kind::RulesError,
 ];
-
-const COMPARE: [(&str, Compare); 3] =
-    [("summary", Compare::Summary), ("detail", Compare::Detail), ("nothing", Compare::Nothing)];
 
 /// Who is notified of what, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -222,7 +218,8 @@ impl Default for After {
 }
 
 /// What distinguishes two failures of a service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "lowercase")]
 pub enum Compare {
     /// The names of the failing realservers.
     #[default]
@@ -236,24 +233,19 @@ pub enum Compare {
 /// Reads every `[[alert]]`. `services` is `None` if a `[[service]]` is invalid; references to services are then not checked.
 pub(crate) fn alerts(
     root: &Section<'_>,
-    directory: Directory<'_>,
     services: Option<&[VirtualService]>,
 ) -> Result<Vec<Alert>, Reported> {
     let sections = root.tables("alert", &ALERT);
-    collect_all(sections.iter().map(|section| alert(section, directory, services)))
+    collect_all(sections.iter().map(|section| alert(section, services)))
 }
 
-fn alert(
-    section: &Section<'_>,
-    directory: Directory<'_>,
-    services: Option<&[VirtualService]>,
-) -> Result<Alert, Reported> {
+fn alert(section: &Section<'_>, services: Option<&[VirtualService]>) -> Result<Alert, Reported> {
     let on = occasions(section);
-    let action = action(section, directory);
+    let action = action(section);
     let services = service_names(section, services);
     let after = after(section);
     let every = section.optional("every", interval);
-    let compare = section.optional_at("compare", value::word(&COMPARE));
+    let compare = section.optional_at("compare", value::variant::<Compare>);
     let limit = section.optional("limit", value::integer(1..=u32::MAX));
     let period = section.optional("period", period);
     let up_after = section.optional("up_after", value::duration);
@@ -301,7 +293,7 @@ fn occasions(section: &Section<'_>) -> Result<BTreeSet<Occasion>, Reported> {
     }
 }
 
-fn action(section: &Section<'_>, directory: Directory<'_>) -> Result<Action, Reported> {
+fn action(section: &Section<'_>) -> Result<Action, Reported> {
     const ACTIONS: [&str; 3] = ["run", "webhook", "mail"];
     let problems = section.problems;
     let mut given = ACTIONS.into_iter().filter_map(|key| Some((section.key_span(key)?, key)));
@@ -324,9 +316,9 @@ fn action(section: &Section<'_>, directory: Directory<'_>) -> Result<Action, Rep
     });
     let allowed = collect_all::<(), ()>(allowed);
     let action = match action {
-        "run" => program(section, directory).map(Action::Program),
-        "webhook" => webhook::webhook(section, directory).map(Action::Webhook),
-        _ => mail::mail(section, directory).map(Action::Mail),
+        "run" => program(section).map(Action::Program),
+        "webhook" => webhook::webhook(section).map(Action::Webhook),
+        _ => mail::mail(section).map(Action::Mail),
     };
     allowed.and(action)
 }
@@ -360,7 +352,7 @@ fn after(section: &Section<'_>) -> Result<After, Reported> {
     let Some(value) = section.get("after") else {
         return Ok(After::default());
     };
-    let Some(table) = Section::open_if_table(&AFTER, value, section.problems) else {
+    let Some(table) = section.open_if_table(&AFTER, value) else {
         return Ok(read(section.problems, value, simple_after)?.value);
     };
     let count = table.required("count", "add count = 3", value::integer(1..=After::MOST));

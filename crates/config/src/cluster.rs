@@ -9,7 +9,6 @@ use failover::cib::{Cib, Declaration, MAX_BYTES, Resource, Time};
 use failover::{NoQuorumPolicy, Role};
 use healthcheck::{Check, Hosts, Monitor};
 
-use crate::files::Directory;
 use crate::monitor::{MonitorContext, MonitorSpec, monitors};
 use crate::name::Name;
 use crate::node::{self, ClusterContext, Node};
@@ -43,11 +42,7 @@ const PING: Schema = Schema {
     keys: &["hosts", "dampen", "multiplier"],
 };
 
-const POLICIES: [(&str, NoQuorumPolicy); 3] = [
-    (NoQuorumPolicy::Stop.name(), NoQuorumPolicy::Stop),
-    (NoQuorumPolicy::Freeze.name(), NoQuorumPolicy::Freeze),
-    (NoQuorumPolicy::Ignore.name(), NoQuorumPolicy::Ignore),
-];
+const POLICIES: [NoQuorumPolicy; 3] = [NoQuorumPolicy::Stop, NoQuorumPolicy::Freeze, NoQuorumPolicy::Ignore];
 
 /// The UDP port that Linux-HA Heartbeat uses.
 const DEFAULT_PORT: u16 = 694;
@@ -90,19 +85,11 @@ pub struct Cluster {
 }
 
 /// Decides which half of a partitioned two-node cluster has quorum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr, strum::VariantArray)]
+#[strum(serialize_all = "lowercase")]
 pub enum TieBreak {
     /// The half that reaches the ping hosts. This is unsafe, since both halves may reach them.
     Ping,
-}
-
-impl TieBreak {
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Ping => "ping",
-        }
-    }
 }
 
 /// The hosts that directors ping to measure their connectivity, as Pacemaker's pingd does.
@@ -150,13 +137,12 @@ impl Cluster {
 /// Reads `[cluster]`. Also returns the nodes, links and ping hosts against which VIPs are validated.
 pub(crate) fn cluster(
     root: &Section<'_>,
-    directory: Directory<'_>,
-    monitors: &MonitorContext<'_>,
+    monitors: &MonitorContext,
 ) -> (Result<Option<Cluster>, Reported>, ClusterContext) {
     match root.table("cluster", &CLUSTER) {
         Ok(Some(section)) => {
             let mut context = ClusterContext::without_cluster();
-            (read_cluster(&section, directory, monitors, &mut context).map(Some), context)
+            (read_cluster(&section, monitors, &mut context).map(Some), context)
         }
         Ok(None) => (Ok(None), ClusterContext::without_cluster()),
         Err(reported) => (Err(reported), ClusterContext::invalid(reported)),
@@ -165,16 +151,15 @@ pub(crate) fn cluster(
 
 fn read_cluster(
     section: &Section<'_>,
-    directory: Directory<'_>,
-    monitors: &MonitorContext<'_>,
+    monitors: &MonitorContext,
     context: &mut ClusterContext,
 ) -> Result<Cluster, Reported> {
     let name = section.required("name", "add name = \"web\"", value::name);
     let nodes = node::nodes(section, context);
     let port = section.optional("port", value::port);
-    let keys = keys(section, directory, nodes.as_deref().unwrap_or_default());
+    let keys = keys(section, nodes.as_deref().unwrap_or_default());
     let times = times(section);
-    let policy = section.optional("no_quorum_policy", value::word(&POLICIES));
+    let policy = section.optional("no_quorum_policy", value::word(&POLICIES.map(|it| (it.name(), it))));
     let ping = ping(section, context);
     let monitors = monitors_of_directors(section, monitors);
     let tie_break = tie_break(section, &nodes, &ping);
@@ -198,7 +183,7 @@ fn read_cluster(
 /// Reads `monitor` of `[cluster]`. These monitors have no realserver from which to inherit an address and a port.
 fn monitors_of_directors(
     section: &Section<'_>,
-    context: &MonitorContext<'_>,
+    context: &MonitorContext,
 ) -> Result<Vec<Arc<Monitor>>, Reported> {
     let specs = monitors(section, context)?.unwrap_or_default();
     collect_all(specs.into_iter().map(|MonitorSpec { mut monitor, span, .. }| {
@@ -220,7 +205,7 @@ fn monitors_of_directors(
     }))
 }
 
-fn keys(section: &Section<'_>, directory: Directory<'_>, nodes: &[Node]) -> Result<PathBuf, Reported> {
+fn keys(section: &Section<'_>, nodes: &[Node]) -> Result<PathBuf, Reported> {
     const HELP: &str = "name a file, for example \"authkeys\"; a relative path begins where this file is";
     let path = section.optional_at("keys", |value| match value::text(value, HELP)? {
         text if text.is_empty() || text.ends_with('/') || text.contains('\0') => {
@@ -232,7 +217,10 @@ fn keys(section: &Section<'_>, directory: Directory<'_>, nodes: &[Node]) -> Resu
     // This node may be a witness, so apply the laxer ownership rule if the cluster has one. The daemon checks the key file again with the
     // real role of the node.
     let role = nodes.iter().map(|node| node.role).find(|role| *role == Role::Witness).unwrap_or_default();
-    directory.keys(path.value, role).map_err(|fault| section.problems.add(path.span, fault.what, fault.help))
+    section
+        .directory
+        .keys(path.value, role)
+        .map_err(|fault| section.problems.add(path.span, fault.what, fault.help))
 }
 
 /// Reads `keepalive`, `warntime`, `deadtime` and `initdead`, in this order.
@@ -324,8 +312,7 @@ fn tie_break(
     nodes: &Result<Vec<Node>, Reported>,
     ping: &Result<Option<Ping>, Reported>,
 ) -> Result<Option<TieBreak>, Reported> {
-    let words = [(TieBreak::Ping.name(), TieBreak::Ping)];
-    let Some(at) = section.optional_at("tie_break", value::word(&words))? else {
+    let Some(at) = section.optional_at("tie_break", value::variant)? else {
         return Ok(None);
     };
     let voters = nodes.as_ref()?.len();

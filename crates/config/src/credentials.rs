@@ -3,20 +3,17 @@
 use healthcheck::Credentials;
 use toml::de::DeValue;
 
-use crate::files::Directory;
-use crate::report::{Reported, quoted};
+use crate::report::Reported;
 use crate::secret;
 use crate::section::Section;
 use crate::value::{self, Fault};
 
 /// Reads the keys `user` and `password_file`.
-pub(crate) fn credentials(
-    section: &Section<'_>,
-    directory: Directory<'_>,
-) -> Result<Option<Credentials>, Reported> {
+pub(crate) fn credentials(section: &Section<'_>) -> Result<Option<Credentials>, Reported> {
     let user = section.optional_at("user", user);
-    let password = section
-        .optional_at("password_file", |path| secret::file(directory, path, |text| Ok(text.to_owned())));
+    let password = section.optional_at("password_file", |path| {
+        secret::file(section.directory, path, |text| Ok(text.to_owned()))
+    });
     match (user?, password?) {
         (None, None) => Ok(None),
         (Some(user), Some(password)) => Ok(Some(Credentials { user: user.value, password: password.value })),
@@ -35,10 +32,5 @@ pub(crate) fn credentials(
 
 fn user(value: &DeValue<'_>) -> Result<String, Fault> {
     const HELP: &str = "write a name without a colon, for example \"monitor\"";
-    match value::text(value, HELP)? {
-        text if text.contains(|c: char| c == ':' || c.is_control()) => {
-            Err(Fault::new(format!("{} is not a user", quoted(text)), HELP))
-        }
-        text => Ok(text.to_owned()),
-    }
+    value::text_if(value, "a user", HELP, |text| !text.contains(|c: char| c == ':' || c.is_control()))
 }

@@ -1,9 +1,9 @@
 //! `forward` and `tunnel`: how packets reach a realserver.
 
-use std::fmt;
 use std::num::NonZeroU16;
 
 use ipvs::{Encapsulation, Forward, GreChecksum, GueChecksum};
+use strum::{Display, IntoStaticStr, VariantArray};
 
 use crate::report::Reported;
 use crate::section::{At, Schema, Section};
@@ -16,31 +16,19 @@ const TUNNEL: Schema = Schema {
 };
 
 const METHODS: [(&str, Method); 3] = [("nat", Method::Nat), ("dr", Method::Dr), ("tun", Method::Tun)];
-const TUNNEL_TYPES: [(&str, TunnelType); 3] =
-    [("ipip", TunnelType::Ipip), ("gue", TunnelType::Gue), ("gre", TunnelType::Gre)];
 const GUE_CHECKSUMS: [(&str, GueChecksum); 3] =
     [("none", GueChecksum::None), ("full", GueChecksum::Full), ("remote", GueChecksum::Remote)];
 const GRE_CHECKSUMS: [(&str, GreChecksum); 2] = [("none", GreChecksum::None), ("full", GreChecksum::Full)];
 
 /// How packets reach a realserver.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Method {
     Nat,
     Dr,
     Tun,
     /// The realserver is this machine.
     Local,
-}
-
-impl fmt::Display for Method {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Nat => "nat",
-            Self::Dr => "dr",
-            Self::Tun => "tun",
-            Self::Local => "local",
-        })
-    }
 }
 
 /// The forwarding of a service or a realserver. A realserver inherits what it does not set from its service.
@@ -54,7 +42,8 @@ impl Forwarding {
     pub(crate) fn read(section: &Section<'_>) -> Result<Self, Reported> {
         let method = section.optional("forward", value::word(&METHODS));
         let tunnel = section.get("tunnel").map(|value| {
-            Section::open(&TUNNEL, value, section.problems)
+            section
+                .open(&TUNNEL, value)
                 .and_then(|section| Ok(At { value: tunnel(&section)?, span: section.span }))
         });
         section.not_misspelt("forward")?;
@@ -72,7 +61,8 @@ pub(crate) fn forward(method: Method, tunnel: Option<At<Encapsulation>>) -> Forw
     }
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "lowercase")]
 enum TunnelType {
     Ipip,
     Gue,
@@ -80,7 +70,7 @@ enum TunnelType {
 }
 
 fn tunnel(section: &Section<'_>) -> Result<Encapsulation, Reported> {
-    let kind = section.required("type", TUNNEL.help, value::word(&TUNNEL_TYPES));
+    let kind = section.required("type", TUNNEL.help, value::variant::<TunnelType>);
     let port = section.optional_at("port", value::port);
     let (kind, port) = (kind?, port?);
     if let Some(port) = port.filter(|_| kind != TunnelType::Gue) {

@@ -70,7 +70,7 @@ use toml::de::DeTable;
 
 use files::Directory;
 use monitor::MonitorContext;
-use pool::Sources;
+use pool::{RealserverReader, Sources};
 use report::{Problems, Reported};
 use section::{Schema, Section};
 
@@ -210,31 +210,28 @@ impl Config {
         files: &FileCache,
         problems: &Problems,
     ) -> Result<Self, Reported> {
-        let root = Section::new(&FILE, Span { start: 0, end: 0 }, file, problems);
         let directory = Directory {
             base: path.parent().unwrap_or_else(|| Path::new("")),
             cache: &files.0,
             has_secrets: match purpose {
                 Purpose::Any => true,
-                Purpose::Node(name) => !node::is_witness(&root, name),
+                Purpose::Node(name) => !node::is_witness(file, name),
                 Purpose::Description => false,
             },
         };
-        let monitors = MonitorContext::new(directory);
+        let root = Section::new(&FILE, Span { start: 0, end: 0 }, file, problems, directory);
+        let monitors = MonitorContext::default();
         let sources = Sources::new(directory, known);
         size::check(&root, &sources)?;
-        let (cluster, cluster_context) = cluster::cluster(&root, directory, &monitors);
-        let (vips, vip_index) = vip::vips(&root, directory, &cluster_context);
-        let pools = pool::pools(&root, &vip_index, &monitors, &sources);
-        let services = service::services(&root, &vip_index, &pools, &monitors, &sources);
-        let alerts = alert::alerts(&root, directory, services.as_deref().ok());
+        let (cluster, cluster_context) = cluster::cluster(&root, &monitors);
+        let (vips, vip_index) = vip::vips(&root, &cluster_context);
+        let realservers = RealserverReader { vips: &vip_index, monitors: &monitors, sources: &sources };
+        let services = service::services(&root, &realservers);
+        let alerts = alert::alerts(&root, services.as_deref().ok());
         let downtime_log = alert::downtime_log(&root);
         let host = host::host(&root);
         // A witness also serves the status page, so even a witness needs the page's password file.
-        let status = status_page::status_page(
-            &root,
-            Directory { has_secrets: *purpose != Purpose::Description, ..directory },
-        );
+        let status = status_page::status_page(&root, *purpose != Purpose::Description);
         if root.get("vip").is_none() && root.get("service").is_none() {
             problems.add_to_file("nothing is configured", "add a [[vip]] and a [[service]]");
         }
@@ -323,7 +320,8 @@ impl Config {
     pub fn syncs_connections(&self) -> bool {
         // Routed VIPs need no connection sync: all directors select the same realserver for a connection independently.
         let is_useful = !self.vips.is_empty() || self.routed_vips.is_empty();
-        self.cluster.is_some() && self.sync.unwrap_or_else(|| is_useful && sync::is_possible(&self.services))
+        self.cluster.is_some()
+            && self.sync.unwrap_or_else(|| is_useful && sync::mixed_service(&self.services).is_none())
     }
 
     /// Keeps only what concerns a witness, which serves and checks nothing.

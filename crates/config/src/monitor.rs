@@ -7,6 +7,11 @@
 //! The result is a `MonitorSpec`, which `realservers` or `cluster` validates against the hosts to be checked. `MonitorContext` interns
 //! equal monitors and compiled regular expressions across the file. The `healthcheck` crate runs the checks.
 
+#![expect(
+    unused_qualifications,
+    reason = "strum qualifies the variants of `Kind`, which this module imports"
+)]
+
 mod answer;
 mod http;
 mod payload;
@@ -21,9 +26,9 @@ use std::time::Duration;
 use Kind::{Agent, Dns, Exec, Http, Https, Idle, Ping, Smtp, Tcp, Tls, Udp};
 use healthcheck::{Check, CheckTiming, Monitor, Origin, Via, passwords};
 use rustc_hash::FxHashSet;
+use strum::{IntoStaticStr, VariantArray};
 use toml::de::{DeTable, DeValue};
 
-use crate::files::Directory;
 use crate::report::{Reported, Span, listed};
 use crate::section::{At, Schema, Section, Value, collect_all, read};
 use crate::value::{self, wrong_type};
@@ -31,7 +36,8 @@ use crate::value::{self, wrong_type};
 use answer::RegexCache;
 
 /// The type of a monitor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "lowercase")]
 enum Kind {
     None,
     Tcp,
@@ -47,24 +53,8 @@ enum Kind {
     Agent,
 }
 
-const KINDS: [(&str, Kind); 12] = [
-    ("none", Kind::None),
-    ("tcp", Tcp),
-    ("tls", Tls),
-    ("http", Http),
-    ("https", Https),
-    ("udp", Udp),
-    ("ping", Ping),
-    ("dns", Dns),
-    ("smtp", Smtp),
-    ("exec", Exec),
-    ("idle", Idle),
-    ("agent", Agent),
-];
-
 const WAYS: [(&str, Via); 2] = [("realserver", Via::Realserver), ("vip", Via::Vip)];
 
-const ALL: &[Kind] = &[Kind::None, Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
 const CHECKS: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
 /// The monitor types that lvsd implements itself, without running a program.
 const BUILT_IN: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Idle, Agent];
@@ -76,7 +66,7 @@ const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// Each key of a monitor, with the monitor types that accept the key.
 const KEYS: [(&str, &[Kind]); 38] = [
-    ("type", ALL),
+    ("type", Kind::VARIANTS),
     ("address", CHECKS),
     ("port", WITH_PORT),
     ("via", CHECKS),
@@ -142,18 +132,14 @@ const DEFAULT_FALL: u32 = 3;
 /// The default `fall` of `idle` monitors. One failure suffices, because an established connection does not break by chance.
 const DEFAULT_IDLE_FALL: u32 = 1;
 
-/// State shared while reading all monitors of a file: the base directory, compiled regular expressions and interned monitors.
-pub(crate) struct MonitorContext<'c> {
-    directory: Directory<'c>,
+/// State shared while reading all monitors of a file: compiled regular expressions and interned monitors.
+#[derive(Default)]
+pub(crate) struct MonitorContext {
     regexes: RegexCache,
     monitors: RefCell<FxHashSet<Arc<Monitor>>>,
 }
 
-impl<'c> MonitorContext<'c> {
-    pub(crate) fn new(directory: Directory<'c>) -> Self {
-        Self { directory, regexes: RegexCache::default(), monitors: RefCell::default() }
-    }
-
+impl MonitorContext {
     /// Interns a monitor, so that the many realservers with equal monitors share one allocation.
     pub(crate) fn share(&self, monitor: &Monitor) -> Arc<Monitor> {
         let mut monitors = self.monitors.borrow_mut();
@@ -178,7 +164,7 @@ pub(crate) struct MonitorSpec {
 /// Reads `monitor` of a service or a realserver.
 pub(crate) fn monitors(
     section: &Section<'_>,
-    context: &MonitorContext<'_>,
+    context: &MonitorContext,
 ) -> Result<Option<Vec<MonitorSpec>>, Reported> {
     let problems = section.problems;
     let Some(value) = section.get("monitor") else {
@@ -202,7 +188,7 @@ pub(crate) fn monitors(
 /// Reads the mandatory key `monitor` of a service.
 pub(crate) fn required_monitors(
     section: &Section<'_>,
-    context: &MonitorContext<'_>,
+    context: &MonitorContext,
 ) -> Result<Vec<MonitorSpec>, Reported> {
     monitors(section, context)?.ok_or_else(|| section.missing("monitor", MONITOR.help))
 }
@@ -211,21 +197,21 @@ pub(crate) fn required_monitors(
 fn monitor(
     parent: &Section<'_>,
     value: &Value<'_>,
-    context: &MonitorContext<'_>,
+    context: &MonitorContext,
 ) -> Result<Option<MonitorSpec>, Reported> {
     let problems = parent.problems;
     let span = value.span().into();
     match value.get_ref() {
         DeValue::Table(table) => {
-            let section = Section::new(&MONITOR, span, table, problems);
-            let kind = section.required("type", "add type = \"http\"", value::word(&KINDS))?;
+            let section = parent.child(&MONITOR, span, table);
+            let kind = section.required("type", "add type = \"http\"", value::variant)?;
             let allowed = check_keys(&section, kind);
             let spec = spec(&section, kind, context);
             allowed.and(spec)
         }
         DeValue::String(_) => {
-            let kind = read(problems, value, value::word(&KINDS))?.value;
-            spec(&Section::new(&MONITOR, span, &DeTable::new(), problems), kind, context)
+            let kind = read(problems, value, value::variant)?.value;
+            spec(&parent.child(&MONITOR, span, &DeTable::new()), kind, context)
         }
         other => Err(problems.add(span, wrong_type("a string or a table", other), MONITOR.help)),
     }
@@ -233,14 +219,13 @@ fn monitor(
 
 /// Reports the keys that a monitor of type `kind` does not accept.
 fn check_keys(section: &Section<'_>, kind: Kind) -> Result<(), Reported> {
-    let name = |kind| KINDS.iter().find(|&&(_, other)| other == kind).map_or("", |&(name, _)| name);
     let foreign = KEYS.iter().filter(|(_, kinds)| !kinds.contains(&kind));
     collect_all(foreign.map(|(key, kinds)| {
         let Some(span) = section.key_span(key) else {
             return Ok(());
         };
-        let names: Vec<&str> = kinds.iter().map(|&kind| name(kind)).collect();
-        let what = format!("a monitor of type {:?} has no `{key}`", name(kind));
+        let names: Vec<&str> = kinds.iter().map(Into::into).collect();
+        let what = format!("a monitor of type {:?} has no `{key}`", <&str>::from(kind));
         let help = format!("take it out; it belongs to {}", listed(&names));
         Err(section.problems.add(span, what, help))
     }))
@@ -249,7 +234,7 @@ fn check_keys(section: &Section<'_>, kind: Kind) -> Result<(), Reported> {
 fn spec(
     section: &Section<'_>,
     kind: Kind,
-    context: &MonitorContext<'_>,
+    context: &MonitorContext,
 ) -> Result<Option<MonitorSpec>, Reported> {
     if kind == Kind::None {
         return Ok(None);
@@ -356,33 +341,29 @@ fn pace(section: &Section<'_>, kind: Kind) -> Result<CheckTiming, Reported> {
     })
 }
 
-fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext<'_>) -> Result<Check, Reported> {
-    let MonitorContext { directory, regexes, .. } = context;
+fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext) -> Result<Check, Reported> {
+    let regexes = &context.regexes;
     Ok(match kind {
         Kind::None => Check::Tcp,
-        Tcp => match probes::exchange(section, *directory, regexes, None)? {
-            Some(exchange) => Check::Exchange(Box::new(exchange)),
-            None => Check::Tcp,
-        },
-        Tls => {
-            let tls = http::tls(section, *directory)?;
-            match probes::exchange(section, *directory, regexes, Some(&tls))? {
+        Tcp | Tls => {
+            let tls = (kind == Tls).then(|| http::tls(section)).transpose()?;
+            match probes::exchange(section, regexes, tls.as_ref())? {
                 Some(exchange) => Check::Exchange(Box::new(exchange)),
-                None => Check::Tls(tls),
+                None => tls.map_or(Check::Tcp, Check::Tls),
             }
         }
-        Http => Check::Http(Box::new(http::http(section, *directory, regexes)?)),
+        Http => Check::Http(Box::new(http::http(section, regexes)?)),
         Https => {
-            let tls = http::tls(section, *directory);
-            let http = http::http(section, *directory, regexes)?;
+            let tls = http::tls(section);
+            let http = http::http(section, regexes)?;
             Check::Http(Box::new(healthcheck::Http { tls: Some(tls?), ..http }))
         }
-        Udp => Check::Udp(probes::udp(section, *directory, regexes)?),
+        Udp => Check::Udp(probes::udp(section, regexes)?),
         Ping => Check::Ping,
         Dns => Check::Dns(probes::dns(section)?),
         Smtp => Check::Smtp(probes::smtp(section)?),
-        Exec => Check::Exec(probes::exec(section, *directory)?),
+        Exec => Check::Exec(probes::exec(section)?),
         Idle => Check::Idle,
-        Agent => Check::Agent(probes::agent(section, *directory)?),
+        Agent => Check::Agent(probes::agent(section)?),
     })
 }

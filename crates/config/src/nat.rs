@@ -3,15 +3,15 @@
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::slice;
 
 use ipnet::IpNet;
 use ipvs::Family;
+use strum::{IntoStaticStr, VariantArray};
 use toml::de::DeValue;
 
 use crate::name::Interface;
 use crate::report::{Reported, quoted};
-use crate::section::{Schema, Section, collect_all, read};
+use crate::section::{Schema, Section, collect_all, one_or_many, read};
 use crate::value::{self, Fault, wrong_type};
 
 const SNAT: Schema = Schema {
@@ -42,44 +42,29 @@ pub struct Traffic {
     pub ports: Vec<RangeInclusive<u16>>,
 }
 
-/// The protocol of an IP packet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The protocol of an IP packet. The discriminants are IANA's protocol numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "lowercase")]
 pub enum IpProtocol {
-    Tcp,
-    Udp,
-    Sctp,
+    Tcp = 6,
+    Udp = 17,
+    Sctp = 132,
     /// ICMP for IPv4.
-    Icmp,
+    Icmp = 1,
     /// ICMP for IPv6.
-    Icmpv6,
+    Icmpv6 = 58,
 }
 
 impl IpProtocol {
-    pub const ALL: [Self; 5] = [Self::Tcp, Self::Udp, Self::Sctp, Self::Icmp, Self::Icmpv6];
-
     #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-            Self::Sctp => "sctp",
-            Self::Icmp => "icmp",
-            Self::Icmpv6 => "icmpv6",
-        }
+    pub fn name(self) -> &'static str {
+        self.into()
     }
 
     /// Returns the protocol's number in IP headers.
-    ///
-    /// Source: IANA, Protocol Numbers.
     #[must_use]
     pub const fn number(self) -> u8 {
-        match self {
-            Self::Icmp => 1,
-            Self::Tcp => 6,
-            Self::Udp => 17,
-            Self::Icmpv6 => 58,
-            Self::Sctp => 132,
-        }
+        self as u8
     }
 
     /// Returns the address family of the protocol, or `None` if the protocol exists in both IPv4 and IPv6.
@@ -195,8 +180,8 @@ fn traffic(section: &Section<'_>) -> Result<(Traffic, Option<Family>), Reported>
     let out = section.optional("out", outgoing_interface);
     let source = section.optional_at("source", network);
     let destination = section.optional_at("destination", network);
-    let protocols = IpProtocol::ALL.map(|protocol| (protocol.name(), protocol));
-    let protocol = section.optional_at("protocol", value::word(&protocols));
+
+    let protocol = section.optional_at("protocol", value::variant::<IpProtocol>);
     let ports = ports(section);
     let (out, source, destination, protocol, ports) = (out?, source?, destination?, protocol?, ports?);
 
@@ -277,13 +262,10 @@ fn network(value: &DeValue<'_>) -> Result<IpNet, Fault> {
 /// Reads ports, sorts them and merges adjacent ranges.
 fn ports(section: &Section<'_>) -> Result<Vec<RangeInclusive<u16>>, Reported> {
     let Some(value) = section.get("port") else { return Ok(Vec::new()) };
-    let values = match value.get_ref() {
-        DeValue::Array(list) if list.is_empty() => {
-            return Err(section.problems.add(value.span().into(), "this is no port", PORT_HELP));
-        }
-        DeValue::Array(list) => list.as_ref(),
-        _ => slice::from_ref(value),
-    };
+    let values = one_or_many(value);
+    if values.is_empty() {
+        return Err(section.problems.add(value.span().into(), "this is no port", PORT_HELP));
+    }
     let ranges = values.iter().map(|value| Ok(read(section.problems, value, port_range)?.value));
     let mut ranges: Vec<RangeInclusive<u16>> = collect_all(ranges)?;
     ranges.sort_by_key(|ports| *ports.start());
@@ -298,14 +280,10 @@ fn ports(section: &Section<'_>) -> Result<Vec<RangeInclusive<u16>>, Reported> {
 }
 
 fn port_range(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {
-    let DeValue::String(text) = value else {
-        return match value {
-            DeValue::Integer(_) => {
-                let port = value::port(value)?;
-                Ok(port..=port)
-            }
-            other => Err(Fault::new(wrong_type("a port", other), PORT_HELP)),
-        };
+    let text = match value {
+        DeValue::String(text) => text,
+        DeValue::Integer(_) => return value::port(value).map(|port| port..=port),
+        other => return Err(Fault::new(wrong_type("a port", other), PORT_HELP)),
     };
     let port = |text: &str| {
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());

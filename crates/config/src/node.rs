@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use failover::{MAX_NODES, Role};
-use toml::de::DeValue;
+use toml::de::{DeTable, DeValue};
 
 use crate::name::Name;
 use crate::report::{Problems, Reported, Span, listed, quoted};
@@ -129,7 +129,7 @@ fn node_specs(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec
     let values = section.list("nodes", NODES_HELP)?;
     let mut names = Unique::new();
     let nodes = collect_all(values.iter().map(|value| {
-        let section = Section::open(&NODE, value, section.problems)?;
+        let section = section.open(&NODE, value)?;
         node_spec(&section, &mut names, context)
     }));
     let span = section.key_or_table_span("nodes");
@@ -230,8 +230,8 @@ impl NodeSpec {
 
 /// Whether the node `name` is a witness. Looks at the raw TOML, because the role decides which secret files the readers open. The readers
 /// report invalid values later.
-pub(crate) fn is_witness(root: &Section<'_>, name: &str) -> bool {
-    let nodes = root.get("cluster").and_then(|cluster| cluster.get_ref().get("nodes")?.get_ref().as_array());
+pub(crate) fn is_witness(file: &DeTable<'_>, name: &str) -> bool {
+    let nodes = file.get("cluster").and_then(|cluster| cluster.get_ref().get("nodes")?.get_ref().as_array());
     nodes.into_iter().flatten().any(|node| {
         let text = |key: &str| node.get_ref().get(key)?.get_ref().as_str();
         text("name").is_some_and(|it| it.eq_ignore_ascii_case(name)) && text("role") == Some("witness")

@@ -68,7 +68,8 @@ impl Default for Period {
 }
 
 /// A syntax error in a period.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{part:?} {what}")]
 pub struct PeriodError {
     /// The offending part of the text, in lower case.
     part: String,
@@ -80,14 +81,6 @@ impl PeriodError {
         Self { part: part.trim().to_owned(), what: what.into() }
     }
 }
-
-impl fmt::Display for PeriodError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} {}", self.part, self.what)
-    }
-}
-
-impl std::error::Error for PeriodError {}
 
 /// An inclusive range of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -78,30 +78,26 @@ pub(crate) struct Pools<'a>(BTreeMap<&'a str, Result<RealserverList, Reported>>)
 
 impl Pools<'_> {
     pub(crate) fn get(&self, section: &Section<'_>, name: At<&str>) -> Result<&RealserverList, Reported> {
-        let Some(realservers) = self.0.get(name.value) else {
-            let problems = section.problems;
-            let what = format!("there is no [[pool]] called {}", quoted(name.value));
-            let help = "add it, or use the name of one in the file";
-            let help = problems.help_for_unknown(name.value, self.0.keys().copied(), help);
-            return Err(problems.add(name.span, what, help));
-        };
-        Ok(realservers.as_ref()?)
+        let known = self.0.keys().copied();
+        Ok(self.0.get(name.value).ok_or_else(|| section.unknown("pool", name, known))?.as_ref()?)
     }
 }
 
+/// What the readers of all lists of realservers share.
+pub(crate) struct RealserverReader<'a> {
+    pub(crate) vips: &'a VipIndex<'a>,
+    pub(crate) monitors: &'a MonitorContext,
+    pub(crate) sources: &'a Sources<'a>,
+}
+
 /// Reads every `[[pool]]`.
-pub(crate) fn pools<'a>(
-    root: &Section<'a>,
-    vips: &VipIndex<'_>,
-    monitors: &MonitorContext<'_>,
-    sources: &Sources<'_>,
-) -> Pools<'a> {
+pub(crate) fn pools<'a>(root: &Section<'a>, reader: &RealserverReader<'_>) -> Pools<'a> {
     let mut names = Unique::new();
     let mut pools = BTreeMap::new();
     for section in root.tables("pool", &POOL) {
         // Reports an invalid name. Services refer to the pool by its raw name.
         let _ = names.name(&section, "add name = \"apache\"");
-        let realservers = realservers(&section, vips, monitors, sources);
+        let realservers = realservers(&section, reader);
         if let Some(name) = section.raw_text("name") {
             pools.entry(name).or_insert(realservers);
         }
@@ -112,9 +108,7 @@ pub(crate) fn pools<'a>(
 /// Reads `realservers` of a pool or a service.
 pub(crate) fn realservers(
     section: &Section<'_>,
-    vips: &VipIndex<'_>,
-    monitors: &MonitorContext<'_>,
-    sources: &Sources<'_>,
+    reader: &RealserverReader<'_>,
 ) -> Result<RealserverList, Reported> {
     let problems = section.problems;
     let values = section.list("realservers", "add realservers = [\"192.0.2.10\"]")?;
@@ -126,8 +120,8 @@ pub(crate) fn realservers(
     let mut complete = Ok(());
     let mut valid = Vec::with_capacity(values.len());
     for value in values {
-        let specs = specs(value, problems, monitors, sources).and_then(|specs| {
-            collect_all::<_, Vec<_>>(specs.into_iter().map(|spec| spec.check_address(vips, problems)))
+        let specs = specs(section, value, reader).and_then(|specs| {
+            collect_all::<_, Vec<_>>(specs.into_iter().map(|spec| spec.check_address(reader.vips, problems)))
         });
         match specs {
             Ok(specs) => valid.extend(specs),
@@ -143,7 +137,7 @@ pub(crate) fn realservers(
             complete = Err(problems.add_collision(realserver.span, earlier, what, help));
         }
     }
-    let is_discovered = values.iter().any(|value| sources.named_by(value.get_ref()).is_some());
+    let is_discovered = values.iter().any(|value| reader.sources.named_by(value.get_ref()).is_some());
     Ok(RealserverList { valid, complete, is_discovered })
 }
 
@@ -163,7 +157,7 @@ pub(crate) fn fallback(
         }
         DeValue::String(_) => RealserverSpec::from_text(value, problems)?,
         DeValue::Table(table) => {
-            let section = Section::new(&FALLBACK, value.span().into(), table, problems);
+            let section = section.child(&FALLBACK, value.span().into(), table);
             let address = section.required("address", "add address = \"192.0.2.30\"", value::address);
             let port = section.optional_at("port", value::port_or_zero);
             let forwarding = Forwarding::read(&section);
@@ -246,21 +240,18 @@ impl<'c> Sources<'c> {
 }
 
 /// Reads a realserver, or all those of a host name or a file.
-fn specs<'a>(
-    value: &'a Value<'a>,
-    problems: &'a Problems,
-    monitors: &MonitorContext<'_>,
-    sources: &Sources<'_>,
+fn specs(
+    section: &Section<'_>,
+    value: &Value<'_>,
+    reader: &RealserverReader<'_>,
 ) -> Result<Vec<RealserverSpec>, Reported> {
-    let span = value.span().into();
+    let (span, problems) = (value.span().into(), section.problems);
     match value.get_ref() {
         DeValue::String(text) => match value::host(text) {
-            Some((name, port)) => Ok(sources.specs(Source::of_name(name), port, span)),
+            Some((name, port)) => Ok(reader.sources.specs(Source::of_name(name), port, span)),
             None => Ok(vec![RealserverSpec::from_text(value, problems)?]),
         },
-        DeValue::Table(table) => {
-            described(&Section::new(&REALSERVER, span, table, problems), monitors, sources)
-        }
+        DeValue::Table(table) => described(&section.child(&REALSERVER, span, table), reader),
         other => Err(wrong_realserver(other, span, &REALSERVER, problems)),
     }
 }
@@ -302,25 +293,17 @@ impl RealserverSpec {
     }
 }
 
-fn described(
-    section: &Section<'_>,
-    monitors: &MonitorContext<'_>,
-    sources: &Sources<'_>,
-) -> Result<Vec<RealserverSpec>, Reported> {
+fn described(section: &Section<'_>, reader: &RealserverReader<'_>) -> Result<Vec<RealserverSpec>, Reported> {
     let name = section.optional_at("name", value::name);
-    let address = address(section, sources.directory);
+    let address = address(section);
     let port = section.optional_at("port", value::port_or_zero);
-    let weight = section.optional_at("weight", value::integer(0..=Weight::MAX.get()));
+    let weight = section.optional("weight", value::integer(0..=Weight::MAX.get()));
     let thresholds = thresholds(section);
     let forwarding = Forwarding::read(section);
-    let monitors = monitor::monitors(section, monitors);
+    let monitors = monitor::monitors(section, reader.monitors);
     let (name, address, port) = (name?, address?, port?);
-    let weight = weight?.map(|at| {
-        Weight::new(at.value)
-            .map_err(|invalid| section.problems.add(at.span, invalid.to_string(), "use a smaller one"))
-    });
-    let (weight, thresholds, forwarding, monitors) =
-        (weight.transpose()?, thresholds?, forwarding?, monitors?);
+    let weight = weight?.and_then(|weight| Weight::new(weight).ok());
+    let (thresholds, forwarding, monitors) = (thresholds?, forwarding?, monitors?);
     let specs = match (address, name) {
         (Address::Ip(address), name) => {
             let default = || Name::of_realserver(&address.to_string(), address, port.map(|at| at.value));
@@ -331,7 +314,9 @@ fn described(
             let what = "this can be several realservers, so their names are their addresses";
             return Err(section.problems.add(name.span, what, "take `name` out, or use an address"));
         }
-        (Address::Source(source), None) => sources.specs(source, port.map(|at| at.value), section.span),
+        (Address::Source(source), None) => {
+            reader.sources.specs(source, port.map(|at| at.value), section.span)
+        }
     };
     let complete = |spec: RealserverSpec| RealserverSpec {
         weight: weight.unwrap_or(spec.weight),
@@ -349,11 +334,11 @@ enum Address {
 }
 
 /// Reads `address` or `file` of a realserver.
-fn address(section: &Section<'_>, directory: Directory<'_>) -> Result<Address, Reported> {
+fn address(section: &Section<'_>) -> Result<Address, Reported> {
     section.exclusive("address", "file")?;
     let file = |value| value::text(value, "write the path of a file that has an address in each line");
     if let Some(file) = section.optional("file", file)? {
-        return Ok(Address::Source(Source::File(directory.path(file))));
+        return Ok(Address::Source(Source::File(section.directory.path(file))));
     }
     let address = |value: &DeValue<'_>| match value.as_str().and_then(value::host) {
         Some((name, None)) => Ok(Address::Source(Source::of_name(name))),

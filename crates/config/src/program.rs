@@ -39,13 +39,17 @@ pub struct Program {
 }
 
 /// Reads `run`, `args` and `user`.
-pub(crate) fn program(section: &Section<'_>, directory: Directory<'_>) -> Result<Program, Reported> {
+pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
     const HELP: &str = "name a program, for example run = \"/usr/local/lib/lvsd/notify\"; a relative path begins where \
                         this file is, and arguments stand in `args`";
     let arguments = section.each("args", "write args = [\"--to\", \"oncall\"]", value::argument);
-    let named = named_user(section, directory);
+    let named = named_user(section);
     let run = section.required_at("run", HELP, |value| {
-        directory.program(value::text(value, HELP)?, named.as_ref().ok().and_then(Option::as_ref), HELP)
+        section.directory.program(
+            value::text(value, HELP)?,
+            named.as_ref().ok().and_then(Option::as_ref),
+            HELP,
+        )
     });
     let (path, user) = Runnable::accept(run?, section.problems);
     named?;
@@ -57,11 +61,11 @@ pub(crate) fn program(section: &Section<'_>, directory: Directory<'_>) -> Result
 }
 
 /// Reads `user`.
-pub(crate) fn named_user(section: &Section<'_>, directory: Directory<'_>) -> Result<Option<User>, Reported> {
+pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported> {
     section.optional("user", |value| {
         let name = value::text(value, "write user = \"_lvsd\"")?;
         let help = "name another one, or create it with `useradd --system`";
-        directory.cache.users.get_or_read(name.to_owned(), || match users::find(name) {
+        section.directory.cache.users.get_or_read(name.to_owned(), || match users::find(name) {
             Ok(Some(user)) => Ok(user),
             Ok(None) => Err(Fault::new(format!("there is no user {}", quoted(name)), help)),
             Err(Errno::ETIMEDOUT) => Err(Fault::new(

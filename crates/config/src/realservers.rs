@@ -75,10 +75,7 @@ fn can_serve(endpoint: Endpoint, destination: Destination, id: ServiceId) -> boo
 
 /// Returns the port of a service. A firewall mark has none.
 fn port_of(id: ServiceId) -> Option<u16> {
-    match id {
-        ServiceId::Address { endpoint, .. } => Some(endpoint.port()),
-        ServiceId::Mark { .. } => None,
-    }
+    id.endpoint().map(Endpoint::port)
 }
 
 /// The service whose realservers are read.
@@ -88,7 +85,7 @@ pub(crate) struct ServiceContext<'a> {
     pub(crate) label: String,
     pub(crate) ids: &'a [ServiceId],
     pub(crate) forwarding: Forwarding,
-    pub(crate) monitors: &'a MonitorContext<'a>,
+    pub(crate) monitors: &'a MonitorContext,
 }
 
 impl ServiceContext<'_> {
@@ -132,7 +129,7 @@ impl ServiceContext<'_> {
             return Ok(());
         };
         let what = format!("{} has no realserver for {id}", self.label);
-        let family = family_name(id.family());
+        let family = if id.family() == Family::V4 { "IPv4" } else { "IPv6" };
         let help = format!("add an {family} realserver, or use `address` instead of `vip`");
         Err(self.problems().add(self.section.span, what, help))
     }
@@ -367,17 +364,10 @@ pub(crate) fn by_nat(realservers: &[Realserver], fallback: Option<Fallback>) -> 
     all.find(|(_, destination)| destination.forward == Forward::Masquerade).map(|(endpoint, _)| endpoint)
 }
 
-fn destinations(
+pub(crate) fn destinations(
     realservers: &[Realserver],
     fallback: Option<Fallback>,
 ) -> impl Iterator<Item = (Endpoint, Destination)> {
     let realservers = realservers.iter().map(|realserver| (realserver.endpoint, realserver.destination));
     realservers.chain(fallback.map(|fallback| (fallback.endpoint, fallback.destination)))
-}
-
-fn family_name(family: Family) -> &'static str {
-    match family {
-        Family::V4 => "IPv4",
-        Family::V6 => "IPv6",
-    }
 }

@@ -103,7 +103,7 @@ fn persistence(
         }))?;
         return Ok((None, Netmask::Host));
     };
-    let table = Section::open_if_table(&PERSISTENT, value, section.problems);
+    let table = section.open_if_table(&PERSISTENT, value);
     let timeout = match &table {
         Some(table) => table.required_at("timeout", "add timeout = \"300s\"", value::seconds),
         None => read(section.problems, value, value::seconds),

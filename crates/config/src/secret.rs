@@ -64,13 +64,12 @@ pub(crate) fn file<T>(
 /// Reads the table `headers`. `check_name` refuses the headers that lvsd writes itself.
 pub(crate) fn headers(
     section: &Section<'_>,
-    directory: Directory<'_>,
     help: &'static str,
     check_name: impl Fn(&HeaderName) -> Result<(), Fault>,
 ) -> Result<Vec<(String, Secret)>, Reported> {
     section.pairs("headers", help, |name, value| {
         check_name(&header_name(name)?)?;
-        secret(directory, help, header_value)(value)
+        secret(section.directory, help, header_value)(value)
     })
 }
 

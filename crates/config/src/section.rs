@@ -3,11 +3,13 @@
 //! serde stops at the first invalid value. This reader goes on and reports the problems of all values.
 
 use std::hash::Hash;
+use std::slice;
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
+use crate::files::Directory;
 use crate::name::Name;
 use crate::report::{Problems, Reported, Span, did_you_mean, listed, quoted};
 use crate::value::{self, Fault, wrong_type};
@@ -33,6 +35,11 @@ pub(crate) fn read<'a, T>(
         Ok(value) => Ok(At { value, span }),
         Err(fault) => Err(problems.add(span, fault.what, fault.help)),
     }
+}
+
+/// The elements of a list, or the value itself if it is no list.
+pub(crate) fn one_or_many<'a>(value: &'a Value<'a>) -> &'a [Value<'a>] {
+    value.get_ref().as_array().map_or_else(|| slice::from_ref(value), AsRef::as_ref)
 }
 
 /// Collects the results of an iterator. Unlike [`Iterator::collect`], it goes on after an error, so that every element
@@ -88,6 +95,8 @@ pub(crate) struct Section<'a> {
     pub(crate) schema: &'static Schema,
     pub(crate) span: Span,
     pub(crate) problems: &'a Problems,
+    /// Where the secrets, certificates and programs that the table names are read from.
+    pub(crate) directory: Directory<'a>,
     table: &'a DeTable<'a>,
     /// Known keys that appear misspelt in the table, and so are not also reported as missing.
     misspelt: Vec<(&'static str, Reported)>,
@@ -99,8 +108,9 @@ impl<'a> Section<'a> {
         span: Span,
         table: &'a DeTable<'a>,
         problems: &'a Problems,
+        directory: Directory<'a>,
     ) -> Self {
-        let mut section = Self { schema, span, problems, table, misspelt: Vec::new() };
+        let mut section = Self { schema, span, problems, directory, table, misspelt: Vec::new() };
         for key in table.keys() {
             let (name, span) = (key.get_ref().as_ref(), key.span().into());
             if !schema.keys.contains(&name) {
@@ -134,31 +144,27 @@ impl<'a> Section<'a> {
         }
     }
 
+    /// Opens a table within this table.
+    pub(crate) fn child(&self, schema: &'static Schema, span: Span, table: &'a DeTable<'a>) -> Self {
+        Self::new(schema, span, table, self.problems, self.directory)
+    }
+
     /// Opens a value that must be a table.
-    pub(crate) fn open(
-        schema: &'static Schema,
-        value: &'a Value<'a>,
-        problems: &'a Problems,
-    ) -> Result<Self, Reported> {
-        Self::open_if_table(schema, value, problems).ok_or_else(|| {
-            problems.add(value.span().into(), wrong_type("a table", value.get_ref()), schema.help)
+    pub(crate) fn open(&self, schema: &'static Schema, value: &'a Value<'a>) -> Result<Self, Reported> {
+        self.open_if_table(schema, value).ok_or_else(|| {
+            self.problems.add(value.span().into(), wrong_type("a table", value.get_ref()), schema.help)
         })
     }
 
     /// Opens a value if it is a table. For other types, returns `None` without reporting a problem.
-    pub(crate) fn open_if_table(
-        schema: &'static Schema,
-        value: &'a Value<'a>,
-        problems: &'a Problems,
-    ) -> Option<Self> {
-        let table = value.get_ref().as_table()?;
-        Some(Self::new(schema, value.span().into(), table, problems))
+    pub(crate) fn open_if_table(&self, schema: &'static Schema, value: &'a Value<'a>) -> Option<Self> {
+        Some(self.child(schema, value.span().into(), value.get_ref().as_table()?))
     }
 
     /// Opens the table of an optional key. Fails if the key is misspelt.
     pub(crate) fn table(&self, key: &'static str, schema: &'static Schema) -> Result<Option<Self>, Reported> {
         match self.get(key) {
-            Some(value) => Self::open(schema, value, self.problems).map(Some),
+            Some(value) => self.open(schema, value).map(Some),
             None => self.not_misspelt(key).map(|()| None),
         }
     }
@@ -169,9 +175,7 @@ impl<'a> Section<'a> {
             return Vec::new();
         };
         match value.get_ref() {
-            DeValue::Array(array) => {
-                array.iter().filter_map(|value| Self::open(schema, value, self.problems).ok()).collect()
-            }
+            DeValue::Array(array) => array.iter().filter_map(|value| self.open(schema, value).ok()).collect(),
             other => {
                 self.problems.add(value.span().into(), wrong_type("a list of tables", other), schema.help);
                 Vec::new()
@@ -259,6 +263,18 @@ impl<'a> Section<'a> {
         }
     }
 
+    /// Reports a reference to a `[[kind]]` that the file does not have.
+    pub(crate) fn unknown<'n>(
+        &self,
+        kind: &str,
+        name: At<&str>,
+        known: impl Iterator<Item = &'n str>,
+    ) -> Reported {
+        let help =
+            self.problems.help_for_unknown(name.value, known, "add it, or use the name of one in the file");
+        self.problems.add(name.span, format!("there is no [[{kind}]] called {}", quoted(name.value)), help)
+    }
+
     /// Reports two keys that exclude each other.
     pub(crate) fn exclusive(&self, a: &'static str, b: &'static str) -> Result<(), Reported> {
         let (Some(one), Some(other)) = (self.key_span(a), self.key_span(b)) else {
@@ -304,7 +320,7 @@ impl<'a> Section<'a> {
             return Ok(Vec::new());
         }
         let elements = self.list(key, schema.help)?.iter();
-        collect_all(elements.map(|value| reader(&Self::open(schema, value, self.problems)?)))
+        collect_all(elements.map(|value| reader(&self.open(schema, value)?)))
     }
 
     /// Returns the entries of an optional table whose keys can have any name.
@@ -351,10 +367,7 @@ impl<K: Hash + Eq> Unique<K> {
 
     /// Claims `key` for the item at `span`. If the key is taken, returns the span of the earlier item.
     pub(crate) fn claim(&mut self, key: K, span: Span) -> Result<(), Span> {
-        match self.0.insert(key, span) {
-            None => Ok(()),
-            Some(earlier) => Err(earlier),
-        }
+        self.0.insert(key, span).map_or(Ok(()), Err)
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<Span> {

@@ -11,17 +11,16 @@ use ipvs::{Destination, Endpoint, Family, Flags, Protocol, Service, ServiceId};
 use toml::de::DeValue;
 
 use crate::forwarding::{Forwarding, Method};
-use crate::monitor::{self, MonitorContext};
+use crate::monitor;
 use crate::name::Name;
 use crate::policy::{self, Dependencies, Dependency};
-use crate::pool::{self, Pools, RealserverList, Sources};
+use crate::pool::{self, Pools, RealserverList, RealserverReader};
 use crate::realservers::{self, Fallback, Realserver, ServiceContext};
 use crate::report::{Reported, Span, quoted};
 use crate::routed_vip::RoutedVip;
 use crate::scheduling::scheduling;
 use crate::section::{At, Schema, Section, Unique, collect_all};
 use crate::value::{self, Fault, wrong_type};
-use crate::vip::VipIndex;
 use crate::{Diagnostic, Place};
 
 const SERVICE: Schema = Schema {
@@ -102,8 +101,7 @@ impl VirtualService {
 
     /// The realservers and the fallback.
     pub fn servers(&self) -> impl Iterator<Item = (Endpoint, Destination)> {
-        let realservers = self.realservers.iter().map(|it| (it.endpoint, it.destination));
-        realservers.chain(self.fallback.map(|it| (it.endpoint, it.destination)))
+        realservers::destinations(&self.realservers, self.fallback)
     }
 
     /// The addresses and ports that clients use.
@@ -216,9 +214,7 @@ impl RoutedVip {
 /// Whether clients use one of these services at this address.
 #[must_use]
 pub fn has_address(ids: &[ServiceId], address: IpAddr) -> bool {
-    let uses =
-        |id: &ServiceId| matches!(id, ServiceId::Address { endpoint, .. } if endpoint.address() == address);
-    ids.iter().any(uses)
+    ids.iter().filter_map(|id| id.endpoint()).any(|endpoint| endpoint.address() == address)
 }
 
 fn accepts_any_certificate(monitor: &Monitor) -> bool {
@@ -226,19 +222,15 @@ fn accepts_any_certificate(monitor: &Monitor) -> bool {
 }
 
 /// Reads every `[[service]]`.
-pub(crate) fn services<'a>(
-    root: &Section<'a>,
-    vips: &VipIndex<'a>,
-    pools: &Pools<'a>,
-    monitors: &MonitorContext<'_>,
-    sources: &Sources<'_>,
+pub(crate) fn services(
+    root: &Section<'_>,
+    shared: &RealserverReader<'_>,
 ) -> Result<Vec<VirtualService>, Reported> {
+    let pools = pool::pools(root, shared);
     let sections = root.tables("service", &SERVICE);
     let mut reader = ServiceReader {
-        vips,
+        shared,
         pools,
-        monitors,
-        sources,
         names: Unique::new(),
         ids: Unique::new(),
         dependencies: Dependencies::new(&sections),
@@ -250,10 +242,8 @@ pub(crate) fn services<'a>(
 
 /// State shared while reading all `[[service]]` tables, for resolving references and detecting duplicates.
 struct ServiceReader<'a, 'v> {
-    vips: &'v VipIndex<'a>,
-    pools: &'v Pools<'a>,
-    monitors: &'v MonitorContext<'v>,
-    sources: &'v Sources<'v>,
+    shared: &'v RealserverReader<'v>,
+    pools: Pools<'a>,
     names: Unique<Name>,
     ids: Unique<ServiceId>,
     dependencies: Dependencies<'a>,
@@ -307,10 +297,7 @@ impl ServiceReader<'_, '_> {
 
     /// Whether the service address belongs to a routed VIP.
     fn is_routed(&self, id: ServiceId) -> bool {
-        match id {
-            ServiceId::Address { endpoint, .. } => self.vips.is_routed(endpoint.address()),
-            ServiceId::Mark { .. } => false,
-        }
+        id.endpoint().is_some_and(|endpoint| self.shared.vips.is_routed(endpoint.address()))
     }
 
     /// Reads the ids of the service and checks that no other service has them.
@@ -381,7 +368,7 @@ impl ServiceReader<'_, '_> {
         }
         let vip =
             section.required_at("vip", "", |value| value::text(value, "write the name of a [[vip]]"))?;
-        let addresses = self.vips.addresses_of(section, vip)?;
+        let addresses = self.shared.vips.addresses_of(section, vip)?;
         Ok(At { value: Target::Addresses(addresses), span: vip.span })
     }
 
@@ -391,8 +378,8 @@ impl ServiceReader<'_, '_> {
         ids: &Result<Vec<ServiceId>, Reported>,
     ) -> Result<Servers, Reported> {
         let forwarding = forwarding(section);
-        let monitors = monitor::required_monitors(section, self.monitors);
-        let fallback = pool::fallback(section, self.vips);
+        let monitors = monitor::required_monitors(section, self.shared.monitors);
+        let fallback = pool::fallback(section, self.shared.vips);
         let list = self.realserver_list(section)?;
         let label = match section.raw_text("name") {
             Some(name) => format!("service {}", quoted(name)),
@@ -403,7 +390,7 @@ impl ServiceReader<'_, '_> {
             label,
             ids: ids.as_ref()?,
             forwarding: forwarding?,
-            monitors: self.monitors,
+            monitors: self.shared.monitors,
         };
         let realservers = context.realservers(&list)?;
         let without_own = realservers.iter().filter(|realserver| realserver.monitors.is_none());
@@ -420,7 +407,7 @@ impl ServiceReader<'_, '_> {
     fn realserver_list(&self, section: &Section<'_>) -> Result<Cow<'_, RealserverList>, Reported> {
         section.exclusive("pool", "realservers")?;
         if section.get("realservers").is_some() {
-            return pool::realservers(section, self.vips, self.monitors, self.sources).map(Cow::Owned);
+            return pool::realservers(section, self.shared).map(Cow::Owned);
         }
         let name = |value| value::text(value, "write the name of a [[pool]]");
         let Some(pool) = section.optional_at("pool", name)? else {

@@ -9,7 +9,6 @@ use toml::de::DeValue;
 
 use crate::certificate::CertificateFiles;
 use crate::credentials::credentials;
-use crate::files::Directory;
 use crate::report::{Reported, quoted};
 use crate::section::{Schema, Section};
 use crate::text::shell_word;
@@ -53,15 +52,13 @@ impl StatusPage {
     }
 }
 
-pub(crate) fn status_page(
-    root: &Section<'_>,
-    directory: Directory<'_>,
-) -> Result<Option<StatusPage>, Reported> {
-    let Some(section) = root.table("status", &STATUS)? else { return Ok(None) };
+pub(crate) fn status_page(root: &Section<'_>, has_secrets: bool) -> Result<Option<StatusPage>, Reported> {
+    let Some(mut section) = root.table("status", &STATUS)? else { return Ok(None) };
+    section.directory.has_secrets = has_secrets;
     let listen = section.required("listen", "add listen = \"127.0.0.1:8694\"", listen);
     let names = section.each("names", NAMES_HELP, host_name);
-    let certificate = certificate(&section, directory);
-    let credentials = credentials(&section, directory);
+    let certificate = certificate(&section);
+    let credentials = credentials(&section);
     Ok(Some(StatusPage {
         listen: listen?,
         names: names?.unwrap_or_default(),
@@ -71,16 +68,13 @@ pub(crate) fn status_page(
 }
 
 fn host_name(value: &DeValue<'_>) -> Result<String, Fault> {
-    let text = value::text(value, NAMES_HELP)?;
     let is_label = |label: &str| {
         !label.is_empty() && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
     };
-    let name = text.strip_prefix("*.").unwrap_or(text).trim_end_matches('.');
-    if text == "*" || name.split('.').all(is_label) || text.parse::<IpAddr>().is_ok() {
-        Ok(text.to_owned())
-    } else {
-        Err(Fault::new(format!("{} is not a host name", quoted(text)), NAMES_HELP))
-    }
+    value::text_if(value, "a host name", NAMES_HELP, |text| {
+        let name = text.strip_prefix("*.").unwrap_or(text).trim_end_matches('.');
+        text == "*" || name.split('.').all(is_label) || text.parse::<IpAddr>().is_ok()
+    })
 }
 
 fn listen(value: &DeValue<'_>) -> Result<SocketAddr, Fault> {
@@ -103,12 +97,9 @@ fn listen(value: &DeValue<'_>) -> Result<SocketAddr, Fault> {
 
 /// Reads the paths `certificate` and `key`. The files may be missing where the configuration is checked; without them, only the status page
 /// fails.
-fn certificate(
-    section: &Section<'_>,
-    directory: Directory<'_>,
-) -> Result<Option<CertificateFiles>, Reported> {
+fn certificate(section: &Section<'_>) -> Result<Option<CertificateFiles>, Reported> {
     const HELP: &str = "name a PEM file; a relative path begins where this file is";
-    let path = |value| Ok(directory.path(value::text(value, HELP)?));
+    let path = |value| Ok(section.directory.path(value::text(value, HELP)?));
     let certificate = section.optional("certificate", path);
     let key = section.optional_at("key", path);
     match (certificate?, key?) {

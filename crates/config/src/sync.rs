@@ -1,6 +1,6 @@
 //! `[sync]`: whether directors replicate connections.
 
-use ipvs::ServiceId;
+use ipvs::Forward;
 
 use crate::cluster::Cluster;
 use crate::report::Reported;
@@ -24,7 +24,7 @@ pub(crate) fn sync(
         let what = "there is no other director with which to synchronise connections";
         return Err(root.problems.add(at.span, what, "add a [cluster], or take [sync] out"));
     }
-    if let Some(VirtualService { name, .. }) = services.iter().find(|service| has_mixed_families(service)) {
+    if let Some(VirtualService { name, .. }) = mixed_service(services) {
         let what =
             format!("the kernel synchronises no connections while {name} has realservers of another family");
         let help = "use realservers of the service's address family, or write enabled = false";
@@ -33,26 +33,18 @@ pub(crate) fn sync(
     Ok(Some(true))
 }
 
-/// Whether the kernel can synchronise the connections of these services.
-pub(crate) fn is_possible(services: &[VirtualService]) -> bool {
-    !services.iter().any(has_mixed_families)
-}
-
-/// Whether a service has an IPv4 address and an IPv6 realserver, or the other way round. The kernel refuses such realservers while it
+/// The first service with an IPv4 address and an IPv6 realserver, or the other way round. The kernel refuses such realservers while it
 /// synchronises connections.
-fn has_mixed_families(service: &VirtualService) -> bool {
-    let is_mixed = |id: &ServiceId| {
-        let fallback =
-            service.fallback.filter(|fallback| fallback.serves(*id)).map(|fallback| fallback.endpoint);
-        let mut endpoints = service.realservers_of(*id).map(|realserver| realserver.endpoint).chain(fallback);
-        endpoints.any(|endpoint| endpoint.family() != id.family())
-    };
-    service.ids.iter().any(is_mixed)
+pub(crate) fn mixed_service(services: &[VirtualService]) -> Option<&VirtualService> {
+    services.iter().find(|service| {
+        let mut tunnelled = service.servers().filter(|(_, it)| matches!(it.forward, Forward::Tunnel(_)));
+        tunnelled.any(|(endpoint, _)| service.ids.iter().any(|id| id.family() != endpoint.family()))
+    })
 }
 
 /// The warning for a cluster in which mixed address families implicitly disable connection synchronisation.
 pub(crate) fn warning(services: &[VirtualService]) -> Option<Diagnostic> {
-    let VirtualService { name, .. } = services.iter().find(|service| has_mixed_families(service))?;
+    let VirtualService { name, .. } = mixed_service(services)?;
     let what = format!(
         "connections break when a vip moves: the kernel does not synchronise them while service {name} has realservers of \
          another address family"

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use strum::VariantArray;
 use toml::de::DeValue;
 
 use crate::name::{Interface, Name};
@@ -40,17 +41,25 @@ pub(crate) fn wrong_type(expected: &str, found: &DeValue<'_>) -> String {
 
 /// Reads a string; `help` shows an example.
 pub(crate) fn text<'a>(value: &'a DeValue<'a>, help: &'static str) -> Result<&'a str, Fault> {
-    match value {
-        DeValue::String(text) => Ok(text),
-        other => Err(Fault::new(wrong_type("a string", other), help)),
+    value.as_str().ok_or_else(|| Fault::new(wrong_type("a string", value), help))
+}
+
+/// Reads a string that `is_valid` accepts. `kind` names such strings in the error, for example "a path".
+pub(crate) fn text_if(
+    value: &DeValue<'_>,
+    kind: &str,
+    help: &'static str,
+    is_valid: impl Fn(&str) -> bool,
+) -> Result<String, Fault> {
+    match text(value, help)? {
+        text if is_valid(text) => Ok(text.to_owned()),
+        text => Err(Fault::new(format!("{} is not {kind}", quoted(text)), help)),
     }
 }
 
 pub(crate) fn boolean(value: &DeValue<'_>) -> Result<bool, Fault> {
-    match value {
-        DeValue::Boolean(value) => Ok(*value),
-        other => Err(Fault::new(wrong_type("true or false", other), "write true or false, without quotes")),
-    }
+    const HELP: &str = "write true or false, without quotes";
+    value.as_bool().ok_or_else(|| Fault::new(wrong_type("true or false", value), HELP))
 }
 
 pub(crate) fn integer(range: RangeInclusive<u32>) -> impl Fn(&DeValue<'_>) -> Result<u32, Fault> {
@@ -105,6 +114,11 @@ pub(crate) fn word<T: Copy>(words: &[(&'static str, T)]) -> impl Fn(&DeValue<'_>
             None => Err(Fault::new(format!("{} is not known here", quoted(text)), help())),
         }
     }
+}
+
+/// Reads the name of an enum variant.
+pub(crate) fn variant<T: VariantArray + Copy + Into<&'static str>>(value: &DeValue<'_>) -> Result<T, Fault> {
+    word(&T::VARIANTS.iter().map(|&variant| (variant.into(), variant)).collect::<Vec<_>>())(value)
 }
 
 /// Reads an argument for a program.
@@ -290,10 +304,6 @@ pub(crate) fn host(text: &str) -> Option<(&str, Option<u16>)> {
         Some((name, port)) => (name, Some(port_number(port)?)),
         None => (text, None),
     };
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
-    };
     let labels = name.strip_suffix('.').unwrap_or(name);
     let top = labels.rsplit('.').next()?;
     let is_number = |label: &str| label.bytes().all(|byte| byte.is_ascii_digit());
@@ -301,9 +311,17 @@ pub(crate) fn host(text: &str) -> Option<(&str, Option<u16>)> {
     let is_like_address = labels.contains('.')
         && top.starts_with(|c: char| c.is_ascii_digit())
         && labels.split('.').take(2).all(is_number);
-    let is_name =
-        labels.len() <= 253 && labels.split('.').all(is_label) && !is_number(top) && !is_like_address;
-    is_name.then_some((name, port))
+    (is_domain(name) && !is_number(top) && !is_like_address).then_some((name, port))
+}
+
+/// Whether a text is a domain name, with or without the final dot. Labels can contain `_`, as those of SRV records do.
+pub(crate) fn is_domain(text: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    };
+    let labels = text.strip_suffix('.').unwrap_or(text);
+    labels.len() <= 253 && labels.split('.').all(is_label)
 }
 
 /// Refuses an address that the kernel rejects as a destination, or at which no service can answer.
@@ -319,18 +337,12 @@ pub(crate) fn unicast(address: IpAddr) -> Result<IpAddr, Fault> {
                 "use a global or a unique local (fd00::/8) address",
             ));
         }
-        IpAddr::V6(v6) => match v6.to_ipv4_mapped() {
-            Some(v4) => {
-                return Err(Fault::new(
-                    format!("{address} is an IPv4 address in IPv6 form"),
-                    format!("write \"{v4}\""),
-                ));
-            }
-            None if address.is_multicast() => "is a multicast address",
-            None => return Ok(address),
-        },
-        IpAddr::V4(_) if address.is_multicast() => "is a multicast address",
-        IpAddr::V4(_) => return Ok(address),
+        _ if address.to_canonical() != address => {
+            let help = format!("write \"{}\"", address.to_canonical());
+            return Err(Fault::new(format!("{address} is an IPv4 address in IPv6 form"), help));
+        }
+        _ if address.is_multicast() => "is a multicast address",
+        _ => return Ok(address),
     };
     Err(Fault::new(format!("{address} {kind}"), "use the address of one machine"))
 }

@@ -8,7 +8,6 @@ use failover::{MAX_VIPS, Role, Score, VipId};
 use ipnet::IpNet;
 use toml::de::DeValue;
 
-use crate::files::Directory;
 use crate::name::{Interface, Name};
 use crate::nat::{self, Snat};
 use crate::node::{ClusterContext, Node};
@@ -129,13 +128,8 @@ impl<'a> VipIndex<'a> {
         section: &Section<'_>,
         name: At<&str>,
     ) -> Result<Vec<IpAddr>, Reported> {
-        self.by_name.get(name.value).cloned().unwrap_or_else(|| {
-            let problems = section.problems;
-            let what = format!("there is no [[vip]] called {}", quoted(name.value));
-            let help = "add it, or use the name of one in the file";
-            let names = self.by_name.keys().copied();
-            Err(problems.add(name.span, what, problems.help_for_unknown(name.value, names, help)))
-        })
+        let known = self.by_name.keys().copied();
+        self.by_name.get(name.value).ok_or_else(|| section.unknown("vip", name, known))?.clone()
     }
 
     /// Returns the span at which a VIP declares `address`, if any VIP does.
@@ -159,7 +153,6 @@ pub(crate) struct Vips {
 /// Reads every `[[vip]]`.
 pub(crate) fn vips<'a>(
     root: &Section<'a>,
-    directory: Directory<'_>,
     cluster: &ClusterContext,
 ) -> (Result<Vips, Reported>, VipIndex<'a>) {
     let mut names = Unique::new();
@@ -185,7 +178,7 @@ pub(crate) fn vips<'a>(
             let addresses = addresses(section, &mut index.addresses, cluster, value::network_address);
             let single = addresses.as_ref().map(|nets| nets.iter().map(IpNet::addr).collect());
             index.add(section, single.map_err(Reported::from));
-            vips.owned.push(vip(section, directory, name, addresses, cluster)?);
+            vips.owned.push(vip(section, name, addresses, cluster)?);
         }
         Ok(())
     }));
@@ -195,7 +188,6 @@ pub(crate) fn vips<'a>(
 /// Reads the keys of a failover VIP, except for `name` and `addresses`.
 fn vip(
     section: &Section<'_>,
-    directory: Directory<'_>,
     name: Result<Name, Reported>,
     addresses: Result<Vec<IpNet>, Reported>,
     cluster: &ClusterContext,
@@ -205,20 +197,25 @@ fn vip(
         return Err(section.problems.add(span, what, "take it out, or add routed = true"));
     }
     let interface = section.required("interface", "add interface = \"eth0\"", value::interface);
-    let placement = placement(section, cluster);
     let snat = nat::snat(section, &addresses);
-    let on_acquire = vip_program(section, "on_acquire", &ON_ACQUIRE, directory, cluster);
-    let on_release = vip_program(section, "on_release", &ON_RELEASE, directory, cluster);
-    let placement = placement?;
+    let on_acquire = vip_program(section, "on_acquire", &ON_ACQUIRE, cluster);
+    let on_release = vip_program(section, "on_release", &ON_RELEASE, cluster);
+    check_placement_keys(section, cluster)?;
+    let prefer = prefer(section, cluster);
+    let stickiness = section.optional("stickiness", stickiness);
+    let migration_threshold = section.optional("migration_threshold", value::integer(1..=1000));
+    let failure_timeout = section.optional("failure_timeout", value::duration_between("1s", MAX_DURATION));
+    let preempt_delay = section.optional("preempt_delay", value::duration);
+
     Ok(Vip {
         name: name?,
         addresses: addresses?,
         interface: interface?,
-        prefer: placement.prefer,
-        stickiness: placement.stickiness,
-        migration_threshold: placement.migration_threshold,
-        failure_timeout: placement.failure_timeout,
-        preempt_delay: placement.preempt_delay,
+        prefer: prefer?,
+        stickiness: stickiness?.unwrap_or_default(),
+        migration_threshold: migration_threshold?.unwrap_or(DEFAULT_MIGRATION_THRESHOLD),
+        failure_timeout: failure_timeout?.unwrap_or(DEFAULT_FAILURE_TIMEOUT),
+        preempt_delay: preempt_delay?.unwrap_or_default(),
         snat: snat?,
         on_acquire: on_acquire?,
         on_release: on_release?,
@@ -229,7 +226,6 @@ fn vip_program(
     section: &Section<'_>,
     key: &'static str,
     schema: &'static Schema,
-    directory: Directory<'_>,
     cluster: &ClusterContext,
 ) -> Result<Option<VipProgram>, Reported> {
     let Some(table) = section.table(key, schema)? else { return Ok(None) };
@@ -238,7 +234,7 @@ fn vip_program(
         let help = "take it out, and start the program as a unit of systemd";
         return Err(section.problems.add(table.span, what, help));
     }
-    let program = program(&table, directory);
+    let program = program(&table);
     // The timeout is capped because a stopping daemon waits for `on_acquire` and `on_release`.
     let timeout = table.optional("timeout", value::duration_between("1s", "30s"));
     Ok(Some(VipProgram { program: program?, timeout: timeout?.unwrap_or(DEFAULT_PROGRAM_TIMEOUT) }))
@@ -297,16 +293,8 @@ fn addresses<T: Copy + Into<IpNet>>(
     }))
 }
 
-/// The values of [`PLACEMENT_KEYS`].
-struct Placement {
-    prefer: BTreeMap<Name, Score>,
-    stickiness: Score,
-    migration_threshold: u32,
-    failure_timeout: Duration,
-    preempt_delay: Duration,
-}
-
-fn placement(section: &Section<'_>, cluster: &ClusterContext) -> Result<Placement, Reported> {
+/// Refuses the [`PLACEMENT_KEYS`] in a file without a cluster.
+fn check_placement_keys(section: &Section<'_>, cluster: &ClusterContext) -> Result<(), Reported> {
     let spans = PLACEMENT_KEYS.iter().filter_map(|key| Some((key, section.key_span(key)?)));
     collect_all::<_, ()>(spans.map(|(key, span)| {
         if cluster.has_cluster()? {
@@ -314,19 +302,7 @@ fn placement(section: &Section<'_>, cluster: &ClusterContext) -> Result<Placemen
         }
         let what = format!("without a [cluster] there is nothing to choose by `{key}`");
         Err(section.problems.add(span, what, "take it out, or add [cluster]"))
-    }))?;
-    let prefer = prefer(section, cluster);
-    let stickiness = section.optional("stickiness", stickiness);
-    let migration_threshold = section.optional("migration_threshold", value::integer(1..=1000));
-    let failure_timeout = section.optional("failure_timeout", value::duration_between("1s", MAX_DURATION));
-    let preempt_delay = section.optional("preempt_delay", value::duration);
-    Ok(Placement {
-        prefer: prefer?,
-        stickiness: stickiness?.unwrap_or_default(),
-        migration_threshold: migration_threshold?.unwrap_or(DEFAULT_MIGRATION_THRESHOLD),
-        failure_timeout: failure_timeout?.unwrap_or(DEFAULT_FAILURE_TIMEOUT),
-        preempt_delay: preempt_delay?.unwrap_or_default(),
-    })
+    }))
 }
 
 fn prefer(section: &Section<'_>, cluster: &ClusterContext) -> Result<BTreeMap<Name, Score>, Reported> {

@@ -5,9 +5,8 @@ mod monitor;
 use std::time::Duration;
 
 use config::{
-    Action, After, Alert, Cluster, Compare, Config, Dependency, Fallback, Host, Name, Program, Realserver,
-    Role, RoutedVip, Snat, StatusPage, TieBreak, Traffic, Vip, VipProgram, VirtualService, Webhook,
-    WebhookFormat, port_text,
+    Action, After, Alert, Cluster, Config, Dependency, Fallback, Host, Name, Program, Realserver, Role,
+    RoutedVip, Snat, StatusPage, Traffic, Vip, VipProgram, VirtualService, Webhook, WebhookFormat, port_text,
 };
 use healthcheck::{MinServing, OnFailure};
 use ipvs::{Family, Forward, ServiceId};
@@ -86,7 +85,7 @@ fn cluster(cluster: &Cluster) -> Keys {
         .with("deadtime", *deadtime)
         .with("initdead", *initdead)
         .with("no_quorum_policy", policy.name())
-        .with_some("tie_break", tie_break.map(|TieBreak::Ping| "ping"))
+        .with_some("tie_break", tie_break.map(<&str>::from))
         .with_some("ping", ping)
         .with_some("monitor", (!own.is_empty()).then(|| monitors(own)))
 }
@@ -298,15 +297,10 @@ fn alert(alert: &Alert) -> Keys {
             Keys::default().with("count", count).with("within", time).into()
         }
     };
-    let compare = match compare {
-        Compare::Summary => "summary",
-        Compare::Detail => "detail",
-        Compare::Nothing => "nothing",
-    };
     keys.with_some("services", services.as_ref().map(Value::texts))
         .with("after", after)
         .with_some("every", *every)
-        .with("compare", compare)
+        .with("compare", <&str>::from(compare))
         .with_some("limit", limit.map(std::num::NonZeroU32::get))
         .with("period", period.to_string())
         .with("up_after", *up_after)

@@ -51,7 +51,7 @@ impl ClusterSnapshot<'_> {
             dc: view.leader.map(|leader| self.names.node(leader)),
             term: view.term.0,
             policy: cluster.policy.name().to_owned(),
-            tie_break: cluster.tie_break.map(|it| it.name().to_owned()),
+            tie_break: cluster.tie_break.map(|it| <&str>::from(it).to_owned()),
             risks: cluster.risks(),
             votes: nodes.iter().filter(|node| node.state.is_heard()).count(),
             votes_needed: view.needed,

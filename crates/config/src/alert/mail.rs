@@ -4,14 +4,12 @@ use healthcheck::Secret;
 use lettre::message::Mailbox;
 use lettre::{AsyncSmtpTransport, Tokio1Executor};
 use reqwest::Url;
-use toml::Spanned;
 use toml::de::DeValue;
 
 use super::url::is_remote;
-use crate::files::Directory;
 use crate::report::{Reported, quoted};
 use crate::secret::{self, secret};
-use crate::section::Section;
+use crate::section::{Section, collect_all, one_or_many, read};
 use crate::value::{self, Fault};
 
 const SERVER_HELP: &str = "write smtp = \"smtps://USER:PASSWORD@mail.example.com\" for TLS, \
@@ -29,18 +27,16 @@ pub struct Mail {
     pub password: Option<Secret>,
 }
 
-pub(super) fn mail(section: &Section<'_>, directory: Directory<'_>) -> Result<Mail, Reported> {
+pub(super) fn mail(section: &Section<'_>) -> Result<Mail, Reported> {
     const TO: &str = "write mail = \"oncall@example.com\", or a list of addresses";
     const LOCAL_SERVER: &str = "smtp://127.0.0.1";
-    let to = match section.get("mail").map(Spanned::get_ref) {
-        Some(DeValue::Array(_)) => section.each("mail", TO, mailbox(TO)).map(Option::unwrap_or_default),
-        _ => section.required("mail", "", mailbox(TO)).map(|address| vec![address]),
-    };
+    let to = section.get("mail").map(one_or_many).unwrap_or_default().iter();
+    let to = collect_all(to.map(|address| Ok(read(section.problems, address, mailbox(TO))?.value)));
     let from = section.optional("from", mailbox("write from = \"lvsd@example.com\""));
-    let server = section.optional("smtp", secret(directory, SERVER_HELP, server));
-    let password =
-        section.optional("password_file", |path| secret::file(directory, path, |text| Ok(text.to_owned())));
-    let to = to?;
+    let server = section.optional("smtp", secret(section.directory, SERVER_HELP, server));
+    let password = section
+        .optional("password_file", |path| secret::file(section.directory, path, |text| Ok(text.to_owned())));
+    let to: Vec<_> = to?;
     if to.is_empty() {
         return Err(section.problems.add(section.key_or_table_span("mail"), "this alert tells nobody", TO));
     }

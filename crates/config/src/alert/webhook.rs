@@ -5,7 +5,6 @@ use reqwest::Url;
 use reqwest::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
 
 use super::url::is_remote;
-use crate::files::Directory;
 use crate::report::Reported;
 use crate::secret::{self, secret};
 use crate::section::Section;
@@ -25,7 +24,8 @@ pub struct Webhook {
 }
 
 /// The JSON payload format that the receiver of a webhook expects.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum WebhookFormat {
     Lvsd,
     /// Slack's format, which Mattermost also accepts.
@@ -39,14 +39,8 @@ pub enum WebhookFormat {
 
 impl WebhookFormat {
     #[must_use]
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::Lvsd => "lvsd",
-            Self::Slack => "slack",
-            Self::Teams => "teams",
-            Self::PagerDuty { .. } => "pagerduty",
-            Self::Alertmanager => "alertmanager",
-        }
+    pub fn name(&self) -> &'static str {
+        self.into()
     }
 }
 
@@ -73,10 +67,10 @@ impl Webhook {
     }
 }
 
-pub(super) fn webhook(section: &Section<'_>, directory: Directory<'_>) -> Result<Webhook, Reported> {
-    let url = section.required("webhook", "", secret(directory, URL_HELP, url));
-    let format = format(section, directory);
-    let headers = secret::headers(section, directory, HEADERS_HELP, |name| {
+pub(super) fn webhook(section: &Section<'_>) -> Result<Webhook, Reported> {
+    let url = section.required("webhook", "", secret(section.directory, URL_HELP, url));
+    let format = format(section);
+    let headers = secret::headers(section, HEADERS_HELP, |name| {
         if [CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING].contains(name) {
             Err(Fault::new(format!("lvsd itself writes the header `{name}`"), "take it out"))
         } else if name == AUTHORIZATION && url.as_ref().is_ok_and(|url| has_login(url.expose())) {
@@ -112,13 +106,13 @@ fn has_login(url: &Url) -> bool {
     !url.username().is_empty() || url.password().is_some()
 }
 
-fn format(section: &Section<'_>, directory: Directory<'_>) -> Result<WebhookFormat, Reported> {
+fn format(section: &Section<'_>) -> Result<WebhookFormat, Reported> {
     use WebhookFormat::{Alertmanager, Lvsd, PagerDuty, Slack, Teams};
     let all = [Lvsd, Slack, Teams, PagerDuty { routing_key: Secret::new(String::new()) }, Alertmanager];
     let format = section.optional("format", value::word(&all.each_ref().map(|it| (it.name(), it))))?;
     if let Some(PagerDuty { .. }) = format {
         let routing_key =
-            section.required("routing_key", KEY_HELP, secret(directory, KEY_HELP, routing_key))?;
+            section.required("routing_key", KEY_HELP, secret(section.directory, KEY_HELP, routing_key))?;
         return Ok(PagerDuty { routing_key });
     }
     if let Some(span) = section.key_span("routing_key") {

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use healthcheck::{Expected, Http, HttpVersion, Statuses, Tls, Trust};
+use reqwest::Method;
 use reqwest::header::HeaderName;
 use rustls::pki_types::DnsName;
 use toml::de::DeValue;
@@ -10,10 +11,9 @@ use toml::de::DeValue;
 use super::answer::{RegexCache, expected};
 use super::payload::hexadecimal;
 use crate::credentials::credentials;
-use crate::files::Directory;
 use crate::report::{Reported, quoted};
 use crate::secret;
-use crate::section::Section;
+use crate::section::{Section, collect_all, one_or_many, read};
 use crate::value::{self, Fault, wrong_type};
 
 const VERSIONS: [(&str, HttpVersion); 2] = [("1.0", HttpVersion::Http10), ("1.1", HttpVersion::Http11)];
@@ -35,18 +35,13 @@ const OWN_HEADERS: [(&str, &str); 4] = [
 ];
 
 /// Reads the keys of an HTTP monitor, except for the TLS keys.
-pub(super) fn http(
-    section: &Section<'_>,
-    directory: Directory<'_>,
-    regexes: &RegexCache,
-) -> Result<Http, Reported> {
+pub(super) fn http(section: &Section<'_>, regexes: &RegexCache) -> Result<Http, Reported> {
     let version = section.optional("version", value::word(&VERSIONS));
     let method = section.optional_at("method", method);
     let path = section.optional("path", path);
     let host = section.optional("host", host);
-    let headers =
-        secret::headers(section, directory, "write headers = { Accept = \"text/plain\" }", check_header);
-    let credentials = credentials(section, directory);
+    let headers = secret::headers(section, "write headers = { Accept = \"text/plain\" }", check_header);
+    let credentials = credentials(section);
     let statuses = statuses(section);
     let body = expected(section, regexes).and_then(|body| {
         section.exclusive("digest", "contains")?;
@@ -96,37 +91,22 @@ fn digest(value: &DeValue<'_>) -> Result<Expected, Fault> {
     bytes.map(Expected::Digest).ok_or_else(|| Fault::new("this is not an MD5 digest", HELP))
 }
 
-fn is_token(text: &str) -> bool {
-    let token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-    !text.is_empty() && text.bytes().all(token)
-}
-
 fn method(value: &DeValue<'_>) -> Result<String, Fault> {
     const HELP: &str = "write a method like \"GET\" or \"HEAD\"";
-    match value::text(value, HELP)? {
-        text if is_token(text) => Ok(text.to_owned()),
-        text => Err(Fault::new(format!("{} is not a method", quoted(text)), HELP)),
-    }
+    value::text_if(value, "a method", HELP, |text| text.parse::<Method>().is_ok())
 }
 
 fn path(value: &DeValue<'_>) -> Result<String, Fault> {
     const HELP: &str = "begin it with a slash, for example \"/health?full=1\", and write other characters than those \
                         of ASCII, and blanks, as %20";
-    match value::text(value, HELP)? {
-        text if text.starts_with('/') && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#') => {
-            Ok(text.to_owned())
-        }
-        text => Err(Fault::new(format!("{} is not a path", quoted(text)), HELP)),
-    }
+    let allowed = |byte: u8| byte.is_ascii_graphic() && byte != b'#';
+    value::text_if(value, "a path", HELP, |text| text.starts_with('/') && text.bytes().all(allowed))
 }
 
 fn host(value: &DeValue<'_>) -> Result<String, Fault> {
     const HELP: &str = "write a host's name, with a port or without, for example \"www.example.com\"";
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~%[]:".contains(&byte);
-    match value::text(value, HELP)? {
-        text if !text.is_empty() && text.bytes().all(allowed) => Ok(text.to_owned()),
-        text => Err(Fault::new(format!("{} is not a host", quoted(text)), HELP)),
-    }
+    value::text_if(value, "a host", HELP, |text| !text.is_empty() && text.bytes().all(allowed))
 }
 
 fn check_header(name: &HeaderName) -> Result<(), Fault> {
@@ -142,13 +122,9 @@ fn statuses(section: &Section<'_>) -> Result<Statuses, Reported> {
     let Some(value) = section.get("status") else {
         return Ok(Statuses::default());
     };
-    if value.get_ref().as_array().is_none() {
-        let single = section.optional("status", status)?;
-        return Ok(Statuses(single.into_iter().collect()));
-    }
-    match section.each("status", STATUS_HELP, status)? {
-        Some(ranges) if !ranges.is_empty() => Ok(Statuses(ranges)),
-        _ => Err(section.problems.add(value.span().into(), "no status would pass", STATUS_HELP)),
+    match one_or_many(value) {
+        [] => Err(section.problems.add(value.span().into(), "no status would pass", STATUS_HELP)),
+        all => collect_all(all.iter().map(|it| Ok(read(section.problems, it, status)?.value))).map(Statuses),
     }
 }
 
@@ -194,9 +170,9 @@ fn size(value: &DeValue<'_>) -> Result<usize, Fault> {
     }
 }
 
-pub(super) fn tls(section: &Section<'_>, directory: Directory<'_>) -> Result<Tls, Reported> {
+pub(super) fn tls(section: &Section<'_>) -> Result<Tls, Reported> {
     const CA_HELP: &str = "write ca = \"/etc/ssl/certs/our-authority.pem\"";
-    let ca = section.optional_at("ca", |value| directory.authorities(value::text(value, CA_HELP)?));
+    let ca = section.optional_at("ca", |value| section.directory.authorities(value::text(value, CA_HELP)?));
     let server_name = section.optional("sni", server_name);
     let verify = section.optional_at("verify", value::boolean)?;
     let trust = match (ca?, verify.filter(|verify| !verify.value)) {
@@ -214,9 +190,5 @@ pub(super) fn tls(section: &Section<'_>, directory: Directory<'_>) -> Result<Tls
 
 fn server_name(value: &DeValue<'_>) -> Result<String, Fault> {
     const HELP: &str = "write the name that the certificate has, for example \"www.example.com\"";
-    let text = value::text(value, HELP)?;
-    match DnsName::try_from(text) {
-        Ok(_) => Ok(text.to_owned()),
-        Err(_) => Err(Fault::new(format!("{} is not a host name", quoted(text)), HELP)),
-    }
+    value::text_if(value, "a host name", HELP, |text| DnsName::try_from(text).is_ok())
 }

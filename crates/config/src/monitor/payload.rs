@@ -1,14 +1,11 @@
 //! `send` and `send_hex`: what a monitor sends.
 
-use std::slice;
-
 use healthcheck::{Payload, Secret};
 use toml::de::DeValue;
 
-use crate::files::Directory;
 use crate::report::Reported;
 use crate::secret::secret;
-use crate::section::{Section, collect_all, read};
+use crate::section::{Section, collect_all, one_or_many, read};
 use crate::value::Fault;
 
 /// The maximum payload of a UDP datagram over IPv4, in bytes.
@@ -17,10 +14,10 @@ const MAX_PAYLOAD: usize = 65_507;
 const TEXT_HELP: &str = r#"write send = "PING\r\n", or send = ["AUTH ", { file = "password" }, "\r\n"]"#;
 const HEX_HELP: &str = "write two hexadecimal digits for each byte, for example \"00 ff 1b\"";
 
-pub(super) fn payload(section: &Section<'_>, directory: Directory<'_>) -> Result<Payload, Reported> {
+pub(super) fn payload(section: &Section<'_>) -> Result<Payload, Reported> {
     let exclusive = section.exclusive("send", "send_hex");
-    let text = parts(section, "send", secret(directory, TEXT_HELP, |text| Ok(text.into())));
-    let bytes = parts(section, "send_hex", secret(directory, HEX_HELP, hexadecimal));
+    let text = parts(section, "send", secret(section.directory, TEXT_HELP, |text| Ok(text.into())));
+    let bytes = parts(section, "send_hex", secret(section.directory, HEX_HELP, hexadecimal));
     exclusive?;
     let (text, bytes) = (text?, bytes?);
     let payload = Payload { is_hexadecimal: !bytes.is_empty(), parts: [text, bytes].concat() };
@@ -34,12 +31,9 @@ fn parts(
     reader: impl Fn(&DeValue<'_>) -> Result<Secret<Vec<u8>>, Fault>,
 ) -> Result<Vec<Secret<Vec<u8>>>, Reported> {
     let Some(value) = section.get(key) else { return Ok(Vec::new()) };
-    let parts = match value.get_ref() {
-        DeValue::Array(list) => list.as_ref(),
-        _ => slice::from_ref(value),
-    };
+
     let mut length = 0;
-    let parts = parts.iter().map_while(|part| {
+    let parts = one_or_many(value).iter().map_while(|part| {
         let part = (length <= MAX_PAYLOAD).then(|| read(section.problems, part, &reader))?;
         Some(part.map(|at| at.value).inspect(|part| length += part.expose().len()))
     });

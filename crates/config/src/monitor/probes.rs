@@ -2,18 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::slice;
 
 use healthcheck::{Agent, Dns, Exchange, Exec, Hosts, Rdata, Smtp, Tls, Udp, User, WeightSource, child};
 use toml::de::DeValue;
 
 use super::answer::{RegexCache, expected};
 use super::payload::payload;
-use crate::files::Directory;
 use crate::program::{Program, Runnable, check_loaded_files, named_user};
 use crate::report::{Reported, quoted};
 use crate::secret::secret;
-use crate::section::{At, Section, collect_all, read};
+use crate::section::{At, Section, collect_all, one_or_many, read};
 use crate::value::{self, Fault};
 
 /// The DNS record types that a monitor can query, with their type codes.
@@ -22,12 +20,8 @@ use crate::value::{self, Fault};
 const RECORDS: [(&str, u16); 8] =
     [("A", 1), ("NS", 2), ("CNAME", 5), ("SOA", 6), ("PTR", 12), ("MX", 15), ("TXT", 16), ("AAAA", 28)];
 
-pub(super) fn udp(
-    section: &Section<'_>,
-    directory: Directory<'_>,
-    regexes: &RegexCache,
-) -> Result<Udp, Reported> {
-    let payload = payload(section, directory);
+pub(super) fn udp(section: &Section<'_>, regexes: &RegexCache) -> Result<Udp, Reported> {
+    let payload = payload(section);
     let reply = expected(section, regexes);
     Ok(Udp { payload: payload?, reply: reply? })
 }
@@ -35,11 +29,10 @@ pub(super) fn udp(
 /// Reads what a monitor of type `tcp` or `tls` sends and expects. Returns `None` if it only connects.
 pub(super) fn exchange(
     section: &Section<'_>,
-    directory: Directory<'_>,
     regexes: &RegexCache,
     tls: Option<&Tls>,
 ) -> Result<Option<Exchange>, Reported> {
-    let payload = payload(section, directory);
+    let payload = payload(section);
     let answer = expected(section, regexes);
     let payload = payload?;
     match answer? {
@@ -53,8 +46,8 @@ pub(super) fn exchange(
     }
 }
 
-pub(super) fn agent(section: &Section<'_>, directory: Directory<'_>) -> Result<Agent, Reported> {
-    let payload = payload(section, directory);
+pub(super) fn agent(section: &Section<'_>) -> Result<Agent, Reported> {
+    let payload = payload(section);
     if section.get("port").is_none() {
         return Err(section
             .missing("port", "write monitor = { type = \"agent\", port = 9999 }, with the agent's port"));
@@ -101,14 +94,7 @@ fn reverse_name(address: IpAddr) -> String {
 /// Reads a domain name; `.` is the root.
 fn domain(value: &DeValue<'_>) -> Result<String, Fault> {
     const HELP: &str = "write a name like \"example.com\"";
-    let text = value::text(value, HELP)?;
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    let label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(allowed);
-    let labels = text.strip_suffix('.').unwrap_or(text);
-    if text == "." || labels.len() <= 253 && labels.split('.').all(label) {
-        return Ok(text.to_owned());
-    }
-    Err(Fault::new(format!("{} is not a domain name", quoted(text)), HELP))
+    value::text_if(value, "a domain name", HELP, |text| text == "." || value::is_domain(text))
 }
 
 pub(super) fn smtp(section: &Section<'_>) -> Result<Smtp, Reported> {
@@ -118,12 +104,9 @@ pub(super) fn smtp(section: &Section<'_>) -> Result<Smtp, Reported> {
 
 fn hello(value: &DeValue<'_>) -> Result<String, Fault> {
     const HELP: &str = "write this director's name, for example \"director.example.com\"";
-    match value::text(value, HELP)? {
-        text if (1..=255).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic()) => {
-            Ok(text.to_owned())
-        }
-        text => Err(Fault::new(format!("{} is not a name for HELO", quoted(text)), HELP)),
-    }
+    value::text_if(value, "a name for HELO", HELP, |text| {
+        (1..=255).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+    })
 }
 
 const WEIGHT_SOURCES: [(&str, WeightSource); 2] =
@@ -134,19 +117,19 @@ const ENVIRONMENT_HELP: &str = "write environment = { NAME = \"value\" }";
 const COMMAND_HELP: &str = "write command = \"mon.d/http.monitor\", or command = [\"mon.d/http.monitor\", \"-p\", \
                             \"80\"]; a relative path begins where this file is";
 
-pub(super) fn exec(section: &Section<'_>, directory: Directory<'_>) -> Result<Exec, Reported> {
-    let named = named_user(section, directory);
-    let command = command(section, directory, named.as_ref().ok().and_then(Option::as_ref));
+pub(super) fn exec(section: &Section<'_>) -> Result<Exec, Reported> {
+    let named = named_user(section);
+    let command = command(section, named.as_ref().ok().and_then(Option::as_ref));
     let append_host = section.optional("append_host", hosts);
     let environment = section.pairs("environment", ENVIRONMENT_HELP, |name, value| {
-        let value = secret(directory, ENVIRONMENT_HELP, |text| variable(name, text))(value)?;
+        let value = secret(section.directory, ENVIRONMENT_HELP, |text| variable(name, text))(value)?;
         match &command {
             _ if !child::affects_loader(name) => {}
             // Dynamic loader variables are passed as command-line arguments, which all users can see, so they cannot hold secrets.
             _ if value.file().is_some() => {
                 return Err(Fault::new("this variable cannot be kept secret", ENVIRONMENT_HELP));
             }
-            Ok(Program { user, .. }) => check_loaded_files(directory, value.expose(), user.as_ref())?,
+            Ok(Program { user, .. }) => check_loaded_files(section.directory, value.expose(), user.as_ref())?,
             Err(_) => {}
         }
         Ok(value)
@@ -174,24 +157,17 @@ fn hosts(value: &DeValue<'_>) -> Result<Hosts, Fault> {
 }
 
 /// Reads a program and its arguments.
-fn command(
-    section: &Section<'_>,
-    directory: Directory<'_>,
-    user: Option<&User>,
-) -> Result<Program, Reported> {
+fn command(section: &Section<'_>, user: Option<&User>) -> Result<Program, Reported> {
     let problems = section.problems;
     let Some(value) = section.get("command") else {
         return Err(section.missing("command", COMMAND_HELP));
     };
-    let words = match value.get_ref() {
-        DeValue::Array(list) => list.as_ref(),
-        _ => slice::from_ref(value),
-    };
-    let Some((program, arguments)) = words.split_first() else {
+
+    let Some((program, arguments)) = one_or_many(value).split_first() else {
         return Err(problems.add(value.span().into(), "no program is named", COMMAND_HELP));
     };
     let program = read(problems, program, |value| {
-        directory.program(value::text(value, COMMAND_HELP)?, user, COMMAND_HELP)
+        section.directory.program(value::text(value, COMMAND_HELP)?, user, COMMAND_HELP)
     });
     let arguments = arguments.iter().map(|value| Ok(read(problems, value, value::argument)?.value));
     let arguments = collect_all(arguments);

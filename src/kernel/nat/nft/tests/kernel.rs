@@ -27,7 +27,10 @@ fn rules() -> Vec<Rule> {
     let six = Traffic { source: net("fd00::/64"), protocol: Some(IpProtocol::Icmpv6), ..Traffic::default() };
     let service = |text: &str| Match::Service(text.parse().unwrap());
     let host = |matches, action| Rule { owner: "host".to_owned(), matches, action };
-    let all = IpProtocol::ALL.into_iter().filter(|it| it.family() != Some(Family::V6));
+    let all = <IpProtocol as strum::VariantArray>::VARIANTS
+        .iter()
+        .copied()
+        .filter(|it| it.family() != Some(Family::V6));
     let mut rules: Vec<Rule> =
         all.map(|it| rule(Traffic { protocol: Some(it), ..Traffic::default() })).collect();
     rules.extend([
