@@ -127,10 +127,11 @@ fn key_warnings(cluster: &Cluster) -> Vec<String> {
 }
 
 fn summary(config: &Config) -> String {
-    let realservers = config.services.iter().map(|service| service.realservers.len()).sum();
-    let count = |number: usize, thing| {
-        let plural = if number == 1 { "" } else { "s" };
-        format!("{number} {thing}{plural}")
-    };
+    let realservers = config.realservers().count();
     format!("{}, {}", count(config.services.len(), "service"), count(realservers, "realserver"))
+}
+
+/// Formats a number with its noun: `1 service`, `2 services`.
+pub(super) fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

@@ -10,6 +10,7 @@ use clap::{Args, Subcommand};
 use failover::cib::{Cib, Imported, MAX_FILE_BYTES, Version};
 use formats::xml::{self, Dialect};
 
+use super::check::count;
 use super::client::converse;
 use crate::api::{Committed, Form, FormQuery, ReplaceQuery, Replaced};
 use crate::cluster::cib::diff::diff;
@@ -206,10 +207,6 @@ fn verify(name: &str, Imported { cib, whole, .. }: &Imported, ping_hosts: Option
 }
 
 fn summary(cib: &Cib) -> String {
-    let count = |number: usize, thing| {
-        let plural = if number == 1 { "" } else { "s" };
-        format!("{number} {thing}{plural}")
-    };
     let parts = [
         count(cib.declaration.nodes.len(), "node"),
         count(cib.declaration.vips.len(), "vip"),

@@ -10,7 +10,9 @@ use formats::ipvsadm::{
     self, BadLine, Command, ConnectionText, DaemonsText, List, Names, Numeric, SaveText, Subject,
     SystemNames, TableText, TimeoutsText, UsageError,
 };
-use ipvs::{Connection, ConnectionEntry, Error, Info, Op, Refusal, ServiceListing, Unknown};
+use ipvs::{Connection, ConnectionEntry, Error, Info, Op, Refusal, Unknown};
+
+use crate::kernel::error_text;
 
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// The exit status that a shell reports for SIGPIPE.
@@ -46,7 +48,9 @@ pub(super) fn run(program: &str, arguments: &[OsString]) -> ExitCode {
     ExitCode::from(outcome.unwrap_or_else(|error| {
         // Prints the output before the error. If standard error is closed, nobody can read the message.
         let _ = output.flush();
-        let _ = error.report(&mut io::stderr().lock());
+        if error.status() != BROKEN_PIPE {
+            let _ = writeln!(io::stderr(), "{error}");
+        }
         error.status()
     }))
 }
@@ -55,10 +59,10 @@ type Output<'a> = BufWriter<StdoutLock<'a>>;
 
 fn perform(program: &str, arguments: &[&str], output: &mut Output<'_>) -> Result<u8, CommandError> {
     let names = SystemNames::default();
-    let command = ipvsadm::parse(program, arguments, &names).map_err(CommandError::Usage)?;
+    let command = ipvsadm::parse(program, arguments, &names)?;
     match command {
-        Command::Help => output.write_all(ipvsadm::help(program).as_bytes()).map_err(CommandError::Output)?,
-        Command::Version => output.write_all(ipvsadm::VERSION.as_bytes()).map_err(CommandError::Output)?,
+        Command::Help => output.write_all(ipvsadm::help(program).as_bytes())?,
+        Command::Version => output.write_all(ipvsadm::VERSION.as_bytes())?,
         Command::Restore => {
             let mut input = Vec::new();
             io::stdin().lock().read_to_end(&mut input).map_err(CommandError::Input)?;
@@ -147,7 +151,7 @@ impl<'a, 'b> Session<'a, 'b> {
     fn save(&mut self, numeric: bool) -> Result<(), CommandError> {
         let listing = self.connection.list().map_err(CommandError::Read)?;
         let text = SaveText { services: &listing.services, names: names(self.names, numeric) };
-        write!(self.output, "{text}").map_err(CommandError::Output)?;
+        write!(self.output, "{text}")?;
         for left_out in text.left_out() {
             note("not saved", &left_out);
         }
@@ -156,38 +160,30 @@ impl<'a, 'b> Session<'a, 'b> {
     }
 
     fn list(&mut self, list: List) -> Result<(), CommandError> {
+        let names = names(self.names, list.numeric);
         match list.subject {
             Subject::Table => {
                 let listing = self.connection.list().map_err(CommandError::Read)?;
-                self.table(list, &listing.services, Some(self.info))?;
+                let text = TableText { services: &listing.services, info: Some(self.info), list, names };
+                write!(self.output, "{text}")?;
                 note_unknown("not shown", &listing.unknown);
-                Ok(())
             }
             Subject::Service(id) => {
                 let service = self.connection.list_service(id).map_err(CommandError::Read)?;
-                self.table(list, &[service.ok_or(CommandError::NotListed)?], None)
+                let services = &[service.ok_or(CommandError::NotListed)?];
+                write!(self.output, "{}", TableText { services, info: None, list, names })?;
             }
             Subject::Timeouts => {
                 let timeouts = self.connection.timeouts().map_err(CommandError::Read)?;
-                write!(self.output, "{}", TimeoutsText(timeouts)).map_err(CommandError::Output)
+                write!(self.output, "{}", TimeoutsText(timeouts))?;
             }
             Subject::Daemons => {
                 let daemons = self.connection.daemons().map_err(CommandError::Read)?;
-                write!(self.output, "{}", DaemonsText(&daemons)).map_err(CommandError::Output)
+                write!(self.output, "{}", DaemonsText(&daemons))?;
             }
-            Subject::Connections => self.connections(list),
+            Subject::Connections => self.connections(list)?,
         }
-    }
-
-    fn table(
-        &mut self,
-        list: List,
-        services: &[ServiceListing],
-        info: Option<Info>,
-    ) -> Result<(), CommandError> {
-        let names = names(self.names, list.numeric);
-        let text = TableText { services, info, list, names };
-        write!(self.output, "{text}").map_err(CommandError::Output)
+        Ok(())
     }
 
     /// Prints the IPVS connection table, line by line because it may be large.
@@ -199,15 +195,12 @@ impl<'a, 'b> Session<'a, 'b> {
         let Some(_header) = lines.next() else {
             return Err(CommandError::Connections(io::ErrorKind::UnexpectedEof.into()));
         };
-        write!(self.output, "{}", ipvsadm::connections_header(engines)).map_err(CommandError::Output)?;
+        write!(self.output, "{}", ipvsadm::connections_header(engines))?;
         for line in lines {
             let line = line.map_err(CommandError::Connections)?;
             let line = String::from_utf8_lossy(&line);
             match ConnectionEntry::parse(&line) {
-                Some(entry) => {
-                    write!(self.output, "{}", ConnectionText { entry, engines, names })
-                        .map_err(CommandError::Output)?;
-                }
+                Some(entry) => write!(self.output, "{}", ConnectionText { entry, engines, names })?,
                 None => note("not shown", &format!("a connection that cannot be read: {}", line.trim())),
             }
         }
@@ -237,22 +230,31 @@ fn note(verdict: &str, what: &str) {
 }
 
 fn report_line(line: usize, error: &CommandError) {
-    let mut stderr = io::stderr().lock();
-    let _ = write!(stderr, "line {line}: ");
-    let _ = error.report(&mut stderr);
+    note(&format!("line {line}"), &error.to_string());
 }
 
+#[derive(Debug, thiserror::Error)]
 enum CommandError {
-    Usage(UsageError),
+    #[error(transparent)]
+    Usage(#[from] UsageError),
+    #[error("{}nothing has been changed", .0.iter().map(|line| line.to_string() + "\n").collect::<String>())]
     BadLines(Vec<BadLine>),
+    #[error("Can't initialize ipvs: {}\nAre you sure that IP Virtual Server is built in the kernel or as module?", explain(.0))]
     Start(Error),
+    #[error("{}", explain(.0))]
     Read(Error),
+    #[error("{}", explain(.0))]
     Write(Error),
+    #[error("{}", ipvsadm::refusal_message(.1, Some(.0)))]
     Change(Op, Refusal),
+    #[error("{}", ipvsadm::refusal_message(&Refusal::NoService, None))]
     NotListed,
+    #[error("cannot open file {CONNECTIONS}: {0}")]
     Connections(io::Error),
+    #[error("cannot read standard input: {0}")]
     Input(io::Error),
-    Output(io::Error),
+    #[error("cannot write: {0}")]
+    Output(#[from] io::Error),
 }
 
 impl CommandError {
@@ -265,31 +267,6 @@ impl CommandError {
             Self::Read(_) | Self::NotListed | Self::Connections(_) | Self::Input(_) | Self::Output(_) => 1,
         }
     }
-
-    fn report(&self, error: &mut impl Write) -> io::Result<()> {
-        match self {
-            Self::Usage(usage) => writeln!(error, "{usage}"),
-            Self::BadLines(lines) => {
-                for line in lines {
-                    writeln!(error, "{line}")?;
-                }
-                writeln!(error, "nothing has been changed")
-            }
-            Self::Start(cause) => writeln!(
-                error,
-                "Can't initialize ipvs: {}\n\
-                 Are you sure that IP Virtual Server is built in the kernel or as module?",
-                explain(cause)
-            ),
-            Self::Read(cause) | Self::Write(cause) => writeln!(error, "{}", explain(cause)),
-            Self::Change(op, refusal) => writeln!(error, "{}", ipvsadm::refusal_message(refusal, Some(op))),
-            Self::NotListed => writeln!(error, "{}", ipvsadm::refusal_message(&Refusal::NoService, None)),
-            Self::Connections(cause) => writeln!(error, "cannot open file {CONNECTIONS}: {cause}"),
-            Self::Input(cause) => writeln!(error, "cannot read standard input: {cause}"),
-            Self::Output(cause) if cause.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            Self::Output(cause) => writeln!(error, "cannot write: {cause}"),
-        }
-    }
 }
 
 /// Formats an error in ipvsadm's words where possible, and otherwise as lvsd's message with its causes.
@@ -297,10 +274,7 @@ fn explain(error: &Error) -> String {
     match error {
         Error::Refused { refusal, .. } => ipvsadm::refusal_message(refusal, None),
         Error::NoFamily => "Protocol not available".to_owned(),
-        error => {
-            let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
-            causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
-        }
+        error => error_text(error),
     }
 }
 

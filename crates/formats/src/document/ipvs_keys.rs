@@ -29,27 +29,22 @@ pub(crate) fn forwarding(keys: &mut Keys, forward: Forward) {
         Forward::Route | Forward::Local | Forward::Bypass => "dr",
     };
     keys.set("forward", method);
-    let mut tunnel = Keys::default();
-    match forward {
+    let (kind, port, checksum) = match forward {
         Forward::Tunnel(Encapsulation::Gue { port, checksum }) => {
-            tunnel.set("type", "gue");
-            tunnel.set("port", u32::from(port.get()));
-            tunnel.set_if_some(
-                "checksum",
-                match checksum {
-                    GueChecksum::None => None,
-                    GueChecksum::Full => Some("full"),
-                    GueChecksum::Remote => Some("remote"),
-                },
-            );
+            let checksum = match checksum {
+                GueChecksum::None => None,
+                GueChecksum::Full => Some("full"),
+                GueChecksum::Remote => Some("remote"),
+            };
+            ("gue", Some(port.get()), checksum)
         }
         Forward::Tunnel(Encapsulation::Gre { checksum }) => {
-            tunnel.set("type", "gre");
-            tunnel.set_if_some("checksum", (checksum == GreChecksum::Full).then_some("full"));
+            ("gre", None, (checksum == GreChecksum::Full).then_some("full"))
         }
         _ => return,
-    }
-    keys.set("tunnel", Value::Table(tunnel));
+    };
+    let tunnel = Keys::default().with("type", kind).with_some("port", port).with_some("checksum", checksum);
+    keys.set("tunnel", tunnel);
 }
 
 /// Sets the IPVS timeouts of `[host]`. A timeout of 0 is omitted, which leaves the kernel's value unchanged.

@@ -14,7 +14,7 @@ const MAX_DEPTH: usize = 64;
 const SECRETS: [&str; 2] = ["pass", "secret"];
 
 /// A line with its words, and the block that follows it. The first word is its name.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Directive {
     pub(super) at: Location,
     pub(super) block: Block,
@@ -44,15 +44,7 @@ pub(super) enum Remark {
 
 impl Directive {
     pub(super) fn new(at: Location, words: Vec<String>, separator: &'static str) -> Self {
-        Self {
-            at,
-            block: Block::default(),
-            words,
-            separator,
-            read: Cell::new(0),
-            is_final: Cell::new(false),
-            remarks: RefCell::default(),
-        }
+        Self { at, words, separator, ..Self::default() }
     }
 
     pub(super) fn name(&self) -> &str {

@@ -76,6 +76,11 @@ impl Draft {
         self.nodes.iter().any(|node| node.name.eq_ignore_ascii_case(name))
     }
 
+    /// The monitors of all realservers.
+    pub(super) fn monitors(&self) -> impl Iterator<Item = &Monitor> {
+        self.services.iter().flat_map(|service| &service.realservers).flat_map(|it| &it.monitors)
+    }
+
     pub(super) fn directors(&self) -> Vec<String> {
         self.nodes.iter().filter(|node| !node.is_witness).map(|node| node.name.clone()).collect()
     }
@@ -107,10 +112,7 @@ impl Draft {
         let is_used = |address: &IpAddr| {
             vips.contains(address) || self.nodes.iter().any(|node| node.links.contains(address))
         };
-        let (used, free): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.ping_hosts).into_iter().partition(is_used);
-        self.ping_hosts = free;
-        for address in used {
+        for address in self.ping_hosts.extract_if(.., |address| is_used(address)) {
             self.notes.add(
                 first,
                 format!("ping {address}"),
@@ -120,12 +122,10 @@ impl Draft {
         for service in &mut self.services {
             service.serve_fallback_here(&vips);
         }
-        let monitors =
-            || self.services.iter().flat_map(|service| &service.realservers).flat_map(|it| &it.monitors);
-        if monitors().any(|monitor| monitor.has("command") && !monitor.has("user")) {
+        if self.monitors().any(|monitor| monitor.has("command") && !monitor.has("user")) {
             self.comments.insert("The programs of monitors run without privileges. Add user = \"root\" to one that needs them.");
         }
-        if monitors().any(|monitor| monitor.has("redirects")) {
+        if self.monitors().any(|monitor| monitor.has("redirects")) {
             self.comments.insert("After a redirection, lvsd asks the same realserver, also if the redirection names another host.");
         }
         if self.services.iter().filter_map(Service::address).any(|address| !vips.contains(&address)) {

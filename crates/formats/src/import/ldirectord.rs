@@ -85,11 +85,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a setting of the virtual service, falling back to the global setting.
     fn setting<T>(&self, name: &str, read: impl Fn(&'a Directive) -> Option<T>) -> Option<T> {
-        [self.own(name), self.globals.find(name)]
-            .map(|directive| read(directive?))
-            .into_iter()
-            .flatten()
-            .next()
+        let [own, global] = [self.own(name), self.globals.find(name)].map(|directive| read(directive?));
+        own.or(global)
     }
 
     fn family(&self) -> Family {

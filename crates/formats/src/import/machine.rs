@@ -101,14 +101,6 @@ impl Names for Machine {
     fn port(&self, service: &str, protocol: Protocol) -> Option<u16> {
         SERVICES.port(service, protocol)
     }
-
-    fn host(&self, _: IpAddr) -> Option<String> {
-        None
-    }
-
-    fn service(&self, _: u16, _: Protocol) -> Option<String> {
-        None
-    }
 }
 
 /// Finds the interface of this machine whose network contains an address, and the prefix length.

@@ -44,13 +44,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     if draft.services.iter().any(|service| service.id.is_some()) {
         draft.comments.insert("lvsd removes a realserver after `fall` failures. If `alertafter` delayed that until now, raise `fall`.");
     }
-    if draft
-        .services
-        .iter()
-        .flat_map(|it| &it.realservers)
-        .flat_map(|it| &it.monitors)
-        .any(|monitor| monitor.has("command"))
-    {
+    if draft.monitors().any(|monitor| monitor.has("command")) {
         draft.comments.insert(
             "The program of a monitor runs once for each host, and gets its address instead of its name.",
         );
@@ -58,14 +52,10 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     let is_unchecked = |service: &&Service| {
         service.id.is_some() && service.realservers.iter().any(|it| it.monitors.is_empty())
     };
-    let unchecked: Vec<_> =
-        draft.services.iter().filter(is_unchecked).map(|it| (it.at.clone(), it.derived_name())).collect();
-    for (at, name) in unchecked {
-        draft.notes.add(
-            &at,
-            format!("service {name}"),
-            "mon does not watch all its realservers, so lvsd does not check those: write a `monitor`",
-        );
+    for service in draft.services.iter().filter(is_unchecked) {
+        let advice =
+            "mon does not watch all its realservers, so lvsd does not check those: write a `monitor`";
+        draft.notes.add(&service.at, format!("service {}", service.derived_name()), advice);
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 //! ipvsadm reads options in the order of the command line, and some depend on earlier ones: `-r` takes the port of
 //! the service before it, and `-M` its address family.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::num::{NonZeroU16, NonZeroU32};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -13,6 +13,7 @@ use ipvs::{
     GueChecksum, Interface, Netmask, Op, Persistence, PersistenceTimeout, Protocol, Role, Scheduler, Service,
     ServiceId, SyncDaemon, Thresholds, Timeouts, Weight,
 };
+use itertools::Itertools;
 
 use super::address::{atoi, parse_host_port, parse_ipv4, parse_number};
 use super::command::{Columns, Command, List, Subject};
@@ -121,9 +122,7 @@ impl<'a> CommandBuilder<'a> {
             O::LowerThreshold => {
                 self.lower_threshold = number(argument, 0..=Thresholds::MAX, "l_threshold")?;
             }
-            O::TunnelType => {
-                self.tunnel = TunnelType::from_name(argument).ok_or(UsageError::TunnelType)?;
-            }
+            O::TunnelType => self.tunnel = argument.parse().map_err(|_| UsageError::TunnelType)?,
             O::TunnelPort => {
                 self.tunnel_port = NonZeroU16::new(number(argument, 1..=u16::MAX, "tunnel port")?);
             }
@@ -186,10 +185,7 @@ impl<'a> CommandBuilder<'a> {
         let mut operands = operands.into_iter();
         let mut timeouts = Timeouts::default();
         if command == CommandKind::SetTimeouts {
-            let (Some(tcp), Some(tcp_fin), Some(udp)) = (operands.next(), operands.next(), operands.next())
-            else {
-                return Err(UsageError::MissingTimeouts);
-            };
+            let (tcp, tcp_fin, udp) = operands.next_tuple().ok_or(UsageError::MissingTimeouts)?;
             timeouts = Timeouts {
                 tcp: parse_seconds(tcp)?,
                 tcp_fin: parse_seconds(tcp_fin)?,
@@ -403,12 +399,7 @@ fn parse_seconds(argument: &str) -> Result<u32, UsageError> {
 }
 
 fn parse_group(argument: &str) -> Result<Group, UsageError> {
-    let (family, address) = if argument.contains(':') {
-        ("IPv6", argument.parse::<Ipv6Addr>().map(IpAddr::from).ok())
-    } else {
-        ("IPv4", argument.parse::<Ipv4Addr>().map(IpAddr::from).ok())
-    };
-    address
-        .and_then(|address| Group::new(address).ok())
-        .ok_or_else(|| UsageError::Group { family, group: argument.to_owned() })
+    let family = if argument.contains(':') { "IPv6" } else { "IPv4" };
+    let group = argument.parse().ok().and_then(|address| Group::new(address).ok());
+    group.ok_or_else(|| UsageError::Group { family, group: argument.to_owned() })
 }

@@ -146,8 +146,5 @@ pub fn refusal_message(refusal: &Refusal, op: Option<&Op>) -> String {
 /// The text of the C library for an errno. Rust adds the number, ipvsadm does not.
 fn system_error(errno: i32) -> String {
     let text = io::Error::from_raw_os_error(errno).to_string();
-    match text.rfind(" (os error") {
-        Some(end) => text.get(..end).unwrap_or(&text).to_owned(),
-        None => text,
-    }
+    text.trim_end_matches(&format!(" (os error {errno})")).to_owned()
 }

@@ -7,39 +7,31 @@ use std::net::{IpAddr, Ipv4Addr};
 use config::names::{self, SERVICES};
 use ipvs::Protocol;
 
-/// Looks up names of hosts and ports.
+/// Looks up names of hosts and ports. By default, no name is known.
 pub trait Names {
     /// Resolves a host name to an IPv4 address; ipvsadm never resolves names to IPv6.
-    fn address(&self, host: &str) -> Option<Ipv4Addr>;
+    fn address(&self, _host: &str) -> Option<Ipv4Addr> {
+        None
+    }
     /// Looks up the port number for a services(5) name.
-    fn port(&self, service: &str, protocol: Protocol) -> Option<u16>;
+    fn port(&self, _service: &str, _protocol: Protocol) -> Option<u16> {
+        None
+    }
     /// Looks up the host name of an address.
-    fn host(&self, address: IpAddr) -> Option<String>;
+    fn host(&self, _address: IpAddr) -> Option<String> {
+        None
+    }
     /// Looks up the services(5) name of a port.
-    fn service(&self, port: u16, protocol: Protocol) -> Option<String>;
+    fn service(&self, _port: u16, _protocol: Protocol) -> Option<String> {
+        None
+    }
 }
 
 /// A resolver without any names, as for `-n`: addresses and ports stay numeric.
 #[derive(Clone, Copy, Debug)]
 pub struct Numeric;
 
-impl Names for Numeric {
-    fn address(&self, _: &str) -> Option<Ipv4Addr> {
-        None
-    }
-
-    fn port(&self, _: &str, _: Protocol) -> Option<u16> {
-        None
-    }
-
-    fn host(&self, _: IpAddr) -> Option<String> {
-        None
-    }
-
-    fn service(&self, _: u16, _: Protocol) -> Option<String> {
-        None
-    }
-}
+impl Names for Numeric {}
 
 /// Resolves names through the system's resolver and `/etc/services`, and caches reverse lookups.
 #[derive(Default)]

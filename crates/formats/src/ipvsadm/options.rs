@@ -205,28 +205,13 @@ static OPTIONS: [OptionSpec; 58] = {
 };
 
 /// The argument of `--tun-type`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub(super) enum TunnelType {
     #[default]
     Ipip,
     Gue,
     Gre,
-}
-
-impl TunnelType {
-    const ALL: [Self; 3] = [Self::Ipip, Self::Gue, Self::Gre];
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Ipip => "ipip",
-            Self::Gue => "gue",
-            Self::Gre => "gre",
-        }
-    }
-
-    pub(super) fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|tunnel| tunnel.name() == name)
-    }
 }
 
 /// Whether a command or a tunnel type accepts an option.
@@ -289,7 +274,7 @@ impl GivenOptions {
     pub(super) fn check_tunnel(&self, tunnel: TunnelType) -> Result<(), UsageError> {
         use GueChecksum::{Full, None};
         use OptionKind::{TunnelChecksum, TunnelPort};
-        self.check("tunnel type", tunnel.name(), |option| match (tunnel, option.kind) {
+        self.check("tunnel type", tunnel.into(), |option| match (tunnel, option.kind) {
             (TunnelType::Gue, TunnelPort) => Rule::Required,
             (TunnelType::Gue, TunnelChecksum(_)) | (TunnelType::Gre, TunnelChecksum(None | Full)) => {
                 Rule::Exclusive

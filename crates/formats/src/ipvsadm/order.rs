@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 
 use ipvs::{DestinationListing, Endpoint, Family, ServiceId, ServiceListing};
+use itertools::Itertools;
 
 pub(super) fn services(services: &[ServiceListing]) -> Vec<&ServiceListing> {
     sorted(&services.iter().collect::<Vec<_>>(), &|left, right| service_difference(left.id, right.id))
@@ -23,10 +24,7 @@ fn service_difference(left: ServiceId, right: ServiceId) -> i32 {
         ServiceId::Mark { mark, .. } => mark.get(),
         ServiceId::Address { .. } => 0,
     };
-    let family = |id: ServiceId| match id.family() {
-        Family::V4 => 0,
-        Family::V6 => 1,
-    };
+    let family = |id: ServiceId| i32::from(id.family() == Family::V6);
     let difference =
         first_nonzero([wrapping_difference(mark(left), mark(right)), family(left) - family(right)]);
     match (left, right) {
@@ -84,12 +82,5 @@ fn sorted<'a, T>(items: &[&'a T], difference: &impl Fn(&T, &T) -> i32) -> Vec<&'
     }
     let (left, right) = items.split_at(items.len() / 2);
     let (left, right) = (sorted(left, difference), sorted(right, difference));
-    let (mut left, mut right) = (left.into_iter().peekable(), right.into_iter().peekable());
-    let mut merged = Vec::with_capacity(items.len());
-    while let (Some(first), Some(second)) = (left.peek(), right.peek()) {
-        let next = if difference(first, second) <= 0 { left.next() } else { right.next() };
-        merged.extend(next);
-    }
-    merged.extend(left.chain(right));
-    merged
+    left.into_iter().merge_by(right, |first, second| difference(first, second) <= 0).collect()
 }

@@ -4,7 +4,7 @@
 //! not truncate names, and keeps IPv6 addresses numeric, because `-R` cannot resolve names to IPv6.
 
 use std::fmt::{self, Display, Formatter};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use ipvs::{
     Destination, Encapsulation, Endpoint, Family, Forward, GreChecksum, GueChecksum, Protocol, ServiceId,
@@ -12,7 +12,7 @@ use ipvs::{
 };
 
 use super::address::host_port;
-use super::names::{Names, Numeric};
+use super::names::Names;
 use super::order;
 use super::table::{netmask, protocol};
 
@@ -47,10 +47,7 @@ impl Display for SaveText<'_> {
 
 /// Whether a service takes every port without persistence. The kernel accepts this, ipvsadm does not.
 fn needs_persistence(observed: &ServiceListing) -> bool {
-    match observed.id {
-        ServiceId::Address { endpoint, .. } => endpoint.port() == 0 && observed.service.persistence.is_none(),
-        ServiceId::Mark { .. } => false,
-    }
+    observed.id.endpoint().is_some_and(|it| it.port() == 0) && observed.service.persistence.is_none()
 }
 
 impl SaveText<'_> {
@@ -102,18 +99,6 @@ impl SaveText<'_> {
 struct NumericHosts<'a>(&'a dyn Names);
 
 impl Names for NumericHosts<'_> {
-    fn address(&self, host: &str) -> Option<Ipv4Addr> {
-        Numeric.address(host)
-    }
-
-    fn port(&self, service: &str, protocol: Protocol) -> Option<u16> {
-        self.0.port(service, protocol)
-    }
-
-    fn host(&self, address: IpAddr) -> Option<String> {
-        Numeric.host(address)
-    }
-
     fn service(&self, port: u16, protocol: Protocol) -> Option<String> {
         self.0.service(port, protocol)
     }

@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 
 use failover::Score;
+use indexmap::IndexMap;
 use ipnet::IpNet;
+use itertools::Itertools;
 
 use super::merge::{self, Part};
 use super::names::Names;
@@ -15,7 +17,7 @@ use crate::import::source::{Location, Notes};
 /// A stickiness above any difference between two priorities, so that a VIP never fails back.
 pub(in crate::import) const STICKINESS: u32 = 1000;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::import) struct Group {
     pub(in crate::import) at: Location,
     pub(in crate::import) name: String,
@@ -48,16 +50,7 @@ pub(super) struct Vip {
 
 impl Group {
     pub(in crate::import) fn new(at: &Location, name: &str, addresses: Vec<Address>) -> Self {
-        let (keys, hooks) = Default::default();
-        Self {
-            at: at.clone(),
-            name: name.to_owned(),
-            addresses,
-            prefer: Vec::new(),
-            keys,
-            hooks,
-            is_colocated: false,
-        }
+        Self { at: at.clone(), name: name.to_owned(), addresses, ..Self::default() }
     }
 
     /// Splits the group into one VIP per interface. `directors` is `None` without a cluster.
@@ -67,8 +60,7 @@ impl Group {
         names: &mut Names,
         notes: &mut Notes,
     ) -> Vec<Vip> {
-        let mut vips: Vec<Vip> = Vec::new();
-        let mut indexes = HashMap::new();
+        let mut by_interface: IndexMap<String, Vec<IpNet>> = IndexMap::new();
         for Address { at, net, interface } in merge::distinct(std::mem::take(&mut self.addresses), notes) {
             if matches!(net.addr(), IpAddr::V6(address) if address.is_unicast_link_local()) {
                 notes.add(
@@ -76,25 +68,16 @@ impl Group {
                     format!("address {net}"),
                     "left out: a VIP cannot be link-local; give neighbours a global one",
                 );
-                continue;
-            }
-            let index = *indexes.entry(interface.clone()).or_insert(vips.len());
-            if let Some(vip) = vips.get_mut(index) {
-                vip.addresses.push(net);
-                continue;
-            }
-            let name = if index == 0 {
-                names.unique(&self.name)
             } else {
-                names.unique(&format!("{}-{interface}", self.name))
-            };
-            vips.push(Vip {
-                at: self.at.clone(),
-                name,
-                addresses: vec![net],
-                interface,
-                keys: Keys::default(),
-            });
+                by_interface.entry(interface).or_default().push(net);
+            }
+        }
+        let mut vips = Vec::new();
+        for (interface, addresses) in by_interface {
+            let wanted =
+                if vips.is_empty() { self.name.clone() } else { format!("{}-{interface}", self.name) };
+            let name = names.unique(&wanted);
+            vips.push(Vip { at: self.at.clone(), name, addresses, interface, keys: Keys::default() });
         }
         let Some(directors) = directors else {
             for (key, program) in self.hooks.iter() {
@@ -129,17 +112,12 @@ impl Group {
             self.prefer.iter().find(|(node, _)| node == name).map_or(0, |(_, score)| score.get())
         };
         let mut scores: Vec<(&String, i32)> = directors.iter().map(|name| (name, score(name))).collect();
-        let is_equal = scores.windows(2).all(|pair| matches!(pair, [(_, a), (_, b)] if a == b));
+        let is_equal = scores.iter().map(|(_, score)| score).all_equal();
         let mut keys = Keys::default();
         if stay_together {
-            let mut ranks: Vec<_> = scores
-                .iter_mut()
-                .map(|(_, score)| score)
-                .filter(|it| **it != Score::NEG_INFINITY.get())
-                .collect();
-            ranks.sort_by_key(|score| Reverse(**score));
+            let allowed = scores.iter_mut().filter(|(_, score)| *score != Score::NEG_INFINITY.get());
             let mut lowest = i32::MIN;
-            for score in ranks.into_iter().rev() {
+            for (_, score) in allowed.sorted_by_key(|(_, score)| Reverse(*score)).rev() {
                 *score = lowest.max(*score);
                 lowest = *score + 1;
             }

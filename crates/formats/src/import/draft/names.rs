@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use config::{Name, text};
 use ipvs::{Family, ServiceId};
+use itertools::Itertools;
 
 use super::Service;
 
@@ -65,10 +66,7 @@ pub(super) fn of_services(services: &[Service]) -> Vec<String> {
     let mut names = Names::default();
     let given: Vec<_> =
         services.iter().map(|service| service.name.as_ref().map(|name| names.unique(name))).collect();
-    let mut counts: HashMap<String, usize> = HashMap::new();
-    for service in services.iter().filter(|service| service.name.is_none()) {
-        *counts.entry(service.derived_name()).or_default() += 1;
-    }
+    let counts = services.iter().filter(|service| service.name.is_none()).counts_by(Service::derived_name);
     let mut derive = |service: &Service| {
         let name = service.derived_name();
         let address = match service.id {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use itertools::Itertools;
+
 use super::{Realserver, Service};
 
 /// Services with the same realservers.
@@ -13,12 +15,7 @@ pub(super) struct Pool<'a> {
 
 /// The pools of the source in which all services have the same realservers.
 pub(super) fn shared(services: &[Service]) -> BTreeMap<&str, Pool<'_>> {
-    let mut members: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
-    for service in services {
-        if let Some(pool) = &service.pool {
-            members.entry(pool).or_default().push(service);
-        }
-    }
+    let members = services.iter().filter_map(|it| Some((it.pool.as_deref()?, it))).into_group_map();
     members.into_iter().filter_map(|(name, members)| Some((name, pool(&members)?))).collect()
 }
 
@@ -28,9 +25,7 @@ fn pool<'a>(members: &[&'a Service]) -> Option<Pool<'a>> {
         |service: &&Service| service.realservers.iter().all(|it| it.endpoint.port() == service.port());
     let implies_port = members.iter().all(has_own_port);
     // If all realservers of a service have equal monitors, the monitors go into the service and need not match across the pool.
-    let is_uniform = |service: &&Service| {
-        service.realservers.windows(2).all(|pair| matches!(pair, [a, b] if a.monitors == b.monitors))
-    };
+    let is_uniform = |service: &&Service| service.realservers.iter().map(|it| &it.monitors).all_equal();
     let are_uniform = members.iter().all(is_uniform);
     let is_same = |(a, b): (&Realserver, &Realserver)| {
         (&a.name, a.endpoint.address(), a.destination) == (&b.name, b.endpoint.address(), b.destination)

@@ -2,10 +2,12 @@
 
 mod service;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 
 use config::{Config, text};
+use indexmap::IndexMap;
+use itertools::Itertools;
 
 use super::group::Vip;
 use super::names::{self, Names};
@@ -20,24 +22,22 @@ impl Draft {
     /// Returns the file and all notes. `first` is the first imported file.
     pub(in crate::import) fn render(mut self, title: &str, first: &Location) -> (String, Notes) {
         let sections = self.sections(first);
-        let needless = self.needless.iter().map(|(reason, names)| {
-            format!(
-                "Not needed: {}. {reason}.",
-                names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
-            )
-        });
+        let needless = self
+            .needless
+            .iter()
+            .map(|(reason, names)| format!("Not needed: {}. {reason}.", names.iter().join(", ")));
         let comments =
             [title].into_iter().chain(self.comments.iter().copied()).map(str::to_owned).chain(needless);
         let mut file: String =
             comments.flat_map(|comment| [Comment(&comment).to_string(), "\n".to_owned()]).collect();
         let mut lines = file.lines().count();
-        let mut origins = Vec::new();
+        let mut origins = BTreeMap::new();
         for (at, section) in &sections {
             let table = format!("\n{section}");
             if table.lines().any(|line| !line.starts_with('#') && text::find_raw(line).is_some()) {
                 self.notes.add(at, section.header, "a value is not UTF-8, and was read as Latin-1: check it");
             }
-            origins.push((lines, at, section.header));
+            origins.insert(lines, (at, section.header));
             lines += table.lines().count();
             file.push_str(&table);
         }
@@ -50,11 +50,8 @@ impl Draft {
         // Validate the generated file: the source program may accept combinations of settings that lvsd refuses.
         let report = Config::parse(Path::new(PATH), file.as_bytes()).err();
         for (line, problem) in report.iter().flat_map(config::Report::by_line) {
-            let origin = origins
-                .partition_point(|(start, ..)| *start < line)
-                .checked_sub(1)
-                .and_then(|it| origins.get(it));
-            let (at, header) = origin.map_or((first, "the file"), |(_, at, header)| (at, header));
+            let origin = origins.range(..line).next_back();
+            let (at, header) = origin.map_or((first, "the file"), |(_, &(at, header))| (at, header));
             self.notes.add(at, header, format!("lvsd refuses line {line} of the result: {problem}"));
         }
         (file, self.notes)
@@ -144,23 +141,15 @@ impl Draft {
             .iter()
             .zip(names)
             .flat_map(|(service, name)| service.alerts.iter().map(move |alert| (alert, Some(name))));
-        let mut alerts: Vec<(_, BTreeSet<Option<&String>>)> = Vec::new();
-        let mut indexes = HashMap::new();
-        for (alert @ (_, keys), service) in general.chain(own) {
-            let index = *indexes.entry(keys).or_insert(alerts.len());
-            match alerts.get_mut(index) {
-                Some((_, services)) => _ = services.insert(service),
-                None => alerts.push((alert, [service].into())),
-            }
+        let mut alerts: IndexMap<&Keys, (&Location, BTreeSet<Option<&String>>)> = IndexMap::new();
+        for ((at, keys), service) in general.chain(own) {
+            alerts.entry(keys).or_insert((at, BTreeSet::new())).1.insert(service);
         }
-        let section = |((at, keys), services): (&(Location, Keys), BTreeSet<_>)| {
-            let services: Option<Vec<&String>> = services.into_iter().collect();
-            (
-                at.clone(),
-                Section::of("[[alert]]", keys.clone().with_some("services", services.map(Value::texts))),
-            )
-        };
-        alerts.into_iter().map(section).collect()
+        let sections = alerts.into_iter().map(|(keys, (at, services))| {
+            let services: Option<Value> = services.into_iter().map(Option::<&String>::cloned).collect();
+            (at.clone(), Section::of("[[alert]]", keys.clone().with_some("services", services)))
+        });
+        sections.collect()
     }
 }
 

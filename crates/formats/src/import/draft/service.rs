@@ -75,24 +75,17 @@ impl Service {
         Endpoint::new(address, if translates { port } else { self.port() }).map_err(|error| error.to_string())
     }
 
-    fn own_endpoint(&self) -> Option<(Protocol, Endpoint)> {
-        match self.id? {
-            ServiceId::Address { protocol, endpoint } => Some((protocol, endpoint)),
-            ServiceId::Mark { .. } => None,
-        }
-    }
-
     pub(in crate::import) fn address(&self) -> Option<IpAddr> {
-        self.own_endpoint().map(|(_, endpoint)| endpoint.address())
+        self.id?.endpoint().map(Endpoint::address)
     }
 
     /// The service's port; 0 for a wildcard, firewall-mark or check-only service.
     pub(in crate::import) fn port(&self) -> u16 {
-        self.own_endpoint().map_or(0, |(_, endpoint)| endpoint.port())
+        self.id.and_then(ServiceId::endpoint).map_or(0, Endpoint::port)
     }
 
     pub(in crate::import) fn is(&self, protocol: Protocol) -> bool {
-        self.own_endpoint().is_some_and(|(own, _)| own == protocol)
+        matches!(self.id, Some(ServiceId::Address { protocol: own, .. }) if own == protocol)
     }
 
     /// Removes settings that `lvsd.toml` does not allow, with notes. Returns `None` if the service has no realserver.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use ipvs::{Endpoint, Op, ServiceId};
+use itertools::Itertools;
 
 use crate::import::draft::{Realserver, Service};
 use crate::import::source::Location;
@@ -72,7 +73,5 @@ impl Table {
 }
 
 fn in_order<T>(items: impl Iterator<Item = Numbered<T>>) -> Vec<T> {
-    let mut items: Vec<_> = items.collect();
-    items.sort_by_key(|(number, _)| *number);
-    items.into_iter().map(|(_, item)| item).collect()
+    items.sorted_by_key(|(number, _)| *number).map(|(_, item)| item).collect()
 }

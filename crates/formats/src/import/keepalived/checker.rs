@@ -91,11 +91,9 @@ impl<'a> Checkers<'a> {
         name: &str,
         read: impl Fn(&'a Directive) -> Option<T>,
     ) -> Option<T> {
-        [checker, self.realserver, self.server]
-            .map(|scope| read(scope.block.find(name)?))
-            .into_iter()
-            .flatten()
-            .next()
+        let of = |scope: &'a Directive| read(scope.block.find(name)?);
+        let [own, realserver, server] = [checker, self.realserver, self.server].map(of);
+        own.or(realserver).or(server)
     }
 
     /// Reads the intervals and the retry count of a checker. The caller sets the timeout, which depends on the type of checker.

@@ -1,6 +1,6 @@
 //! The addresses in a line of a `virtual_server_group`.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 
@@ -19,22 +19,17 @@ pub(super) fn range(
         (text.split_once('-'), text.contains(char::is_alphabetic) && !text.contains(':'))
     {
         let first = address(first, machine)?;
+        let invalid = |_| format!("{last:?} is not a number");
         let last = match (last.parse::<IpAddr>(), first) {
             (Ok(last), _) => last,
             (_, IpAddr::V4(first)) => {
                 let [a, b, c, _] = first.octets();
-                IpAddr::V4(Ipv4Addr::new(
-                    a,
-                    b,
-                    c,
-                    last.parse().map_err(|_| format!("{last:?} is not a number"))?,
-                ))
+                IpAddr::from([a, b, c, last.parse().map_err(invalid)?])
             }
             (_, IpAddr::V6(first)) => {
-                let last = u16::from_str_radix(last, 16).map_err(|_| format!("{last:?} is not a number"))?;
                 let mut segments = first.segments();
-                segments[7] = last;
-                IpAddr::V6(segments.into())
+                segments[7] = u16::from_str_radix(last, 16).map_err(invalid)?;
+                IpAddr::from(segments)
             }
         };
         (first, last)

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use indexmap::IndexMap;
+
 use super::File;
 use super::monitors::{intervals, variables};
 use super::syntax::time;
@@ -74,22 +76,13 @@ impl File<'_> {
 
 /// Groups the `alert`, `upalert` and `startupalert` lines of a period by command, each group with its values for `on`.
 fn programs(period: &Block) -> Vec<(Vec<&Directive>, Vec<&'static str>)> {
-    let mut programs: Vec<(Vec<&Directive>, Vec<&str>)> = Vec::new();
-    for (line, occasion) in
-        OCCASIONS.iter().flat_map(|(name, occasion)| period.all(name).map(|line| (line, *occasion)))
-    {
-        match programs
-            .iter_mut()
-            .find(|(lines, _)| lines.first().is_some_and(|first| first.word(1) == line.word(1)))
-        {
-            Some((lines, occasions)) => {
-                lines.push(line);
-                occasions.push(occasion);
-            }
-            None => programs.push((vec![line], vec![occasion])),
+    let mut programs: IndexMap<&str, Vec<_>> = IndexMap::new();
+    for (name, occasion) in OCCASIONS {
+        for line in period.all(name) {
+            programs.entry(line.word(1)).or_default().push((line, occasion));
         }
     }
-    programs
+    programs.into_values().map(|lines| lines.into_iter().unzip()).collect()
 }
 
 /// The keys that limit how often an alert is sent. Without `alertevery`, mon alerts after each failed check, so `every` is `interval`.

@@ -34,13 +34,8 @@ pub(super) fn attach(watched: &mut [Service], services: &mut [Service], notes: &
             for (index, watch, host) in
                 all.iter().filter(|it| if has_fitting { fits(it) } else { is_general(it.2) })
             {
-                realserver.monitors.extend(
-                    host.monitors
-                        .iter()
-                        .filter(|it| !realserver.monitors.contains(it))
-                        .cloned()
-                        .collect::<Vec<_>>(),
-                );
+                let new = host.monitors.iter().filter(|it| !realserver.monitors.contains(it));
+                realserver.monitors.append(&mut new.cloned().collect());
                 moved.insert((*index, address));
                 if used.insert(index) {
                     if !has_fitting {
