@@ -60,7 +60,7 @@ pub use cut_off::Reach;
 pub use outage::{Failure, Moment, ServiceSample};
 pub use shared::{DirectorState, Directors};
 
-/// The time between two calls of [`Alerts::observe`].
+/// How often the health of services is sampled for alerts, with [`Alerts::observe`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The alerts of the configuration and their state.
@@ -72,17 +72,17 @@ pub struct Alerts {
     event_filter: EventFilter,
     incidents: OpenIncidents,
     shared: SharedMessages,
-    /// Whether there was a sample since the alerts were enabled.
+    /// Whether the health of services has been sampled since alerts were enabled.
     is_started: bool,
     downtime_log: Option<DowntimeLog>,
     sender: Option<Sender>,
     calls: Calls,
-    /// When the next samples are due. `None` if neither alerts nor a downtime log are configured.
+    /// When service health is next sampled. `None` if neither alerts nor a downtime log are configured.
     next_check: Option<Instant>,
 }
 
 impl Alerts {
-    /// Creates an instance with no alerts until the first call of [`reload`](Self::reload).
+    /// Creates the alerting state, which has no alerts until the first call of [`reload`](Self::reload).
     #[must_use]
     pub fn new(node: &str, events: Events) -> Self {
         Self {
@@ -163,14 +163,14 @@ impl Alerts {
         async move { task?.await.map_err(|_| "a reload has removed the alerts during the test")? }
     }
 
-    /// When the next samples are due.
+    /// When the health of services must next be sampled for alerts.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         self.next_check
     }
 
-    /// Sends the messages that are due, and logs the outages that have ended. Needs a sample of every service, and in a cluster the
-    /// state of its directors.
+    /// Sends the notifications that are due, and logs the outages that have ended. Needs a health sample of every service, and in a cluster
+    /// the state of its directors.
     pub fn observe(&mut self, now: &Moment, samples: &[ServiceSample], directors: Option<&Directors>) {
         self.next_check = Some(now.instant + CHECK_INTERVAL);
         let downtimes = self.track_outages(now, samples);
@@ -185,7 +185,7 @@ impl Alerts {
         }
     }
 
-    /// Returns the messages that this director has to send.
+    /// Returns the notifications that this director has to send.
     fn due(
         &mut self,
         now: &Moment,
@@ -201,7 +201,7 @@ impl Alerts {
         own
     }
 
-    /// Returns the outages that have ended.
+    /// Updates each service's outage state from its health sample, and returns the outages that have ended.
     fn track_outages(&mut self, now: &Moment, samples: &[ServiceSample]) -> Vec<Downtime> {
         let ended = |sample: &ServiceSample| {
             let outage = self.outages.entry(sample.service.clone()).or_default().update(now, sample)?;
@@ -210,7 +210,7 @@ impl Alerts {
         samples.iter().filter_map(ended).collect()
     }
 
-    /// Returns the messages about services that are due.
+    /// Returns the due notifications about the health of services.
     fn outage_deliveries(&mut self, now: &Moment, samples: &[ServiceSample]) -> Vec<Delivery> {
         let is_start = !std::mem::replace(&mut self.is_started, true);
         let mut deliveries = Vec::new();
@@ -234,7 +234,7 @@ impl Alerts {
         deliveries
     }
 
-    /// Returns the messages about new events.
+    /// Returns the notifications about new events.
     fn event_deliveries(&mut self, now: &Moment) -> Vec<Delivery> {
         let events = self.event_filter.select(&self.events, now.instant);
         let deliveries = self.configured.iter().flat_map(|(alert, _)| {
@@ -242,7 +242,7 @@ impl Alerts {
             let events = events.iter().filter(|(_, event)| is_selected(alert, Occasion::Event(event.kind)));
             let messages = events.filter_map(|(is_news, event)| {
                 let message = Message::event(event);
-                // The state of an incident is right only if its receiver gets each start and each end.
+                // An incident receiver such as Alertmanager needs every start and end of a problem, or it shows the wrong state.
                 let is_needed =
                     *is_news || alert.action.has_incidents() && Incident::of(&message).end().is_some();
                 (is_needed && (is_in_period || is_follow_up(alert, &message))).then_some(message)

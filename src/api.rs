@@ -184,7 +184,7 @@ impl Socket {
         Ok(Self { listener, file: SocketFile(path.to_owned()) })
     }
 
-    /// Serves the control socket until `end`, then finishes the requests in flight.
+    /// Serves the control socket until shutdown, then finishes the requests in flight.
     pub async fn serve(
         self,
         director: mpsc::Sender<Request>,
@@ -261,13 +261,13 @@ fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiR
 pub struct Access {
     /// The user and password required for HTTP basic authentication.
     pub credentials: Option<Credentials>,
-    /// Clients must use TLS if there is a certificate.
+    /// The status server's certificate. If it is set, clients must use TLS.
     pub certificate: Option<Certificate>,
     /// The names accepted in the `Host` header when no credentials are configured.
     pub names: Vec<String>,
 }
 
-/// Serves the status over TCP until `end`.
+/// Serves the status over TCP until shutdown.
 pub async fn serve_status(
     listener: TcpListener,
     Access { credentials, certificate, names }: Access,

@@ -36,7 +36,7 @@ use crate::status::{Diagnosis, Finding, Service, Status};
 use crate::support::object::Object;
 use crate::support::threads;
 
-/// Whether clients of a VIP may lose connections because of a finding, while the VIP moves.
+/// Whether a diagnosed problem may cost clients their connections while a VIP moves.
 #[must_use]
 pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     let Some(code) = finding.code() else { return true };
@@ -46,7 +46,8 @@ pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     };
     let is_concerned = match &finding.object {
         Object::Vip(name) => name == vip,
-        // Status problems of files, links and nodes do not affect a move. The drill checks connection synchronisation separately.
+        // Status problems of files, heartbeat links and nodes do not affect a VIP's move. The failover drill checks connection
+        // synchronisation separately.
         Object::File | Object::Source(_) | Object::Link(..) | Object::Node(_) => code != Code::StatusProblem,
         Object::Service(name) => concerns(name, &|it| code == Code::StatusProblem && it.serving > 0),
         // A realserver that answers ARP for the VIP gets clients even with weight 0.
@@ -59,7 +60,7 @@ pub fn predicts_loss(finding: &Finding, status: &Status, vip: &str) -> bool {
     is_concerned && !code.is_harmless_in_move()
 }
 
-/// A snapshot of the director to examine. The kernel already has the via-VIP check paths for the services in `examined`.
+/// A snapshot of the director for `lvsd doctor`. The kernel is already set up to probe the examined services through their VIPs.
 pub struct DoctorRun {
     pub config: Config,
     pub status: Arc<Status>,
@@ -72,7 +73,7 @@ pub struct DoctorRun {
 }
 
 impl DoctorRun {
-    /// Runs the examination, blocking for a few seconds. Returns `None` if the process is out of file descriptors.
+    /// Runs the tests of `lvsd doctor`, blocking for a few seconds. Returns `None` if the process is out of file descriptors.
     #[must_use]
     pub fn run(self) -> Option<Diagnosis> {
         let mut diagnosis = Diagnosis::default();
@@ -104,7 +105,7 @@ impl DoctorRun {
         Some(Code::FileNotLoaded.finding(Object::File, what, "lvsd reload"))
     }
 
-    /// The problems of the status that the examination has neither explained nor looked at again.
+    /// The problems in the status that `lvsd doctor` has neither explained nor tested again.
     fn other_problems(&self, findings: &[Finding]) -> Vec<Finding> {
         let mut known: BTreeSet<Object> = findings.iter().map(|finding| finding.object.clone()).collect();
         for service in &self.status.services {

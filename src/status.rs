@@ -84,7 +84,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// The status before the director has published one.
+    /// The placeholder status that is served until the director publishes its first one.
     #[must_use]
     pub fn empty(node: String, config: &Config, now: Timestamp) -> Self {
         Self {
@@ -282,7 +282,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Decodes the field `address` for clients of the API. A firewall mark has no endpoint.
+    /// Parses a service's `address` into socket addresses, for clients of the API. A firewall mark has no endpoint.
     pub fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {
         self.address.split(", ").filter_map(|it| it.parse().ok())
     }
@@ -298,7 +298,7 @@ impl Service {
         self.realservers.iter().any(|it| it.path.as_ref().is_some_and(|path| path.works))
     }
 
-    /// The traffic at all directors.
+    /// The service's traffic, summed over all directors.
     #[must_use]
     pub fn total(&self) -> Traffic {
         self.traffic + self.elsewhere
@@ -358,7 +358,7 @@ pub struct Realserver {
 }
 
 impl Realserver {
-    /// The path through the VIP, if the realserver does not answer on that path.
+    /// The result of checking the realserver through the VIP, if that check fails.
     #[must_use]
     pub fn broken_path(&self) -> Option<&Path> {
         self.path.as_deref().filter(|path| !path.works)

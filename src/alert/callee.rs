@@ -14,8 +14,8 @@ use crate::cluster::peers::Call;
 use crate::support::events::{Events, Kind};
 use crate::support::object::Object;
 
-/// Limits concurrent deliveries per calling director and recipient. The caller's queue has the same limit, so only a faulty director is
-/// refused.
+/// Limits concurrent relayed notifications per calling director and recipient. The caller's queue has the same limit, so only a faulty
+/// director is refused.
 #[derive(Default)]
 struct Slots(HashMap<(String, RecipientId), Arc<Semaphore>>);
 
@@ -60,7 +60,7 @@ fn record(events: &Events, recipient: &Recipient, request: &Request, result: &Re
     let Request { node, message, .. } = request;
     let (service, occasion) = (&message.service, message.occasion.name());
     let text = match result {
-        // Recording each repetition would push all other events out of the event log.
+        // Recording each resend of an open incident would push all other events out of the event log.
         _ if message.is_repetition => return,
         Ok(()) => format!("notified {recipient} ({service} {occasion}) for {node}"),
         Err(it) => format!("cannot notify {recipient} ({service} {occasion}) for {node}: {}", it.why),
@@ -68,11 +68,11 @@ fn record(events: &Events, recipient: &Recipient, request: &Request, result: &Re
     events.record(Kind::AlertRelayed, service, text, "alert");
 }
 
-/// Answers the calling director. The stream is not encrypted, so the answer omits the recipient's error text.
+/// Answers the director that asked to relay a notification. The stream is not encrypted, so the answer omits the recipient's error text.
 fn answer(reply: oneshot::Sender<Vec<u8>>, result: Result<(), Retry>) {
     let why = "another director has failed, too; its events have the reason".to_owned();
     if let Ok(answer) = serde_json::to_vec(&result.map_err(|retry| Undelivered { why, retry })) {
-        // The caller may have given up.
+        // The requesting director may have stopped waiting for the answer.
         drop(reply.send(answer));
     }
 }

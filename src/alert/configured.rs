@@ -11,7 +11,7 @@ use crate::config::{Config, Name};
 pub(super) struct Configured {
     cluster: Option<Name>,
     pub(super) recipients: Vec<Recipient>,
-    /// The group of each service.
+    /// The mon hostgroup of each service, by service name.
     pub(super) groups: HashMap<Name, Name>,
 }
 

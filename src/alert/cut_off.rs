@@ -38,7 +38,8 @@ pub(super) struct CutOff {
 }
 
 impl CutOff {
-    /// Returns the online directors that are cut off. `me` also counts as behind if it `is_isolated` and sees no other director online.
+    /// Returns the online directors that count as cut off, having had worse connectivity than another for too long. The local director also
+    /// qualifies if it has no majority and sees no other director online.
     pub(super) fn update(
         &mut self,
         online: &BTreeMap<NodeId, Reach>,
@@ -63,7 +64,7 @@ impl CutOff {
             }
         }
         let is_cut_off = |it: &Director| it.cut_off_until.is_some_and(|until| now < until);
-        // If all directors are cut off, exclude only the ones that are still behind, so that a sender remains.
+        // If all directors are cut off, exclude only the ones whose connectivity is still worse, so that one remains to send alerts.
         let are_all = self.directors.values().all(is_cut_off);
         let cut_off =
             self.directors.iter().filter(|(_, it)| is_cut_off(it) && (!are_all || it.behind_since.is_some()));

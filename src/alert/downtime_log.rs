@@ -6,10 +6,10 @@ use super::outage::Downtime;
 use crate::support::background::AppendWriter;
 use crate::support::events::{Events, Kind};
 
-/// The capacity of the writer's queue, in batches. Each batch has the outages that ended in one second.
+/// The capacity of the downtime log's write queue, in batches. Each batch has the outages that ended in one second.
 const MAX_WAITING: usize = 3600;
 
-/// A handle to the writer thread. When the handle is dropped, the thread writes the queued lines and exits.
+/// A handle to the thread that writes the downtime log. When the handle is dropped, the thread writes the queued lines and exits.
 pub(super) struct DowntimeLog {
     pub(super) path: PathBuf,
     lines: Option<AppendWriter<Vec<Downtime>>>,
@@ -27,7 +27,7 @@ impl DowntimeLog {
                 }
             }
         };
-        // Without the thread, `append` fails.
+        // If the writer thread cannot start, each later write to the downtime log reports a failure.
         Self { lines: AppendWriter::start("downtime", MAX_WAITING, write).ok(), ..log }
     }
 

@@ -24,16 +24,16 @@ const REPETITION_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
 pub(super) struct EventFilter {
-    /// The last event that was read.
+    /// The ID of the last event read from the event log.
     last_id: u64,
-    /// The problems that have not ended, with their objects.
+    /// The problems whose end event is still to come, by event kind and affected object.
     problems: HashSet<(Kind, Object)>,
-    /// When the [`REPETITIVE`] events with these objects and texts were last selected.
+    /// When each [`REPETITIVE`] event was last selected for a notification, by kind, object and text.
     selected: HashMap<(Kind, Object, String), Instant>,
 }
 
 impl EventFilter {
-    /// Ignores all events until now.
+    /// Skips all events recorded so far, so that they cause no notifications.
     pub(super) fn skip(&mut self, events: &Events) {
         self.last_id = events.latest(1).first().map_or(0, |event| event.id);
     }

@@ -8,12 +8,12 @@ use tokio::sync::Mutex;
 use crate::config::names;
 use crate::support::background::Pending;
 
-/// How long a caller waits for the name service.
+/// How long to wait for the lookup of this machine's FQDN.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a failed lookup is cached.
+/// How long a failed lookup of this machine's FQDN is cached.
 const RETRY: Duration = Duration::from_secs(60);
 
-/// Returns the FQDN, or `None` if the host name has no domain, or as long as the name service does not answer.
+/// Returns this machine's FQDN, or `None` if the host name has no domain, or as long as the name service does not answer.
 pub(crate) async fn qualified() -> Option<String> {
     static NAME: OnceLock<String> = OnceLock::new();
     static LAST_LOOKUP: Mutex<Option<Instant>> = Mutex::const_new(None);

@@ -5,7 +5,7 @@ use crate::config::{Alert, Occasion};
 use crate::support::events::Kind;
 use crate::support::object::Object;
 
-/// The occasions that start and end a problem, and whether lvsd always notices the end.
+/// The pairs of alert triggers that start and end a problem, and whether lvsd always notices the end.
 const PAIRS: [(Occasion, Occasion, bool); 11] = [
     (Occasion::Down, Occasion::Up, true),
     events(Kind::NodeDead, Kind::NodeUp, true),
@@ -20,20 +20,21 @@ const PAIRS: [(Occasion, Occasion, bool); 11] = [
     events(Kind::SyncFailed, Kind::SyncComplete, false),
 ];
 
-/// The problems whose end is sent only after their start, and reaches programs as an upalert of mon. Released programs rely on this list.
+/// The problems whose recovery is notified only if their start was seen, and reaches alert programs as a mon upalert. Existing alert
+/// programs rely on this list.
 pub(super) const WITH_UPALERT: [Kind; 3] = [Kind::NodeDead, Kind::QuorumLost, Kind::KernelError];
 
 const fn events(start: Kind, end: Kind, always_ends: bool) -> (Occasion, Occasion, bool) {
     (Occasion::Event(start), Occasion::Event(end), always_ends)
 }
 
-/// Identifies an incident. The key has neither a time nor a counter, because each director must derive the same value from the start and
-/// from the end.
+/// Identifies an incident. The key has neither a time nor a counter, because each director must derive the same value from the opening and
+/// from the resolving notification.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Incident {
-    /// The occasion that opens the incident.
+    /// The alert trigger that opens the incident.
     pub(super) problem: Occasion,
-    /// The service, or the object of the event.
+    /// What the incident is about: a service, or the object of an event.
     pub(super) object: Object,
 }
 
@@ -42,7 +43,7 @@ impl Incident {
         Self { problem: problem(message.occasion), object: Object::from(&message.service) }
     }
 
-    /// The occasion that can end the incident.
+    /// The alert trigger that resolves the incident, if any.
     pub(super) fn end(&self) -> Option<Occasion> {
         // Failures to end connections or to announce an address have no recovery, and neither has a summary of many events.
         let has_end = !matches!(
@@ -59,7 +60,7 @@ impl Incident {
     }
 }
 
-/// Maps the occasion that ends a problem to the occasion that starts it. Any other occasion is returned unchanged.
+/// Maps the alert trigger that ends a problem to the trigger that starts it. Any other trigger is returned unchanged.
 fn problem(occasion: Occasion) -> Occasion {
     PAIRS.iter().find(|(_, end, _)| *end == occasion).map_or(occasion, |(start, ..)| *start)
 }
@@ -73,12 +74,12 @@ pub(super) fn ended_problem(end: Kind) -> Option<Kind> {
     WITH_UPALERT.into_iter().find(|start| PAIRS.contains(&events(*start, end, true)))
 }
 
-/// Whether `on` selects the occasion. An alert that opens an incident also resolves it.
+/// Whether an alert's `on` setting selects this trigger. An alert that opens an incident also resolves it.
 pub(super) fn is_selected(alert: &Alert, occasion: Occasion) -> bool {
     alert.on.contains(&if alert.action.has_incidents() { problem(occasion) } else { occasion })
 }
 
-/// Whether the message resolves or repeats an incident. `period` does not apply to such messages.
+/// Whether the message resolves or repeats an incident. An alert's time window, `period`, does not apply to such messages.
 pub(super) fn is_follow_up(alert: &Alert, message: &Message) -> bool {
     alert.action.has_incidents() && (message.is_repetition || is_end(message))
 }

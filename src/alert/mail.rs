@@ -26,7 +26,7 @@ use super::message::Message;
 use super::reason::publishable;
 use crate::config::Mail;
 
-/// Sends a message to the address at index `mailbox` of `mail.to`.
+/// Mails a notification to one of an alert's addresses, the one at index `mailbox` of `mail.to`.
 pub(super) async fn send(
     mail: &Mail,
     mailbox: usize,
@@ -44,14 +44,14 @@ fn refused(error: smtp::Error) -> Undelivered {
     Undelivered { retry, ..error.into() }
 }
 
-/// The user and the password.
+/// The user name and password for SMTP authentication.
 fn login(mail: &Mail) -> Option<(String, String)> {
     let url = mail.server.expose();
     let password = mail.password.as_ref().map(|password| password.expose().clone());
     Some((percent_decoded(url.username()), password.or_else(|| url.password().map(percent_decoded))?))
 }
 
-/// The password, also as the mechanisms PLAIN and LOGIN send it.
+/// The strings to redact from errors: the SMTP password, also as AUTH PLAIN and AUTH LOGIN encode it.
 fn secrets(mail: &Mail) -> Vec<String> {
     let Some((user, password)) = login(mail) else { return Vec::new() };
     vec![BASE64_STANDARD.encode(format!("\0{user}\0{password}")), BASE64_STANDARD.encode(&password), password]
@@ -110,7 +110,7 @@ async fn connect(
         "" => own_name.map(ClientId::Domain).unwrap_or_default(),
         name => ClientId::Domain(name.to_owned()),
     };
-    // The certificate is verified below.
+    // Turn off lettre's verification, since the mail server's certificate is verified below.
     let tls = TlsParameters::builder(host.to_owned())
         .certificate_store(CertificateStore::None)
         .dangerous_accept_invalid_certs(true)

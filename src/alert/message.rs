@@ -10,17 +10,17 @@ use crate::config::{Alert, Name, Occasion};
 use crate::support::events::{Event, Subkind};
 use crate::support::format::printable;
 
-/// The number of messages that one alert sends at once.
+/// The maximum number of notifications that one alert sends at once. Further ones are merged into a digest.
 pub(super) const MAX_MESSAGES: usize = 10;
-/// The number of services or objects that a digest names in its summary.
+/// The number of services or objects that a digest of notifications names in its summary.
 const MAX_NAMED: usize = 10;
-/// The maximum length of a subject, in characters.
+/// The maximum length of a notification's subject line, in characters.
 const MAX_SUBJECT: usize = 200;
 
-/// The group of messages that are not about one service.
+/// The mon hostgroup given to notifications that are not about one service.
 pub(super) const GROUP: &str = "lvsd";
 
-/// The director that reports a message.
+/// The director that a notification comes from.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin<'a> {
     pub(super) node: &'a str,
@@ -31,29 +31,29 @@ pub(super) struct Origin<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Message {
     pub(super) occasion: Occasion,
-    /// For an event, its object. In a digest, the number of services or events.
+    /// What the notification is about: a service's name or an event's object. In a digest, the number of services or events.
     pub(super) service: String,
-    /// The group of the service in mon's terms; otherwise [`GROUP`].
+    /// The mon hostgroup of the service, or [`GROUP`] if the notification is not about one service.
     pub(super) group: String,
-    /// The number of services; 0 for an event. In a digest, the number of services or events.
+    /// How many services the notification covers; 0 for an event. In a digest, the number of services or events.
     pub(super) services: usize,
-    /// The names of the service's realservers. Empty in a digest, and for an event.
+    /// The names of the service's realservers. Empty if the notification is a digest or about an event.
     pub(super) realservers: Vec<String>,
-    /// The realservers that fail now; empty in a digest.
+    /// The realservers that fail now; empty in a digest of several notifications.
     pub(super) failing: Vec<Failing>,
     /// The description of the failure. A recovery message describes the last failure.
     pub(super) text: FailureText,
     pub(super) at: Timestamp,
     pub(super) history: History,
-    /// Whether the message only keeps an incident open.
+    /// Whether the notification is a periodic resend that only keeps an incident open.
     #[serde(default)]
     pub(super) is_repetition: bool,
-    /// Whether the message ends a problem. The occasion may not show this: `vip_fault` is the kind of both a fault and its end.
+    /// Whether the message ends a problem. Its event kind may not show this: `vip_fault` is the kind of both a fault and its end.
     #[serde(default)]
     pub(super) ends_problem: bool,
 }
 
-/// A realserver that fails, as webhooks get it.
+/// A failing realserver, as listed in a webhook's payload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Failing {
     pub(super) name: String,
@@ -91,7 +91,7 @@ impl Message {
     }
 
     pub(super) fn event(event: &Event) -> Self {
-        // The report about an invalid file begins with its path.
+        // The error text for an invalid file begins with the file's path, which the notification already names.
         let what = event.what.strip_prefix(&format!("{}:", event.object)).unwrap_or(&event.what);
         let (summary, detail) = what.split_once('\n').unwrap_or((what, ""));
         let text = FailureText { summary: summary.to_owned(), detail: detail.to_owned() };
@@ -126,7 +126,7 @@ impl Message {
         }
     }
 
-    /// What has happened, in one line.
+    /// The notification's subject line, which says what has happened.
     pub(super) fn subject(&self) -> String {
         let Self { occasion, service, text, .. } = self;
         let summary = &text.summary;
@@ -141,7 +141,7 @@ impl Message {
         subject.chars().take(MAX_SUBJECT).map(printable).collect()
     }
 
-    /// Replaces the control characters in the texts, except for the ends of the lines of the detail.
+    /// Replaces the control characters in a notification's texts, except for the line breaks of the detail.
     pub(super) fn make_printable(&mut self) {
         self.text.detail = printable(&self.text.detail);
         let failures = self.failing.iter_mut().flat_map(|it| [&mut it.code, &mut it.detail]);
@@ -151,7 +151,8 @@ impl Message {
     }
 }
 
-/// Replaces all messages beyond [`MAX_MESSAGES`] by a digest. Outages come first. Incidents have no digest, since each has its own end.
+/// Replaces all notifications beyond [`MAX_MESSAGES`] by a digest. Outages come first. Incidents have no digest, since each has its own
+/// end.
 pub(super) fn limit(alert: &Alert, mut messages: Vec<Message>) -> Vec<Message> {
     if messages.len() > MAX_MESSAGES && !alert.action.has_incidents() {
         messages.sort_by_key(|message| message.occasion);

@@ -57,7 +57,7 @@ pub(super) fn environment(message: &Message) -> Vec<(String, String)> {
     variables.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }
 
-/// The standard input of the program: the output of the monitor that failed.
+/// The standard input of the alert program: the output of the monitor that failed.
 pub(super) fn input(message: &Message) -> String {
     let text = &message.text;
     if text.summary.is_empty() { String::new() } else { format!("{}\n{}", text.summary, text.detail) }

@@ -22,14 +22,14 @@ const REPETITION_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct OpenIncidents {
-    /// The last message about each incident, and when its repetition is due.
+    /// The last notification about each open incident, and when it is due to be resent.
     open: BTreeMap<(RecipientId, Incident), (Delivery, Instant)>,
     /// The incidents of this node that this daemon has resolved. An earlier daemon may have left any other incident open.
     resolved: BTreeSet<(RecipientId, Incident)>,
 }
 
 impl OpenIncidents {
-    /// Gives each incident to the alert that has its recipient after a reload, and forgets the incidents without such an alert.
+    /// After a reload, assigns each open incident to the alert that now has its recipient, and forgets incidents without such an alert.
     pub(super) fn retain<'a>(&mut self, alerts: impl Iterator<Item = &'a Arc<Alert>>) {
         let recipients: Vec<Recipient> = alerts.flat_map(Recipient::all).collect();
         let kept = mem::take(&mut self.open).into_iter().filter_map(|((_, incident), (delivery, next))| {
@@ -85,7 +85,7 @@ impl OpenIncidents {
         if is_end(&delivery.message) {
             // Another director may have opened the incident. Receivers ignore the end of an unknown incident.
             let was_open = self.open.remove(&key).is_some();
-            // Without repetitions, the incidents of an earlier daemon do not expire.
+            // If the receiver needs no periodic resends, incidents from before a restart never expire there, so resolve each once.
             return is_common(occasion)
                 || !delivery.alert.action.needs_repetition() && self.resolved.insert(key)
                 || was_open;
@@ -95,7 +95,7 @@ impl OpenIncidents {
     }
 }
 
-/// Whether the alert still selects the incident. Otherwise it would never report the end.
+/// Whether the alert's configuration still covers an open incident. If not, the alert would never resolve it.
 fn is_wanted(alert: &Alert, Incident { problem, object }: &Incident) -> bool {
     let services = alert.services.as_ref().filter(|_| *problem == Occasion::Down);
     alert.on.contains(problem)

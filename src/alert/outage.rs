@@ -39,7 +39,7 @@ impl Moment {
 #[derive(Clone, Debug)]
 pub struct ServiceSample {
     pub service: Name,
-    /// The group of the service in mon's terms.
+    /// The mon hostgroup of the service.
     pub group: Name,
     pub realservers: Vec<Name>,
     /// The realservers whose checks fail.
@@ -48,25 +48,25 @@ pub struct ServiceSample {
     pub down: BTreeSet<String>,
     /// The highest number of consecutive failed checks among the realservers.
     pub failures: u32,
-    /// The time between two checks.
+    /// The interval of the service's health checks.
     pub interval: Duration,
     /// Why an outage must not cause notifications now, such as the outage of a dependency.
     pub suppressed_by: Option<String>,
 }
 
-/// Why a check failed.
+/// Why a realserver's health check failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub code: Code,
     pub detail: String,
 }
 
-/// What a monitor of mon prints for a failure.
+/// The description of a failure in the output format of a mon monitor: a summary line and details.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct FailureText {
     /// The names of the failing realservers, separated by blanks.
     pub(super) summary: String,
-    /// A line for each failing realserver.
+    /// The details of a failure: one line for each failing realserver.
     pub(super) detail: String,
 }
 
@@ -81,13 +81,13 @@ impl FailureText {
 /// When a service last failed and recovered, as mon records it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct History {
-    /// The start of the last outage.
+    /// The start of the service's last outage.
     pub(super) first_failure: Option<Timestamp>,
-    /// The last sample with a failing realserver.
+    /// When the service was last seen with a failing realserver.
     pub(super) last_failure: Option<Timestamp>,
-    /// The end of the last outage, or the first sample.
+    /// The end of the service's last outage, or else when it was first seen healthy.
     pub(super) first_success: Option<Timestamp>,
-    /// The last sample without a failing realserver.
+    /// When the service was last seen without a failing realserver.
     pub(super) last_success: Option<Timestamp>,
 }
 
@@ -98,7 +98,7 @@ pub(super) struct Outage {
     pub(super) number: u64,
     pub(super) start: Moment,
     pub(super) end: Option<Moment>,
-    /// The failing realservers in the last sample that had any.
+    /// The realservers that were most recently seen failing during the outage.
     pub(super) failing: BTreeMap<Name, Failure>,
     pub(super) text: FailureText,
 }
@@ -111,17 +111,17 @@ impl Outage {
 
 #[derive(Debug, Default)]
 pub(super) struct OutageTracker {
-    /// The current or the last outage.
+    /// The service's current outage, or else its last one.
     pub(super) outage: Option<Outage>,
     pub(super) history: History,
-    /// When the last checks failed, at most [`After::MOST`].
+    /// The times of the service's most recent failed health checks, at most [`After::MOST`].
     failed_checks: VecDeque<Instant>,
-    /// [`ServiceSample::failures`] of the last sample.
+    /// The count of consecutive failed checks in the service's previous health sample.
     failures: u32,
 }
 
 impl OutageTracker {
-    /// Returns the outage that ends with this sample.
+    /// Records a health sample of the service. Returns the outage that the sample ends, if any.
     pub(super) fn update(&mut self, now: &Moment, sample: &ServiceSample) -> Option<&Outage> {
         let new_failures = sample.failures.saturating_sub(self.failures).min(After::MOST);
         self.failures = sample.failures;
@@ -190,7 +190,7 @@ pub(super) struct Downtime {
     pub(super) start: Timestamp,
     /// The length of the outage, measured on the monotonic clock.
     pub(super) duration: Duration,
-    /// The time between two checks.
+    /// The interval of the service's health checks.
     pub(super) interval: Duration,
     pub(super) summary: String,
 }
@@ -208,7 +208,7 @@ impl Downtime {
         }
     }
 
-    /// Appends the line to a file, and creates the file if necessary.
+    /// Appends the outage to the downtime log, and creates the file if necessary.
     pub(super) fn append_to(&self, log: &Path) -> io::Result<()> {
         let mut file = OpenOptions::new().append(true).create(true).open(log)?;
         let header = if file.metadata()?.len() == 0 { LOG_HEADER } else { "" };

@@ -9,13 +9,13 @@ use crate::config::{Alert, Compare, Occasion};
 /// Why an alert does not notify of an outage now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Suppressed {
-    /// See [`ServiceSample::suppressed_by`](super::ServiceSample::suppressed_by).
+    /// The service's notifications are suppressed for this reason, such as the outage of a dependency.
     By(String),
     OutsidePeriod,
     Limit(u32),
     /// The alert has already reported this failure. Contains the time until the message is repeated, if ever.
     Sent(Option<Duration>),
-    /// See [`Alert::after`].
+    /// The outage is not yet long or frequent enough for the threshold [`Alert::after`].
     TooEarly,
 }
 
@@ -35,9 +35,9 @@ impl fmt::Display for Suppressed {
 /// The state of one alert for one service.
 #[derive(Debug, Default)]
 pub(super) struct AlertState {
-    /// The number of the current outage.
+    /// The sequence number of the service's current outage.
     outage: Option<u64>,
-    /// The number of messages about the current outage.
+    /// The number of notifications sent about the current outage.
     sent: u32,
     last_sent: Option<(Instant, FailureText)>,
     /// Why the current outage causes no message now. `None` without an outage.
@@ -45,8 +45,8 @@ pub(super) struct AlertState {
 }
 
 impl AlertState {
-    /// Returns the message that is due. It counts as sent even if the alert is not for that occasion: one alert can
-    /// notify of the start of an outage, and another one with the same conditions of its end.
+    /// Returns the kind of notification that is due for a service. It counts as sent even if the alert does not select that kind: one alert
+    /// can notify of the start of an outage, and another one with the same conditions of its end.
     pub(super) fn update(
         &mut self,
         alert: &Alert,

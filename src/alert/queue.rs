@@ -9,14 +9,14 @@ use super::message::Message;
 use super::recipient::{Recipient, RecipientId};
 use crate::config::Alert;
 
-/// How many messages can wait for one recipient.
+/// How many notifications can wait for one recipient.
 pub(super) const MAX_WAITING: usize = 1000;
-/// How many messages can wait for a receiver of incidents, which gets no digests.
+/// How many notifications can wait for an incident receiver such as Alertmanager, for which they are never merged into digests.
 const MAX_WAITING_INCIDENTS: usize = 20_000;
 /// How many messages for one recipient are under way at a time. A recipient that is slow or refuses them delays no other recipient.
 pub(super) const MAX_PER_RECIPIENT: usize = 2;
 
-/// A message of an alert.
+/// A notification, with the configured alert that sends it.
 #[derive(Clone, Debug)]
 pub(super) struct Delivery {
     pub(super) alert: Arc<Alert>,
@@ -39,12 +39,12 @@ impl Delivery {
     }
 }
 
-/// A message for one recipient.
+/// A notification queued for one recipient.
 #[derive(Clone, Debug)]
 pub(super) struct Envelope {
     pub(super) recipient: Recipient,
     pub(super) message: Arc<Message>,
-    /// When the message was queued.
+    /// When the notification was queued.
     pub(super) since: Instant,
 }
 
@@ -60,13 +60,13 @@ impl Envelope {
 #[derive(Debug, Default)]
 pub(super) struct Queue(HashMap<RecipientId, Lane>);
 
-/// The messages of one recipient.
+/// The notification queue of one recipient.
 #[derive(Debug, Default)]
 struct Lane {
     waiting: VecDeque<Envelope>,
-    /// The incidents with a repetition in `waiting`.
+    /// The open incidents for which a periodic resend is already queued.
     repeated: BTreeSet<Incident>,
-    /// The services of the messages that are under way.
+    /// The services for which a notification to this recipient is in flight.
     active: HashSet<String>,
 }
 
@@ -81,8 +81,8 @@ impl Lane {
 }
 
 impl Queue {
-    /// Queues a message, unless it duplicates a queued repetition. If the recipient's queue overflows, removes and returns its oldest
-    /// message.
+    /// Queues a notification, unless it duplicates a queued resend of an incident. If the recipient's queue overflows, removes and returns
+    /// its oldest message.
     pub(super) fn push(&mut self, envelope: Envelope) -> Option<Envelope> {
         let Envelope { recipient, message, .. } = &envelope;
         let limit = if recipient.alert.action.has_incidents() { MAX_WAITING_INCIDENTS } else { MAX_WAITING };
@@ -93,7 +93,7 @@ impl Queue {
         if lane.waiting.len() > limit { lane.remove(0) } else { None }
     }
 
-    /// Removes the next message that may start, and marks its key as active.
+    /// Dequeues the next notification that may be sent, and holds back later ones for the same recipient and service.
     pub(super) fn start_next(&mut self) -> Option<Envelope> {
         self.0.values_mut().filter(|lane| lane.active.len() < MAX_PER_RECIPIENT).find_map(|lane| {
             let index = lane.waiting.iter().position(|it| !lane.active.contains(&it.message.service))?;

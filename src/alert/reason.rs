@@ -4,10 +4,10 @@ use healthcheck::redact;
 
 use crate::support::format::truncated;
 
-/// The length at which a response is truncated, in characters.
+/// The length at which the error response of a mail server or webhook is truncated, in characters.
 const MAX_LENGTH: usize = 300;
 
-/// Returns one short and printable line without the words of the secrets.
+/// Turns a server's error response into one short, printable line with the secrets redacted.
 pub(super) fn publishable(answer: &str, secrets: &[String]) -> String {
     truncated(&redact(answer, secrets).split_whitespace().collect::<Vec<_>>().join(" "), MAX_LENGTH)
 }

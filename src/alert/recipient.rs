@@ -18,7 +18,7 @@ use super::mon::{arguments, environment, input};
 use super::{mail, webhook};
 use crate::config::{Action, Alert, Webhook, WebhookFormat};
 
-/// A SHA-256 digest that identifies a recipient. It is the same on all directors.
+/// A SHA-256 digest that identifies an alert recipient. It is the same on all directors.
 pub(super) type RecipientId = [u8; 32];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,12 +57,12 @@ impl Recipient {
         names.into_iter().enumerate().map(recipient)
     }
 
-    /// Identifies the program with its arguments, the webhook or the mail address.
+    /// The recipient's ID, a hash of the alert program with its arguments, the webhook or the mail address.
     pub(super) const fn id(&self) -> &RecipientId {
         &self.id
     }
 
-    /// A stricter identifier than `id`: it also covers the user that runs a program, and the mail server.
+    /// A stricter recipient identifier than `id`: it also covers the user that runs a program, and the mail server.
     pub(super) const fn identity(&self) -> &RecipientId {
         &self.identity
     }
@@ -74,7 +74,7 @@ impl Recipient {
             && self.identity != other.identity
     }
 
-    /// This recipient after a reload, which may have corrected its mail server or changed the token in a header.
+    /// Finds this alert recipient again after a reload, which may have corrected its mail server or changed the token in a header.
     pub(super) fn successor<'a>(&self, recipients: impl IntoIterator<Item = &'a Self>) -> Option<&'a Self> {
         let is_same = |it: &&Self| match (&self.alert.action, &it.alert.action) {
             (Action::Webhook(former), Action::Webhook(webhook)) => receiver(former) == receiver(webhook),
@@ -100,10 +100,10 @@ impl Recipient {
                     input: input.as_bytes(),
                     user: program.user.as_ref(),
                 };
-                // Each caller limits the number of programs already.
+                // The semaphore is a dummy, since each caller already limits the number of concurrent alert programs.
                 let run = child::run(program, ATTEMPT_TIMEOUT, &Semaphore::new(1)).await;
                 let result = run.into_result().map_err(|why| redact_arguments(&why, own_arguments));
-                // Never retry a program: it may have notified somebody before it failed.
+                // Never retry an alert program: it may have notified somebody before it failed.
                 return result.map_err(|why| Undelivered { why, retry: Retry::Never });
             }
             Action::Webhook(webhook) => {
@@ -156,7 +156,7 @@ fn receiver(webhook: &Webhook) -> String {
     format!("{}{}", webhook.url.expose(), options(&webhook))
 }
 
-/// The certificates that this machine trusts now.
+/// The CA certificates that this machine trusts now.
 async fn trusted() -> RootCertStore {
     spawn_blocking(tls::system_store).await.unwrap_or_else(|_| RootCertStore::empty())
 }

@@ -15,22 +15,22 @@ use crate::cluster::peers::Pseudonyms;
 use crate::config::{Action, Alert, Name, Occasion};
 use crate::support::events::Kind;
 
-/// The maximum length of a name in a request, in bytes. The longest objects of events are paths.
+/// The maximum length of a name in a request to relay a notification, in bytes. The longest objects of events are paths.
 const MAX_NAME: usize = 4096;
 
-/// Asks another director for one delivery attempt. The answer is a `Result<(), Undelivered>`. Readers ignore unknown fields.
+/// Asks another director to try once to deliver a notification. The answer is a `Result<(), Undelivered>`. Readers ignore unknown fields.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Request {
-    /// [`Recipient::id`], or zeros if an earlier release must not find the recipient.
+    /// The ID of the notification's recipient, or zeros to keep a director with an earlier release from delivering it.
     recipient: RecipientId,
-    /// The pseudonym of [`Recipient::identity`]. Earlier releases send none.
+    /// A keyed hash of [`Recipient::identity`], which names the notification's recipient. Earlier releases send none.
     #[serde(default)]
     identity: Option<Vec<u8>>,
     pub(super) node: String,
     pub(super) message: Message,
 }
 
-/// Why a relay request is refused. The error texts quote nothing from the request.
+/// Why a request to relay a notification is refused. The error texts quote nothing from the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("the request cannot be read")]
@@ -67,7 +67,7 @@ impl Request {
         }
     }
 
-    /// Reads the request of the authenticated director `caller`.
+    /// Parses and validates a request to relay a notification from the authenticated director `caller`.
     pub(super) fn read(bytes: &[u8], caller: &str) -> Result<Self, Refusal> {
         let mut request: Self = serde_json::from_slice(bytes).map_err(|_| Refusal::Unreadable)?;
         if !request.node.eq_ignore_ascii_case(caller) {
@@ -76,7 +76,7 @@ impl Request {
         if !has_valid_names(&request.message) {
             return Err(Refusal::Name);
         }
-        // Earlier releases quote the lines of a refused file, with their secrets.
+        // Earlier releases quote the lines of a rejected configuration file, with their secrets.
         if request.identity.is_none() && request.message.occasion == Occasion::Event(Kind::Refused) {
             request.message.text.summary = "the file was refused".into();
             request.message.text.detail.clear();
@@ -93,7 +93,7 @@ impl Request {
         let is_exact = |it: &Recipient| {
             self.identity.as_ref().is_some_and(|sent| pseudonyms.matches(it.identity(), sent))
         };
-        // Each director can have a mail server of its own.
+        // Match mail recipients by address alone, since each director can have a mail server of its own.
         let id_suffices =
             |it: &Recipient| self.identity.is_none() || matches!(it.alert.action, Action::Mail(_));
         let is_named = |it: &&Recipient| is_exact(it) || *it.id() == self.recipient && id_suffices(it);
@@ -110,17 +110,19 @@ impl Request {
     }
 }
 
-/// Whether a message may be relayed. Events of a single director are not relayed to programs, which may act on the machine they run on.
+/// Whether another director may deliver a notification. Events of a single director are not relayed to alert programs, which may act on the
+/// machine they run on.
 pub(super) fn is_allowed(alert: &Alert, occasion: Occasion) -> bool {
     !matches!(alert.action, Action::Program(_)) || is_common(occasion)
 }
 
-/// Whether a local alert could have sent this message. Ignores the conditions that depend on the checks of the caller, such as `after`.
+/// Whether a local alert could have sent this relayed notification. Ignores the conditions that depend on the requesting director's health
+/// checks, such as `after`.
 fn would_send(alert: &Alert, message: &Message, configured: &Configured) -> bool {
     let is_in_period = |at: Timestamp| alert.period.contains(TimeZone::system().to_datetime(at));
     let is_follow_up = is_follow_up(alert, message);
     let is_for_service = |service: Name| {
-        // The end of an incident can follow the removal of its service.
+        // An incident may be resolved after its service has left the configuration.
         let exists = configured.groups.get(&service).is_some_and(|group| group.as_str() == message.group);
         is_follow_up || exists && alert.services.as_ref().is_none_or(|services| services.contains(&service))
     };
@@ -131,7 +133,7 @@ fn would_send(alert: &Alert, message: &Message, configured: &Configured) -> bool
         && (message.services != 1 || Name::new(&message.service).is_some_and(is_for_service))
 }
 
-/// Whether the fields that become arguments of programs have the form that lvsd gives them.
+/// Whether the fields of a relayed notification that become program arguments have the form that lvsd gives them.
 fn has_valid_names(message: &Message) -> bool {
     let Message { occasion, service, group, services, realservers, failing, .. } = message;
     let is_name = |text: &str, further: &str| {

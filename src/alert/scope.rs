@@ -3,7 +3,7 @@
 use crate::config::Occasion;
 use crate::support::events::Kind;
 
-/// Kinds of events that the checks of all directors cause.
+/// Kinds of events that result from health checks, and so occur on all directors.
 const OF_CHECKS: [Kind; 6] = [
     Kind::RealserverUp,
     Kind::RealserverDown,
@@ -13,7 +13,7 @@ const OF_CHECKS: [Kind; 6] = [
     Kind::ServiceChanged,
 ];
 
-/// The other kinds of events that all directors record.
+/// Kinds of events that all directors record, other than those from health checks.
 const OF_CLUSTER: [Kind; 11] = [
     Kind::OverrideChanged,
     Kind::NodeUp,
@@ -28,7 +28,7 @@ const OF_CLUSTER: [Kind; 11] = [
     Kind::CibChanged,
 ];
 
-/// Whether all directors of a cluster would send a message on this occasion.
+/// Whether all directors of a cluster would send a notification for this trigger.
 pub(super) fn is_common(occasion: Occasion) -> bool {
     is_of_checks(occasion) || matches!(occasion, Occasion::Event(kind) if OF_CLUSTER.contains(&kind))
 }

@@ -19,13 +19,14 @@ use crate::config::Config;
 use crate::support::events::{Events, Kind};
 use crate::support::threads;
 
-/// The seconds between the attempts. The last value repeats.
+/// The back-off between attempts to deliver a notification, in seconds. The last value repeats.
 const PAUSES: [u64; 6] = [1, 5, 15, 30, 60, 120];
-/// The number of attempts for a failure that looks permanent. For transient failures, an event is recorded after this many attempts.
+/// The number of delivery attempts for a failure that looks permanent. For transient failures, an event is recorded after this many
+/// attempts.
 const BRIEF_ATTEMPTS: usize = 3;
-/// The age after which a message is no longer retried.
+/// The age after which an undelivered notification is no longer retried.
 const MAX_AGE: Duration = Duration::from_secs(3600);
-/// How long another director may take for an attempt.
+/// How long another director may take to attempt the delivery of a relayed notification.
 const CALL_TIMEOUT: Duration = ATTEMPT_TIMEOUT.saturating_add(Duration::from_secs(5));
 
 /// A handle to the `alerts` thread. Dropping the handle ends the thread and discards all undelivered messages.
@@ -48,7 +49,7 @@ impl Sender {
         Ok(Self { deliveries, configured, runtime: handle })
     }
 
-    /// Only the recipients of this configuration get messages from now on.
+    /// Applies a new configuration: only its recipients get notifications from now on.
     pub(super) fn configure(&self, config: &Config) {
         self.configured.send_replace(Arc::new(Configured::new(config)));
     }
@@ -58,7 +59,7 @@ impl Sender {
     }
 
     pub(super) fn send(&self, delivery: Delivery) {
-        // The thread runs as long as this `Sender` exists.
+        // Sending cannot fail, since the `alerts` thread runs as long as this `Sender` exists.
         let _ = self.deliveries.send(delivery);
     }
 }
@@ -74,7 +75,7 @@ impl Transport {
     async fn run(self: Arc<Self>, mut inbox: mpsc::UnboundedReceiver<Delivery>) {
         let mut queue = Queue::default();
         let mut active = JoinSet::new();
-        // The recipients whose last repetition has failed. Only the first such failure is reported.
+        // The recipients for which the last resend of an open incident has failed. Only the first such failure is reported.
         let mut failing = HashSet::new();
         loop {
             while let Some(envelope) = queue.start_next() {
@@ -101,7 +102,7 @@ impl Transport {
         }
     }
 
-    /// Delivers a message, with retries. Returns the last error on giving up.
+    /// Delivers a notification, with retries. Returns the last error on giving up.
     async fn deliver(&self, mut envelope: Envelope) -> Result<(), String> {
         let mut attempts = 0;
         loop {
@@ -113,7 +114,7 @@ impl Transport {
                 return Ok(());
             };
             attempts += 1;
-            // The next repetition replaces a failed one.
+            // Do not retry the periodic resend of an open incident, since the next resend replaces it.
             let retry = if envelope.message.is_repetition { Retry::Never } else { retry };
             let Some(pause) = pause(retry, attempts, envelope.since.elapsed()) else { return Err(why) };
             if attempts == BRIEF_ATTEMPTS {
@@ -123,7 +124,7 @@ impl Transport {
         }
     }
 
-    /// Attempts a delivery from this director, then through each other director until one succeeds.
+    /// Attempts to deliver a notification from this director, then through each other director until one succeeds.
     async fn attempt(&self, envelope: &Envelope, configured: &Configured) -> Result<(), Undelivered> {
         let Envelope { recipient, message, .. } = envelope;
         let Err(mut failure) = recipient.notify(configured.origin(&self.node), message).await else {
@@ -158,7 +159,7 @@ impl Transport {
         Err(failure)
     }
 
-    /// Records that this director has not delivered the message.
+    /// Records an event saying that this director has not delivered a notification.
     fn report(&self, Envelope { recipient, message, .. }: &Envelope, error: &str) {
         let (service, occasion) = (&message.service, message.occasion.name());
         let text = format!("cannot notify {recipient} ({service} {occasion}): {error}");
@@ -166,7 +167,7 @@ impl Transport {
     }
 }
 
-/// The back-off before the next attempt for a message of this age, or `None` to give up.
+/// The back-off before the next attempt to deliver a notification of this age, or `None` to give up.
 pub(super) fn pause(retry: Retry, attempts: usize, age: Duration) -> Option<Duration> {
     let usual = Duration::from_secs(*PAUSES.iter().take(attempts).next_back()?);
     let pause = match retry {

@@ -14,7 +14,8 @@ use super::queue::Delivery;
 use super::scope::is_of_checks;
 use crate::config::Occasion;
 
-/// How long a director must have been online before it sends for the cluster. When it has just started, old events are new to it.
+/// How long a director must have been online before it sends notifications for the cluster. When it has just started, it takes old events
+/// for new ones.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// The directors of a cluster, as this one sees them.
@@ -22,9 +23,9 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 pub struct Directors {
     pub me: NodeId,
     pub states: Vec<DirectorState>,
-    /// The silence after which a director counts as dead.
+    /// The time without heartbeats after which a director counts as dead.
     pub deadtime: Duration,
-    /// Whether this director hears no majority, and so gets no clients.
+    /// Whether this director is out of contact with a majority of the nodes, and so gets no clients.
     pub is_isolated: bool,
 }
 
@@ -46,7 +47,7 @@ impl Directors {
     }
 }
 
-/// The messages that wait until it is known who sends them, and whether that director survives.
+/// Cluster-wide notifications, held until it is known which director sends them, and whether that director survives.
 #[derive(Debug, Default)]
 pub(super) struct SharedMessages {
     /// When each director came online, keyed by its ID and restart count.
@@ -60,7 +61,7 @@ pub(super) struct SharedMessages {
 #[derive(Debug)]
 struct Waiting {
     delivery: Delivery,
-    /// The director chosen to send the message, and when it was chosen.
+    /// The director chosen to send the notification, and when it was chosen.
     sender: Option<(NodeId, Instant)>,
     /// Whether the message resolves or repeats an incident that this director reported. The other directors may never have seen the
     /// incident.
@@ -68,7 +69,7 @@ struct Waiting {
 }
 
 impl SharedMessages {
-    /// Adds messages, and returns those that this director has to send now.
+    /// Queues cluster-wide notifications, and returns those that this director has to send now.
     pub(super) fn select(
         &mut self,
         new: Vec<Delivery>,
@@ -105,18 +106,18 @@ impl SharedMessages {
                 due.extend(follows_own_report.then_some(delivery));
                 continue;
             }
-            // While the first director is behind, it is not known whether it has only noticed a failure first.
+            // Choose no sender while the preferred director has worse connectivity: it may only have noticed a failure first.
             let can_send = |id: &NodeId| !(is_excluded(id) || is_of_checks && self.cut_off.is_behind(*id));
             let sender =
                 settled.iter().find(|id| !is_excluded(id)).filter(|id| can_send(id)).map(|id| (*id, now));
-            // A director that has left or fallen behind may not have sent the message.
+            // A chosen sender that has gone offline or lost connectivity may not have sent the notification.
             let earlier =
                 earlier.filter(|(id, _)| can_send(id) && online.iter().any(|(other, _)| other == id));
-            // A director that has restarted finds an outage again, but not an event of the cluster.
+            // A restarted director detects an ongoing outage again, but does not learn of past cluster events.
             let may_be_unknown = follows_own_report || delivery.message.is_repetition && !is_of_checks;
             match earlier.or(sender) {
                 Some((node, _)) if node == directors.me => due.push(delivery),
-                // The receiver merges this message with that of the other director.
+                // A duplicate is harmless: the incident receiver merges this notification with the other director's.
                 Some(_) if may_be_unknown && delivery.alert.action.has_incidents() => due.push(delivery),
                 Some((_, since))
                     if now.saturating_duration_since(since) > 2 * directors.deadtime + CHECK_INTERVAL => {}

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::configured::Configured;
 use super::message::Message;
 
-/// Limits the attempts of all tests together, since each attempt can start a program.
+/// Limits the concurrent deliveries of all `lvsd alert test` runs together, since each can start a program.
 static SLOTS: Semaphore = Semaphore::const_new(16);
 
 /// Sends a test message to each recipient. Returns one line per recipient, as `Err` if any delivery failed.

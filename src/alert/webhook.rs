@@ -21,7 +21,7 @@ use crate::config::{Webhook, WebhookFormat};
 
 pub(super) use body::body;
 
-/// The timeout of the whole HTTP request, including the connection and the response.
+/// The timeout of a webhook's whole HTTP request, including the connection and the response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How many bytes of an error response's body are read.
 const MAX_ANSWER: usize = 4096;
@@ -49,7 +49,7 @@ async fn beginning(mut response: Response) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The parts of a request that can be secret.
+/// The parts of a webhook request that can be secret.
 fn secrets(Webhook { url, format, headers }: &Webhook) -> Vec<String> {
     let url = url.expose();
     let mut secrets = vec![url.path().to_owned()];

@@ -26,7 +26,7 @@ struct Operation {
     path: &'static str,
     summary: &'static str,
     query: SchemaOf,
-    /// What the body of the request contains.
+    /// The description of the request body in the OpenAPI document, if the operation takes one.
     body: Option<&'static str>,
     answer: SchemaOf,
 }
@@ -49,7 +49,7 @@ impl<S: Clone + Send + Sync + 'static> ApiRouter<S> {
         Router::new().into()
     }
 
-    /// Adds a route for GET with the parameters `Q` and the answer `A`, which is text if it is a string, and JSON otherwise.
+    /// Adds a GET route with the query parameters `Q` and the response `A`, which is text if it is a string, and JSON otherwise.
     pub(super) fn get<Q: JsonSchema, A: JsonSchema>(
         self,
         path: &'static str,
@@ -59,7 +59,7 @@ impl<S: Clone + Send + Sync + 'static> ApiRouter<S> {
         self.route::<Q, A>("get", path, summary, None, handler)
     }
 
-    /// Adds a route for POST with the parameters `Q` and the answer `A`.
+    /// Adds a POST route with the query parameters `Q` and the response `A`.
     pub(super) fn post<Q: JsonSchema, A: JsonSchema>(
         self,
         path: &'static str,
@@ -69,7 +69,7 @@ impl<S: Clone + Send + Sync + 'static> ApiRouter<S> {
         self.route::<Q, A>("post", path, summary, None, handler)
     }
 
-    /// Adds a route for POST with a body.
+    /// Adds a POST route whose request has a text body.
     pub(super) fn post_text<Q: JsonSchema, A: JsonSchema>(
         self,
         path: &'static str,
@@ -141,7 +141,7 @@ fn description(operations: &[Operation]) -> Value {
                 "content": { "text/plain": { "schema": { "type": "string" } } },
             })
         });
-        // Some commands answer in their own format if they fail.
+        // Some POST commands report a failure in their own response schema instead of the generic one.
         let failure =
             if operation.method == "get" { reply.clone() } else { json!({ "anyOf": [reply, answer] }) };
         let responses = json!({
@@ -173,7 +173,7 @@ fn description(operations: &[Operation]) -> Value {
             "schemas": answers.take_definitions(true),
             "securitySchemes": { "password": { "type": "http", "scheme": "basic" } },
         },
-        // Only some status pages have a password.
+        // Authentication is optional, since a status page may be configured without a password.
         "security": [{}, { "password": [] }],
     })
 }

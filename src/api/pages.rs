@@ -35,23 +35,24 @@ use crate::status::text::{self, Style};
 use crate::support::format::truncated;
 use crate::support::threads;
 
-/// The minimum time between two updates of an open page.
+/// The minimum time between two updates of a status page that is open in a browser.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum pause before a page is rendered again, as a multiple of its last rendering time.
 const MIN_PAUSE: u32 = 4;
-/// The maximum number of distinct open pages. It exceeds the stream limits of both servers together.
+/// The maximum number of distinct status pages open in browsers. It exceeds the stream limits of the control socket and the TCP server
+/// together.
 const MAX_PAGES: usize = 512;
 /// The keep-alive interval of an event stream. `page.js` times out after three intervals.
 const KEEPALIVE: Duration = Duration::from_secs(5);
-/// The maximum length of a filter, in characters.
+/// The maximum length of the status page's search filter, in characters.
 const MAX_FILTER: usize = 200;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct PageQuery {
-    /// Show only what contains these words.
+    /// The search filter: the status page shows only entries that contain these words.
     filter: String,
-    /// Deprecated: show this service.
+    /// Deprecated query parameter: the service whose page to show.
     service: Option<String>,
 }
 
@@ -165,7 +166,7 @@ impl OpenPages {
         Some(frames)
     }
 
-    /// Removes a page if no browser shows it, or if `is_last`.
+    /// Stops tracking an open status page if no browser shows it, or regardless if `is_last`. Returns whether it did.
     fn close(&self, view: &View, is_last: bool) -> bool {
         let mut pages = self.pages();
         let is_closed = is_last || pages.get(view).is_none_or(|page| page.receiver_count() == 0);
@@ -177,7 +178,7 @@ impl OpenPages {
 
     /// Renders a page again and again, as long as a browser shows it and the director runs.
     async fn update(self, view: View, page: watch::Sender<Arc<Frame>>) {
-        // All pages together use at most one processor.
+        // Render one status page at a time, so that all pages together use at most one processor.
         static FREE: Semaphore = Semaphore::const_new(1);
         loop {
             let status = self.api.status().await;
@@ -206,13 +207,13 @@ impl OpenPages {
     }
 }
 
-/// The HTML of a page at one time.
+/// One rendered version of a live status page.
 #[derive(Default)]
 struct Frame {
-    /// The sequence number of the frame, starting at 1.
+    /// The sequence number of this version of the page, starting at 1.
     number: u64,
     lines: Vec<String>,
-    /// The edits that turn the previous frame into this frame, as JSON.
+    /// The line edits that turn the previous version of the page into this one, as JSON.
     edits: String,
 }
 
@@ -220,7 +221,7 @@ struct Frame {
 type Edit<'a> = (usize, usize, &'a [String]);
 
 impl Frame {
-    /// Returns the next frame, or `None` if the HTML has not changed.
+    /// Returns the next version of the page, or `None` if the HTML has not changed.
     fn next(&self, html: &str) -> Option<Self> {
         let lines: Vec<String> = html.lines().map(ToOwned::to_owned).collect();
         let edits = edits(&self.lines, &lines);
@@ -230,7 +231,8 @@ impl Frame {
         Some(Self { number: self.number + 1, edits: json(&edits), lines })
     }
 
-    /// The edits for a browser that shows frame `seen`. Unless that is the previous frame, they replace the whole page.
+    /// The line edits for a browser that shows version `seen` of the page. Unless that is the previous version, they replace the whole
+    /// page.
     fn edits_since(&self, seen: Option<u64>) -> Cow<'_, str> {
         if seen.is_some_and(|seen| seen + 1 == self.number) {
             Cow::Borrowed(&self.edits)
@@ -245,7 +247,7 @@ fn json(edits: &[Edit<'_>]) -> String {
     serde_json::to_string(edits).unwrap_or_default()
 }
 
-/// The edits that turn `old` into `new`. No edit shifts the line numbers of another edit.
+/// The line edits that turn a page's old HTML into the new. No edit shifts the line numbers of another edit.
 fn edits<'a>(old: &[String], new: &'a [String]) -> Vec<Edit<'a>> {
     let start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
     let (_, old) = old.split_at(start);

@@ -18,7 +18,7 @@ use crate::director::{OverrideCommand, Request};
 use crate::realservers::overrides::Action;
 
 const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
-/// The length of a login name in utmp(5).
+/// The maximum length of a login name in utmp(5).
 const MAX_USER: usize = 32;
 
 /// The parameters of a realserver override. Unused parameters are omitted, since an older daemon rejects parameters that it does not know.
@@ -56,7 +56,7 @@ pub(super) fn router() -> ApiRouter<Control> {
     ApiRouter::new().post::<OverrideQuery, Reply>("/v1/realserver", summary, post(set_override))
 }
 
-/// Parses the duration of an override.
+/// Parses the duration of an operator's override of a realserver.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let duration =
         config::parse_duration(text).filter(|it| (Duration::from_secs(1)..=MAX_DURATION).contains(it));

@@ -19,14 +19,14 @@ use crate::status::history::{History, INTERVAL, Sample};
 use crate::support::background::LatestWriter;
 use crate::support::events::{Event, Kind};
 
-/// How often the history is saved, which bounds how much of it a crash loses.
+/// How often the chart history is saved, which bounds how much of it a crash loses.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
-/// How often the history is saved while it only repeats the last sample.
+/// How often the chart history is saved while it only repeats the last sample.
 const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(3600);
-/// The `cause` and `object` of events about the history file.
+/// The `cause` and `object` of events about the chart history's file.
 const CAUSE: &str = "history";
 
-/// The time until the middle of the history's next step. Sampling in the middle avoids skipping a step.
+/// The time until the middle of the chart history's next time step. Sampling in the middle avoids skipping a step.
 fn until_next_step(now: Timestamp) -> Duration {
     let step = i64::try_from(INTERVAL.as_millis()).unwrap_or(i64::MAX);
     let elapsed = now.as_millisecond().rem_euclid(step);
@@ -34,7 +34,7 @@ fn until_next_step(now: Timestamp) -> Duration {
 }
 
 impl StatusApi {
-    /// Loads the history from `path`, then samples the status and saves the history periodically until `end`.
+    /// Loads the chart history from `path`, then samples the status and saves the history periodically until shutdown.
     pub async fn record_history(self, path: PathBuf, end: impl Future<Output = ()>) {
         tokio::pin!(end);
         let (api, file) = (self.clone(), path.clone());
@@ -42,7 +42,8 @@ impl StatusApi {
         let (mut last_step, mut last_event) = (None, 0);
         let (mut last_save, mut saved_status) = (Instant::now(), None);
         let (api, (failed, mut has_failed)) = (self.clone(), watch::channel(false));
-        // Save in the background: sampling also sends the summaries to the other directors, so it must go on while the disk hangs.
+        // Save the history in the background: sampling also sends status summaries to the other directors, so it must go on while the disk
+        // hangs.
         let save = move |(): &()| {
             api.save_history(&path, &failed);
             // The history file is too large to retry a failed write each second.
@@ -77,7 +78,8 @@ impl StatusApi {
         while has_failed.changed().await.is_ok() {}
     }
 
-    /// Saves the history, and notes in `failed` whether that has failed. Only the first of consecutive failures is recorded as an event.
+    /// Saves the chart history, and notes in `failed` whether that has failed. Only the first of consecutive failures is recorded as an
+    /// event.
     fn save_history(&self, path: &Path, failed: &watch::Sender<bool>) {
         let bytes = self.history.read().encode();
         let result = write_atomically(path, &bytes);
@@ -89,7 +91,8 @@ impl StatusApi {
         }
     }
 
-    /// Samples the status, and returns its snapshot number and the sample. An idle director builds no status; `last` is repeated instead.
+    /// Samples the status for the charts, and returns its snapshot number and the sample. An idle director builds no status, so the
+    /// previous sample is repeated.
     async fn record_step(&self, last: Option<(u64, Sample)>, events: Vec<Event>) -> Option<(u64, Sample)> {
         let history = self.history.clone();
         let recorded = if let Some((since, sample)) = last
@@ -158,7 +161,7 @@ mod tests {
         assert!(matches!(&problems[..], [problem] if problem.contains("it is damaged")), "{problems:?}");
         assert!(History::decode(&fs::read(&path).unwrap()).is_some(), "it was replaced");
 
-        // Fails like a full disk.
+        // A missing directory makes the write fail, as a full disk would.
         let problems = record(&directory.path().join("missing/history")).await;
         assert!(matches!(&problems[..], [problem] if problem.contains("cannot write")), "{problems:?}");
     }

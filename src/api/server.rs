@@ -19,9 +19,9 @@ use tokio::time::timeout;
 
 use super::tls::Certificate;
 
-/// The maximum size of the head of a request, in bytes.
+/// The maximum size of an HTTP request's head, in bytes.
 const MAX_HEAD: usize = 16 * 1024;
-/// The number of answers that are rendered at the same time, each in its own thread.
+/// The maximum number of HTTP responses that are rendered at the same time, each in its own thread.
 pub(super) const MAX_RENDERING: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -32,9 +32,9 @@ pub(super) struct Limits {
     pub(super) streams: usize,
     /// The maximum number of concurrent long polls for events, less than `connections`. Further polls get status 503.
     pub(super) waiting: usize,
-    /// Time from the start of a connection until the head of its request has arrived.
+    /// The timeout from the start of a connection until its HTTP request headers have arrived.
     pub(super) head: Duration,
-    /// Time from the start of a connection until the client has received the answer.
+    /// The timeout from the start of a connection until the client has received the HTTP response.
     pub(super) whole: Option<Duration>,
 }
 
@@ -52,7 +52,7 @@ impl StreamFlag {
     }
 }
 
-/// Accepts requests until `end`, then finishes the requests in flight. HTTP keep-alive is off, so the limits of a connection are also
+/// Accepts requests until shutdown, then finishes the requests in flight. HTTP keep-alive is off, so the limits of a connection are also
 /// limits per request. Clients must use TLS if there is a certificate.
 pub(super) async fn serve<L: Listener>(
     mut listener: L,
@@ -120,7 +120,7 @@ pub(super) async fn serve<L: Listener>(
     graceful.shutdown().await;
 }
 
-/// Renders an answer in another thread. With thousands of realservers this takes too long for the runtime.
+/// Renders an HTTP response in another thread. With thousands of realservers this takes too long for the async runtime.
 pub(super) async fn render<T: IntoResponse + Send + 'static>(
     render: impl FnOnce() -> T + Send + 'static,
 ) -> Response {
@@ -131,14 +131,14 @@ pub(super) async fn render<T: IntoResponse + Send + 'static>(
     }
 }
 
-/// Runs a function in another thread as soon as there is a permit. Returns `None` if it panics.
+/// Runs a function in another thread as soon as the semaphore grants a permit. Returns `None` if it panics.
 pub(super) async fn run_blocking<T: Send + 'static>(
     free: &'static Semaphore,
     run: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let permit = free.acquire().await;
     let task = tokio::task::spawn_blocking(move || {
-        // The thread keeps the permit even if the client disconnects.
+        // The worker thread keeps its semaphore permit even if the HTTP client disconnects.
         let _permit = permit;
         run()
     });

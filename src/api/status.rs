@@ -23,10 +23,10 @@ use crate::support::events::{Event, Events};
 use crate::support::format::truncated;
 use crate::support::watchdog::Watchdog;
 
-/// The paths of health probes.
+/// The URL paths of the daemon's own health probes.
 pub(super) const ALIVE: &str = "/healthz";
 pub(super) const READY: &str = "/readyz";
-/// How long a request waits for new events.
+/// How long a long-polling HTTP request waits for new events.
 const LONG_POLL: Duration = Duration::from_secs(30);
 /// How long a request waits for the director before it falls back to the previous status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub struct EventQuery {
     pub wait: bool,
 }
 
-/// The history of the status. Clones share it.
+/// The recorded time series for the status page's charts. Clones share them.
 #[derive(Clone, Default)]
 pub(super) struct SharedHistory(Arc<RwLock<History>>);
 
@@ -99,7 +99,7 @@ impl StatusApi {
             .with_state(self)
     }
 
-    /// Answers 503 if a component hangs, since the status may be outdated then.
+    /// Answers 503 if the watchdog reports a hung thread, since the status may be outdated then.
     fn unless_hung(&self, answer: &str) -> (StatusCode, String) {
         match self.watchdog.hung() {
             None => (StatusCode::OK, answer.to_owned()),
@@ -125,7 +125,7 @@ impl StatusApi {
         tokio::time::timeout(STATUS_TIMEOUT, asked).await.ok()?
     }
 
-    /// Waits until the director ends.
+    /// Waits until the director's event loop has stopped.
     pub(super) async fn ended(&self) {
         let mut status = self.status.clone();
         while status.changed().await.is_ok() {}

@@ -25,19 +25,19 @@ use wire::Wire;
 
 pub(crate) use client::Losses;
 
-/// The time between two packets on open connections, and so the resolution of a gap.
+/// The time between two probe packets of a failover drill, and so the resolution of the measured outage.
 const TICK: Duration = Duration::from_millis(2);
-/// The minimum time for which the measurement continues after a move.
+/// The minimum time for which a failover drill keeps measuring after the VIP has moved.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
-/// What the client connects to.
+/// The service that the test client of a failover drill connects to.
 pub(crate) struct Target {
     /// An address of the VIP, with the port of a TCP service.
     pub(crate) server: SocketAddr,
     pub(crate) interface: Interface,
-    /// Whether this director owns the VIP at the start.
+    /// Whether this director owns the VIP at the start of the failover drill.
     pub(crate) is_owner: bool,
-    /// The addresses of all VIPs, which the client must not use as its source address.
+    /// The addresses of all VIPs, which the test client must not use as its source address.
     pub(crate) vips: Vec<IpAddr>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Drill {
 }
 
 impl Drill {
-    /// Starts the client and measures a baseline. Fails if any connection is lost even without a move.
+    /// Starts the test client and measures a baseline. Fails if any connection is lost even without moving the VIP.
     pub(crate) async fn start(target: &Target) -> anyhow::Result<Self> {
         let sequence = u32::from_ne_bytes(random().context("read random numbers")?);
         let (wire, server) = (Wire::open(target, sequence)?, target.server);
@@ -68,7 +68,8 @@ impl Drill {
         Ok(drill)
     }
 
-    /// Uses the service during `action`, and afterwards until each connection has answered or is lost. The action always runs to its end.
+    /// Sends test traffic during `action`, such as a VIP move, and afterwards until each connection has answered or is lost. The action
+    /// always runs to its end.
     pub(crate) async fn measure<T>(
         &mut self,
         action: impl Future<Output = T>,
@@ -86,14 +87,14 @@ impl Drill {
         Ok((result, self.settle().await?))
     }
 
-    /// Runs the client until each connection has answered or is lost, and returns the losses since the last call.
+    /// Runs the test client until each connection has answered or is lost, and returns the losses since the last call.
     async fn settle(&mut self) -> anyhow::Result<Losses> {
         self.client.verify_from(Instant::now() + AFTERMATH);
         loop {
             self.ticks.tick().await;
             self.step()?;
             if let Some(losses) = self.client.take_losses(Instant::now()) {
-                // Send the queued resets now, before the next move interrupts traffic.
+                // Send the queued TCP resets now, before the next VIP move interrupts traffic.
                 return self.flush().map(|()| losses);
             }
         }

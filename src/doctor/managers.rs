@@ -16,7 +16,7 @@ use crate::support::object::Object;
 
 type Test = fn(&Status, &[Event]) -> Vec<Finding>;
 
-/// The test for each program, by process name (`comm`), which the kernel truncates to 15 bytes.
+/// The test for each program that can interfere with lvsd, by process name (`comm`), which the kernel truncates to 15 bytes.
 const MANAGERS: [(&str, Test); 7] = [
     ("keepalived", |_, _| vec![balancer("keepalived")]),
     ("ldirectord", |_, _| vec![balancer("ldirectord")]),
@@ -49,14 +49,14 @@ fn interfaces(status: &Status) -> BTreeSet<&str> {
     status.vips.iter().map(|vip| vip.interface.as_str()).collect()
 }
 
-/// The output of a program that succeeds.
+/// Runs a program for at most 10 s, and returns its standard output if it succeeds.
 fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let output =
         Command::new("timeout").args(["10", program]).args(arguments).stdin(Stdio::null()).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The rest of the last line that starts with `key`.
+/// Reads a setting from a text: the rest of the last line that starts with `key`.
 fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     text.lines().rev().find_map(|line| line.trim().strip_prefix(key)).map(str::trim)
 }
@@ -67,7 +67,7 @@ fn balancer(name: &str) -> Finding {
 }
 
 fn kube_proxy() -> Option<Finding> {
-    // kube-proxy creates this interface only in IPVS mode.
+    // kube-proxy creates `kube-ipvs0` only in IPVS mode.
     if_nametoindex("kube-ipvs0").ok()?;
     let what = "in its mode ipvs, it deletes the services of others; change the mode, or add the vips to excludeCIDRs";
     Some(Code::OtherBalancer.finding(

@@ -15,7 +15,7 @@ const MTUS: [u32; 3] = [1450, 1400, 1280];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BlackHole {
     address: IpAddr,
-    /// The largest of `MTUS` at which the host answers, if any.
+    /// The largest common MTU at which the host answers pings, if any.
     mtu: Option<u32>,
 }
 

@@ -61,7 +61,8 @@ impl DoctorRun {
             who_has(interface, &holders().map(|(_, it)| it.endpoint.address()).collect(), &self.kernel)?;
         let finding = |&(vip, mac): &(IpAddr, [u8; 6])| {
             let mut holders = holders().filter(|(service, _)| service.has_address(vip));
-            // For IPv6, a realserver answers only if the VIP is on the wrong interface, which no setup corrects.
+            // For IPv6, a realserver answers neighbour solicitations only if the VIP is on the wrong interface, which `lvsd realserver
+            // setup` does not correct.
             if let Some((service, realserver)) =
                 holders.find(|(_, it)| vip.is_ipv4() && known.contains(&(it.endpoint.address(), mac)))
             {

@@ -109,7 +109,7 @@ impl DoctorRun {
         let dropping = results().filter(|(_, verdict)| **verdict == Verdict::Dropped);
         let dropping: BTreeMap<_, _> = dropping.map(|(path, _)| (path.interface, path)).collect();
         diagnosis.findings.extend(dropping.values().map(|path| self.dropped(path)));
-        // One finding of a kind is enough for all addresses of a service.
+        // Report each kind of problem once, not for every address of a service.
         let mut seen = BTreeSet::new();
         for (path, verdict) in results() {
             if *verdict == Verdict::Unknown
@@ -258,7 +258,7 @@ impl DoctorRun {
         Some(format!("--gateway {}", (*source)?))
     }
 
-    /// The command that prepares a realserver until its next boot.
+    /// The command that configures a realserver for its service until its next boot.
     pub(super) fn setup(
         &self,
         service: &VirtualService,

@@ -18,7 +18,7 @@ impl DoctorRun {
     pub(super) fn other_files(&self) -> impl Iterator<Item = Finding> {
         heard(&self.status).filter(|node| node.config_match == Some(false)).map(|node| {
             let file = file(&self.config);
-            // Suggest only a diff: the operator has to decide which file is right.
+            // Suggest only a diff: the operator has to decide which node's configuration file is right.
             let command = format!("{} {} | diff {file} -", ssh(node), shell_word(&format!("cat {file}")));
             let what =
                 "its file differs from this director's; copy the right one to all nodes, and reload it";

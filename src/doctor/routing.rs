@@ -59,7 +59,7 @@ impl DoctorRun {
                 RoutingProblemKind::SourceIsVip(_) => {
                     (Code::ChecksFromVip, format!("ip route get {address}"))
                 }
-                // The next hop may be the realserver itself, which only the path probe can tell.
+                // The next hop may be the realserver itself, which only a probe through the VIP can tell.
                 RoutingProblemKind::Router(_) => return None,
             };
             Some(code.finding(Object::Service(service.to_string()), problem.to_string(), command))

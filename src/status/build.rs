@@ -21,7 +21,7 @@ pub(crate) use cluster::ClusterSnapshot;
 pub(crate) use problems::{ProblemStarts, SHOW_LOG};
 pub(crate) use snapshot::Snapshot;
 
-/// Returns the status, and the problems' start times to pass to the next call.
+/// Builds the director's status. Also returns when each problem started, to pass to the next call.
 pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status, ProblemStarts) {
     let (mut services, vips) = (snapshot.services(), snapshot.vips());
     let summaries = snapshot.cluster.iter().flat_map(|cluster| cluster.summaries.values().cloned());

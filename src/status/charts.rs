@@ -6,7 +6,7 @@ use super::Realserver;
 use super::summary::Traffic;
 use crate::support::format::{duration, rate};
 
-/// What a chart shows.
+/// The quantity that a chart on the status page shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metric {
     pub title: &'static str,
@@ -24,7 +24,7 @@ enum Unit {
 /// A chart: its metric, and the function that reads its value.
 pub(super) type Chart<T> = (Metric, fn(&T) -> f64);
 
-/// The charts of services and nodes.
+/// The traffic charts of services and nodes.
 pub(super) const TRAFFIC: [Chart<Traffic>; 3] = [
     (Metric { title: "new connections", unit: Unit::PerSecond }, |traffic| traffic.connections_per_second),
     (Metric { title: "from clients", unit: Unit::BytesPerSecond }, |traffic| traffic.bytes_in_per_second),
@@ -39,7 +39,7 @@ pub(super) const REALSERVER: [Chart<Realserver>; 2] = [
     }),
 ];
 
-/// The metrics of the object with this name. Only the names of realservers contain a `/`.
+/// The charted metrics of the service, realserver or node with this name. Only the names of realservers contain a `/`.
 #[must_use]
 pub fn metrics(name: &str) -> Vec<Metric> {
     if name.contains('/') {

@@ -2,7 +2,7 @@
 
 use strum::{EnumMessage, EnumString, IntoStaticStr, VariantArray};
 
-/// The kind of a finding. Each variant's `message` describes the effect on clients.
+/// The kind of a diagnosed problem. Each variant's `message` describes the effect on clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumMessage, EnumString, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum Code {
@@ -83,7 +83,7 @@ pub(crate) enum Code {
 }
 
 impl Code {
-    /// Whether a VIP can move despite this finding, without breaking established or new connections.
+    /// Whether a VIP can move despite this kind of problem, without breaking established or new connections.
     pub(crate) const fn is_harmless_in_move(self) -> bool {
         matches!(
             self,

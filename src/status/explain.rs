@@ -14,7 +14,7 @@ use crate::config::text::shell_word;
 use crate::support::format::{connection_count, duration, rate, short_age};
 use crate::support::object::Object;
 
-/// How many names an error lists.
+/// How many existing names `lvsd explain` lists when it is given an unknown one.
 const MAX_NAMES: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr, VariantArray)]
@@ -27,11 +27,11 @@ pub enum SubjectKind {
     Node,
 }
 
-/// An object whose state can be explained.
+/// A service, realserver, VIP or node whose state `lvsd explain` can show.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subject {
     pub kind: SubjectKind,
-    /// The object's name; for a realserver, `SERVICE/REALSERVER`.
+    /// The name of the object to explain; for a realserver, `SERVICE/REALSERVER`.
     pub name: String,
 }
 
@@ -55,7 +55,7 @@ impl Subject {
         format!("lvsd explain {} {}", self.kind.into_str(), shell_word(&self.name))
     }
 
-    /// Whether the object of a problem or an event is this subject or a part of it.
+    /// Whether a problem or an event is about the explained object or a part of it.
     #[must_use]
     pub fn includes(&self, object: &Object) -> bool {
         use Object::{IpvsService, Link, Member, Node, Realserver, Service, Vip};
@@ -80,17 +80,17 @@ impl fmt::Display for Subject {
     }
 }
 
-/// The state of an object, and everything that leads to it.
+/// What `lvsd explain` shows: the state of an object, and everything that leads to it.
 #[derive(Debug)]
 pub struct Explanation<'a> {
     pub level: Level,
     pub state: String,
     pub since: Timestamp,
     pub reason: String,
-    /// Details of the object, as pairs of label and value.
+    /// Details of the explained object, as pairs of label and value.
     pub facts: Vec<(&'a str, String)>,
     pub problems: Vec<&'a Finding>,
-    /// Set if the object is a service, so that its realservers can be listed.
+    /// The explained object if it is a service, so that its realservers can be listed.
     pub service: Option<&'a Service>,
 }
 
@@ -102,7 +102,7 @@ impl<'a> Explanation<'a> {
 }
 
 impl Status {
-    /// Explains the state of an object. Returns `None` if it does not exist.
+    /// Explains the state of a service, realserver, VIP or node. Returns `None` if it does not exist.
     #[must_use]
     pub fn explain(&self, object: &Subject, now: Timestamp) -> Option<Explanation<'_>> {
         let name = object.name.as_str();

@@ -33,12 +33,12 @@ pub struct Finding {
 }
 
 impl Finding {
-    /// The kind of the finding. `None` for a kind that only a later release knows.
+    /// The kind of the diagnosed problem. `None` for a kind that only a later release knows.
     pub(crate) fn code(&self) -> Option<Code> {
         self.code.parse().ok()
     }
 
-    /// Makes the finding a problem of the status, which lowers the director's health.
+    /// Turns a diagnostic finding into an entry of the status's problem list, which lowers the director's health.
     pub(crate) fn into_problem(self, severity: Health, since: Timestamp) -> Self {
         Self { severity, since, ..self }
     }

@@ -22,7 +22,7 @@ pub(crate) use super::code::Code;
 pub(crate) use limits::reached_limits;
 pub(crate) use services::doubts_paths;
 
-/// Derives findings from the configuration, the status and the kernel's settings. Does not repeat the problems of the status.
+/// Derives diagnostic findings from the configuration, the status and the kernel's settings. Does not repeat the problems of the status.
 #[must_use]
 pub(crate) fn findings(config: &Config, status: &Status, host: &Host) -> Vec<Finding> {
     let mut findings = host::findings(config, host);
@@ -37,7 +37,7 @@ pub(crate) fn file(config: &Config) -> String {
     shell_word(&config.path.to_string_lossy()).into_owned()
 }
 
-/// The command for a finding that only a change of the configuration corrects.
+/// The command suggested for a problem that only editing the configuration corrects.
 pub(crate) fn edit(config: &Config) -> String {
     format!("${{EDITOR:-vi}} {} && lvsd reload", file(config))
 }

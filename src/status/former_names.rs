@@ -44,7 +44,7 @@ fn add_former(object: &mut Map<String, Value>) {
     }
 }
 
-/// Adds the former names to an object's JSON schema, marked as deprecated.
+/// Adds the former names of renamed fields to an object's JSON schema, marked as deprecated.
 pub(super) fn describe(schema: &mut Schema) {
     let Some(properties) = schema.get_mut("properties").and_then(Value::as_object_mut) else { return };
     for (name, former, values) in FORMER_NAMES {

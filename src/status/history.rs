@@ -23,7 +23,7 @@ use super::charts::{Metric, REALSERVER, TRAFFIC, metrics};
 use crate::support::events::{Event, Kind};
 use crate::support::object::Object;
 
-/// The time between two rows of the shortest range.
+/// The sampling interval of the charts' shortest time range.
 pub const INTERVAL: Duration = Duration::from_secs(10);
 const MAX_ANNOTATIONS: usize = 1000;
 /// The events that can explain a change in a chart.
@@ -57,7 +57,7 @@ pub enum Range {
 }
 
 impl Range {
-    /// The time between two rows, in seconds.
+    /// The time between two samples in this time range of the charts, in seconds.
     #[must_use]
     pub const fn step(self) -> i64 {
         match self {
@@ -84,19 +84,19 @@ impl Range {
         }
     }
 
-    /// The age of the oldest row, in seconds.
+    /// The age of the oldest sample in this time range of the charts, in seconds.
     fn oldest_age(self) -> i64 {
         (i64::from(self.rows()) - 1) * self.step()
     }
 }
 
-/// The name of a realserver in the history.
+/// The name of a realserver in the chart history.
 #[must_use]
 pub fn realserver_name(service: &str, realserver: &str) -> String {
     [service, "/", realserver].concat()
 }
 
-/// The name of a node in the history. It cannot collide with a service name, which has no spaces.
+/// The name of a node in the chart history. It cannot collide with a service name, which has no spaces.
 #[must_use]
 pub fn node_name(node: &str) -> String {
     format!("node {node}")
@@ -112,7 +112,7 @@ impl Value {
     #[expect(clippy::cast_possible_truncation, reason = "charts need less precision")]
     fn new(value: f64) -> Self {
         let bits = (value as f32).to_bits();
-        // Rounds to the nearest value.
+        // Round the `f32` to the nearest bfloat16.
         if value.is_finite() { Self((bits.saturating_add(0x8000) >> 16) as u16) } else { Self::NONE }
     }
 
@@ -124,13 +124,13 @@ impl Value {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Row {
-    /// The start of the row's time step, in seconds since the Unix epoch.
+    /// The start of the time step that this history row covers, in seconds since the Unix epoch.
     start: i64,
-    /// One value per column. Consecutive rows with equal values share the allocation.
+    /// One value per charted time series. Consecutive rows with equal values share the allocation.
     values: Arc<[Value]>,
 }
 
-/// The charted values of one status.
+/// The values of all charted metrics at one moment.
 #[derive(Clone, Debug)]
 pub struct Sample(Arc<[Value]>);
 
@@ -142,21 +142,21 @@ pub struct Annotation {
     pub object: Object,
 }
 
-/// The values of one metric in the last steps of a range.
+/// The values of one metric over a chart's time range.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Series {
     pub metric: Metric,
-    /// One value per step, oldest first. `None` is a gap.
+    /// The metric's value in each time step, oldest first. `None` is a gap.
     pub values: Vec<Option<f32>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// The names of services, realservers and nodes, and their first column.
+    /// The index of the first history column of each service, realserver and node, by name.
     columns: FxHashMap<CompactString, usize>,
-    /// The number of columns.
+    /// The number of columns in the chart history, one per time series.
     width: usize,
-    /// One table per [`Range`], oldest row first.
+    /// The chart history: one table of samples per time [`Range`], oldest row first.
     tables: [VecDeque<Row>; Range::VARIANTS.len()],
     annotations: VecDeque<Annotation>,
 }
@@ -189,7 +189,7 @@ impl History {
         sample
     }
 
-    /// Adds the values of the last status again.
+    /// Adds the previous sample to the chart history again, at the current time.
     pub fn repeat(&mut self, sample: &Sample, now: Timestamp) {
         let now = now.as_second();
         let mut finer: Option<&VecDeque<Row>> = None;
@@ -206,7 +206,7 @@ impl History {
                 None => table.insert(place, Row { start, values }),
             }
             if table.len() > range.rows().into() {
-                // Evict a row from the future before the oldest row. Such a row exists if the clock was wrong, or is wrong now.
+                // Evict a history row from the future before the oldest row. Such a row exists if the clock was wrong, or is wrong now.
                 table.remove(if place + 1 < table.len() { place + 1 } else { 0 });
             }
             finer = Some(&*table);
@@ -224,7 +224,7 @@ impl History {
         self.annotations.drain(..self.annotations.len().saturating_sub(MAX_ANNOTATIONS));
     }
 
-    /// Changes the column layout of all rows, keeping the values of objects that still exist.
+    /// Changes the column layout of the chart history, keeping the values of objects that still exist.
     fn set_columns(&mut self, columns: FxHashMap<CompactString, usize>, width: usize) {
         let moved: Vec<(usize, usize, usize)> = columns
             .iter()
@@ -265,7 +265,7 @@ impl History {
         series.collect()
     }
 
-    /// The annotations in a range until `now`.
+    /// The events to mark on a chart whose time range ends now.
     pub fn annotations(&self, range: Range, now: Timestamp) -> impl Iterator<Item = &Annotation> {
         let oldest = now.as_second() - range.oldest_age();
         let range = oldest..=now.as_second();
@@ -281,7 +281,7 @@ fn share(values: Vec<Value>, last: &mut Arc<[Value]>) -> Arc<[Value]> {
     Arc::clone(last)
 }
 
-/// The mean of each column, without its gaps.
+/// The mean of each time series over some history rows, ignoring missing values.
 fn mean<'a>(rows: impl Iterator<Item = &'a Row>, width: usize) -> Arc<[Value]> {
     let rows: Vec<_> = rows.map(|row| &row.values).collect();
     if let Some(first) = rows.first().filter(|first| rows.iter().all(|row| Arc::ptr_eq(row, first))) {

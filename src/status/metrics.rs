@@ -405,7 +405,7 @@ struct Text<'a> {
 }
 
 impl Text<'_> {
-    /// Writes metrics of all `objects`, each with its labels.
+    /// Writes Prometheus metrics for a list of objects, such as services, each with its labels.
     fn write<'a, T: 'a, const N: usize, I: IntoIterator<Item = ([Label<'a>; N], &'a T)>>(
         &mut self,
         metrics: &[Metric<T>],
@@ -421,11 +421,11 @@ impl Text<'_> {
     }
 }
 
-/// Writes the samples of one metric and one object.
+/// Writes the Prometheus samples of one metric and one object.
 struct Samples<'a> {
     text: &'a mut String,
     name: &'static str,
-    /// The labels of the object.
+    /// The Prometheus labels that identify the object, such as a service.
     labels: &'a [Label<'a>],
 }
 
@@ -438,7 +438,7 @@ impl Samples<'_> {
         value.map_or(Ok(()), |value| self.add(&[], value))
     }
 
-    /// Adds a sample for each state: 1 for the current one, 0 for the others.
+    /// Adds a Prometheus sample for each state: 1 for the current one, 0 for the others.
     fn state<S: VariantArray + Copy + PartialEq + Into<&'static str>>(&mut self, current: S) -> fmt::Result {
         S::VARIANTS
             .iter()

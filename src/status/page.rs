@@ -32,7 +32,7 @@ use crate::support::object::Object;
 use plot::Charts;
 use traffic::VipPath;
 
-// With these limits a page stays under 300 KB.
+// Limits on the entries of a status page, which keep it under 300 KB.
 const MAX_PROBLEMS: usize = 50;
 /// The maximum number of realserver problems shown per service. The service's own problem comes first.
 const MAX_REALSERVER_PROBLEMS: usize = 3;
@@ -41,18 +41,18 @@ const MAX_SERVICES: usize = 100;
 /// The maximum number of realservers on a page, across all services.
 const MAX_REALSERVERS: usize = 200;
 const MAX_EVENTS: usize = 50;
-/// The maximum length of a short text, in characters.
+/// The maximum length of a short text on the status page, in characters.
 const MAX_TEXT: usize = 120;
-/// The maximum length of an explanatory text, in characters.
+/// The maximum length of an explanatory text on the status page, in characters.
 const MAX_LONG_TEXT: usize = 500;
 const MAX_AGE: SignedDuration = SignedDuration::from_secs(10);
-/// Services are expanded as long as all of them together have at most this many realservers.
+/// The status page shows services expanded as long as all of them together have at most this many realservers.
 const MAX_EXPANDED: usize = 50;
 
 const STYLE: &str = include_str!("page/page.css");
 const SCRIPT: &str = include_str!("page/page.js");
 
-/// What a page shows.
+/// Which status page to show: the overview, or the details of one object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum View {
     /// The overview, restricted to entries that contain all words of `filter`.
@@ -65,12 +65,12 @@ pub(crate) enum View {
     },
 }
 
-/// The variable part of a page.
+/// The part of a status page that changes with the status.
 pub(crate) struct Content {
     pub(crate) title: String,
-    /// The rendered HTML.
+    /// The rendered HTML body of the status page.
     pub(crate) body: String,
-    /// Whether the object of the page exists.
+    /// Whether the service, realserver, VIP or node that the page is about exists.
     pub(crate) is_found: bool,
 }
 
@@ -86,12 +86,12 @@ pub(crate) fn policy() -> &'static str {
     &POLICY
 }
 
-/// Renders the whole document.
+/// Renders a status page as a complete HTML document.
 pub(crate) fn document(Content { title, body, .. }: &Content) -> askama::Result<String> {
     Document { title, version: version(), style: STYLE, script: SCRIPT, content: body }.render()
 }
 
-/// Renders the variable part of a page. `events` are the recent events, newest first.
+/// Renders the changing part of a status page. `events` are the recent events, newest first.
 pub(crate) fn content(
     status: &Status,
     history: &History,
@@ -186,11 +186,11 @@ struct ObjectPage<'a> {
 /// A list that was truncated for display.
 struct Limited<T> {
     list: Vec<T>,
-    /// The number of elements left out.
+    /// The number of elements left out of the truncated list.
     more: usize,
 }
 
-/// Selects the elements with the highest levels, and keeps their order.
+/// Truncates a list to its most severe elements, keeping their order.
 fn worst<T>(all: impl IntoIterator<Item = T>, max: usize, level: impl Fn(&T) -> Level) -> Limited<T> {
     let mut selected: Vec<(usize, T)> = all.into_iter().enumerate().collect();
     let more = selected.len().saturating_sub(max);
@@ -202,7 +202,7 @@ fn worst<T>(all: impl IntoIterator<Item = T>, max: usize, level: impl Fn(&T) -> 
     Limited { list: selected.into_iter().map(|(_, element)| element).collect(), more }
 }
 
-/// A service and its realservers, as far as they match the filter.
+/// A service and its realservers, as far as they match the status page's search filter.
 struct Group<'a> {
     service: &'a Service,
     realservers: Limited<&'a Realserver>,
@@ -267,7 +267,7 @@ fn groups<'a>(status: &'a Status, filter: &Filter) -> Limited<Group<'a>> {
     let selected = status.services.iter().filter_map(|service| Some((service, select(service)?)));
     let Limited { list, more } = worst(selected, MAX_SERVICES, |(service, _)| service.state.level());
     let total: usize = list.iter().map(|(_, realservers)| realservers.len()).sum();
-    // The services in the worst state get the first share of `MAX_REALSERVERS`.
+    // The services in the worst state get the first share of the page's limit on realservers.
     let mut by_state: Vec<_> = list.into_iter().enumerate().collect();
     by_state.sort_by_key(|(_, (service, _))| Reverse(service.state));
     let mut room = MAX_REALSERVERS;

@@ -22,7 +22,7 @@ pub(crate) fn before(seconds: i64) -> Timestamp {
     now() - SignedDuration::from_secs(seconds)
 }
 
-/// Control sequences for terminals, browsers and Prometheus.
+/// A test string with characters that terminals, browsers and Prometheus would interpret unless escaped.
 pub(crate) const HOSTILE: &str = "<script>\"x'&\\\n\r\u{1b}[31m\u{9b}\u{202e}\u{0}</script>";
 
 pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Realserver {
@@ -150,7 +150,7 @@ fn cib(version: &str, digest: &str) -> Cib {
     Cib { version: version.into(), term: 7, digest: digest.into(), committed: true }
 }
 
-/// A cluster with problems.
+/// A test fixture: the status of a cluster with problems.
 pub(crate) fn cluster() -> Cluster {
     use LinkState::{Down, Up};
     let second = Node {
@@ -273,7 +273,7 @@ pub(crate) fn routed_vip() -> RoutedVip {
     }
 }
 
-/// A status that uses every field.
+/// A test fixture: a status that uses every field.
 pub(crate) fn rich() -> Status {
     use RealserverState::{Disabled, Down, Draining, Failing, Held, Probing, Up};
     let good = |name| realserver(name, Up, "2 checks passed");
@@ -349,7 +349,7 @@ pub(crate) fn rich() -> Status {
     }
 }
 
-/// A status without problems.
+/// A test fixture: a status without problems.
 pub(crate) fn healthy() -> Status {
     let mut status = rich();
     (status.health, status.problems) = (Health::Ok, Vec::new());
@@ -363,7 +363,7 @@ pub(crate) fn healthy() -> Status {
     status
 }
 
-/// A status in which every text is [`HOSTILE`].
+/// A test fixture: a status in which every text is [`HOSTILE`], and so needs escaping.
 pub(crate) fn hostile() -> Status {
     let text = HOSTILE.to_owned();
     let mut status = rich();
@@ -433,7 +433,7 @@ pub(crate) fn hostile() -> Status {
     status
 }
 
-/// A status with many realservers in `services` services, all in the same state and with long texts.
+/// A test fixture: a status with many realservers in `services` services, all in the same state and with long texts.
 pub(crate) fn many(realservers: usize, services: usize, state: RealserverState) -> Status {
     let long = "0123456 89".repeat(20);
     let of_service = if state == RealserverState::Up { ServiceState::Up } else { ServiceState::Down };

@@ -16,7 +16,7 @@ use crate::cluster::peers::PeerReport;
 use crate::support::format::truncated;
 
 const MAX_PROBLEMS: usize = 20;
-/// The longest text of a problem in a summary, in characters.
+/// The longest text of a problem in the status summary sent to other directors, in characters.
 const MAX_TEXT: usize = 300;
 
 /// Traffic per second, as the kernel estimates it.
@@ -49,28 +49,28 @@ impl Sum for Traffic {
     }
 }
 
-/// The status of one director, as far as the others show it. Unknown fields of later releases are ignored.
+/// The summary of its status that a director sends to the others for display. Unknown fields of later releases are ignored.
 #[serde_as]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
-    /// The sender's version of lvsd.
+    /// The sending director's version of lvsd.
     pub version: String,
-    /// When the status was built, by the sender's clock.
+    /// When the status was built, by the sending director's clock.
     pub generated_at: Option<Timestamp>,
-    /// When the summary arrived, by the receiver's clock.
+    /// When the status summary arrived, by the receiving director's clock.
     #[serde(skip)]
     pub received_at: Option<Timestamp>,
-    /// The sender's worst problems. Problems with an unknown severity are left out.
+    /// The sending director's worst problems. Problems with an unknown severity are left out.
     #[serde_as(as = "VecSkipError<FromInto<Problem>>")]
     pub problems: Vec<Finding>,
     /// Why the director is not ready to take over VIPs.
     pub not_ready: Option<String>,
-    /// For how many seconds the sender distrusts nodes, by name.
+    /// The remaining seconds of flap damping that the sending director applies to each node, by node name.
     pub distrusts: BTreeMap<String, u64>,
     /// Services with traffic or connections, by name.
     pub services: BTreeMap<String, ServiceSummary>,
-    /// A copy for peers of earlier releases, which get no separate reports.
+    /// A copy of the director's report to its peers, for earlier releases, which do not get it as a separate message.
     #[serde(flatten)]
     pub report: PeerReport,
 }
@@ -120,17 +120,17 @@ impl Summary {
         }
     }
 
-    /// The traffic of all services.
+    /// The director's traffic, summed over all services.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         self.services.values().map(|service| service.traffic).sum()
     }
 }
 
-/// Whether this director gets the packets for a service. Otherwise it may have copies of the connections.
+/// Whether this director gets the packets for a service. Otherwise it may have synchronised copies of the service's connections.
 fn serves(vips: &[Vip], service: &Service) -> bool {
     if service.protocol == "fwm" {
-        // A mark can belong to packets for any VIP.
+        // A firewall-mark service can match packets for any VIP.
         return vips.is_empty() || vips.iter().any(|vip| vip.mine);
     }
     vips.iter().find(|vip| service.vip.as_ref() == Some(&vip.name)).is_none_or(|vip| vip.mine)

@@ -10,21 +10,21 @@ use super::{Diagnosis, Finding, Realserver, RoutedVip, RoutedVipDirector, Servic
 use crate::support::events::Event;
 use crate::support::format::{age, duration, instant, rate, short_digest, truncated};
 
-/// The number of events in an explanation.
+/// The maximum number of events that `lvsd explain` shows.
 const MAX_EVENTS: usize = 20;
 
 /// The capabilities of the terminal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Style {
     pub colour: bool,
-    /// The number of columns at which rows of tables wrap.
+    /// The terminal width, in characters, at which table rows wrap.
     pub width: Option<usize>,
 }
 
 /// A column of a table: title, alignment, content.
 type Column<T> = (&'static str, Align, fn(&T, Timestamp) -> Cell);
 
-/// The columns of realservers.
+/// The columns of the realserver table in `lvsd status`.
 const REALSERVER: [Column<Realserver>; 10] = [
     ("realserver", Align::Left, |realserver, _| Cell::new(&realserver.name)),
     ("address", Align::Left, |realserver, _| Cell::new(&realserver.address)),
@@ -91,7 +91,8 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
     writer.text
 }
 
-/// Explains the state of an object. `events` are the recent events, newest first. Fails if the object does not exist.
+/// Explains the state of a service, realserver, VIP or node. `events` are the recent events, newest first. Fails if the object does not
+/// exist.
 pub fn explain(
     status: &Status,
     object: &Subject,
@@ -193,7 +194,7 @@ fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option
 /// The output of `lvsd doctor`.
 #[must_use]
 pub fn diagnosis(Diagnosis { findings, skipped }: &Diagnosis, colour: bool) -> String {
-    // Set no width: a suggested command that is cut off could do harm.
+    // Set no terminal width: a suggested command that is cut off could do harm.
     let mut writer = StyledWriter { style: Style { colour, width: None }, text: String::new() };
     writer.line(&[match findings.len() {
         0 => Cell::coloured(Level::Good, "no findings"),
@@ -218,7 +219,7 @@ fn write_finding(writer: &mut StyledWriter, Finding { code, object, what, effect
     for line in [what.clone(), format!("clients: {effect}")] {
         writer.line(&[Cell::new(""), Cell::new(""), Cell::new(line)]);
     }
-    // A command can list all realservers, and must not end after `Cell::MAX` characters.
+    // A suggested command can list all realservers, and must not be cut off after `Cell::MAX` characters.
     let command = Cell { text: truncated(&format!("# {command}"), usize::MAX), ..Cell::new("") };
     writer.line(&[Cell::new(""), Cell::new(""), command]);
 }
@@ -250,7 +251,7 @@ fn node_row(cluster: &Cluster, node: &Node, now: Timestamp) -> Vec<Cell> {
         let text = format!("{} {}, {} lost", link.address, link.state.into_str(), link.lost);
         Cell::coloured(link.state.level(), text)
     }));
-    // This node has no links to itself, but all rows need the same number of cells.
+    // This node has no heartbeat links to itself, but all table rows need the same number of cells.
     let links = cluster.nodes.iter().map(|node| node.links.len()).max().unwrap_or_default();
     row.extend((node.links.len()..links).map(|_| Cell::new("")));
     row.push(Cell::new(cluster.remark(node)));
@@ -342,7 +343,7 @@ struct Cell {
 }
 
 impl Cell {
-    /// The maximum length of a text, in characters.
+    /// The maximum length of a table cell's text, in characters.
     const MAX: usize = 500;
 
     fn new(text: impl AsRef<str>) -> Self {
@@ -354,7 +355,7 @@ impl Cell {
     }
 }
 
-/// The width of each column.
+/// The width of each column of a table.
 fn widths<'a>(rows: impl IntoIterator<Item = &'a Vec<Cell>>) -> Vec<usize> {
     let mut widths = Vec::new();
     for row in rows {
@@ -372,16 +373,16 @@ struct StyledWriter {
 }
 
 impl StyledWriter {
-    /// The space between columns.
+    /// The space between the columns of a table.
     const GAP: &'static str = "  ";
-    /// The indentation of wrapped rows.
+    /// The indentation of the continuation lines of a wrapped table row.
     const INDENT: usize = 8;
 
     fn title(&mut self, title: &str) {
         self.text.extend(["\n", &truncated(title, Cell::MAX).to_uppercase(), "\n"]);
     }
 
-    /// Writes cells that are not part of a table. They do not wrap.
+    /// Writes a line of styled text outside any table, without wrapping it.
     fn line(&mut self, cells: &[Cell]) {
         for (index, cell) in cells.iter().enumerate() {
             self.text.push_str(if index == 0 { "" } else { Self::GAP });

@@ -14,7 +14,7 @@ use crate::support::format::{connections, span};
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum Level {
     Good,
-    /// Not in service, as intended.
+    /// The display level of something that is out of service on purpose.
     Note,
     Warn,
     Bad,
@@ -111,7 +111,7 @@ impl Status {
 }
 
 impl Service {
-    /// The realservers, highest level first.
+    /// The realservers, most severe state first.
     #[must_use]
     pub fn realservers_by_level(&self) -> Vec<&Realserver> {
         let mut realservers: Vec<&Realserver> = self.realservers.iter().collect();
@@ -140,7 +140,7 @@ impl Cluster {
         facts.into_iter().chain(tie_break).collect()
     }
 
-    /// The numbers of rejected datagrams.
+    /// Formats the numbers of rejected cluster datagrams, by reason.
     #[must_use]
     pub fn rejections(&self) -> String {
         let unknown =
@@ -150,7 +150,7 @@ impl Cluster {
         rejected.chain(unknown).collect::<Vec<_>>().join(", ")
     }
 
-    /// What is special about a node, apart from its state.
+    /// Remarks on a node apart from its state, such as a differing configuration file.
     #[must_use]
     pub fn remark(&self, node: &Node) -> String {
         let mut remarks = Vec::new();

@@ -48,8 +48,8 @@ impl<T: Send + 'static> Pending<T> {
 pub(crate) struct LatestWriter<T>(Sender<T>);
 
 impl<T: Send + 'static> LatestWriter<T> {
-    /// Starts the thread and runs `open` in it. `open` returns the function that stores a value and tells whether it succeeded. A failed
-    /// write is retried until a newer value arrives or the writer is dropped.
+    /// Starts the writer thread and runs `open` in it. `open` returns the function that stores a value and tells whether it succeeded. A
+    /// failed write is retried until a newer value arrives or the writer is dropped.
     pub(crate) fn start<W: FnMut(&T) -> bool>(
         name: &str,
         open: impl FnOnce() -> W + Send + 'static,
@@ -74,7 +74,7 @@ impl<T: Send + 'static> LatestWriter<T> {
     }
 
     pub(crate) fn write(&self, value: T) {
-        // The thread runs as long as the queue exists.
+        // Sending cannot fail, since the writer thread runs as long as its queue exists.
         let _ = self.0.send(value);
     }
 }

@@ -15,21 +15,21 @@ use crate::support::threads;
 
 pub use crate::config::Kind;
 
-/// The number of events in memory.
+/// The maximum number of recent events kept in memory.
 const CAPACITY: usize = 1000;
-/// How many objects of one change get an event of their own.
+/// How many objects affected by one change get an event of their own. The rest share one summary event.
 pub const MAX_EVENTS: usize = 20;
 
-/// Why the director did something.
+/// The cause recorded with an event: why the director acted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub enum Cause {
     Start,
     Reload,
-    /// Another program changed the kernel.
+    /// Another program changed kernel state that lvsd manages.
     Drift,
     Drain,
-    /// An earlier attempt failed.
+    /// The director retried a kernel operation that had failed.
     Retry,
     Release,
     /// The health of a realserver changed.
@@ -74,7 +74,7 @@ pub enum Subkind {
     Other,
 }
 
-/// The recent events. Clones share them.
+/// The in-memory log of the daemon's recent events. Clones share it.
 #[derive(Clone, Default)]
 pub struct Events {
     log: Arc<Mutex<EventLog>>,
@@ -84,12 +84,12 @@ pub struct Events {
 #[derive(Default)]
 struct EventLog {
     recent: VecDeque<Event>,
-    /// The number of events since the daemon started.
+    /// The number of events of each kind since the daemon started.
     totals: BTreeMap<Kind, u64>,
 }
 
 impl Events {
-    /// Logs an event and keeps it.
+    /// Writes an event to the log, and adds it to the recent events in memory.
     pub fn record(
         &self,
         kind: Kind,
@@ -145,14 +145,14 @@ impl Events {
         self.record_others(kind, items.count(), others, cause);
     }
 
-    /// Records one event for `count` more objects, if there are any.
+    /// Records one summary event for the `count` objects that got no event of their own, if there are any.
     pub fn record_others(&self, kind: Kind, count: usize, what: &str, cause: Cause) {
         if count > 0 {
             self.record(kind, Object::More(count), what, cause);
         }
     }
 
-    /// The recent events after `id`, oldest first.
+    /// The recent events with an ID greater than `id`, oldest first.
     #[must_use]
     pub fn since(&self, id: u64) -> Vec<Event> {
         self.log().recent.iter().filter(|event| event.id > id).cloned().collect()
@@ -172,9 +172,9 @@ impl Events {
         Kind::VARIANTS.iter().map(total).collect()
     }
 
-    /// Waits for an event after `id`.
+    /// Waits until an event with an ID greater than `id` is recorded.
     pub async fn wait_after(&self, id: u64) {
-        // The sender lives as long as `self`.
+        // Waiting cannot fail, since the channel's sender lives as long as `self`.
         drop(self.last_id.subscribe().wait_for(|last| *last > id).await);
     }
 

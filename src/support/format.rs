@@ -28,13 +28,13 @@ fn grouped(number: u64) -> String {
     groups.collect::<Vec<_>>().join(",")
 }
 
-/// Two hexadecimal digits for each byte.
+/// Formats bytes as two hexadecimal digits each.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"))
 }
 
-/// Replaces control characters.
+/// Replaces the control characters in a text, so that it is safe to display.
 #[must_use]
 pub fn printable(text: &str) -> String {
     text.replace(is_control, "\u{fffd}")
@@ -65,13 +65,13 @@ pub fn truncated(text: &str, max: usize) -> String {
     }
 }
 
-/// The time between `at` and `now`.
+/// Formats the time elapsed since a timestamp.
 #[must_use]
 pub fn age(now: Timestamp, at: Timestamp) -> String {
     span(now.duration_since(at).as_secs().max(0).unsigned_abs())
 }
 
-/// The time between `at` and `now`, which after the first minute changes at most once a minute.
+/// Formats the time elapsed since a timestamp, without seconds after the first minute, so that the text changes at most once a minute.
 #[must_use]
 pub fn short_age(now: Timestamp, at: Timestamp) -> String {
     let age = age(now, at);
@@ -81,7 +81,7 @@ pub fn short_age(now: Timestamp, at: Timestamp) -> String {
     }
 }
 
-/// A number of seconds in the two largest units.
+/// Formats a duration in its two largest units, such as hours and minutes.
 #[must_use]
 pub fn span(seconds: u64) -> String {
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86400);
@@ -93,7 +93,7 @@ pub fn span(seconds: u64) -> String {
     }
 }
 
-/// A time to the second, in UTC.
+/// Formats a timestamp to the second, in UTC.
 #[must_use]
 pub fn instant(at: Timestamp) -> String {
     format!("{at:.0}")
@@ -113,7 +113,7 @@ pub fn rate(per_second: f64) -> String {
     }
 }
 
-/// The start of a digest.
+/// Abbreviates a SHA-256 digest for display.
 #[must_use]
 pub fn short_digest(sha256: &str) -> &str {
     sha256.get(..8).unwrap_or(sha256)

@@ -11,16 +11,17 @@ use nix::unistd::{SysconfVar, sysconf};
 const BLOCK: usize = 16;
 /// The growth in resident pages that triggers a search for gaps in the heap.
 const GROWTH: usize = 128;
-/// The maximum number of `trim` calls between two searches. Freeing memory also leaves gaps, without changing the resident size.
+/// The maximum number of `trim` calls between two searches for gaps in the heap. Freeing memory also leaves gaps, without changing the
+/// resident size.
 const MAX_CALLS: u8 = 10;
 
 /// Returns free gaps inside the heap to the kernel. The allocator returns only the end of its heap, but a reload or a large answer leaves
 /// gaps of megabytes.
 #[derive(Debug, Default)]
 pub struct Trimmer {
-    /// The resident pages after the last search.
+    /// The process's resident pages after the last search for gaps in the heap.
     resident: usize,
-    /// The number of `trim` calls since the last search.
+    /// The number of `trim` calls since the last search for gaps in the heap.
     calls: u8,
 }
 
@@ -40,11 +41,11 @@ impl Trimmer {
 /// Disables transparent huge pages, with which the kernel would refill the heap's gaps and fill thread stacks. Child processes inherit this
 /// setting.
 pub fn use_small_pages() {
-    // A failure costs only memory.
+    // Failing to disable transparent huge pages only costs memory.
     let _ = prctl::set_thp_disable(true);
 }
 
-/// The size of this process, see `proc_pid_statm(5)`.
+/// The memory use of this process in pages, see `proc_pid_statm(5)`.
 struct Pages {
     mapped: usize,
     /// The resident pages, excluding file-backed pages.
@@ -59,7 +60,7 @@ impl Pages {
     }
 }
 
-/// Allocates the gaps, discards their pages, and frees them again.
+/// Returns the heap's free gaps to the kernel: allocates them, discards their pages, and frees them again.
 fn discard_gaps() -> Option<()> {
     let page = usize::try_from(sysconf(SysconfVar::PAGE_SIZE).ok()??).ok()?;
     let Pages { mapped, resident } = Pages::read()?;

@@ -19,10 +19,10 @@ use tracing_subscriber::{Layer, Registry, fmt, registry, reload};
 use journal::Journal;
 use stderr::Queue;
 
-/// The environment variable with the filter.
+/// The environment variable with the log filter.
 const VARIABLE: &str = "LVSD_LOG";
 
-/// The filter of this process. There is one log, as `tracing` has one global subscriber.
+/// The log filter of this process. There is one log, as `tracing` has one global subscriber.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
 /// The queue of the thread that writes to standard error. Not set if the journal gets the log.
@@ -59,7 +59,7 @@ fn default_filter() -> Targets {
     Targets::new().with_default(LevelFilter::INFO)
 }
 
-/// Why the filter cannot be read or changed.
+/// Why the log filter cannot be read or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FilterError {
     #[error(
@@ -71,20 +71,20 @@ pub enum FilterError {
     NoLog,
 }
 
-/// Returns the current filter.
+/// Returns the current log filter.
 pub fn filter() -> Result<String, FilterError> {
     let handle = FILTER.get().ok_or(FilterError::NoLog)?;
     handle.with_current(ToString::to_string).map_err(|_| FilterError::NoLog)
 }
 
-/// Replaces the filter until the process ends.
+/// Replaces the log filter until the process ends.
 pub fn set_filter(text: &str) -> Result<(), FilterError> {
     let filter = parse(text)?;
     let handle = FILTER.get().ok_or(FilterError::NoLog)?;
     handle.reload(filter).map_err(|_| FilterError::NoLog)
 }
 
-/// Reads a list of `LEVEL` and `MODULE=LEVEL`. [`Targets`] would also accept a misspelt level, as the name of a module.
+/// Parses a log filter, a list of `LEVEL` and `MODULE=LEVEL`. [`Targets`] would also accept a misspelt level, as the name of a module.
 fn parse(text: &str) -> Result<Targets, FilterError> {
     text.split(',').map(str::trim).try_fold(Targets::new(), |filter, part| {
         let (module, level) =

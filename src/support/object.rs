@@ -21,10 +21,10 @@ pub enum Object {
     /// A service as the kernel has it: its name, and its protocol and address.
     #[strum(to_string = "{0} ({1})")]
     IpvsService(String, String),
-    /// A realserver in a finding: the names of its service and of the realserver.
+    /// A realserver as the subject of a diagnosed problem: the names of its service and of the realserver.
     #[strum(to_string = "realserver {0}/{1}")]
     Realserver(String, String),
-    /// A realserver in an event: the names of its service and of the realserver.
+    /// A realserver as the subject of an event: the names of its service and of the realserver.
     #[strum(to_string = "{0}/{1}")]
     Member(String, String),
     #[strum(to_string = "vip {0}")]
@@ -88,7 +88,8 @@ impl Object {
     }
 }
 
-/// Reads the text of an object without loss: an unknown spelling, for example of a later release, becomes [`Object::Named`].
+/// Parses the subject of an event or a problem without loss: an unknown spelling, for example of a later release, becomes
+/// [`Object::Named`].
 impl<T: AsRef<str>> From<T> for Object {
     fn from(text: T) -> Self {
         let text = text.as_ref();

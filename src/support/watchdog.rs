@@ -7,16 +7,17 @@ use std::{fs, io, thread};
 
 use crate::support::threads;
 
-/// How often a component reports if it has nothing else to do.
+/// How often an idle component of the daemon reports to the watchdog.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The idle report interval of a component that also reports when it wakes, so that its work still has the whole [`TIMEOUT`].
+/// The idle interval between watchdog reports of a component that also reports when it wakes, so that its work still has the whole
+/// [`TIMEOUT`].
 pub(crate) const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(7);
 /// How often the watchdog thread looks for hung components.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A component that has not reported for this long counts as hung. The kernel may need 5 s for an answer.
+/// A component that has not reported to the watchdog for this long counts as hung. The kernel may need 5 s for an answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A part of the daemon with a loop of its own.
+/// A part of the daemon with a loop of its own, which the watchdog monitors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Component {
     Director,
@@ -39,20 +40,20 @@ impl Component {
     }
 }
 
-/// The progress of all components. All clones share it.
+/// The watchdog, which tracks the progress of the daemon's components. Clones share its state.
 #[derive(Clone, Debug, Default)]
 pub struct Watchdog(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// Counts the reports of each component.
+    /// How often each component has reported progress to the watchdog.
     reports: [AtomicU32; Component::ALL.len()],
-    /// A bit for each component that hangs.
+    /// A bit mask of the components that the watchdog considers hung.
     hung: AtomicU8,
 }
 
 impl Watchdog {
-    /// Starts the thread that looks for components that hang. It ends when all clones are dropped.
+    /// Starts the watchdog thread, which looks for hung components. It ends when all clones are dropped.
     pub fn start() -> io::Result<Self> {
         let watchdog = Self::default();
         let shared = Arc::downgrade(&watchdog.0);
@@ -74,7 +75,7 @@ impl Watchdog {
         }
     }
 
-    /// The first component that hangs.
+    /// The first component that the watchdog considers hung, if any.
     #[must_use]
     pub fn hung(&self) -> Option<Component> {
         let hung = self.0.hung.load(Ordering::Relaxed);
@@ -96,7 +97,7 @@ fn watch(shared: &Weak<Shared>) {
             }
         }
         if !needs_restart(hung, waits_for_disk) {
-            // Fails only if there is no service manager.
+            // Notifying systemd fails only if there is no service manager.
             let _ = sd_notify::notify(&[sd_notify::NotifyState::Watchdog]);
         }
         drop(shared);
@@ -118,13 +119,13 @@ fn waits_for_disk() -> bool {
     states.any(|status| status.contains("\nState:\tD"))
 }
 
-/// For how many checks each component has not reported. Counting checks instead of time avoids false alarms after the whole process was
-/// stopped.
+/// For how many watchdog checks each component has reported no progress. Counting checks instead of time avoids false alarms after the
+/// whole process was stopped.
 #[derive(Debug, Default)]
 struct Silences([(u32, u32); Component::ALL.len()]);
 
 impl Silences {
-    /// Returns a bit for each component that hangs.
+    /// Runs one watchdog check, and returns a bit mask of the hung components.
     fn update(&mut self, reports: [u32; Component::ALL.len()]) -> u8 {
         let mut hung = 0;
         for (index, (known, silence)) in self.0.iter_mut().enumerate() {

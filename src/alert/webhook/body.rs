@@ -14,10 +14,11 @@ use crate::alert::scope::is_common;
 use crate::config::{Occasion, WebhookFormat};
 use crate::support::format::{hex, truncated};
 
-/// With these limits, the escaped text stays below 16,383 characters for Mattermost, and a card below 28 kB for Teams.
+/// Limits on the lines of a chat notification. With them, the escaped text stays below 16,383 characters for Mattermost, and a card below
+/// 28 kB for Teams.
 const MAX_LINES: usize = 12;
 const MAX_LINE_LENGTH: usize = 240;
-/// For how long an alert stays open in Alertmanager without a repetition.
+/// For how long an alert stays open in Alertmanager without being resent.
 const LIFETIME: Duration = Duration::from_secs(300);
 
 pub(in crate::alert) fn body(format: &WebhookFormat, origin: Origin<'_>, message: &Message) -> Value {
@@ -57,7 +58,7 @@ fn slack(origin: Origin<'_>, message: &Message) -> Value {
     json!({ "text": text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;") })
 }
 
-/// An Adaptive Card. Unlike a `TextBlock`, a `TextRun` has no Markdown.
+/// The body for Microsoft Teams, an Adaptive Card. Unlike a `TextBlock`, a `TextRun` has no Markdown.
 fn teams(origin: Origin<'_>, message: &Message) -> Value {
     let paragraph = |text: String, weight| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": text, "weight": weight }] });
     let mut paragraphs = vec![paragraph(message.subject(), "bolder")];
@@ -120,7 +121,7 @@ fn alertmanager(origin: Origin<'_>, message: &Message, now: Timestamp) -> Value 
     }])
 }
 
-/// The labels that identify the incident at the receiver. The node is left out if any director can send the end.
+/// The labels that identify the incident at the receiver. The node is left out if any director can resolve the incident.
 fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, String> {
     let Incident { problem, object } = Incident::of(message);
     let is_of_node = origin.cluster.is_none() || !is_common(problem);
@@ -129,7 +130,7 @@ fn identity(origin: Origin<'_>, message: &Message) -> BTreeMap<&'static str, Str
         ("cluster", origin.cluster.map(str::to_owned)),
         ("node", is_of_node.then(|| origin.node.to_owned())),
         (if matches!(problem, Occasion::Event(_)) { "object" } else { "service" }, Some(object.to_string())),
-        // The timestamp makes each test a new incident, so that it notifies even while the previous test is open.
+        // The timestamp makes each test alert a new incident, so that it notifies even while the previous test is open.
         ("at", (problem == Occasion::Test).then(|| message.at.to_string())),
     ];
     labels.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()

@@ -11,18 +11,19 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-/// The number of long-lived connections. At 10 unauthenticated connections, sshd starts to refuse other clients.
+/// The number of long-lived test connections. At 10 unauthenticated connections, sshd starts to refuse other clients.
 const OPEN: usize = 8;
-/// The time between two new connections.
+/// The interval at which the test client opens new connections.
 const NEW_INTERVAL: Duration = Duration::from_millis(20);
 /// The retransmission timeout of a new connection.
 const REPEAT: Duration = Duration::from_millis(200);
-/// A connection is lost after this long without a reply while other connections get replies. A new owner sends no resets for 3 s.
+/// A test connection is lost after this long without a reply while other connections get replies. A VIP's new owner sends no resets for 3
+/// s.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// All connections are lost after this long without a reply on any connection.
+/// All test connections count as lost after this long without a reply on any connection.
 const OUTAGE: Duration = Duration::from_secs(5);
 
-/// What a connection counts as in [`Losses`].
+/// Whether a test connection counts as established or as new in [`Losses`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Open,
@@ -39,10 +40,10 @@ pub(super) enum Flag {
     KeepAlive,
 }
 
-/// A TCP segment in either direction.
+/// A TCP segment that the test client sends or receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
-    /// The client's port.
+    /// The test client's TCP port.
     pub(super) port: u16,
     pub(super) flag: Flag,
     pub(super) sequence: u32,
@@ -54,9 +55,9 @@ pub(super) struct Segment {
 /// The outage and the lost connections during one move of a VIP.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Losses {
-    /// The longest time without any answer.
+    /// The longest time without a reply on any test connection.
     pub(crate) gap_seconds: f64,
-    /// The number of connections established before the move, except those that the server has closed.
+    /// The number of connections established before the VIP moved, except those that the server has closed.
     pub(crate) open: usize,
     pub(crate) open_lost: usize,
     /// The number of connections started during the measurement.
@@ -71,7 +72,7 @@ impl Losses {
 }
 
 struct Connection {
-    /// How the connection counts in `Losses`. `None` if it started too late to count.
+    /// Whether the test connection counts as established or as new. `None` if it started too late to count.
     kind: Option<Kind>,
     /// Whether the connection is long-lived. Other connections are closed after their first keep-alive.
     stays: bool,
@@ -88,14 +89,14 @@ pub(super) struct Client {
     /// The current connections, by client port.
     connections: BTreeMap<u16, Connection>,
     next_new: Instant,
-    /// When any connection was last answered.
+    /// When any test connection was last answered.
     heard: Instant,
     /// When the last long outage ended. Connection timeouts restart at that time.
     resumed: Instant,
     /// The end of the measurement. Later connections do not count, and earlier connections need one more reply after this time.
     end: Option<Instant>,
     losses: Losses,
-    /// The ports that were closed during this measurement.
+    /// The client ports of the test connections closed during this measurement.
     closed: Vec<u16>,
     segments: Vec<Segment>,
 }

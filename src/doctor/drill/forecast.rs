@@ -9,7 +9,7 @@ use ipvs::Forward;
 
 use crate::config::{Config, Vip, VirtualService};
 
-/// Why clients would lose connections if this VIP moved alone.
+/// Why clients would lose connections if this VIP moved to another director without the other VIPs.
 pub(crate) fn obstacle(config: &Config, cib: &Cib, name: &str) -> Option<String> {
     let vip = config.vips.iter().find(|vip| vip.name.as_str() == name)?;
     let mut services =

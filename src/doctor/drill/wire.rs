@@ -24,25 +24,25 @@ use crate::kernel::{Injector, InterfaceAddress, probe_frame, random};
 
 /// The client's source ports, below the kernel's ephemeral range. No port is reused, because IPVS remembers its connection.
 const PORTS: RangeInclusive<u16> = 16_384..=32_767;
-/// How many frames are read at once, so that a flood does not stop the drill.
+/// How many Ethernet frames are read at once, so that a flood does not stop the failover drill.
 const BATCH: usize = 4096;
-/// How long replies from a former owner may still be in flight: longer than a round trip on a LAN.
+/// How long replies from the VIP's former owner may still be in flight: longer than a round trip on a LAN.
 const IN_FLIGHT: Duration = Duration::from_millis(100);
 const HOP_LIMIT: u8 = 64;
 const WINDOW: u16 = u16::MAX;
-/// `ret #0` in classic BPF.
+/// A socket filter that drops every packet: `ret #0` in classic BPF.
 const DROP_ALL: SockFilter = SockFilter::new(0x06, 0, 0, 0);
 
 pub(super) struct Wire {
     server: SocketAddr,
-    /// The network of `source`.
+    /// The subnet of the test client's source address.
     network: IpNet,
     source: IpAddr,
     index: u32,
     mac: MacAddr,
     /// The MAC address that last announced the VIP.
     owner: Option<MacAddr>,
-    /// The MAC address of the previous owner, and when the owner changed.
+    /// The MAC address of the VIP's previous owner, and when the owner changed.
     former: Option<(MacAddr, Instant)>,
     /// The ARP request or neighbour solicitation for the VIP, sent while the owner is unknown.
     probe_frame: Vec<u8>,
@@ -165,7 +165,7 @@ impl Wire {
         let is_owner = self.owner == Some(self.mac);
         let former = self.former.filter(|_| is_owner);
         let counts = |(mac, source, segment): &(MacAddr, IpAddr, Segment)| {
-            // With NAT, an on-link realserver replies from its own address, and the owner sees replies before it translates them.
+            // With NAT, an on-link realserver replies from its own address, and the VIP's owner sees replies before it translates them.
             let is_for_client = is_owner || *source == self.server.ip() || self.network.contains(source);
             is_for_client
                 && !former.is_some_and(|(former, since)| is_artefact(segment.flag, *mac, former, now - since))
@@ -174,14 +174,15 @@ impl Wire {
     }
 }
 
-/// Whether the client gets a segment only because it runs on the director that has taken the VIP over, `elapsed` ago.
+/// Whether the test client gets a TCP segment only because it runs on the director that has taken the VIP over, `elapsed` ago.
 fn is_artefact(flag: Flag, sender: MacAddr, former_owner: MacAddr, elapsed: Duration) -> bool {
     const LOOPBACK: MacAddr = [0; 6];
     match flag {
-        // Half-open connections arrive after the takeover, and until then the kernel resets them. The lease filter keeps these resets from
-        // real clients, but is not on the loopback interface. A connection that is really lost is reset again later.
+        // Half-open connections are synchronised after the takeover, and until then the kernel resets them. The lease filter keeps these
+        // resets from real clients, but is not on the loopback interface. A connection that is really lost is reset again later.
         Flag::Reset if sender == LOOPBACK => elapsed < DROP_RESETS,
-        // A former owner that is also a realserver mistakes the client's last frames for forwarded packets, since they come from the new owner.
+        // A former VIP owner that is also a realserver mistakes the test client's last frames for forwarded packets, since they come from
+        // the new owner.
         Flag::Syn | Flag::Reset => sender == former_owner && elapsed < IN_FLIGHT,
         _ => false,
     }

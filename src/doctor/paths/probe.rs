@@ -22,9 +22,9 @@ const MAX_FRAMES: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The path works. For a tunnel, `segment` is the MSS that the realserver announces.
+    /// The realserver responds through the VIP. For a tunnel, `segment` is the MSS that the realserver announces.
     Works { segment: Option<u32> },
-    /// The path works only for small packets.
+    /// Only small packets get through to the realserver: an MTU black hole.
     LosesLargePackets(BlackHole),
     /// The realserver replies, but this director drops the replies.
     Dropped,
@@ -45,7 +45,7 @@ enum Answer {
     None,
 }
 
-/// What the probes of an examination share.
+/// The prober and the concurrency limits that all probes of one `lvsd doctor` run share.
 pub(super) struct Shared {
     prober: Prober,
     probes: Semaphore,
@@ -65,9 +65,9 @@ impl Shared {
 pub(super) struct Probe {
     /// The realserver's own address.
     pub(super) address: SocketAddr,
-    /// A monitor that connects through the VIP.
+    /// A health check that connects to the realserver through the VIP.
     pub(super) monitor: Monitor,
-    /// Whether the monitor uses the protocol of the service. Otherwise, a refusal is as good as an answer.
+    /// Whether the probe uses the protocol of the service. Otherwise, a refused connection is as good as an answer.
     pub(super) has_protocol: bool,
     pub(super) answers_from: IpAddr,
     /// The index of the interface that leads to the realserver.

@@ -29,11 +29,11 @@ pub(crate) struct ClusterSnapshot<'a> {
     /// The status summaries received from the other directors.
     pub(crate) summaries: BTreeMap<NodeId, Arc<Summary>>,
     pub(crate) history: &'a History,
-    /// The placement of each VIP if its owner fails.
+    /// Which node would get each VIP if its owner failed.
     pub(crate) takeovers: Vec<PredictedPlacement>,
-    /// The placement of each VIP now.
+    /// Which node should own each VIP in the cluster's current state.
     pub(crate) placements: Vec<PredictedPlacement>,
-    /// The current time, on the clock of the report.
+    /// The current time on the boot clock, which the cluster thread's report uses.
     pub(crate) moment: BootTime,
     pub(crate) now: Timestamp,
 }
@@ -133,7 +133,7 @@ impl ClusterSnapshot<'_> {
         Some(detail.unwrap_or_else(|| kind.to_string()))
     }
 
-    /// What this node lacks since it has returned to the cluster.
+    /// What this node still needs after rejoining the cluster before it can take over VIPs, such as synchronised connections.
     fn missing(&self) -> Option<String> {
         let Missing { connections, checks, packets } = self.report.view.missing;
         let names: Vec<_> = connections.iter().map(|node| self.names.node(node)).collect();

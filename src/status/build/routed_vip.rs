@@ -15,7 +15,7 @@ use crate::status::{RouteState, RoutedVip, RoutedVipDirector};
 pub(super) struct Route {
     pub(super) state: RouteState,
     pub(super) since: Timestamp,
-    /// The number of services with a server. `None` before the first checks.
+    /// How many of the routed VIP's services have a server. `None` before the first health checks.
     pub(super) serving: Option<u8>,
     pub(super) standby: bool,
     /// Why the VIP is not advertised although it should be.
@@ -34,12 +34,12 @@ pub(super) struct ClusterView<'a> {
 struct Candidate {
     node: String,
     state: NodeState,
-    /// What the director reports, if it is heard.
+    /// The director's own report on the routed VIP. `None` if its heartbeats do not arrive.
     report: Option<cluster::RoutedVip>,
     is_ready: bool,
 }
 
-/// Returns the status of a VIP with `services` services. `node` is the name of this director.
+/// Returns the status of a routed VIP, given the number of its services. `node` is the name of this director.
 pub(super) fn routed_vip(
     vip: &config::RoutedVip,
     services: usize,

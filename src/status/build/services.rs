@@ -197,7 +197,7 @@ impl Snapshot<'_> {
         })
     }
 
-    /// A service that left the configuration, with its first realserver.
+    /// Builds the status of a service that left the configuration, with its first realserver.
     fn deleted_service(&self, name: &str, realserver: status::Realserver) -> Option<status::Service> {
         let owned = self.owned.services.iter().filter(|(_, owned)| owned.name == name);
         let ids: Vec<ServiceId> = owned.map(|(id, _)| *id).collect();
@@ -241,7 +241,7 @@ impl Snapshot<'_> {
         let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
         let unreached = path.as_ref().filter(|path| is_up && !path.works);
         let unreached = unreached.map(|it| format_compact!("but {} {}", it.check.code, it.check.detail));
-        // Omit the generic reason for an override, since `set_by` and `agent_report` are more specific.
+        // Omit the generic reason for an overridden realserver, since the operator's name or the agent's report is more specific.
         let reason = member.is_none_or(|member| member.reason != Reason::Overridden).then_some(reason);
         let reason = reason.into_iter().chain(unreached).chain(set_by).chain(agent_report).join_compact("; ");
         status::Realserver {

@@ -18,20 +18,20 @@ use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
 use crate::status::{ActiveConfig, Finding};
 
-/// The components of a director at one moment.
+/// The state of a director's components at one moment, from which the status is built.
 pub(crate) struct Snapshot<'a> {
     pub(crate) number: u64,
     pub(crate) now: Timestamp,
-    /// `now` on the monotonic clock.
+    /// The time of the snapshot on the monotonic clock.
     pub(crate) instant: Instant,
     pub(crate) node: &'a str,
 
     pub(crate) config: &'a Config,
     pub(crate) file: &'a ActiveConfig,
-    /// When and why the latest version of the file was rejected.
+    /// When and why the latest version of the configuration file was rejected.
     pub(crate) rejected: Option<&'a (Timestamp, String)>,
     pub(crate) lookup_problems: Vec<(&'a Source, Timestamp, String)>,
-    /// The warnings about checks through VIPs that have no slot.
+    /// The warnings about health checks through VIPs for which no firewall mark was left.
     pub(crate) path_limits: &'a [String],
 
     pub(crate) overrides: &'a Overrides,

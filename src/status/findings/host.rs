@@ -11,7 +11,7 @@ use crate::kernel::host::Host;
 use crate::status::Finding;
 use crate::support::object::Object;
 
-/// A table counts as nearly full from this percentage on.
+/// A kernel table counts as nearly full from this percentage on.
 const NEARLY_FULL: u64 = 90;
 pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
     if config.is_witness {

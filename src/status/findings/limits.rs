@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::status::Finding;
 use crate::support::object::Object;
 
-/// Reports the limits that health checks have reached. `paths` are the warnings about via-VIP checks that got no firewall mark.
+/// Reports the limits that health checks have reached. `paths` are the warnings about checks through VIPs that got no firewall mark.
 pub(crate) fn reached_limits(
     config: &Config,
     paths: &[String],

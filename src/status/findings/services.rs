@@ -12,7 +12,7 @@ use crate::support::object::Object;
 pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Finding> {
     let scheduler = service.definition.scheduler.as_str();
     let by = match (scheduler, service.ids.first().filter(|_| service.realservers.len() > 1)?) {
-        // The packets of a firewall mark can have many destinations.
+        // Firewall-mark services are exempt, since their packets can have many destination addresses.
         ("dh" | "lblc" | "lblcr", ServiceId::Address { .. }) => {
             "the destination, which is the vip for all clients"
         }
@@ -28,10 +28,11 @@ pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Fin
     ))
 }
 
-/// Whether this director may be dropping the replies to via-VIP checks: no such check passes, and conntrack or `rp_filter` is in use.
+/// Whether this director may be dropping the replies to health checks through VIPs: no such check passes, and conntrack or `rp_filter` is
+/// in use.
 #[must_use]
 pub(crate) fn doubts_paths(config: &Config, status: &Status, host: &Host) -> bool {
-    // A strict `rp_filter` accepts the answers on the interface of their VIP.
+    // A strict `rp_filter` accepts replies from a VIP on that VIP's interface, so only other interfaces matter.
     let mut without_vips =
         host.interfaces.iter().filter(|it| config.vips.iter().all(|vip| vip.interface != **it));
     let is_filtering = host.sysctl("netfilter/nf_conntrack_count").is_some_and(|count| count > 0)
@@ -39,7 +40,7 @@ pub(crate) fn doubts_paths(config: &Config, status: &Status, host: &Host) -> boo
     is_filtering && !status.services.iter().any(Service::has_working_path)
 }
 
-/// A single finding that replaces the realservers' broken-path problems while this director may be dropping their replies.
+/// One finding that replaces the reports of realservers unreachable through the VIP, while this director may be dropping their replies.
 pub(crate) fn unverified_paths(config: &Config, status: &Status, host: &Host) -> Option<Finding> {
     let mut realservers = status.services.iter().flat_map(|service| &service.realservers);
     realservers.find(|it| it.state == RealserverState::Up && it.broken_path().is_some())?;

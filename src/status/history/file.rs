@@ -21,7 +21,7 @@ const CHECKSUM_BYTES: usize = 32;
 #[derive(Serialize, Deserialize)]
 struct Head {
     columns: FxHashMap<CompactString, usize>,
-    /// The start of each row, by range.
+    /// The start time of each history row, for each time range of the charts.
     rows: [Vec<i64>; Range::VARIANTS.len()],
     #[serde_as(as = "VecSkipError<_>")]
     annotations: Vec<Annotation>,

@@ -22,9 +22,9 @@ pub(super) struct Charts {
     pub(super) annotations: Vec<(usize, Timestamp, String)>,
     /// The x coordinate and UTC label of each tick on the time axis.
     pub(super) ticks: Vec<(usize, String)>,
-    /// The time of the first value.
+    /// The time of the charts' first value.
     pub(super) start: Timestamp,
-    /// The time between two values, in seconds.
+    /// The time between two values of a chart, in seconds.
     pub(super) step: i64,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Chart {
     pub(super) last: String,
     pub(super) highest: String,
     pub(super) line: String,
-    /// All values as text, separated by commas.
+    /// All values of the chart as text, separated by commas.
     pub(super) values: String,
 }
 
@@ -74,7 +74,7 @@ impl Charts {
     }
 }
 
-/// The time between two ticks in seconds, and their format.
+/// The seconds between two ticks on a chart's time axis, and the format of their labels.
 const fn ticks(range: Range) -> (i64, &'static str) {
     match range {
         Range::QuarterHour => (5 * 60, "%H:%M"),
@@ -89,7 +89,7 @@ impl Chart {
             |value: Option<f32>| value.map_or_else(|| "no data".to_owned(), |value| metric.text(value));
         Self {
             title: metric.title,
-            // The current step may have no value yet.
+            // The current time step may have no sample yet, so fall back to the previous step.
             last: text(values.iter().rev().take(2).find_map(|value| *value)),
             highest: text(values.iter().flatten().copied().reduce(f32::max)),
             line: line(&values, SIZE),

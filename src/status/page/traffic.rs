@@ -11,9 +11,9 @@ const MAX_SERVICES: usize = 6;
 /// The maximum number of realservers shown per service.
 const MAX_REALSERVERS: usize = 8;
 
-/// The path from the clients to the realservers of one VIP.
+/// The status page's diagram of the traffic from the clients to the realservers of one VIP.
 pub(super) struct VipPath<'a> {
-    /// The VIP of the path. `None` groups the services that have no configured VIP.
+    /// The VIP that the traffic diagram shows. `None` groups the services that have no configured VIP.
     pub(super) vip: Option<VipBox<'a>>,
     pub(super) directors: Vec<DirectorBox<'a>>,
     pub(super) services: Limited<ServiceBox<'a>>,
@@ -50,7 +50,7 @@ impl VipPath<'_> {
     }
 }
 
-/// The paths to draw. If there are too many, the paths in the worst state are kept.
+/// The traffic diagrams to draw, one per VIP. If there are too many, those in the worst state are kept.
 pub(super) fn paths(status: &Status) -> Limited<VipPath<'_>> {
     let services = |vip: Option<&str>| {
         let services = status.services.iter().filter(|service| service.vip.as_deref() == vip);
@@ -91,7 +91,7 @@ pub(super) fn paths(status: &Status) -> Limited<VipPath<'_>> {
     worst(paths, MAX_PATHS, VipPath::level)
 }
 
-/// The box of the local director, for addresses that no cluster manages.
+/// The local director's box in the traffic diagram, for addresses that no cluster manages.
 fn this_director(status: &Status, serves: bool) -> DirectorBox<'_> {
     let (level, role) =
         if serves { (Level::Good, "this director") } else { (Level::Bad, "lacks its addresses") };

@@ -25,12 +25,12 @@ pub(super) const ERROR: u8 = 3;
 pub(super) struct Journal {
     socket: UnixDatagram,
     path: PathBuf,
-    /// The number of entries that were lost since the last one that was sent.
+    /// The number of log entries dropped since the last one that reached the journal.
     dropped: AtomicUsize,
 }
 
 impl Journal {
-    /// A connection to the socket at `path`, which does not have to exist yet.
+    /// A connection to journald's socket at `path`, which does not have to exist yet.
     pub(super) fn new(path: impl Into<PathBuf>) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
         // A journal that hangs must not stop the threads that log.
@@ -78,7 +78,7 @@ fn priority(level: Level) -> u8 {
     }
 }
 
-/// The message with all fields, as in the log on standard error.
+/// Formats a log message with all fields, as in the log on standard error.
 fn message(fields: impl RecordFields) -> String {
     let mut message = String::new();
     // Writing to a string does not fail.
@@ -101,7 +101,7 @@ fn entry(priority: u8, message: &str, fields: impl RecordFields) -> Vec<u8> {
 struct Entry(Vec<u8>);
 
 impl Entry {
-    /// Adds a field in the form that allows values with several lines.
+    /// Adds a field to a journal entry, in the form that allows values with several lines.
     fn add(&mut self, name: &str, value: &str) {
         self.0.extend_from_slice(name.as_bytes());
         self.0.push(b'\n');

@@ -10,10 +10,10 @@ use crate::support::background::AppendWriter;
 
 /// How many bytes of log entries may be queued. Further entries are dropped and counted.
 const MAX_WAITING: usize = 4 << 20;
-/// How long the exiting process waits for queued entries to be written.
+/// How long the exiting process waits for queued log entries to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Each write is one entry of the log. Clones share the queue.
+/// The queue of log entries for standard error. Each write is one entry. Clones share the queue.
 #[derive(Clone)]
 pub(super) struct Queue {
     entries: AppendWriter<Vec<u8>>,
@@ -25,7 +25,7 @@ impl Queue {
         let dropped = Arc::<AtomicUsize>::default();
         let lost = Arc::clone(&dropped);
         let entries = AppendWriter::start("log", MAX_WAITING, move |entry: Vec<u8>| {
-            // There is no other place to report an error.
+            // A failed write to standard error cannot be reported anywhere.
             drop(output.write_all(&entry));
             if let dropped @ 1.. = lost.swap(0, Ordering::Relaxed) {
                 drop(writeln!(output, "standard error was blocked: {dropped} entries are lost"));
@@ -34,7 +34,7 @@ impl Queue {
         Ok(Self { entries, dropped })
     }
 
-    /// Waits a moment until all entries are written.
+    /// Waits a moment until all queued log entries are written.
     pub(super) fn drain(&self) {
         let deadline = Instant::now() + FLUSH_TIMEOUT;
         while !self.entries.is_empty() && Instant::now() < deadline {
@@ -64,7 +64,7 @@ mod tests {
     fn a_pipe_that_nobody_reads_blocks_nobody_and_the_loss_is_reported() {
         let (reader, writer) = io::pipe().unwrap();
         let mut queue = Queue::start(writer).unwrap();
-        // Larger than a pipe.
+        // Each log entry exceeds the pipe's buffer, so the writer blocks.
         let entry = vec![b'\n'; MAX_WAITING / 2];
         for _ in 0..5 {
             queue.write_all(&entry).unwrap();

@@ -6,7 +6,7 @@ use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
 use crate::status::{Health, Vip};
 use crate::support::object::Object;
 
-/// The age of a report at which the cluster thread is considered hung, in seconds.
+/// How old the cluster thread's last report may get before the thread is considered hung, in seconds.
 const SILENT: f64 = 2.0;
 
 /// The command that shows whether a node is reachable, and its daemon runs.
@@ -114,7 +114,7 @@ impl List<'_> {
         }
     }
 
-    /// Why an active director cannot take over VIPs.
+    /// Adds the problems that keep an active director from taking over VIPs.
     fn abilities(&mut self, node: &Node) {
         let object = || Object::Node(node.name.clone());
         let command = || format!("lvsd explain node {}", node.name);

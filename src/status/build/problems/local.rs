@@ -78,7 +78,7 @@ impl List<'_> {
         }
     }
 
-    /// Realservers that get connections although clients do not reach them.
+    /// Reports realservers that get connections although clients do not reach them.
     pub(super) fn paths(&mut self, service: &Service) {
         let is_up = |it: &&Realserver| matches!(it.state, RealserverState::Up | RealserverState::Failing);
         for it in service.realservers.iter().filter(is_up) {

@@ -20,7 +20,7 @@ pub(super) struct RoutedVipContext<'a> {
     /// The name of this node.
     pub(super) node: &'a str,
     pub(super) standby: bool,
-    /// `None` on a standalone director.
+    /// The cluster's status. `None` on a standalone director.
     pub(super) cluster: Option<&'a Cluster>,
     /// The addresses of this machine.
     pub(super) addresses: &'a BTreeSet<InterfaceAddress>,
