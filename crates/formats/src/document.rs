@@ -85,7 +85,7 @@ impl Value {
             Self::Number(number) => (*number).into(),
             Self::Boolean(boolean) => (*boolean).into(),
             Self::List(values) => values.iter().map(Self::to_toml).collect(),
-            Self::Table(keys) => keys.iter().map(|(key, value)| (key, value.to_toml())).collect(),
+            Self::Table(keys) => keys.iter().map(|(name, value)| (key(name), value.to_toml())).collect(),
         }
     }
 }
@@ -107,6 +107,12 @@ fn string(text: &str) -> toml_edit::Value {
     let escape = |it: char| if it.is_control() { format!("\\u{:04X}", u32::from(it)) } else { it.into() };
     let basic: String = TomlStringBuilder::new(text).as_basic().to_toml_value().chars().map(escape).collect();
     basic.parse().unwrap_or_else(|_| text.into())
+}
+
+/// A key of an inline TOML table, with control characters escaped as in strings.
+fn key(name: &str) -> toml_edit::Key {
+    let escaped = name.contains(char::is_control).then(|| string(name).to_string());
+    escaped.and_then(|it| it.parse().ok()).unwrap_or_else(|| name.into())
 }
 
 /// Formats bytes for `send_hex`.
@@ -282,7 +288,7 @@ mod tests {
             let read: DocumentMut = written.parse().unwrap();
             assert_eq!((read.len(), written.lines().count()), (1, 3), "{written}");
             assert_eq!(read["t"]["a"][&text].as_str(), Some(&*text));
-            assert!(!Value::from(text).to_string().contains(char::is_control), "{written}");
+            assert!(!written.lines().last().unwrap().contains(char::is_control), "{written}");
         }
     }
 
