@@ -170,7 +170,7 @@ fn parse_number(text: &str) -> Result<u8, ErrorKind> {
 
 /// Why a file of keys is invalid. It quotes only numbers from the file, because any other word may be a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {kind}")]
+#[error("line {line}: {kind}; {}", kind.help())]
 pub struct KeyError {
     line: usize,
     kind: ErrorKind,
@@ -178,46 +178,70 @@ pub struct KeyError {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum ErrorKind {
-    #[error(
-        "it is neither `auth NUMBER` nor `NUMBER METHOD SECRET`; write one of them, or # before a comment"
-    )]
+    #[error("it is neither `auth NUMBER` nor `NUMBER METHOD SECRET`")]
     Syntax,
-    #[error("the number of a key has to be from 1 to 15; write one")]
+    #[error("the number of a key has to be from 1 to 15")]
     InvalidNumber,
-    #[error("the method `crc` has no secret, so anybody can sign with it; write `{0} sha256 SECRET`")]
+    #[error("the method `crc` has no secret, so anybody can sign with it")]
     Crc(u8),
-    #[error("the method `md5` is obsolete; write `{0} sha256 SECRET`")]
+    #[error("the method `md5` is obsolete")]
     Md5(u8),
-    #[error("the method of key {0} is neither sha256 nor sha1; write `{0} sha256 SECRET`")]
+    #[error("the method of key {0} is neither sha256 nor sha1")]
     UnknownMethod(u8),
-    #[error("key {0} has no secret; write it after the method")]
+    #[error("key {0} has no secret")]
     MissingSecret(u8),
-    #[error("key {0} is already on line {1}; give this one another number")]
+    #[error("key {0} is already on line {1}")]
     DuplicateKey(u8, usize),
-    #[error("line {0} already selects the key that signs; remove one of the two lines")]
+    #[error("line {0} already selects the key that signs")]
     DuplicateAuth(usize),
-    #[error("no line selects the key that signs; add `auth NUMBER`")]
+    #[error("no line selects the key that signs")]
     MissingAuth,
-    #[error("there is no key {0}; add `{0} sha256 SECRET`, or select another key")]
+    #[error("there is no key {0}")]
     UnknownKey(u8),
+}
+
+impl ErrorKind {
+    fn help(&self) -> String {
+        match self {
+            Self::Syntax => "write one of them, or # before a comment".into(),
+            Self::InvalidNumber => "write one".into(),
+            Self::Crc(key) | Self::Md5(key) | Self::UnknownMethod(key) => {
+                format!("write `{key} sha256 SECRET`")
+            }
+            Self::MissingSecret(_) => "write it after the method".into(),
+            Self::DuplicateKey(..) => "give this one another number".into(),
+            Self::DuplicateAuth(_) => "remove one of the two lines".into(),
+            Self::MissingAuth => "add `auth NUMBER`".into(),
+            Self::UnknownKey(key) => format!("add `{key} sha256 SECRET`, or select another key"),
+        }
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("it is not a regular file; write the keys to one")]
-    NotRegular,
+    /// The keys file is no small text file: the cause, and the remedy.
+    #[error("{0}; {1}")]
+    Unsuitable(&'static str, &'static str),
     #[error("it belongs to user {0}; run `chown {1}` on it")]
     Owner(u32, u32),
     #[error("its mode is {0:04o}, so users other than its owner can access it; run `chmod 600` on it")]
     Mode(u32),
-    #[error("it is larger than 64 KiB, so it does not contain keys; name another file")]
-    Size,
-    #[error("it is not UTF-8; write the secrets as text, for example in base64")]
-    Encoding,
     #[error(transparent)]
     Keys(#[from] KeyError),
+}
+
+impl ReadError {
+    /// The cause and the remedy if the keys file is wrong for any user. `None` if only this user cannot use the file.
+    #[must_use]
+    pub fn fault(&self) -> Option<(String, String)> {
+        match self {
+            Self::Unsuitable(cause, help) => Some(((*cause).into(), (*help).into())),
+            Self::Keys(KeyError { line, kind }) => Some((format!("line {line}: {kind}"), kind.help())),
+            Self::Io(_) | Self::Owner(..) | Self::Mode(_) => None,
+        }
+    }
 }
 
 /// Returns the bytes of a keys file. The file has to belong to the user `owner`, and be inaccessible to all other users.
@@ -232,7 +256,7 @@ pub fn read(path: &std::path::Path, owner: u32) -> Result<Vec<u8>, ReadError> {
     let file = std::fs::OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     let metadata = file.metadata()?;
     if !metadata.is_file() {
-        return Err(ReadError::NotRegular);
+        return Err(ReadError::Unsuitable("it is not a regular file", "write the keys to one"));
     }
     if metadata.uid() != owner {
         return Err(ReadError::Owner(metadata.uid(), owner));
@@ -243,7 +267,10 @@ pub fn read(path: &std::path::Path, owner: u32) -> Result<Vec<u8>, ReadError> {
     }
     let mut bytes = Vec::new();
     if file.take(MAX_SIZE + 1).read_to_end(&mut bytes)? as u64 > MAX_SIZE {
-        return Err(ReadError::Size);
+        return Err(ReadError::Unsuitable(
+            "it is larger than 64 KiB, so it does not contain keys",
+            "name another file",
+        ));
     }
     Ok(bytes)
 }

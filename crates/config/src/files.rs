@@ -65,13 +65,9 @@ impl Directory<'_> {
     /// checked on another machine or by another user.
     pub(crate) fn keys(self, text: &str, role: Role) -> Result<PathBuf, Fault> {
         let path = self.path(text);
-        match self.cache.keys(&path, role) {
-            Ok(_) | Err(ReadError::Io(_) | ReadError::Owner(..) | ReadError::Mode(_)) => Ok(path),
-            Err(refused) => {
-                let refused = refused.to_string();
-                let (what, help) = refused.split_once("; ").unwrap_or((&refused, "write another one"));
-                Err(Fault::new(format!("{}: {what}", quoted(text)), help.to_owned()))
-            }
+        match self.cache.keys(&path, role).err().and_then(|error| error.fault()) {
+            None => Ok(path),
+            Some((what, help)) => Err(Fault::new(format!("{}: {what}", quoted(text)), help)),
         }
     }
 
@@ -132,7 +128,10 @@ pub fn read_keys(path: &Path, role: Role) -> Result<KeyRing, ReadError> {
     let bytes = keys::read(path, owner)?;
     let text = text::decode(&bytes);
     if text.lines().any(|line| !line.trim_start().starts_with('#') && line.contains(text::is_raw)) {
-        return Err(ReadError::Encoding);
+        return Err(ReadError::Unsuitable(
+            "it is not UTF-8",
+            "write the secrets as text, for example in base64",
+        ));
     }
     Ok(KeyRing::parse(&text)?)
 }

@@ -61,5 +61,5 @@ fn a_named_pipe_is_rejected_without_blocking() {
     let made = std::process::Command::new("mkfifo").args(["-m", "600"]).arg(&path).status().unwrap();
     assert!(made.success());
     let owner = fs::metadata(&path).unwrap().uid();
-    assert!(matches!(read(&path, owner), Err(ReadError::NotRegular)));
+    assert!(matches!(read(&path, owner), Err(ReadError::Unsuitable("it is not a regular file", _))));
 }
