@@ -399,8 +399,11 @@ impl Reconciler {
 
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
-        let announcement =
-            self.address_watch.poll_timeout().map(|at| Instant::now() + at.since(BootTime::now()));
+        let (instant, now) = (Instant::now(), BootTime::now());
+        let announcement = self
+            .address_watch
+            .poll_timeout()
+            .and_then(|at| (instant + at.since(now)).checked_sub(now.since(at)));
         let timeouts =
             [self.next_drain_check, self.next_renewal, self.next_retry, announcement, self.expiry.timeout()];
         timeouts.into_iter().flatten().min()

@@ -21,7 +21,7 @@ mod thread;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use failover::{BootTime, VipFault, VipId};
 use ipnet::IpNet;
@@ -195,19 +195,24 @@ impl<I: Interfaces> Takeover<I> {
     /// Handles ARP frames, completed SNAT rules, interface changes and expired timers.
     fn update(&mut self, now: BootTime) -> Result<(), Error> {
         self.in_use.retain(|_, until| now < *until);
-        for event in self.neighbours.receive(now) {
+        // Adding addresses can be slow, and the announcements of one VIP must not wait until all other VIPs are added.
+        let start = Instant::now();
+        let events = self.neighbours.receive(now);
+        let claims =
+            events.iter().filter_map(|it| if let ArpEvent::Claim(claim) = it { Some(claim) } else { None });
+        self.addresses.on_claims(now, claims);
+        for event in events {
             match event {
                 ArpEvent::Probed(vip, result) if self.additions.contains_key(&vip) => {
                     self.on_addition_probed(vip, result, now);
                 }
-                ArpEvent::Probed(vip, result) => self.on_probed(vip, result, now),
-                ArpEvent::Claim(claim) => self.addresses.on_claim(now, &claim),
-                ArpEvent::Confirmed(..) => {}
+                ArpEvent::Probed(vip, result) => self.on_probed(vip, result, now + start.elapsed()),
+                ArpEvent::Claim(_) | ArpEvent::Confirmed(..) => {}
             }
         }
         self.rules.clear_outcome_fd();
         for vip in std::mem::take(&mut self.awaiting_rules) {
-            self.add_addresses(vip, now);
+            self.add_addresses(vip, now + start.elapsed());
         }
         let links_changed = self.addresses.update(now);
         if let Ok(true) = links_changed {

@@ -61,6 +61,8 @@ impl Outcome {
 pub(in crate::cluster) struct VipAddresses<I> {
     interfaces: I,
     watch: AddressWatch,
+    /// The addresses acquired since the sockets were last read. Their former owner's last announcement can still be queued.
+    just_added: BTreeSet<IpAddr>,
     /// All addresses of this machine. Neighbour solicitations need a link-local address as their source.
     own_addresses: BTreeSet<InterfaceAddress>,
     links: BTreeMap<Interface, Link>,
@@ -134,6 +136,7 @@ impl<I: Interfaces> VipAddresses<I> {
         let mut this = Self {
             interfaces,
             watch: AddressWatch::in_cluster(),
+            just_added: BTreeSet::new(),
             own_addresses: BTreeSet::new(),
             links: BTreeMap::new(),
             links_outdated: false,
@@ -255,6 +258,7 @@ impl<I: Interfaces> VipAddresses<I> {
             if self.check_result(&address, added) {
                 // If a reload changed the prefix length, removing the old address would remove the new one as well.
                 self.held.retain(|held, _| !held.is_same_address(&address));
+                self.just_added.insert(address.net.addr());
                 self.held.insert(address, id);
                 changed = true;
             } else if !was_acquired {

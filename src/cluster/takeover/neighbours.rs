@@ -215,7 +215,7 @@ impl Neighbours {
     /// Handles all frames that have arrived, and then the ARP probes that have ended.
     pub(in crate::cluster) fn receive(&mut self, now: BootTime) -> Vec<ArpEvent> {
         let frames: Vec<(Interface, Arp)> = self.listeners.arp().collect();
-        let mut events: Vec<ArpEvent> =
+        let mut events: Vec<_> =
             frames.iter().flat_map(|(interface, arp)| self.handle(interface, arp)).collect();
         events.extend(
             self.listeners

@@ -3,6 +3,7 @@ use failover::arp::{Arp, Operation};
 use super::interfaces::fake::{Fake, lease};
 use super::*;
 use crate::kernel::nat::{RulesThread, fake};
+use crate::kernel::neighbour::watch::Claim;
 
 const WEB: VipId = VipId::from_bits(1);
 const MAIL: VipId = VipId::from_bits(2);
@@ -138,4 +139,20 @@ fn an_address_moved_to_a_vip_of_another_node_is_no_conflict() {
     node.run(2, 5000);
     assert!(!node.fake.has(&on_eth0("192.0.2.2/24")));
     assert_eq!(node.claim(address), []);
+}
+
+#[test]
+fn an_announcement_that_was_queued_before_the_takeover_is_no_conflict() {
+    let mut node = Node::new(&[vip(WEB, &["192.0.2.1/24"]), vip(MAIL, &["2001:db8::1/64"])]);
+    node.takeover.acquire(MAIL, at(1), true, node.lease);
+    let claim = Claim {
+        interface: eth0(),
+        address: "2001:db8::1".parse().unwrap(),
+        mac: OTHER_HOST,
+        is_solicited: false,
+    };
+    for conflicts in [0, 1] {
+        node.takeover.addresses.on_claims(at(2), [&claim].into_iter());
+        assert_eq!(node.events().len(), conflicts);
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -34,14 +35,15 @@ pub struct Conflicts(BTreeMap<IpAddr, Record>);
 struct Record {
     mac: MacAddr,
     reported_at: Timestamp,
-    until: Timestamp,
+    /// The period in which the address conflict is shown. With its start, a clock that steps back cannot prolong the conflict.
+    shown: Range<Timestamp>,
     reports: u64,
 }
 
 impl Conflicts {
     pub(crate) fn record(&mut self, conflict: &Conflict, now: Timestamp) {
         let record = self.0.entry(conflict.address).or_default();
-        record.until = now.checked_add(conflict.hold_time).unwrap_or(now);
+        record.shown = now..now.checked_add(conflict.hold_time).unwrap_or(now);
         if conflict.is_reported || record.reports == 0 {
             (record.mac, record.reported_at, record.reports) = (conflict.mac, now, record.reports + 1);
         }
@@ -49,7 +51,7 @@ impl Conflicts {
 
     /// The other host that uses an address now, and when that conflict was last reported.
     pub(crate) fn current(&self, address: IpAddr, now: Timestamp) -> Option<(MacAddr, Timestamp)> {
-        self.0.get(&address).filter(|it| now < it.until).map(|it| (it.mac, it.reported_at))
+        self.0.get(&address).filter(|it| it.shown.contains(&now)).map(|it| (it.mac, it.reported_at))
     }
 
     pub(crate) fn count(&self, address: IpAddr) -> u64 {

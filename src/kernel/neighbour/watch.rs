@@ -31,6 +31,8 @@ const MAX_LOST: u32 = 3;
 const REFRESH: Duration = Duration::from_secs(30);
 /// The minimum time between two reactions to another host's claims of the same address.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
+/// A cluster reports a host that only answers probes again after this time, which keeps alerts on the counter of conflicts firing.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// An ARP packet or a neighbour advertisement in which another host says that it has an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,8 +66,9 @@ struct Watched {
     has_carrier: bool,
     next_probe: BootTime,
     next_refresh: Option<BootTime>,
-    /// When a conflict over this VIP address was last noted, and whether it was counted and logged.
-    last_conflict: Option<(BootTime, bool)>,
+    /// When the watch last returned a conflict about the address.
+    last_conflict: Option<BootTime>,
+    last_report: BootTime,
 }
 
 impl AddressWatch {
@@ -101,7 +104,11 @@ impl AddressWatch {
     /// Starts the series of announcements for a watched address, or starts the series again.
     pub(crate) fn announce(&mut self, now: BootTime, address: &InterfaceAddress) {
         if let Some(watched) = self.watched.get_mut(address) {
-            watched.next_refresh = self.is_in_cluster.then(|| now + REFRESH);
+            if self.is_in_cluster {
+                watched.next_refresh = Some(now + REFRESH);
+            } else {
+                watched.next_probe = watched.next_probe.min(now + SPACING);
+            }
             self.announcements.start(now, address.clone());
         }
     }
@@ -113,14 +120,16 @@ impl AddressWatch {
         let is_claimed =
             |it: &InterfaceAddress| it.net.addr() == claim.address && it.interface == claim.interface;
         let (address, watched) = self.watched.iter_mut().find(|(it, _)| is_claimed(it))?;
-        let (age, was_reported) =
-            watched.last_conflict.map_or((Duration::MAX, false), |(at, it)| (now.since(at), it));
-        let is_reported = age >= hold_time || self.is_in_cluster && !claim.is_solicited;
-        if age < DEFEND_INTERVAL && (was_reported || !is_reported) {
+        let age = watched.last_conflict.map_or(Duration::MAX, |at| now.since(at));
+        let pause = if claim.is_solicited { REMINDER_INTERVAL } else { DEFEND_INTERVAL };
+        let is_reported = age >= hold_time || self.is_in_cluster && watched.last_report + pause <= now;
+        if age < DEFEND_INTERVAL && !is_reported {
             return None;
         }
-        watched.last_conflict = Some((now, is_reported));
-        if let Some(address) = is_reported.then(|| address.clone()) {
+        watched.last_conflict = Some(now);
+        if is_reported {
+            watched.last_report = now;
+            let address = address.clone();
             self.announce(now, &address);
         }
         Some(Conflict { address: claim.address, mac: claim.mac, hold_time, is_reported })

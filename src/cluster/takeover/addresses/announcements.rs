@@ -26,8 +26,16 @@ impl<I: Interfaces> VipAddresses<I> {
         }
     }
 
-    pub(in crate::cluster) fn on_claim(&mut self, now: BootTime, claim: &Claim) {
-        self.events.extend(self.watch.on_claim(now, claim).map(ClusterEvent::AddressConflict));
+    /// Handles the address claims of one read of the sockets.
+    pub(in crate::cluster) fn on_claims<'a>(
+        &mut self,
+        now: BootTime,
+        claims: impl Iterator<Item = &'a Claim>,
+    ) {
+        let added = std::mem::take(&mut self.just_added);
+        for claim in claims.filter(|claim| !added.contains(&claim.address)) {
+            self.events.extend(self.watch.on_claim(now, claim).map(ClusterEvent::AddressConflict));
+        }
     }
 
     /// Sends the announcements and probes that are due, for the VIPs with a valid lease.

@@ -50,13 +50,14 @@ fn a_conflict_is_reported_once_a_second_in_a_cluster_and_otherwise_once() {
 }
 
 #[test]
-fn a_host_that_answers_probes_is_one_conflict_until_it_is_silent() {
+fn a_host_that_answers_probes_is_reported_again_after_a_silence_and_by_reminders() {
     for (mut watch, address) in watches() {
         assert_eq!(sent(&mut watch, Transmit::Probe, 30_001).len(), 3);
         let answers = (30..700).step_by(10).chain([720, 760]);
         let is_reported =
             |time: &u64| watch.on_claim(at(time * 1000), &claim(&address, true)).unwrap().is_reported;
-        assert_eq!(answers.filter(is_reported).collect::<Vec<_>>(), [30, 760]);
+        let reported: Vec<_> = answers.filter(is_reported).collect();
+        assert_eq!(reported, if watch.is_in_cluster { &[30, 330, 630, 760][..] } else { &[30, 760] });
     }
 }
 

@@ -1,5 +1,6 @@
 //! With a neighbour in another network namespace; `kernel::tests` says how to run these tests.
 
+use std::net::IpAddr;
 use std::time::Instant;
 
 use failover::packet::PacketSocket;
