@@ -27,6 +27,9 @@ pub(crate) async fn qualified() -> Option<String> {
 }
 
 fn look_up() -> Option<String> {
+    // While the name service hangs, further lookup threads end at once.
+    static RUNNING: Mutex<()> = Mutex::const_new(());
+    let _running = RUNNING.try_lock().ok()?;
     let host = nix::unistd::gethostname().ok()?.into_string().ok()?;
     let name = if host.contains('.') { host } else { names::canonical(&host)? };
     (name.contains('.') && !name.ends_with(".localdomain")).then_some(name)
