@@ -237,7 +237,7 @@ pub struct Snat {
 }
 
 /// A virtual service.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Service {
     pub name: String,
     /// The service's addresses, each `ADDRESS:PORT` or `fwmark MARK`, separated by `, `.

@@ -104,7 +104,7 @@ impl StatusApi {
         match self.watchdog.hung() {
             None => (StatusCode::OK, answer.to_owned()),
             Some(component) => {
-                let answer = format!("CRITICAL - the component {} makes no progress\n", component.name());
+                let answer = format!("CRITICAL - the component {component} makes no progress\n");
                 (StatusCode::SERVICE_UNAVAILABLE, answer)
             }
         }

@@ -134,29 +134,21 @@ impl SyncThread {
         let (requests, inbox) = mpsc::unbounded_channel();
         let reporter = Reporter::new(events);
         let report = reporter.subscribe();
-        let runtime = threads::runtime()?;
-        let worker_reporter = reporter.clone();
         let summaries = Summaries::default();
         let calls = Calls::default();
-        let (worker_summaries, worker_calls) = (summaries.clone(), calls.clone());
         let (expired, worker_expired) = watch::channel(Arc::default());
-        let run = move || {
-            let owned = watch::Sender::default();
-            let worker = Worker {
-                settings: current_settings,
-                requests: inbox,
-                owned,
-                reporter: worker_reporter,
-                summaries: worker_summaries,
-                calls: worker_calls,
-                expired: worker_expired,
-                connections: watch::Sender::default(),
-            };
-            runtime.block_on(worker.run());
-            // Do not wait for blocking tasks: a thread that reads the IPVS connection table may take seconds to end.
-            runtime.shutdown_background();
+
+        let worker = Worker {
+            settings: current_settings,
+            requests: inbox,
+            owned: watch::Sender::default(),
+            reporter: reporter.clone(),
+            summaries: summaries.clone(),
+            calls: calls.clone(),
+            expired: worker_expired,
+            connections: watch::Sender::default(),
         };
-        let thread = Some(threads::spawn("sync", run)?);
+        let thread = Some(threads::spawn_runtime("sync", threads::runtime()?, worker.run())?);
         Ok(Self {
             settings: Some(settings),
             vips: Vips(requests),

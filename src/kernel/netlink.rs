@@ -308,3 +308,39 @@ pub(super) fn is(error: &io::Error, expected: &[i32]) -> bool {
 pub(crate) fn malformed(what: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
+
+/// Receives the kernel's notifications for some netlink multicast groups.
+#[derive(Debug)]
+pub(super) struct Subscription {
+    pub(super) socket: Socket,
+    buffer: Vec<u8>,
+}
+
+impl Subscription {
+    /// The number of netlink notifications that are read at once, so that a flood of changes cannot keep the caller busy.
+    const BATCH: usize = 1000;
+
+    pub(super) fn open(protocol: isize, groups: u32) -> io::Result<Self> {
+        let mut socket = Socket::new(protocol)?;
+        socket.set_non_blocking(true)?;
+        socket.bind(&SocketAddr::new(0, groups))?;
+        Ok(Self { socket, buffer: Vec::with_capacity(DATAGRAM) })
+    }
+
+    /// Passes each waiting netlink datagram to `take`, without blocking. `None` stands for notifications that were lost.
+    pub(super) fn drain(&mut self, mut take: impl FnMut(Option<&[u8]>)) -> io::Result<()> {
+        for _ in 0..Self::BATCH {
+            match datagram(&self.socket, &mut self.buffer) {
+                Ok(None) => {}
+                Ok(datagram) => take(datagram),
+                Err(error) => match error.kind() {
+                    io::ErrorKind::WouldBlock => break,
+                    io::ErrorKind::Interrupted => {}
+                    kind if kind == io::ErrorKind::InvalidData || is(&error, &[libc::ENOBUFS]) => take(None),
+                    _ => return Err(error),
+                },
+            }
+        }
+        Ok(())
+    }
+}

@@ -24,14 +24,10 @@ use netlink_packet_route::route::{
     RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 use netlink_sys::protocols::NETLINK_ROUTE;
-use netlink_sys::{Socket, SocketAddr};
 use nix::libc;
 
-use super::netlink::{DATAGRAM, datagram, malformed, messages};
+use super::netlink::{Subscription, malformed, messages};
 use crate::config::Interface;
-
-/// The number of datagrams that [`NetlinkMonitor::drain`] reads at once, so that a flood of changes cannot keep the caller busy.
-const BATCH: usize = 1000;
 
 /// The protocol number of lvsd's routes, which is not in `/etc/iproute2/rt_protos`.
 const PROTOCOL: u8 = 108;
@@ -106,39 +102,26 @@ impl fmt::Display for Operation {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{operation}")]
-    Failed {
-        operation: Operation,
-        #[source]
-        cause: io::Error,
-    },
+    Failed { operation: Operation, source: io::Error },
     #[error("{operation}: this needs CAP_NET_ADMIN")]
-    NotPermitted {
-        operation: Operation,
-        #[source]
-        cause: io::Error,
-    },
+    NotPermitted { operation: Operation, source: io::Error },
     #[error("{operation}: there is no such interface; `ip link` lists the existing ones")]
     NoInterface { operation: Operation },
     #[error("{operation}: IPv6 is disabled there; `net/ipv6/conf/{interface}/disable_ipv6` should be 0")]
-    Ipv6Disabled {
-        operation: Operation,
-        interface: Interface,
-        #[source]
-        cause: io::Error,
-    },
+    Ipv6Disabled { operation: Operation, interface: Interface, source: io::Error },
 }
 
 impl Error {
-    pub(super) fn new(operation: Operation, cause: io::Error) -> Self {
-        match (cause.raw_os_error(), &operation) {
-            (Some(libc::EPERM), _) => Self::NotPermitted { operation, cause },
+    pub(super) fn new(operation: Operation, source: io::Error) -> Self {
+        match (source.raw_os_error(), &operation) {
+            (Some(libc::EPERM), _) => Self::NotPermitted { operation, source },
             (Some(libc::ENODEV), Operation::Add(..) | Operation::Restore(..)) => {
                 Self::NoInterface { operation }
             }
             (Some(libc::EACCES), Operation::Add(IpNet::V6(_), interface)) => {
-                Self::Ipv6Disabled { interface: interface.clone(), operation, cause }
+                Self::Ipv6Disabled { interface: interface.clone(), operation, source }
             }
-            _ => Self::Failed { operation, cause },
+            _ => Self::Failed { operation, source },
         }
     }
 }
@@ -489,47 +472,33 @@ impl Changes {
 
 /// Receives rtnetlink notifications. Its file descriptor is readable while notifications are pending.
 #[derive(Debug)]
-pub struct NetlinkMonitor {
-    socket: Socket,
-    buffer: Vec<u8>,
-}
+pub struct NetlinkMonitor(Subscription);
 
 impl NetlinkMonitor {
     /// Listens for rtnetlink notifications in the network namespace of the calling thread.
     pub fn open() -> Result<Self, Error> {
-        let socket = listen().map_err(|cause| Error::new(Operation::Listen, cause))?;
-        Ok(Self { socket, buffer: Vec::with_capacity(DATAGRAM) })
+        listen().map(Self).map_err(|cause| Error::new(Operation::Listen, cause))
     }
 
     /// Returns what has changed since the last call, without blocking.
     pub fn drain(&mut self) -> Result<Changes, Error> {
         let mut changes = Changes::default();
-        for _ in 0..BATCH {
-            match datagram(&self.socket, &mut self.buffer) {
-                Ok(Some(datagram)) => changes.add(datagram),
-                Ok(None) => {}
-                Err(error) => match error.kind() {
-                    io::ErrorKind::WouldBlock => break,
-                    io::ErrorKind::Interrupted => {}
-                    io::ErrorKind::InvalidData => changes = Changes::ALL,
-                    // The socket's buffer was full, so notifications were lost.
-                    _ if error.raw_os_error() == Some(libc::ENOBUFS) => changes = Changes::ALL,
-                    _ => return Err(Error::new(Operation::Listen, error)),
-                },
-            }
-        }
-        Ok(changes)
+        let drained = self.0.drain(|datagram| match datagram {
+            Some(datagram) => changes.add(datagram),
+            None => changes = Changes::ALL,
+        });
+        drained.map(|()| changes).map_err(|cause| Error::new(Operation::Listen, cause))
     }
 }
 
 impl AsFd for NetlinkMonitor {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
+        self.0.socket.as_fd()
     }
 }
 
 #[expect(clippy::cast_sign_loss, reason = "the groups are bits")]
-fn listen() -> io::Result<Socket> {
+fn listen() -> io::Result<Subscription> {
     let groups = libc::RTMGRP_LINK
         | libc::RTMGRP_IPV4_IFADDR
         | libc::RTMGRP_IPV6_IFADDR
@@ -537,8 +506,5 @@ fn listen() -> io::Result<Socket> {
         | libc::RTMGRP_IPV6_ROUTE
         | libc::RTMGRP_IPV4_RULE
         | libc::RTMGRP_TC;
-    let mut socket = Socket::new(NETLINK_ROUTE)?;
-    socket.set_non_blocking(true)?;
-    socket.bind(&SocketAddr::new(0, groups as u32 | 1 << (RTNLGRP_NEXTHOP - 1)))?;
-    Ok(socket)
+    Subscription::open(NETLINK_ROUTE, groups as u32 | 1 << (RTNLGRP_NEXTHOP - 1))
 }

@@ -9,6 +9,7 @@ use strum::{IntoStaticStr, VariantArray};
     Clone,
     Copy,
     Debug,
+    Default,
     PartialEq,
     Eq,
     PartialOrd,
@@ -23,6 +24,7 @@ use strum::{IntoStaticStr, VariantArray};
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum ServiceState {
     /// All realservers that the operator has not taken out are serving.
+    #[default]
     Up,
     /// Only some of the realservers are serving.
     Degraded,

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::IpAddr;
 
 use ipvs::{Destination, Endpoint, Op, Service, ServiceId, Table};
 
 use crate::kernel::{InterfaceAddress, KernelChange, KernelState, is_path_check};
+use crate::support::format::listed;
 
 /// How many realservers of one service are named in the description of a change.
 const MAX_NAMES: usize = 3;
@@ -34,16 +34,15 @@ pub(super) enum KernelObject {
 pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> Vec<Difference> {
     let mut services: BTreeMap<ServiceId, ServiceDifference> = BTreeMap::new();
     let mut differences = Vec::new();
-    let removed = changes.iter().filter_map(|change| match change {
-        KernelChange::RemoveAddress(address) => Some(address),
-        _ => None,
-    });
-    let removed: BTreeSet<&InterfaceAddress> = removed.collect();
-    let added = changes.iter().filter_map(|change| match change {
-        KernelChange::AddAddress(address) => Some(address),
-        _ => None,
-    });
-    let moved: BTreeSet<&InterfaceAddress> = added.filter(|address| removed.contains(address)).collect();
+    let (mut removed, mut added) = (BTreeSet::new(), BTreeSet::new());
+    for change in changes {
+        match change {
+            KernelChange::RemoveAddress(address) => _ = removed.insert(address),
+            KernelChange::AddAddress(address) => _ = added.insert(address),
+            _ => {}
+        }
+    }
+    let moved = &removed & &added;
     for change in changes {
         match change {
             KernelChange::Table(ops) => {
@@ -51,25 +50,19 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
                     services.entry(op.service()).or_default().note(op, &observed.table);
                 }
             }
-            KernelChange::Sysctl(sysctl, value) => differences.push(Difference {
-                object: KernelObject::Host(sysctl.to_string()),
-                found: match observed.sysctls.get(sysctl) {
-                    Some(found) => format!("was {found}, not {value}"),
-                    None => format!("was not {value}"),
-                },
-            }),
-            KernelChange::Withdraw(to) => differences.push(route(to, "was advertised")),
-            KernelChange::Advertise(to) => differences.push(route(to, "was not advertised")),
-            KernelChange::AddLocalRoute(to) => differences.push(route(to, "had no local route")),
-            KernelChange::RemoveLocalRoute(to) => differences.push(route(to, "had a local route")),
-            KernelChange::RemoveInterface(interface) => differences.push(Difference {
-                object: KernelObject::Host(interface.to_string()),
-                found: "was not needed".into(),
-            }),
-            KernelChange::RemoveAddress(it) if moved.contains(it) => {
-                differences.push(address(it, "came before this machine's own address"));
+            KernelChange::Sysctl(sysctl, value) => {
+                let found = observed.sysctls.get(sysctl).map(|it| format!("{it}, ")).unwrap_or_default();
+                differences.push(of_host(sysctl, &format!("was {found}not {value}")));
             }
-            KernelChange::RemoveAddress(it) => differences.push(address(it, "was not in the file")),
+            KernelChange::Withdraw(to) => differences.push(of_host(to, "was advertised")),
+            KernelChange::Advertise(to) => differences.push(of_host(to, "was not advertised")),
+            KernelChange::AddLocalRoute(to) => differences.push(of_host(to, "had no local route")),
+            KernelChange::RemoveLocalRoute(to) => differences.push(of_host(to, "had a local route")),
+            KernelChange::RemoveInterface(it) => differences.push(of_host(it, "was not needed")),
+            KernelChange::RemoveAddress(it) if moved.contains(it) => {
+                differences.push(of_host(it, "came before this machine's own address"));
+            }
+            KernelChange::RemoveAddress(it) => differences.push(of_host(it, "was not in the file")),
             KernelChange::AddAddress(it) if moved.contains(it) => {}
             KernelChange::AddAddress(it) => differences.push(Difference {
                 object: KernelObject::MissingAddress(it.clone()),
@@ -84,12 +77,8 @@ pub(super) fn differences(changes: &[KernelChange], observed: &KernelState) -> V
     differences
 }
 
-fn address(address: &InterfaceAddress, found: &str) -> Difference {
-    Difference { object: KernelObject::Host(address.to_string()), found: found.into() }
-}
-
-fn route(to: &IpAddr, found: &str) -> Difference {
-    Difference { object: KernelObject::Host(to.to_string()), found: found.into() }
+fn of_host(object: impl fmt::Display, found: &str) -> Difference {
+    Difference { object: KernelObject::Host(object.to_string()), found: found.into() }
 }
 
 /// How an IPVS service differs from its desired state.
@@ -142,14 +131,7 @@ impl fmt::Display for ServiceDifference {
 }
 
 fn named(title: &str, items: &[impl fmt::Display]) -> Option<String> {
-    let shown: Vec<String> = items.iter().take(MAX_NAMES).map(ToString::to_string).collect();
-    match items.len() {
-        0 => None,
-        count if count > MAX_NAMES => {
-            Some(format!("{title}{} and {} more", shown.join(", "), count - MAX_NAMES))
-        }
-        _ => Some(format!("{title}{}", shown.join(", "))),
-    }
+    (!items.is_empty()).then(|| format!("{title}{}", listed(items, MAX_NAMES)))
 }
 
 fn difference_of_services(found: &Service, wanted: &Service) -> String {
@@ -224,19 +206,10 @@ pub fn summary(changes: &[KernelChange]) -> String {
     counts.iter().map(part).collect::<Vec<_>>().join(", ")
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 enum Verb {
     Added,
     Changed,
     Removed,
-}
-
-impl fmt::Display for Verb {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Added => "added",
-            Self::Changed => "changed",
-            Self::Removed => "removed",
-        })
-    }
 }

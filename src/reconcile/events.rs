@@ -1,7 +1,6 @@
 //! Records what the reconciler does: each change once, and a limited number of events however much changes.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 
 use ipvs::{Endpoint, Op, ServiceId};
 use jiff::Timestamp;
@@ -13,6 +12,7 @@ use super::state::{OwnedService, State};
 use crate::config::Interface;
 use crate::kernel::{Failure, KernelChange, KernelError, KernelState, is_path_check};
 use crate::support::events::{Cause, Kind, MAX_EVENTS, Subkind};
+use crate::support::format::listed;
 use crate::support::object::Object;
 
 /// How many realservers are named in one event.
@@ -68,7 +68,7 @@ impl Reconciler {
         let describe = |(id, owned, realservers): (&ServiceId, &OwnedService, Vec<&Endpoint>)| {
             (
                 Object::IpvsService(owned.name.clone(), id.to_string()),
-                format!("{what} {}", names(&realservers)),
+                format!("{what} {}", listed(&realservers, MAX_NAMES)),
             )
         };
         self.events.record_all(kind, drains, describe, "not listed", cause);
@@ -115,15 +115,12 @@ impl Reconciler {
 
     /// Records new failures to change the kernel, and schedules the next attempt.
     pub(super) fn report_failures(&mut self, failures: &[Failure], cause: Cause) {
-        let lasting: Vec<_> = failures
-            .iter()
-            .filter(|failure| matches!(failure, Failure::Refused(_)))
-            .map(ToString::to_string)
-            .collect();
+        let lasting: Vec<_> =
+            failures.iter().filter(|failure| matches!(failure, Failure::Refused(_))).collect();
         if !failures.is_empty() {
             self.retry_later();
         }
-        self.set_error((!lasting.is_empty()).then(|| names(&lasting)), cause);
+        self.set_error((!lasting.is_empty()).then(|| listed(&lasting, MAX_NAMES)), cause);
     }
 
     pub(super) fn on_read_error(&mut self, error: &KernelError, cause: Cause) {
@@ -148,13 +145,5 @@ impl Reconciler {
             Some(owned) => Object::IpvsService(owned.name.clone(), id.to_string()),
             None => Object::Named(id.to_string()),
         }
-    }
-}
-
-fn names(items: &[impl Display]) -> String {
-    let text = items.iter().take(MAX_NAMES).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    match items.len().saturating_sub(MAX_NAMES) {
-        0 => text,
-        rest => format!("{text} and {rest} more"),
     }
 }

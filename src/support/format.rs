@@ -22,6 +22,12 @@ pub fn connection_count(total: u64) -> String {
     format!("{} connection{}", grouped(total), if total == 1 { "" } else { "s" })
 }
 
+/// Lists at most `max` items and counts the others, such as `a, b and 3 more`.
+pub fn listed(items: &[impl ToString], max: usize) -> String {
+    let text = items.iter().take(max).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if items.len() > max { format!("{text} and {} more", items.len() - max) } else { text }
+}
+
 fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let groups = digits.as_bytes().rchunks(3).rev().map(|group| String::from_utf8_lossy(group));

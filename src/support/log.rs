@@ -145,7 +145,7 @@ const MOVED_MODULES: [(&str, &str); 13] = [
     ("cluster::adopt", "cluster::takeover::adopt"),
     ("cluster::neighbours", "cluster::takeover::neighbours"),
     ("cluster::stale", "cluster::takeover::stale"),
-    ("kernel::conflicts", "kernel::neighbour::conflicts"),
+    ("kernel::conflicts", "kernel::neighbour"),
 ];
 
 fn current_names(module: &str) -> impl Iterator<Item = String> {

@@ -5,6 +5,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fs, io, thread};
 
+use strum::{Display, VariantArray};
+
 use crate::support::threads;
 
 /// How often an idle component of the daemon reports to the watchdog.
@@ -18,26 +20,13 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A part of the daemon with a loop of its own, which the watchdog monitors.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, VariantArray)]
+#[strum(serialize_all = "lowercase")]
 pub enum Component {
     Director,
     Kernel,
     Checks,
     Cluster,
-}
-
-impl Component {
-    const ALL: [Self; 4] = [Self::Director, Self::Kernel, Self::Checks, Self::Cluster];
-
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Director => "director",
-            Self::Kernel => "kernel",
-            Self::Checks => "checks",
-            Self::Cluster => "cluster",
-        }
-    }
 }
 
 /// The watchdog, which tracks the progress of the daemon's components. Clones share its state.
@@ -47,7 +36,7 @@ pub struct Watchdog(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     /// How often each component has reported progress to the watchdog.
-    reports: [AtomicU32; Component::ALL.len()],
+    reports: [AtomicU32; Component::VARIANTS.len()],
     /// A bit mask of the components that the watchdog considers hung.
     hung: AtomicU8,
 }
@@ -79,7 +68,7 @@ impl Watchdog {
     #[must_use]
     pub fn hung(&self) -> Option<Component> {
         let hung = self.0.hung.load(Ordering::Relaxed);
-        Component::ALL.into_iter().find(|component| hung & 1 << *component as u8 != 0)
+        Component::VARIANTS.iter().copied().find(|component| hung & 1 << *component as u8 != 0)
     }
 }
 
@@ -88,11 +77,11 @@ fn watch(shared: &Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         let hung = silences.update(shared.reports.each_ref().map(|reports| reports.load(Ordering::Relaxed)));
         let before = shared.hung.swap(hung, Ordering::Relaxed);
-        for component in Component::ALL {
+        for component in Component::VARIANTS.iter().copied() {
             let bit = 1 << component as u8;
             match (before & bit != 0, hung & bit != 0) {
-                (false, true) => tracing::error!("the component {} makes no progress", component.name()),
-                (true, false) => tracing::info!("the component {} makes progress again", component.name()),
+                (false, true) => tracing::error!("the component {component} makes no progress"),
+                (true, false) => tracing::info!("the component {component} makes progress again"),
                 _ => {}
             }
         }
@@ -122,11 +111,11 @@ fn waits_for_disk() -> bool {
 /// For how many watchdog checks each component has reported no progress. Counting checks instead of time avoids false alarms after the
 /// whole process was stopped.
 #[derive(Debug, Default)]
-struct Silences([(u32, u32); Component::ALL.len()]);
+struct Silences([(u32, u32); Component::VARIANTS.len()]);
 
 impl Silences {
     /// Runs one watchdog check, and returns a bit mask of the hung components.
-    fn update(&mut self, reports: [u32; Component::ALL.len()]) -> u8 {
+    fn update(&mut self, reports: [u32; Component::VARIANTS.len()]) -> u8 {
         let mut hung = 0;
         for (index, (known, silence)) in self.0.iter_mut().enumerate() {
             let latest = reports.get(index).copied().unwrap_or_default();

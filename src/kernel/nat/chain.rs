@@ -1,15 +1,18 @@
 //! The chains of lvsd's nftables table.
 
-use strum::VariantArray;
+use strum::{IntoStaticStr, VariantArray};
 
 /// An nftables chain. The variants are in the order of the table. The owner of a rule determines its chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum Chain {
+    #[strum(serialize = "input")]
     Checks,
     InputBeforeIpvs,
     InputAfterIpvs,
     OutputBeforeIpvs,
     OutputAfterIpvs,
+    #[strum(serialize = "postrouting")]
     Nat,
 }
 
@@ -22,18 +25,7 @@ impl Chain {
     pub(super) const fn owner(self) -> &'static str {
         match self {
             Self::Checks => "checks",
-            chain => chain.name(),
-        }
-    }
-
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Checks => "input",
-            Self::InputBeforeIpvs => "input_before_ipvs",
-            Self::InputAfterIpvs => "input_after_ipvs",
-            Self::OutputBeforeIpvs => "output_before_ipvs",
-            Self::OutputAfterIpvs => "output_after_ipvs",
-            Self::Nat => "postrouting",
+            chain => chain.into_str(),
         }
     }
 

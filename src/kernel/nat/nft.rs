@@ -15,8 +15,6 @@ use std::time::{Duration, Instant};
 
 use netlink_packet_core::{NetlinkBuffer, NlasIterator};
 use netlink_sys::protocols::NETLINK_NETFILTER;
-use netlink_sys::{Socket, SocketAddr};
-use nix::libc;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -27,7 +25,7 @@ use super::conntrack::{self, StaleFlows};
 use super::rules::InstalledRule;
 use crate::kernel::KernelError;
 use crate::kernel::NullKernel;
-use crate::kernel::netlink::{DATAGRAM, datagram, messages};
+use crate::kernel::netlink::{Subscription, messages};
 
 /// No other program uses this nftables table, and lvsd uses no other table.
 const FAMILY: &str = "inet";
@@ -41,8 +39,6 @@ const MAX_MESSAGE: usize = 500;
 /// The directories with administration programs, which are not in the `PATH` of every user.
 const SBIN: [&str; 2] = ["/usr/sbin", "/sbin"];
 
-/// The maximum number of datagrams with nftables notifications that are read at once.
-const MAX_DATAGRAMS: usize = 1000;
 /// `NFNLGRP_NFTABLES`; group n is bit n - 1.
 const GROUP: u32 = 7;
 /// The size of `struct nfgenmsg`.
@@ -96,13 +92,13 @@ pub trait Table: Send {
 #[derive(Debug, Default)]
 pub struct Nft {
     /// The receiver of nftables notifications. `None` until the kernel has loaded nftables; there is no table before that.
-    monitor: Option<Monitor>,
+    monitor: Option<Subscription>,
 }
 
 impl Nft {
     fn start_monitor(&mut self) {
         if self.monitor.is_none() {
-            self.monitor = Monitor::open().ok();
+            self.monitor = Subscription::open(NETLINK_NETFILTER, 1 << (GROUP - 1)).ok();
         }
     }
 }
@@ -123,8 +119,12 @@ impl Table for Nft {
     }
 
     fn take_change(&mut self) -> Result<TableChange, KernelError> {
-        let change = self.monitor.as_mut().map(Monitor::take_change).transpose();
-        change.map(Option::unwrap_or_default).map_err(KernelError::during("watch nftables"))
+        let mut change = TableChange::None;
+        let note = |datagram: Option<&[u8]>| {
+            change = datagram.map_or(Some(TableChange::Changed), last_change).unwrap_or(change);
+        };
+        let drained = self.monitor.as_mut().map_or(Ok(()), |monitor| monitor.drain(note));
+        drained.map(|()| change).map_err(KernelError::during("watch nftables"))
     }
 
     fn change_fd(&self) -> Option<BorrowedFd<'_>> {
@@ -177,7 +177,8 @@ pub(super) fn script(rules: &[InstalledRule]) -> String {
         if rules.is_empty() {
             continue;
         }
-        let _ = writeln!(script, "\tchain {} {{\n\t\ttype {}; policy accept;", chain.name(), chain.hook());
+        let _ =
+            writeln!(script, "\tchain {} {{\n\t\ttype {}; policy accept;", chain.into_str(), chain.hook());
         for InstalledRule { tag, text } in rules {
             let _ = match tag.as_str() {
                 "" => writeln!(script, "\t\t{text}"),
@@ -278,41 +279,6 @@ fn read_text(file: &mut File) -> Result<String, Error> {
     let mut bytes = Vec::new();
     file.rewind().and_then(|()| file.read_to_end(&mut bytes)).map_err(Error::Start)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-/// Receives the kernel's notifications about nftables (`linux/netfilter/nf_tables.h`).
-#[derive(Debug)]
-struct Monitor {
-    socket: Socket,
-    buffer: Vec<u8>,
-}
-
-impl Monitor {
-    fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_NETFILTER)?;
-        socket.set_non_blocking(true)?;
-        socket.bind(&SocketAddr::new(0, 1 << (GROUP - 1)))?;
-        Ok(Self { socket, buffer: Vec::with_capacity(DATAGRAM) })
-    }
-
-    fn take_change(&mut self) -> io::Result<TableChange> {
-        let mut change = TableChange::None;
-        for _ in 0..MAX_DATAGRAMS {
-            match datagram(&self.socket, &mut self.buffer) {
-                Ok(Some(datagram)) => change = last_change(datagram).unwrap_or(change),
-                Ok(None) => {}
-                Err(error) => match error.kind() {
-                    io::ErrorKind::WouldBlock => break,
-                    io::ErrorKind::Interrupted => {}
-                    io::ErrorKind::InvalidData => change = TableChange::Changed,
-                    // The socket's buffer was full, so nftables notifications were lost.
-                    _ if error.raw_os_error() == Some(libc::ENOBUFS) => change = TableChange::Changed,
-                    _ => return Err(error),
-                },
-            }
-        }
-        Ok(change)
-    }
 }
 
 /// The last change to lvsd's nftables table in a datagram of notifications. A malformed message counts as a change.

@@ -14,6 +14,7 @@ use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
 
 use super::found::{Error, Found, MAX_SERVERS};
 use crate::config::{Preference, Server, names};
+use crate::support::format::listed;
 use crate::support::threads;
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -123,14 +124,10 @@ fn servers(
 }
 
 fn warning(unresolved: &BTreeSet<String>) -> Option<String> {
-    let names = unresolved.iter().take(MAX_NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
-    let targets = match unresolved.len() {
-        0 => return None,
-        1 => format!("target {names}"),
-        2..=MAX_NAMED => format!("targets {names}"),
-        count => format!("targets {names} and {} more", count - MAX_NAMED),
-    };
-    Some(format!("no address is found for its {targets}; correct or delete the records"))
+    unresolved.first()?;
+    let targets = if unresolved.len() == 1 { "target" } else { "targets" };
+    let names = listed(&Vec::from_iter(unresolved), MAX_NAMED);
+    Some(format!("no address is found for its {targets} {names}; correct or delete the records"))
 }
 
 #[cfg(test)]

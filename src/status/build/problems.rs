@@ -123,6 +123,11 @@ impl<'a> List<'a> {
         self.add(severity, object, what, command, since);
     }
 
+    /// Adds a problem with the severity `Degraded`, using the time of its first detection as its start time.
+    fn degraded(&mut self, kind: Kind, object: Object, what: impl Into<String>, command: impl Into<String>) {
+        self.discover(kind, Health::Degraded, object, what.into(), command);
+    }
+
     fn conflicts(&mut self, vip: &Vip) {
         for conflict in &vip.conflicts {
             let what = format!("{} uses {}, too; find that host", conflict.mac, conflict.address);

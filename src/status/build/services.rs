@@ -87,12 +87,9 @@ impl Snapshot<'_> {
                 None => String::new(),
             },
             scheduler: definition.scheduler.to_string(),
-            forward: String::new(),
-            state: ServiceState::Up,
-            reason: String::new(),
+
             since: self.file.loaded_at,
-            serving: 0,
-            min_serving: 0,
+
             connections_total: sum(|it| it.connections),
             packets_in_total: sum(|it| it.packets_in),
             packets_out_total: sum(|it| it.packets_out),
@@ -103,9 +100,7 @@ impl Snapshot<'_> {
                 bytes_in_per_second: rate(sum(|it| it.byte_rate_in)),
                 bytes_out_per_second: rate(sum(|it| it.byte_rate_out)),
             },
-            elsewhere: Traffic::default(),
-            check_duration: Histogram::default(),
-            realservers: Vec::new(),
+            ..status::Service::default()
         }
     }
 

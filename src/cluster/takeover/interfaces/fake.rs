@@ -100,7 +100,7 @@ impl Fake {
     fn check(&self, call: Call, operation: Operation) -> Result<(), Error> {
         let fails = self.state().failing.contains(&call);
         let cause = io::Error::other("refused");
-        if fails { Err(Error::Failed { operation, cause }) } else { Ok(()) }
+        if fails { Err(Error::Failed { operation, source: cause }) } else { Ok(()) }
     }
 }
 

@@ -35,14 +35,14 @@ impl List<'_> {
         }
         if let Some(what) = &cluster.storage_error {
             let what = format!("cannot be written, so this director keeps the old state: {what}");
-            self.discover(Kind::Storage, Health::Degraded, "state".into(), what, SHOW_LOG);
+            self.degraded(Kind::Storage, "state".into(), what, SHOW_LOG);
         }
         if let Some(error) = &cluster.sync_error {
             let what = format!("are not synchronised, and break when a vip moves: {error}");
-            self.discover(Kind::Sync, Health::Degraded, Object::Connections, what, SHOW_LOG);
+            self.degraded(Kind::Sync, Object::Connections, what, SHOW_LOG);
         }
         if let Some(error) = &cluster.enforcement_error {
-            self.discover(Kind::Enforcement, Health::Degraded, "leases".into(), error.clone(), SHOW_LOG);
+            self.degraded(Kind::Enforcement, "leases".into(), error.clone(), SHOW_LOG);
         }
         if !cluster.quorate {
             let consequence = match cluster.policy.as_str() {
@@ -85,29 +85,23 @@ impl List<'_> {
         }
         if node.config_match == Some(false) {
             let what = "its file differs from this director's".to_owned();
-            self.discover(Kind::OtherFile, Health::Degraded, object(), what, compare_files());
+            self.degraded(Kind::OtherFile, object(), what, compare_files());
         } else if node.realservers_match == Some(false) {
             let what = "has found other realservers by host name or in a file than this director".to_owned();
-            self.discover(
-                Kind::OtherRealservers,
-                Health::Degraded,
-                object(),
-                what,
-                format!("ssh {} lvsd status", node.name),
-            );
+            self.degraded(Kind::OtherRealservers, object(), what, format!("ssh {} lvsd status", node.name));
         }
         if let Some(cib) = node.cib.as_ref().filter(|_| node.cib_match == Some(false)) {
             let what = format!("its document is {}, which differs from this director's", cib.version);
             let command = format!("ssh {} lvsd cib query | lvsd cib diff -", node.name);
-            self.discover(Kind::OtherDocument, Health::Degraded, object(), what, command);
+            self.degraded(Kind::OtherDocument, object(), what, command);
         }
         if node.deadtime_match == Some(false) {
             let what = "its deadtime differs from this director's; use the same file on both".to_owned();
-            self.discover(Kind::OtherDeadtime, Health::Degraded, object(), what, compare_files());
+            self.degraded(Kind::OtherDeadtime, object(), what, compare_files());
         }
         if let Some(why) = node.sync.as_ref().and_then(|sync| sync.received.reason.as_ref()) {
             let what = format!("connections are not synchronised with it, and break when a vip moves: {why}");
-            self.discover(Kind::Sync, Health::Degraded, object(), what, show_daemon(&node.name));
+            self.degraded(Kind::Sync, object(), what, show_daemon(&node.name));
         }
         if node.role == "director" && matches!(node.state, NodeState::Online | NodeState::Suspect) {
             self.abilities(node);
@@ -120,7 +114,7 @@ impl List<'_> {
         let command = || format!("lvsd explain node {}", node.name);
         if let Some(why) = &node.not_ready {
             let what = format!("is not ready to take over vips: {why}");
-            self.discover(Kind::NotReady, Health::Degraded, object(), what, command());
+            self.degraded(Kind::NotReady, object(), what, command());
         }
         let mut reasons: Vec<&String> = node.faults.values().collect();
         reasons.sort();
@@ -129,7 +123,7 @@ impl List<'_> {
             let vips = node.faults.iter().filter(|(_, why)| *why == reason).map(|(vip, _)| vip.as_str());
             let vips = vips.collect::<Vec<_>>().join(", ");
             let what = format!("cannot take over vip {vips}: {reason}");
-            self.discover(Kind::Fault(reason.clone()), Health::Degraded, object(), what, command());
+            self.degraded(Kind::Fault(reason.clone()), object(), what, command());
         }
     }
 
@@ -151,13 +145,7 @@ impl List<'_> {
             let what = format!(
                 "reserved for {node}: `lvsd vip unmanage` or `lvsd vip manage` has not finished; if neither is running, run the command again"
             );
-            self.discover(
-                Kind::Reserved,
-                Health::Degraded,
-                object(),
-                what,
-                format!("lvsd vip manage {}", vip.name),
-            );
+            self.degraded(Kind::Reserved, object(), what, format!("lvsd vip manage {}", vip.name));
         }
         if vip.owner.is_none() && cluster.quorate {
             let directors = cluster.nodes.iter().filter(|node| node.role == "director");

@@ -46,7 +46,7 @@ impl List<'_> {
             let kind = Kind::RoutingProblem(obstacle.address, discriminant(&obstacle.why));
             let object = Object::Service(obstacle.service.to_string());
             let command = format!("ip route get {}", obstacle.address);
-            self.discover(kind, Health::Degraded, object, obstacle.to_string(), command);
+            self.degraded(kind, object, obstacle.to_string(), command);
         }
     }
 
@@ -86,7 +86,7 @@ impl List<'_> {
             let object = Object::realserver(&service.name, &it.name);
             let what =
                 format!("its checks pass, but its clients get no answer: {} {}", check.code, check.detail);
-            self.discover(Kind::BrokenPath, Health::Degraded, object, what, setup(service, it));
+            self.degraded(Kind::BrokenPath, object, what, setup(service, it));
         }
     }
 
@@ -107,13 +107,7 @@ impl List<'_> {
             && snapshot.cluster.as_ref().is_some_and(|it| it.report.enforcement_error.is_some())
         {
             let what = "without enforced leases, packets for this realserver may go in circles".to_owned();
-            self.discover(
-                Kind::Enforcement,
-                Health::Degraded,
-                Object::Node(snapshot.node.to_string()),
-                what,
-                SHOW_LOG,
-            );
+            self.degraded(Kind::Enforcement, Object::Node(snapshot.node.to_string()), what, SHOW_LOG);
         }
         if let Some((since, _)) = snapshot.rejected {
             let what = "the changed file was refused; the previous configuration is still active".to_owned();

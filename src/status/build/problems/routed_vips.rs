@@ -108,13 +108,7 @@ impl List<'_> {
                     net.trunc()
                 );
                 let command = format!("ip address show {}", shell_word(interface.as_str()));
-                self.discover(
-                    Kind::OnLink(address),
-                    Health::Degraded,
-                    Object::Vip(vip.name.clone()),
-                    what,
-                    command,
-                );
+                self.degraded(Kind::OnLink(address), Object::Vip(vip.name.clone()), what, command);
             }
         }
     }
