@@ -11,6 +11,8 @@ build_rpms() {
         # The same commit produces the same packages.
         "_buildhost lvsd" "use_source_date_epoch_as_buildtime 1" "clamp_mtime_to_source_date_epoch 1"
     )
+    # The best compression of the large test program would take a quarter of a minute.
+    [ ! -e "$out/debug" ] || macros+=("_binary_payload w1.gzdio")
     rm -rf "$work"
     mkdir -p "$work/BUILD"
     for package in lvsd lvsd-ipvsadm; do

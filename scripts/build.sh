@@ -42,7 +42,8 @@ list_binaries() { cargo nextest list --cargo-quiet --cargo-profile dev --list-ty
 
 # The options of cargo for another commit. Its crates are not optimised, and the libraries are those of `build`: they have the same profile,
 # and with `--examples` the features that tests add, although there are no examples.
-OTHER_COMMIT=(--quiet --profile dev --bin lvsd --examples --config=profile.dev.package.lvsd{,-config,-failover,-formats,-healthcheck,-ipvs}.opt-level=0)
+OTHER_COMMIT=(--quiet --profile dev --bin lvsd --examples --config=profile.dev.package.lvsd{,-config,-failover,-formats,-healthcheck,-ipvs}.opt-level=0
+    --config profile.dev.debug-assertions=false)
 
 # build_releases COMMIT...: provides their programs in target/lab/releases. All working trees share them.
 build_releases() {
@@ -73,7 +74,7 @@ compile_release() (
     sed -i '/^\[dev-dependencies\]/a neli = { version = "0.7", default-features = false }\nlog = { version = "0.4", features = ["max_level_debug"] }' Cargo.toml
     # Without assertions, the crates of the release do not replace today's in the shared directory.
     CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$here/target CARGO_TARGET_DIR=target \
-        cargo build "${OTHER_COMMIT[@]}" --config profile.dev.debug-assertions=false &&
+        cargo build "${OTHER_COMMIT[@]}" &&
         install -D -s target/debug/lvsd "$2.new" && mv "$2.new" "$2"
 )
 

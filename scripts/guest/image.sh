@@ -104,6 +104,8 @@ unpack_kernel() {
     rm -f "$modules"/*/kernel/net/netfilter/ipvs/ip_vs_twos.ko*
     # busybox cannot load compressed modules, and an emulated guest is slow at it.
     find "$modules" -name '*.ko.xz' -exec xz --decompress {} +
+    # Verifying the signatures of modules takes an emulated guest ten seconds. Without its last 28 bytes, a module counts as unsigned.
+    grep -rlZF --include='*.ko' '~Module signature appended~' "$modules" | xargs -0 truncate --size=-28
 }
 
 # test_modules: lists the modules of the kernel that packet tests use.

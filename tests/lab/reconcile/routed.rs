@@ -122,7 +122,7 @@ fn no_director_sends_clients_to_a_drained_realserver() {
 
 #[test]
 fn open_connections_survive_failures_of_directors() {
-    let mut cluster = RoutedCluster::start(1, Kind::Frr, &[Kind::Frr, Kind::Bird]);
+    let mut cluster = RoutedCluster::start(1, Kind::Frr, &[Kind::Frr, Kind::Bird, Kind::Bird]);
     let mut load = cluster.load();
     cluster.network.directors[0].eth(0).cut();
     cluster.network.until_next_hops(2, "BFD misses a director without a cable");
@@ -157,7 +157,7 @@ fn open_connections_survive_failures_of_directors() {
 
 #[test]
 fn no_connection_is_lost_when_one_of_two_clusters_restarts() {
-    let mut cluster = RoutedCluster::start(2, Kind::Bird, &[Kind::Bird, Kind::Frr]);
+    let mut cluster = RoutedCluster::start(2, Kind::Bird, &[Kind::Bird, Kind::Bird, Kind::Frr, Kind::Bird]);
     let mut load = cluster.connect();
     cluster.stop_all(0..3);
     cluster.network.until_next_hops(3, "one cluster has stopped");

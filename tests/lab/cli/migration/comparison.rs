@@ -1,5 +1,6 @@
 //! `lvsd import --compare` finds no differences while the other program runs.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 use std::thread::sleep;
@@ -39,9 +40,13 @@ fn import(node: &Node, format: &str, text: &[u8]) -> String {
 }
 
 /// Waits until the other program has found that only the first machine works, and lvsd agrees.
-fn until_only_one_serves(node: &Node, config: &str) {
-    let serves = |address| table(node).iter().any(|line| line.contains(address) && !line.contains("-w 0"));
-    until(&format!("only {GOOD} serves:\n{config}"), || serves(GOOD) && !serves(BAD));
+fn until_only_one_serves(node: &Node, config: &str, services: usize) {
+    until(&format!("only {GOOD} serves:\n{config}"), || {
+        let table = table(node);
+        let serving =
+            |address| table.iter().filter(|it| it.contains(address) && !it.contains("-w 0")).count();
+        [GOOD, BAD].map(serving) == [services, 0]
+    });
     until_same(node, config);
 }
 
@@ -94,15 +99,19 @@ fn imported_checks_agree_with_those_of_ldirectord() {
     let switch = lab.switch();
     let node = lab.node("director").link(&switch, "10.0.0.1/24");
     let _servers = servers::start(&lab, &switch);
+    // An emulated guest needs several seconds to start ldirectord. Services with the same global lines therefore share a file.
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (globals, service, end, lines) in files {
-        let text = format!(
-            "supervised=yes\ncheckinterval=2\n{globals}\nvirtual={service}\n\treal={GOOD}{end}\n\treal={BAD}{end}\n\t{lines}"
-        );
-        let config = import(&node, "ldirectord", &bytes(&format!("{}\n", text.trim_end())));
+        let text = format!("virtual={service}\n\treal={GOOD}{end}\n\treal={BAD}{end}\n\t{lines}");
+        groups.entry(globals).or_default().push(text.trim_end().to_owned());
+    }
+    for (globals, services) in groups {
+        let text = format!("supervised=yes\ncheckinterval=2\n{globals}\n{}\n", services.join("\n"));
+        let config = import(&node, "ldirectord", &bytes(&text));
         let mut command = Command::new("ldirectord");
         command.arg(node.directory().join("source")).arg("start");
         let mut ldirectord = node.spawn("ldirectord", command);
-        until_only_one_serves(&node, &config);
+        until_only_one_serves(&node, &config, services.len());
         ldirectord.signal(Signal::SIGKILL);
         ldirectord.wait();
         node.run(["ipvsadm", "-C"]);
@@ -134,7 +143,7 @@ fn imported_checks_agree_with_those_of_keepalived() {
     let text: String = (1..).zip(checkers).map(service).collect();
     let config = import(&node, "keepalived", text.as_bytes());
     let _keepalived = start_keepalived(&node, "source", &["--check"]);
-    until_only_one_serves(&node, &config);
+    until_only_one_serves(&node, &config, checkers.len());
     assert_eq!(table(&node).iter().filter(|line| line.contains(GOOD)).count(), checkers.len());
 }
 
