@@ -155,7 +155,7 @@ async fn replace(
 ) -> Result<(StatusCode, Json<Replaced>), Failure> {
     let session = control.request(|reply| Request::OpenCib { reply }).await?;
     let (state, source, expected) = (session.state.clone(), query.source, query.if_version);
-    // Checking a large document would block the async runtime.
+    // Validating a large cluster document (CIB) would block the async runtime.
     let checked =
         tokio::task::spawn_blocking(move || state.check_replacement(&text, source, control.xml, expected))
             .await;

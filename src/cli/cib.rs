@@ -145,7 +145,7 @@ fn fetch(socket: &Path, form: Form) -> anyhow::Result<Committed> {
     converse(socket, async |daemon| daemon.get("/v1/cib", &FormQuery { form }).await)
 }
 
-/// Fetches the document that the cluster uses.
+/// Fetches the active cluster document (CIB) from the daemon.
 fn active_document(socket: &Path) -> anyhow::Result<(Imported, Committed)> {
     let committed = fetch(socket, Form::Toml)?;
     let document =
@@ -153,7 +153,7 @@ fn active_document(socket: &Path) -> anyhow::Result<(Imported, Committed)> {
     Ok((document, committed))
 }
 
-/// Reads a document from a file. Prints its errors and returns `None` if it is invalid.
+/// Reads a cluster document (CIB) from a file. Prints its errors and returns `None` if it is invalid.
 fn read_document(file: &Path, source: Source) -> anyhow::Result<Option<Imported>> {
     let name = display_name(file);
     match read(&read_file(file)?, source, XML) {
@@ -168,7 +168,7 @@ fn read_document(file: &Path, source: Source) -> anyhow::Result<Option<Imported>
     }
 }
 
-/// Reads at most one byte more than a document may have, which is enough to reject it.
+/// Reads a file up to one byte beyond the size limit of a cluster document, which is enough to reject it.
 fn read_file(file: &Path) -> anyhow::Result<Vec<u8>> {
     let max = u64::try_from(MAX_FILE_BYTES + 1).unwrap_or(u64::MAX);
     let mut bytes = Vec::new();
@@ -189,7 +189,7 @@ fn display_name(file: &Path) -> String {
     if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() }
 }
 
-/// Prints errors and warnings of a document.
+/// Prints the errors and warnings of a cluster document (CIB).
 fn verify(name: &str, Imported { cib, whole, .. }: &Imported, ping_hosts: Option<u32>) -> ExitCode {
     if !whole {
         eprintln!("{name}: a part of a document, so references are not checked");
@@ -261,7 +261,7 @@ fn delete(socket: &Path, ids: &[String], options: &ChangeOptions) -> anyhow::Res
     replace_active(socket, &document, options)
 }
 
-/// Submits an edited copy of the active document. Fails if the active version has changed since the copy was read.
+/// Submits an edited copy of the cluster document (CIB). Fails if the active version has changed since the copy was read.
 fn replace_active(socket: &Path, document: &Cib, options: &ChangeOptions) -> anyhow::Result<ExitCode> {
     let text = document.to_string().into_bytes();
     replace(socket, text, Source::Toml, Some(document.version), options)

@@ -50,13 +50,13 @@ impl Daemon {
         bail!(serde_json::from_slice::<Reply>(&answer).context(INVALID_ANSWER)?.message)
     }
 
-    /// Returns the body of an answer, whatever its status is.
+    /// Returns the body of the daemon's HTTP response, whatever its status code.
     pub(super) async fn text(&self, path: &str) -> anyhow::Result<String> {
         let response = self.send(self.request(Method::GET, path, &())).await?;
         response.text().await.context("the answer of the daemon is incomplete")
     }
 
-    /// Returns a page as text. Fails with the text if there is no such page.
+    /// Fetches a page from the daemon as text. If there is no such page, the response body becomes the error.
     pub(super) async fn page(&self, path: &str) -> anyhow::Result<String> {
         let request = self.request(Method::GET, path, &()).header(ACCEPT, "text/plain");
         let response = self.send(request).await?;
@@ -65,7 +65,7 @@ impl Daemon {
         if is_success { Ok(text) } else { bail!(text.trim_end().to_owned()) }
     }
 
-    /// Sends a command. The answer also contains whether the daemon refused it.
+    /// Posts a command to the daemon. The response also says whether the daemon refused it.
     pub(super) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,

@@ -155,7 +155,7 @@ fn compare_health(
     (is_up, difference)
 }
 
-/// The names and values of settings.
+/// The settings of an IPVS service or realserver as names and values, for comparison.
 type Settings = Vec<(&'static str, String)>;
 
 fn compare_settings(kernel: &Settings, file: &Settings) -> Vec<String> {

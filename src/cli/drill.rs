@@ -119,7 +119,7 @@ async fn restore(daemon: &Daemon, before: &Vip) -> anyhow::Result<()> {
     }
 }
 
-/// Returns the VIP, its owner, and what the client connects to.
+/// Returns the VIP of a failover drill, its owner, and what the test client connects to.
 fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<(&'a Vip, &'a str, Target)> {
     let name = &options.vip;
     let cluster =

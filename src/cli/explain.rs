@@ -34,7 +34,7 @@ pub(super) struct VipOptions {
     json: bool,
 }
 
-/// Prints the text of the object's page.
+/// Runs `lvsd explain`: prints the daemon's status page for one object as text.
 pub(super) fn explain(socket: &Path, Options { kind, name }: Options) -> anyhow::Result<ExitCode> {
     let path = format!("/{}/{name}", kind.into_str());
     let text = converse(socket, async |daemon| daemon.page(&path).await)?;

@@ -52,7 +52,7 @@ pub(super) fn migrate(socket: &Path, config: &Path, options: &Options) -> anyhow
     Ok(ExitCode::SUCCESS)
 }
 
-/// Ends the other program before it can remove its services and addresses, and starts lvsd, which takes them over.
+/// Kills the previous load-balancer daemon before it can remove its services and addresses, and starts lvsd, which takes them over.
 fn replace(config: &Path, unit: &str) -> anyhow::Result<()> {
     let config = super::load(&super::this_node(None), config)?;
     if is_running(LVSD) {
@@ -130,7 +130,7 @@ fn stop_lvsd() -> anyhow::Result<()> {
     sync::remove().context("stop the synchronisation of connections")
 }
 
-/// Stops lvsd so that the kernel keeps its services and addresses, and starts the other program.
+/// Stops lvsd so that the kernel keeps its services and addresses, and starts the previous load-balancer daemon.
 fn restore(socket: &Path, unit: &str) -> anyhow::Result<()> {
     let mut addresses = Vec::new();
     if is_running(LVSD) {

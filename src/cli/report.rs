@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const REQUESTS: [(&str, &str); 3] =
     [("status.json", "/v1/status"), ("events.json", "/v1/events"), ("alerts.txt", "/v1/alerts")];
 
-/// Files with the outputs of commands. `FILE` is the configuration file.
+/// The files of the `lvsd report` archive that hold command output, with their commands. `FILE` stands for the configuration file.
 const COMMANDS: [(&str, &[&str]); 15] = [
     (
         "versions.txt",
@@ -97,7 +97,7 @@ pub(super) struct Options {
     output: Option<PathBuf>,
 }
 
-/// A file of the archive.
+/// A file in the archive that `lvsd report` writes.
 struct Entry {
     name: &'static str,
     text: String,
@@ -174,7 +174,7 @@ fn collect(lvsd: &[&OsStr], socket: &Path, config: &Path) -> anyhow::Result<Vec<
     Ok(entries)
 }
 
-/// The configuration without secrets, and the secrets.
+/// Returns the redacted configuration file for the report, and the secrets that were removed from it.
 fn configuration(path: &Path) -> (Entry, Secrets) {
     let (text, secrets) = match read_limited(path, MAX_BYTES) {
         Ok(bytes) => match redact::config(&text::readable(&text::decode(&bytes))) {

@@ -24,7 +24,7 @@ pub(super) struct Options {
     watch: bool,
 }
 
-/// Prints the status. The exit status depends on the problems.
+/// Runs `lvsd status`. The exit status depends on the problems that the daemon reports.
 pub(super) fn status(socket: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
     if options.watch && !options.json && is_interactive {

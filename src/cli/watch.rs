@@ -30,7 +30,7 @@ pub(super) const REFRESH: Duration = Duration::from_secs(1);
 /// The timeout for polling the keyboard, which bounds the delay until a new status is drawn.
 const TICK: Duration = Duration::from_millis(100);
 
-/// What the daemon answered.
+/// The status and events from one poll of the daemon.
 struct Answer {
     status: Status,
     /// Recent events, newest first.

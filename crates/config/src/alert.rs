@@ -108,14 +108,14 @@ const DEFAULT_EVENTS: [Kind; 18] = [
     Kind::RulesError,
 ];
 
-/// Who is notified of what, and when.
+/// An `[[alert]]` table: who is notified of which events, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Alert {
     pub on: BTreeSet<Occasion>,
     pub action: Action,
     /// The services that the alert covers; `None` means all services.
     pub services: Option<BTreeSet<Name>>,
-    /// When a failure is reported.
+    /// How long or how often a check must fail before the alert is sent.
     pub after: After,
     /// The interval at which the notification of an unchanged failure is repeated; `None` means never.
     pub every: Option<Duration>,
@@ -160,7 +160,7 @@ impl Occasion {
         }
     }
 
-    /// The values of `on`. Events about alerts are left out, since an alert would report itself.
+    /// The values that an alert's `on` key accepts. Events about alerts are left out, since an alert would report itself.
     fn all() -> impl Iterator<Item = Self> {
         let events = Kind::VARIANTS
             .iter()
@@ -195,14 +195,14 @@ impl Action {
     }
 }
 
-/// When a failure is reported.
+/// The threshold that a failure must reach before an alert is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum After {
-    /// After this number of failed checks in a row.
+    /// Alert after this number of failed checks in a row.
     Failures(u32),
-    /// After an outage of this length.
+    /// Alert after an outage of this length.
     Time(Duration),
-    /// After this number of failed checks within this time.
+    /// Alert after this number of failed checks within this time.
     FailuresWithin(u32, Duration),
 }
 
@@ -217,7 +217,7 @@ impl Default for After {
     }
 }
 
-/// What distinguishes two failures of a service.
+/// What an alert compares to decide whether a service's failure has changed since the last message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "lowercase")]
 pub enum Compare {

@@ -60,7 +60,7 @@ const DEFAULT_DAMPEN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     pub name: Name,
-    /// The 2 to 9 nodes in the file's order, at least one of them a director. Each has a vote.
+    /// The cluster's 2 to 9 nodes in the file's order, at least one of them a director. Each has a vote.
     pub nodes: Vec<Node>,
     /// The UDP port for heartbeats.
     pub port: u16,
@@ -88,14 +88,14 @@ pub struct Cluster {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::IntoStaticStr, strum::VariantArray)]
 #[strum(serialize_all = "lowercase")]
 pub enum TieBreak {
-    /// The half that reaches the ping hosts. This is unsafe, since both halves may reach them.
+    /// The node that reaches the ping hosts has quorum. This is unsafe, since both nodes may reach them.
     Ping,
 }
 
 /// The hosts that directors ping to measure their connectivity, as Pacemaker's pingd does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ping {
-    /// The 1 to 16 addresses. None belongs to a node or a VIP.
+    /// The addresses of the 1 to 16 ping hosts. None belongs to a node or a VIP.
     pub hosts: Vec<IpAddr>,
     /// How long a change in the reachability of ping hosts must last before it takes effect.
     pub dampen: Duration,
@@ -110,7 +110,7 @@ impl Cluster {
         self.nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name))
     }
 
-    /// Returns the part of the CIB that the file declares.
+    /// Returns the part of the cluster document (CIB) that `lvsd.toml` declares.
     #[must_use]
     pub fn declares(&self, vips: &[Vip]) -> Declaration {
         let vip = |vip: &Vip| Resource {

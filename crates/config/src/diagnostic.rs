@@ -31,13 +31,13 @@ pub enum Severity {
 /// The part of a file that a diagnostic refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
-    /// The file as a whole.
+    /// The diagnostic refers to the whole file.
     File,
     /// An item of `lvsd.toml` and, in a conflict, the earlier item. Only a [`Report`](crate::Report) has the text to show them.
     Span(Span, Option<Span>),
     /// A line of `lvsd.toml`, counted from 1.
     Line(usize),
-    /// An object, key or other file, such as `service http`.
+    /// A configuration object, a key or another file that the diagnostic names, such as `service http`.
     Named(String),
     /// A setting of an imported file, as it is written there.
     Setting(Location, String),

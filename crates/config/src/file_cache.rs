@@ -23,7 +23,7 @@ pub struct FileCache(pub(crate) Arc<Entries>);
 pub(crate) struct Entries {
     /// Secrets and certificates, with the permissions of their files.
     pub(crate) contents: Cache<PathBuf, (u32, Arc<[u8]>)>,
-    /// The keys of the cluster, by their path and by whether a director reads them.
+    /// The cluster's signing keys, cached by file path and by whether a director reads them.
     pub(crate) keys: Cache<(PathBuf, bool), KeyRing>,
     pub(crate) users: Cache<String, User>,
     /// Validated programs, keyed by the path as written and the configured `user`. Thousands of monitors can name the same program.

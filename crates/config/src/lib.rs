@@ -122,7 +122,7 @@ pub struct Config {
     /// The file to which a line is written for each outage.
     pub downtime_log: Option<PathBuf>,
     pub host: Host,
-    /// Whether to synchronise connections, if the file says so. See [`Config::syncs_connections`].
+    /// The explicit setting for IPVS connection synchronisation, if any. See [`Config::syncs_connections`].
     pub sync: Option<bool>,
     pub status: Option<StatusPage>,
     /// The realservers that were found by host name or in files.
@@ -201,7 +201,7 @@ impl Config {
         self.vips.iter().flat_map(|vip| vip.addresses.iter().map(IpNet::addr)).chain(routed)
     }
 
-    /// Reads all tables, without [`Config::text`] and [`Config::path`].
+    /// Builds the configuration from its TOML tables. The caller sets [`Config::text`] and [`Config::path`].
     fn read(
         purpose: &Purpose,
         path: &Path,

@@ -35,7 +35,6 @@ use crate::value::{self, wrong_type};
 
 use answer::RegexCache;
 
-/// The type of a monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "lowercase")]
 enum Kind {

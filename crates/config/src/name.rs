@@ -12,10 +12,10 @@ use std::sync::Arc;
 pub struct Name(Arc<str>);
 
 impl Name {
-    /// The maximum length in bytes.
+    /// The maximum length of a name in bytes.
     pub const MAX_LENGTH: usize = 64;
 
-    /// Returns `None` if `name` is invalid.
+    /// Validates the name of a configuration object; `None` if it is invalid.
     #[must_use]
     pub fn new(name: &str) -> Option<Self> {
         let fits = (1..=Self::MAX_LENGTH).contains(&name.len());
@@ -57,10 +57,10 @@ impl fmt::Display for Name {
 pub struct Interface(Arc<str>);
 
 impl Interface {
-    /// The maximum length in bytes: `IFNAMSIZ` without the terminating NUL.
+    /// The maximum length of an interface name in bytes: `IFNAMSIZ` without the terminating NUL.
     pub const MAX_LENGTH: usize = 15;
 
-    /// Returns `None` if `name` is invalid.
+    /// Validates an interface name; `None` if it is invalid.
     #[must_use]
     pub fn new(name: &str) -> Option<Self> {
         let fits = (1..=Self::MAX_LENGTH).contains(&name.len());

@@ -116,7 +116,7 @@ pub fn port_text(ports: &RangeInclusive<u16>) -> String {
     if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
-/// Reads `snat` of a VIP with `addresses`.
+/// Reads the source NAT rules (`snat`) of a VIP. `addresses` are the VIP's addresses.
 pub(crate) fn snat(
     section: &Section<'_>,
     addresses: &Result<Vec<IpNet>, Reported>,
@@ -163,7 +163,7 @@ fn listed(addresses: &[IpNet]) -> String {
     addresses.iter().map(|net| net.addr().to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// Reads `masquerade` of the host.
+/// Reads the `masquerade` rules of `[host]`.
 pub(crate) fn masquerade(section: &Section<'_>) -> Result<Vec<Traffic>, Reported> {
     section.each_table("masquerade", &MASQUERADE, |rule| {
         let (traffic, _) = traffic(rule)?;

@@ -46,7 +46,7 @@ struct NodeSpec {
 
 /// The nodes, links and ping hosts against which VIPs are validated. Available even if other parts of `[cluster]` are invalid.
 pub(crate) struct ClusterContext {
-    /// The nodes; `None` in a file without a cluster.
+    /// The name and role of each cluster node; `None` in a file without a cluster.
     nodes: Result<Option<Vec<(Name, Role)>>, Reported>,
     links: Unique<IpAddr>,
     ping_hosts: Unique<IpAddr>,
@@ -110,7 +110,7 @@ impl ClusterContext {
     }
 }
 
-/// Reads `nodes` and adds them to `context`.
+/// Reads the `nodes` list of `[cluster]`, and records the nodes in `context` for validating VIPs.
 pub(crate) fn nodes(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec<Node>, Reported> {
     let nodes = node_specs(section, context);
     context.nodes = match &nodes {

@@ -12,11 +12,11 @@ use jiff::civil::{DateTime, Weekday};
 /// A set of local times. The default period contains all times.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Period {
-    /// A time is in the period if at least one alternative matches.
+    /// The comma-separated parts of a time period. A time is in the period if at least one part matches.
     alternatives: Vec<Alternative>,
 }
 
-/// One comma-separated part of a period. A time matches if, for each scale, it lies in at least one range.
+/// One comma-separated part of a time period. A time matches if it lies in at least one range of each listed calendar field.
 type Alternative = Vec<(Scale, Vec<Range>)>;
 
 impl Period {
@@ -71,7 +71,7 @@ impl Default for Period {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{part:?} {what}")]
 pub struct PeriodError {
-    /// The offending part of the text, in lower case.
+    /// The invalid part of the time period, in lower case.
     part: String,
     what: String,
 }
@@ -82,7 +82,7 @@ impl PeriodError {
     }
 }
 
-/// An inclusive range of values.
+/// An inclusive range of a calendar field, such as hours or weekdays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Range {
     first: i16,
@@ -140,11 +140,11 @@ struct Grammar {
     scale: Scale,
     names: [&'static str; 2],
     range: std::ops::RangeInclusive<i16>,
-    /// The names of the values in their order, starting with the first of `range`.
+    /// The names of a calendar field's values, such as weekdays, in order from the start of `range`.
     words: &'static [&'static str],
-    /// The minimum length of an abbreviated name.
+    /// The minimum length of an abbreviated month or weekday name.
     min_letters: usize,
-    /// Describes the values in errors.
+    /// How error messages describe the valid values of the calendar field.
     values: &'static str,
 }
 

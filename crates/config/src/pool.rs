@@ -83,7 +83,7 @@ impl Pools<'_> {
     }
 }
 
-/// What the readers of all lists of realservers share.
+/// State shared while reading the realserver lists of all pools and services.
 pub(crate) struct RealserverReader<'a> {
     pub(crate) vips: &'a VipIndex<'a>,
     pub(crate) monitors: &'a MonitorContext,

@@ -31,14 +31,14 @@ const DEFAULT_USERS: [&str; 2] = ["_lvsd", "nobody"];
 /// A program with its arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Program {
-    /// An absolute path.
+    /// The absolute path of the program.
     pub path: PathBuf,
     pub arguments: Vec<String>,
     /// The user that runs the program; `None` means the user of this process.
     pub user: Option<User>,
 }
 
-/// Reads `run`, `args` and `user`.
+/// Reads an external program from the keys `run`, `args` and `user`.
 pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
     const HELP: &str = "name a program, for example run = \"/usr/local/lib/lvsd/notify\"; a relative path begins where \
                         this file is, and arguments stand in `args`";
@@ -60,7 +60,7 @@ pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
     Ok(Program { path, arguments, user })
 }
 
-/// Reads `user`.
+/// Reads the `user` key, which names the account that runs a program.
 pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported> {
     section.optional("user", |value| {
         let name = value::text(value, "write user = \"_lvsd\"")?;
@@ -83,7 +83,7 @@ pub(crate) fn default_user() -> Option<User> {
     names.find_map(|name| users::find(name).ok().flatten())
 }
 
-/// A program that can be run.
+/// An external program whose path and user have been validated.
 #[derive(Clone, Debug)]
 pub(crate) struct Runnable {
     path: PathBuf,

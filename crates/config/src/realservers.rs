@@ -30,7 +30,7 @@ pub struct Realserver {
 }
 
 impl Realserver {
-    /// Whether packets to `id` can be sent to this realserver.
+    /// Whether this realserver can receive the packets of the IPVS service `id`.
     #[must_use]
     pub fn serves(&self, id: ServiceId) -> bool {
         can_serve(self.endpoint, self.destination, id)
@@ -45,13 +45,13 @@ pub struct Fallback {
 }
 
 impl Fallback {
-    /// Whether packets to `id` can be sent to the fallback.
+    /// Whether the fallback server can receive the packets of the IPVS service `id`.
     #[must_use]
     pub fn serves(&self, id: ServiceId) -> bool {
         can_serve(self.endpoint, self.destination, id)
     }
 
-    /// Warns if the fallback does not get the packets of `id`, or gets them at another address.
+    /// Warns if the fallback server does not get the packets of the IPVS service `id`, or gets them at another address.
     pub(crate) fn warning(&self, id: ServiceId) -> Option<String> {
         let endpoint = self.endpoint;
         if !self.serves(id) {
@@ -68,7 +68,7 @@ impl Fallback {
     }
 }
 
-/// Whether a server can receive the packets of `id`. Only tunnelling can forward between IPv4 and IPv6.
+/// Whether a server can receive the packets of the IPVS service `id`. Only tunnelling can forward between IPv4 and IPv6.
 fn can_serve(endpoint: Endpoint, destination: Destination, id: ServiceId) -> bool {
     matches!(destination.forward, Forward::Tunnel(_)) || endpoint.family() == id.family()
 }
@@ -78,7 +78,7 @@ fn port_of(id: ServiceId) -> Option<u16> {
     id.endpoint().map(Endpoint::port)
 }
 
-/// The service whose realservers are read.
+/// The settings of a virtual service that are needed to validate its realservers.
 pub(crate) struct ServiceContext<'a> {
     pub(crate) section: &'a Section<'a>,
     /// How error messages refer to the service.
@@ -194,7 +194,7 @@ impl ServiceContext<'_> {
     }
 
     fn port(&self, spec: &RealserverSpec, method: Method) -> Result<u16, Reported> {
-        // All ids of a service have the same port.
+        // All IPVS services of one virtual service have the same port.
         let service_port = self.ids.first().and_then(|&id| port_of(id));
         let Some(port) = spec.port else {
             return Ok(service_port.unwrap_or(0));

@@ -32,7 +32,7 @@ impl From<&Self> for Reported {
     }
 }
 
-/// The problems found so far.
+/// The errors and warnings found so far in the configuration file.
 #[derive(Debug, Default)]
 pub(crate) struct Problems {
     kept: RefCell<Vec<Diagnostic>>,
@@ -219,7 +219,7 @@ impl fmt::Debug for Report {
 
 impl std::error::Error for Report {}
 
-/// Escape sequences around the parts of a report.
+/// The terminal escape sequences that colour an error report.
 struct Style {
     place: &'static str,
     caret: &'static str,

@@ -24,7 +24,7 @@ pub(crate) struct At<T> {
     pub(crate) span: Span,
 }
 
-/// Reads a value with `reader`, and reports its error.
+/// Converts a TOML value with `reader`, and records a failure as a configuration error.
 pub(crate) fn read<'a, T>(
     problems: &Problems,
     value: &'a Value<'a>,
@@ -144,24 +144,24 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Opens a table within this table.
+    /// Starts reading a nested TOML table against its schema.
     pub(crate) fn child(&self, schema: &'static Schema, span: Span, table: &'a DeTable<'a>) -> Self {
         Self::new(schema, span, table, self.problems, self.directory)
     }
 
-    /// Opens a value that must be a table.
+    /// Starts reading a TOML value as a table. Any other type is a configuration error.
     pub(crate) fn open(&self, schema: &'static Schema, value: &'a Value<'a>) -> Result<Self, Reported> {
         self.open_if_table(schema, value).ok_or_else(|| {
             self.problems.add(value.span().into(), wrong_type("a table", value.get_ref()), schema.help)
         })
     }
 
-    /// Opens a value if it is a table. For other types, returns `None` without reporting a problem.
+    /// Starts reading a TOML value as a table. For other types, returns `None` without reporting a problem.
     pub(crate) fn open_if_table(&self, schema: &'static Schema, value: &'a Value<'a>) -> Option<Self> {
         Some(self.child(schema, value.span().into(), value.get_ref().as_table()?))
     }
 
-    /// Opens the table of an optional key. Fails if the key is misspelt.
+    /// Starts reading the TOML table under an optional key. Fails if the key is misspelt.
     pub(crate) fn table(&self, key: &'static str, schema: &'static Schema) -> Result<Option<Self>, Reported> {
         match self.get(key) {
             Some(value) => self.open(schema, value).map(Some),
@@ -169,7 +169,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Opens the tables of an optional key that is written as `[[key]]`. Skips elements that are not tables.
+    /// Starts reading an optional TOML array of tables (`[[key]]`). Skips elements that are not tables.
     pub(crate) fn tables(&self, key: &'static str, schema: &'static Schema) -> Vec<Self> {
         let Some(value) = self.get(key) else {
             return Vec::new();

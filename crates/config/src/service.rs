@@ -72,7 +72,7 @@ pub struct VirtualService {
     /// lvsd only checks the realservers.
     pub ids: Vec<ServiceId>,
     pub definition: Service,
-    /// The realservers of all ids; see [`VirtualService::realservers_of`].
+    /// The service's realservers of both address families; see [`VirtualService::realservers_of`].
     pub realservers: Vec<Realserver>,
     /// Whether any realservers are discovered in DNS or in files, so that the list can change without a reload.
     pub is_discovered: bool,
@@ -92,14 +92,13 @@ pub struct VirtualService {
 }
 
 impl VirtualService {
-    /// Returns the realservers that serve `id`; at least one for each id of the service, unless they are found by host name or in files.
-    ///
-    /// These are the realservers of the same address family, and all that are reached by a tunnel.
+    /// Returns the realservers of the IPVS service `id`: those of its address family, and all that are reached by a tunnel. There is at
+    /// least one, unless realservers are found by host name or in files.
     pub fn realservers_of(&self, id: ServiceId) -> impl Iterator<Item = &Realserver> {
         self.realservers.iter().filter(move |realserver| realserver.serves(id))
     }
 
-    /// The realservers and the fallback.
+    /// The IPVS destinations of the service: its realservers and its fallback server.
     pub fn servers(&self) -> impl Iterator<Item = (Endpoint, Destination)> {
         realservers::destinations(&self.realservers, self.fallback)
     }
@@ -300,7 +299,7 @@ impl ServiceReader<'_, '_> {
         id.endpoint().is_some_and(|endpoint| self.shared.vips.is_routed(endpoint.address()))
     }
 
-    /// Reads the ids of the service and checks that no other service has them.
+    /// Reads the IPVS service identifiers of a `[[service]]`, and checks that no other service has them.
     fn ids(
         &mut self,
         section: &Section<'_>,

@@ -26,9 +26,9 @@ const NAMES_HELP: &str = "write names = [\"lb.example.com\", \"*.example.org\"],
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusPage {
     pub listen: SocketAddr,
-    /// Further host names that clients can use without a password. `*` at the beginning stands for any text.
+    /// Further host names under which the status page answers without a password. A leading `*` stands for any text.
     pub names: Vec<String>,
-    /// Clients must use TLS if there is a certificate.
+    /// The TLS certificate of the status page. If set, clients must use HTTPS.
     pub certificate: Option<CertificateFiles>,
     /// The user name and password that clients must send.
     pub credentials: Option<Credentials>,

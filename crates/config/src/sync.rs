@@ -11,7 +11,7 @@ use crate::{Diagnostic, Place, value};
 const SYNC: Schema =
     Schema { title: "[sync]", help: "write [sync], with its keys on the lines below", keys: &["enabled"] };
 
-/// Reads `enabled`.
+/// Reads the `enabled` key of `[sync]`, which switches IPVS connection synchronisation on or off.
 pub(crate) fn sync(
     root: &Section<'_>,
     cluster: Option<&Cluster>,

@@ -56,7 +56,7 @@ pub fn is_raw(character: char) -> bool {
     raw_byte(character).is_some()
 }
 
-/// The inverse of [`from_bytes`].
+/// Restores the original bytes of a text that [`from_bytes`] decoded.
 #[must_use]
 pub fn to_bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());

@@ -13,7 +13,7 @@ use crate::name::{Interface, Name};
 use crate::names;
 use crate::report::{listed, quoted};
 
-/// Why a value is invalid.
+/// Why a configuration value is invalid, and how to correct it.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) what: String,
@@ -39,7 +39,7 @@ pub(crate) fn wrong_type(expected: &str, found: &DeValue<'_>) -> String {
     format!("{expected} is wanted here, not {found}")
 }
 
-/// Reads a string; `help` shows an example.
+/// Reads a TOML string. For any other type, the error shows the example in `help`.
 pub(crate) fn text<'a>(value: &'a DeValue<'a>, help: &'static str) -> Result<&'a str, Fault> {
     value.as_str().ok_or_else(|| Fault::new(wrong_type("a string", value), help))
 }
@@ -96,7 +96,7 @@ fn port_from(min: u32, value: &DeValue<'_>) -> Result<u16, Fault> {
     Ok(u16::try_from(port).unwrap_or_default())
 }
 
-/// Reads one of several words and returns what it stands for.
+/// Returns a parser that accepts one of the listed keywords and yields the associated value.
 pub(crate) fn word<T: Copy>(words: &[(&'static str, T)]) -> impl Fn(&DeValue<'_>) -> Result<T, Fault> {
     move |value| {
         let help = || {

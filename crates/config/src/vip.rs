@@ -65,10 +65,10 @@ const DEFAULT_PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Vip {
     /// The VIP's name, unique among failover and routed VIPs.
     pub name: Name,
-    /// At least one address with the length of its prefix. No address appears twice in a file.
+    /// The VIP's addresses with their prefix lengths; never empty. No address appears twice in a file.
     pub addresses: Vec<IpNet>,
     pub interface: Interface,
-    /// The score of each director; 0 for directors that are not listed. Empty without a cluster.
+    /// Each director's preference score for owning the VIP; 0 if not listed. Empty without a cluster.
     pub prefer: BTreeMap<Name, Score>,
     /// The score bonus of the current owner, like Pacemaker's resource stickiness; at least 0.
     pub stickiness: Score,
@@ -80,9 +80,9 @@ pub struct Vip {
     pub preempt_delay: Duration,
     /// Source NAT rules for traffic that the owner sends from an address of the VIP.
     pub snat: Vec<Snat>,
-    /// Runs when this director has acquired the VIP.
+    /// The program to run when this director has acquired the VIP.
     pub on_acquire: Option<VipProgram>,
-    /// Runs when this director has released the VIP.
+    /// The program to run when this director has released the VIP.
     pub on_release: Option<VipProgram>,
 }
 
@@ -143,7 +143,7 @@ impl<'a> VipIndex<'a> {
     }
 }
 
-/// The VIPs of a file.
+/// The failover and routed VIPs of the configuration file.
 #[derive(Default)]
 pub(crate) struct Vips {
     pub(crate) owned: Vec<Vip>,
@@ -268,7 +268,7 @@ fn check_id(
     }
 }
 
-/// Reads `addresses`, each with `reader`.
+/// Reads the `addresses` list of a VIP, parsing each element with `reader`.
 fn addresses<T: Copy + Into<IpNet>>(
     section: &Section<'_>,
     taken: &mut Unique<IpAddr>,

@@ -74,7 +74,7 @@ impl<V: Into<Self>> FromIterator<V> for Value {
 }
 
 impl Value {
-    /// A list of strings.
+    /// Builds a TOML array of strings.
     pub(crate) fn texts(items: impl IntoIterator<Item = impl ToString>) -> Self {
         items.into_iter().map(|item| item.to_string()).collect()
     }
@@ -120,7 +120,7 @@ pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).join(" ")
 }
 
-/// Keys with values, in the order in which they were set.
+/// The key-value pairs of a generated TOML table, in insertion order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Keys(Vec<(CompactString, Value)>);
 
@@ -185,7 +185,7 @@ impl Keys {
         }
     }
 
-    /// Sets a key if there is a value.
+    /// Sets a TOML key unless `value` is `None`.
     pub(crate) fn set_if_some(&mut self, key: &str, value: Option<impl Into<Value>>) {
         if let Some(value) = value {
             self.set(key, value);

@@ -31,7 +31,7 @@ pub enum Dialect {
     /// The CRM 1.0 format of Heartbeat 2.
     #[default]
     Heartbeat,
-    /// The schema `pacemaker-1.0`
+    /// Pacemaker's XML schema `pacemaker-1.0`.
     Pacemaker,
 }
 
@@ -172,7 +172,7 @@ fn neutral(all: bool) -> Expression {
     Expression { attribute: "#uname".to_owned(), operation, value: String::new() }
 }
 
-/// The operator of a rule, and its expressions: at least one.
+/// The boolean operator of a location rule, and its expressions: at least one.
 fn expressions(rule: &Rule) -> (&'static str, Vec<Expression>) {
     let (operator, all, expressions) = match rule {
         Rule::All(expressions) => ("and", true, expressions),

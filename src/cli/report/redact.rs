@@ -12,7 +12,7 @@ use regex::{Captures, Regex};
 use serde_json::Value;
 use toml::de::{DeTable, DeValue};
 
-/// [`REDACTED`] as a string of TOML, and in place of quoted words.
+/// [`REDACTED`] in double quotes, which replaces secret TOML values and quoted words in messages.
 const QUOTED_REDACTED: &str = "\"REDACTED\"";
 
 /// The keys of `lvsd.toml` whose values contain no secrets. A value is kept only if every key on its path is listed, so the value of a
@@ -69,10 +69,10 @@ fn without_comments(text: &str) -> String {
     COMMENT.replace_all(text, "#").into_owned()
 }
 
-/// A value that is neither a table nor a list.
+/// A scalar TOML value found while redacting the configuration.
 struct Found {
     span: Range<usize>,
-    /// The value if it may be a secret.
+    /// The text of the TOML value, if it may be a secret and must be redacted.
     secret: Option<String>,
 }
 

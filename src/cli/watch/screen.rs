@@ -27,7 +27,7 @@ use crate::support::format::{age, instant, rate, short_age, truncated};
 /// The characters of a sparkline, from empty to full.
 const BARS: [char; 9] =
     [' ', '\u{2581}', '\u{2582}', '\u{2583}', '\u{2584}', '\u{2585}', '\u{2586}', '\u{2587}', '\u{2588}'];
-/// The number of values in a chart.
+/// The number of samples in a load sparkline.
 const CHART: usize = 30;
 const MAX_PROBLEMS: usize = 5;
 const MAX_EVENTS: usize = 4;
@@ -45,20 +45,20 @@ pub(super) struct Screen {
     status: Option<Status>,
     /// Recent events, newest first.
     events: Vec<Event>,
-    /// Why the last request failed.
+    /// Why the last status request to the daemon failed.
     error: Option<String>,
-    /// All objects, in the order of their rows.
+    /// All nodes, VIPs, services and realservers, in the order of their table rows.
     entries: Vec<Entry>,
-    /// The objects that match the filter.
+    /// The nodes, VIPs, services and realservers that match the user's filter.
     objects: Vec<Subject>,
-    /// The last loads of each object, oldest first.
+    /// The recent load samples for each row's sparkline, oldest first.
     charts: BTreeMap<Subject, VecDeque<f64>>,
     /// The index of the selected row.
     selected: usize,
-    /// Only objects whose text contains all of these words are shown.
+    /// The user's search filter: only rows whose text contains all of its words are shown.
     filter: String,
     is_filter_edited: bool,
-    /// The object whose explanation is shown, and the first visible line.
+    /// The node, VIP, service or realserver whose details are open, and the first visible line.
     explanation: Option<(Subject, usize)>,
 }
 
@@ -88,7 +88,7 @@ impl Screen {
         }
     }
 
-    /// Applies the filter, and keeps the selected object if it still matches.
+    /// Filters the table rows, and keeps the selected row if it still matches.
     fn select_objects(&mut self) {
         let selected = self.objects.get(self.selected).cloned();
         let filter = Filter::new(&self.filter);
@@ -155,7 +155,7 @@ impl Screen {
         self.select_objects();
     }
 
-    /// The lines of an explanation.
+    /// The lines of the detail view for a node, VIP, service or realserver.
     fn explain(&self, object: &Subject) -> Vec<String> {
         let Some(status) = &self.status else { return Vec::new() };
         let text = text::explain(status, object, &self.events, status.generated_at);
@@ -171,7 +171,7 @@ impl Screen {
         match &self.explanation {
             Some((object, first)) => {
                 let lines = self.explain(object);
-                // The explanation may have become shorter since the user scrolled.
+                // The detail view may have become shorter since the user scrolled.
                 let first = lines.len().saturating_sub(1).min(*first);
                 let lines: Vec<Line<'_>> = lines.into_iter().skip(first).map(Line::from).collect();
                 frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }), body);
@@ -252,7 +252,7 @@ impl Screen {
             cells.filter_map(|cells| cells.get(column)).map(Line::width).max().unwrap_or_default().min(max)
         });
         let widths = widths.chain([chart]).map(|width| u16::try_from(width).unwrap_or(u16::MAX));
-        // The reason gets the remaining width.
+        // The last column, the reason for a row's state, gets the remaining width.
         let widths: Vec<_> = widths.map(Constraint::Length).chain([Constraint::Fill(1)]).collect();
         let rows = rows.into_iter().map(|(index, cells)| {
             let row = Row::new(cells);
@@ -279,7 +279,7 @@ struct Entry {
     load: Option<f64>,
 }
 
-/// Nodes, VIPs, and services with their realservers.
+/// Builds the table rows: nodes, VIPs, and services with their realservers.
 fn entries(status: &Status) -> Vec<Entry> {
     let entry = |kind, name: &str, state: &str, load| Entry {
         object: Subject { kind, name: name.to_owned() },
@@ -332,7 +332,7 @@ fn event_line(event: &Event) -> Line<'_> {
         .dim()
 }
 
-/// The last values as bars, relative to the highest one.
+/// Draws the latest load samples as a sparkline, scaled to the highest sample.
 fn sparkline(values: &VecDeque<f64>, width: usize) -> String {
     let max = values.iter().copied().fold(1.0, f64::max);
     let bar = |value: &f64| {

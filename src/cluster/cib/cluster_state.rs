@@ -14,7 +14,7 @@ pub struct ClusterState {
     pub report: Arc<Report>,
     /// How many ping hosts are configured.
     pub ping_hosts: u32,
-    /// A node that is treated as dead.
+    /// A node whose failure is simulated when predicting VIP placement.
     pub without: Option<NodeId>,
 }
 
@@ -34,14 +34,15 @@ impl ClusterState {
         Self { without: Some(node), ..self.clone() }
     }
 
-    /// The number of voters that are heard, and the size of a majority.
+    /// The number of reachable voting nodes, and the number needed for a majority.
     pub(super) fn votes(&self) -> (usize, usize) {
         let heard =
             self.view().nodes().filter(|(id, node)| self.without != Some(*id) && node.state.is_heard());
         (heard.count(), self.view().needed)
     }
 
-    /// The state of a node as the DC sees it, but with standby mapped to online: the document being evaluated decides on standby.
+    /// A node's state as the DC (the elected coordinator) sees it. Standby counts as online, because the cluster document being evaluated
+    /// decides on standby.
     fn state(&self, id: NodeId, node: &NodeView) -> NodeState {
         let hears_dc = self.view().leader.is_none_or(|dc| dc == id || node.status.peers_heard.contains(dc));
         match node.state {
@@ -51,7 +52,7 @@ impl ClusterState {
         }
     }
 
-    /// Whether the DC hears a node.
+    /// Whether the DC (the elected coordinator) receives a node's heartbeats.
     pub(super) fn hears(&self, node: NodeId) -> bool {
         self.view().node(node).is_some_and(|view| self.state(node, view).is_heard())
     }
@@ -61,7 +62,7 @@ impl ClusterState {
         known.then(|| node.status.connectivity.pings.into())
     }
 
-    /// The nodes as the DC sees them for the VIPs of an owner, by id.
+    /// What the DC (the elected coordinator) knows about each node when it places the VIPs of `owner`, indexed by node ID.
     pub(super) fn node_facts(&self, owner: Option<NodeId>) -> Vec<NodeFacts<'_>> {
         let config = self.majority_config();
         let facts = self.view().nodes().map(|(id, node)| NodeFacts {

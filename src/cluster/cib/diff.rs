@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use failover::cib::Cib;
 use toml::{Table, Value};
 
-/// Lists the differences, one line each: `+` added, `-` removed, `~` changed.
+/// Lists the differences between two cluster documents, one line each: `+` added, `-` removed, `~` changed.
 #[must_use]
 pub fn diff(before: &Cib, after: &Cib) -> Vec<String> {
     let (before, after) = (objects(before), objects(after));
@@ -21,7 +21,7 @@ pub fn diff(before: &Cib, after: &Cib) -> Vec<String> {
     changes
 }
 
-/// The objects of a document by section and identity, for example `location web-connected`.
+/// The entries of a cluster document (CIB) by section and identity, for example `location web-connected`.
 fn objects(cib: &Cib) -> BTreeMap<String, Table> {
     let declared = &cib.declaration;
     let order = |names: Vec<&str>| Table::from_iter([("order".to_owned(), names.join(", ").into())]);
@@ -29,7 +29,7 @@ fn objects(cib: &Cib) -> BTreeMap<String, Table> {
         ("nodes".to_owned(), order(declared.nodes.iter().map(|(name, _)| name.as_str()).collect())),
         ("vips".to_owned(), order(declared.vips.iter().map(|vip| vip.name.as_str()).collect())),
     ]);
-    // A document is written as valid TOML.
+    // Parsing cannot fail: a cluster document always serialises to valid TOML.
     let document: Table = cib.to_string().parse().unwrap_or_default();
     for (section, value) in document {
         match value {
@@ -47,7 +47,7 @@ fn objects(cib: &Cib) -> BTreeMap<String, Table> {
     objects
 }
 
-/// The keys that identify an object of a section.
+/// The TOML keys that identify an entry within a section of the cluster document (CIB).
 fn identity(section: &str) -> &'static [&'static str] {
     match section {
         "node" | "vip" => &["name"],

@@ -58,7 +58,7 @@ pub(crate) fn reached(Connectivity { pings, realservers }: Connectivity) -> Stri
     }
 }
 
-/// Prints the sentence and a table of the nodes.
+/// Prints a one-sentence summary of a VIP's placement, and a table of the candidate nodes.
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.sentence)?;
@@ -68,7 +68,7 @@ impl fmt::Display for Explanation {
                 score => format!("{} {score}", term.why),
             });
             let mut why: Vec<String> = terms.collect();
-            // A term "never" already names the obstacle.
+            // If a part of the node's score is "never", that part already says why the node cannot own the VIP.
             let vetoed = node.terms.iter().any(|term| term.score == "never");
             why.extend(node.obstacle.iter().filter(|_| !vetoed).map(|it| format!("cannot own it: {it}")));
             why.extend(node.not_ready.iter().map(|it| format!("is not ready: {it}")));

@@ -13,7 +13,7 @@ use failover::{NodeId, NodeState, Role, Score};
 
 use crate::config::{Diagnostic, Place, QuorumRisk};
 
-/// Lists the findings, errors first. `ping_hosts` is the number of ping hosts, if known.
+/// Checks a cluster document (CIB) and lists the findings, errors first. `ping_hosts` is the number of ping hosts, if known.
 #[must_use]
 pub fn lint(cib: &Cib, ping_hosts: Option<u32>) -> Vec<Diagnostic> {
     let mut findings = unknown_names(cib);
@@ -33,7 +33,7 @@ fn warning(code: &'static str, place: &str, what: &str, help: impl Into<Cow<'sta
     Diagnostic { code: Some(code), ..Diagnostic::warning(Place::Named(place.to_owned()), what, help) }
 }
 
-/// Names of nodes and VIPs that are not declared, and witnesses that should own a VIP.
+/// Reports references to undeclared nodes and VIPs, and attempts to place a VIP on a witness.
 fn unknown_names(cib: &Cib) -> Vec<Diagnostic> {
     let mut vips = Vec::new();
     let mut directors = Vec::new();
@@ -213,7 +213,7 @@ impl Scores<'_> {
         self.evaluate(vip, node, owner, facts, |terms| terms.map(|term| term.score).sum())
     }
 
-    /// A location whose rule matches no node, or that counts an attribute that no node has.
+    /// Reports a location constraint whose rule matches no node, or whose score comes from an attribute that no node has.
     fn idle_location(&self, id: &str, vip: &str, score: &LocationScore) -> Option<Diagnostic> {
         let vip = self.cib.declaration.vips.iter().position(|it| it.name == vip)?;
         let place = format!("location {id}");
@@ -241,7 +241,7 @@ impl Scores<'_> {
         }
     }
 
-    /// A VIP that no director may own.
+    /// Reports a VIP that no director may own.
     fn without_director(&self, vip: usize) -> Option<Diagnostic> {
         let pings = self.ping_hosts.unwrap_or(MAX_PING_HOSTS);
         let mut directors = self.directors().peekable();

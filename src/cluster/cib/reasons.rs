@@ -118,7 +118,7 @@ impl PredictedPlacement {
     }
 }
 
-/// The first difference between the priorities of two nodes.
+/// Describes the first placement criterion by which the best node for a VIP beats another node.
 fn advantage(best: &Candidate, other: &Candidate) -> String {
     let ((best_name, it), (name, than)) = ((&best.name, best.priority), (&other.name, other.priority));
     let differs_in_reach = it.serves != than.serves && than.readiness > Readiness::Ipvs;
@@ -146,7 +146,7 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
     }
 }
 
-/// A score with its terms.
+/// Formats a node's placement score with the parts that add up to it.
 fn sum(candidate: &Candidate) -> String {
     let score = text(candidate.priority.score);
     let terms = candidate.terms.iter().map(|(why, score)| format!("{why} {}", text(*score)));
@@ -156,7 +156,7 @@ fn sum(candidate: &Candidate) -> String {
     }
 }
 
-/// Formats a score in the document's syntax.
+/// Formats a placement score in the syntax of the cluster document (CIB).
 fn text(score: Score) -> String {
     match score {
         Score::INFINITY => "always".to_owned(),

@@ -24,7 +24,7 @@ pub enum Source {
     Xml,
 }
 
-/// Reads and writes `cib.xml`. The daemon gets these functions from the command line.
+/// The functions that read and write `cib.xml`. The `cli` module passes them to the daemon.
 #[derive(Clone, Copy, Debug)]
 pub struct Xml {
     pub read: fn(&[u8]) -> Result<Imported, String>,
@@ -47,56 +47,56 @@ pub fn read(bytes: &[u8], source: Source, xml: Xml) -> Result<Imported, ReadErro
     }
 }
 
-/// Why a document cannot replace the committed one.
+/// Why `lvsd cib replace` refuses a new cluster document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplaceError {
-    /// The document cannot be parsed.
+    /// The submitted cluster document cannot be parsed.
     #[error(transparent)]
     Unreadable(#[from] ReadError),
-    /// The input is a fragment rather than a complete document.
+    /// The input is a fragment rather than a complete cluster document.
     #[error(
         "this is only a part of a document, but `replace` needs a complete <cib>; query the document and insert the part"
     )]
     Part,
-    /// The committed version is not the one that the operator expects.
+    /// The committed cluster document does not have the version that the operator expects.
     #[error("the document has changed: its version is {is}, not {wanted}; query it again")]
     Stale {
-        /// The committed version.
+        /// The version of the committed cluster document.
         is: Version,
-        /// The expected version.
+        /// The version of the cluster document that the operator expected to replace.
         wanted: Version,
     },
-    /// The document is based on an older version than the committed document.
+    /// The submitted cluster document is based on an older version than the committed one.
     #[error("this document is based on version {says}, but the committed version is {is}; query it again")]
     Earlier { is: Version, says: Version },
-    /// The document changes what only `lvsd.toml` can change.
+    /// The submitted cluster document changes settings that only `lvsd.toml` can change.
     #[error("{} declared in lvsd.toml: change the file on every director and reload it\n{}", plural(.0.len()), lines(.0))]
     Declared(Vec<String>),
-    /// The document changes which VIPs are unmanaged.
+    /// The submitted cluster document changes which VIPs are unmanaged.
     #[error("only `lvsd vip unmanage` and `lvsd vip manage` can change reservations\n{}", lines(.0))]
     Reserved(Vec<String>),
-    /// The lint found errors.
+    /// Validation found errors in the submitted cluster document.
     #[error("{}", lines(.0))]
     Wrong(Vec<String>),
-    /// VIPs would lose their owner.
+    /// The submitted cluster document would leave these VIPs without an owner.
     #[error("{} would have no owner; use --force to replace the document anyway\n{}", if .0.len() == 1 { "a vip" } else { "vips" }, lines(.0))]
     Outage(Vec<String>),
-    /// Another document was committed first.
+    /// A concurrent change to the cluster document was committed first.
     #[error(
         "another change was committed first: the document is now {version} and does not contain your change; query it again\n{changes}"
     )]
     Conflict {
-        /// The committed version.
+        /// The version of the cluster document after the concurrent change.
         version: Version,
-        /// What the other document changed.
+        /// What the concurrent change altered in the cluster document.
         changes: String,
     },
-    /// This node does not belong to a majority with a DC.
+    /// This node does not belong to a majority with an elected coordinator (DC).
     #[error(
         "no majority of nodes with a DC is heard: this director can read the document, but cannot change it"
     )]
     Minority,
-    /// The cluster did not commit the document for another reason.
+    /// The cluster declined to commit the submitted cluster document, for the enclosed reason.
     #[error(transparent)]
     Declined(ProposalError),
 }
@@ -109,24 +109,24 @@ fn lines(of: &[String]) -> String {
     of.join("\n")
 }
 
-/// A document that can replace the committed one.
+/// A validated replacement for the cluster document (CIB), with its predicted effects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
-    /// The new document, with its new version.
+    /// The cluster document to commit, with its new version.
     pub cib: Cib,
-    /// The version that the new document replaces.
+    /// The version of the cluster document that is being replaced.
     pub base: Version,
     pub notes: Vec<String>,
-    /// Differences from the committed document.
+    /// The differences between the new and the committed cluster document.
     pub changes: Vec<String>,
-    /// VIPs that would get another owner.
+    /// The VIPs that the new cluster document would move to another director.
     pub moves: Vec<String>,
-    /// VIPs that would lose their owner.
+    /// The VIPs that the new cluster document would leave without an owner.
     pub outage: Vec<String>,
 }
 
 impl Replacement {
-    /// Whether the replacement is identical to the committed document.
+    /// Whether the new cluster document is identical to the committed one.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.cib.version == self.base
@@ -134,7 +134,7 @@ impl Replacement {
 }
 
 impl ClusterState {
-    /// Checks a document that is to replace the committed one.
+    /// Validates a cluster document (CIB) that is to replace the committed one.
     pub fn check_replacement(
         &self,
         text: &[u8],
@@ -151,7 +151,7 @@ impl ClusterState {
         if !whole {
             return Err(ReplaceError::Part);
         }
-        // Keep the committed extensions: only other commands change them.
+        // Keep the extension fields of the committed cluster document: only commands other than `lvsd cib replace` change them.
         cib.extensions.clone_from(&committed.extensions);
         if source == Source::Xml {
             told.extend(match_declaration(&mut cib, committed)?);
@@ -210,7 +210,7 @@ impl ClusterState {
     }
 }
 
-/// Refuses changes of reservations. A reservation protects a VIP that can be on the interface of a node whose daemon is stopped.
+/// Refuses changes to the reservations of unmanaged VIPs. Such a VIP can still be on the interface of a node whose daemon is stopped.
 fn refuse_reservations(committed: &Cib, cib: &Cib) -> Result<(), ReplaceError> {
     let reserved = |cib: &Cib| Cib { reservations: cib.reservations.clone(), ..Cib::default() };
     let changes = diff(&reserved(committed), &reserved(cib));

@@ -11,14 +11,14 @@ use failover::{BootTime, Connectivity, NodeId, NodeState, Role, Term, VipId};
 use super::ClusterState;
 use crate::cluster::Report;
 
-/// `web` prefers `a`; `mail` is at `b`.
+/// A sample cluster document for tests: the VIP `web` prefers node `a`, and the VIP `mail` is on node `b`.
 pub(crate) const TEXT: &str = include_str!("sample.toml");
 
 pub(crate) fn id(index: usize) -> NodeId {
     NodeId::new(index).unwrap()
 }
 
-/// The sample's cluster: all reach all, `web` is at `a` and `mail` at `b`; changed somehow.
+/// A fully connected test cluster with the VIP `web` on node `a` and `mail` on node `b`, adjusted by `change`.
 pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> ClusterState {
     let node = |name: &str, role| NodeView {
         name: name.to_owned(),

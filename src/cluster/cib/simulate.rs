@@ -22,7 +22,7 @@ pub struct PredictedPlacement {
     pub then: Option<NodeId>,
     /// Whether the VIP stays on its owner because no node has connectivity; see [`Allocation::unconnected`].
     pub unconnected: bool,
-    /// All nodes, indexed by node ID.
+    /// How each node ranks as an owner of the VIP, indexed by node ID.
     pub candidates: Vec<Candidate>,
 }
 
@@ -33,11 +33,11 @@ pub struct Candidate {
     pub priority: Priority,
     /// The remaining flap damping of a node that has failed repeatedly. Until it ends, the node gets no VIP from a working owner.
     pub trusted_in: Option<Duration>,
-    /// The terms of the score.
+    /// The named parts that add up to the node's placement score.
     pub terms: Vec<(String, Score)>,
     /// Why the node cannot own the VIP.
     pub obstacle: Option<String>,
-    /// Why an operator cannot move the VIP there: an obstacle, or the node could not serve clients.
+    /// Why an operator cannot move the VIP to this node: the node cannot own it, or could not serve clients.
     pub move_error: Option<MoveError>,
 }
 
@@ -74,7 +74,7 @@ impl fmt::Display for MoveError {
 }
 
 impl ClusterState {
-    /// Predicts the placement of each VIP under a document, in the order of the document.
+    /// Predicts the placement of each VIP under a cluster document (CIB), in the document's order.
     #[must_use]
     pub fn predict(&self, cib: &Cib) -> Vec<PredictedPlacement> {
         self.allocate(&self.constraints(cib))
@@ -142,7 +142,7 @@ impl ClusterState {
         })
     }
 
-    /// Predicts the placement of a VIP that is moved to a node, or that no operator has moved.
+    /// Predicts a VIP's placement after an operator moves it to the node `to` or, with `None`, clears the move.
     fn predict_move(&self, vip: &str, to: Option<NodeId>) -> Result<PredictedPlacement, String> {
         let mut cib = Cib::clone(self.committed());
         cib.moves.remove(vip);
@@ -215,7 +215,7 @@ fn sentence(veto: &ScoreTerm<'_>) -> String {
     }
 }
 
-/// What an operator can do about a veto.
+/// What an operator can do about a veto that bans a VIP from a node.
 fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
     Some(match veto {
         Reason::Standby => format!("run `lvsd node online {node}` first"),

@@ -15,7 +15,7 @@ use crate::value::{self, Fault};
 const SERVER_HELP: &str = "write smtp = \"smtps://USER:PASSWORD@mail.example.com\" for TLS, \
                            \"smtp://mail.example.com?tls=required\" for STARTTLS, or \"smtp://192.0.2.25\" for neither";
 
-/// How mail is sent.
+/// The addresses and the SMTP server of a mail alert.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Mail {
     pub to: Vec<Mailbox>,

@@ -26,7 +26,7 @@ const MAX_REDIRECTS: u32 = 20;
 const DEFAULT_MAX_BODY: usize = 64 * 1024;
 const LARGEST_MAX_BODY: u32 = 1024 * 1024;
 
-/// The headers that the monitor writes itself, and the help for a file that sets them.
+/// The HTTP headers that a monitor generates itself, each with the advice shown if the configuration sets it.
 const OWN_HEADERS: [(&str, &str); 4] = [
     ("host", "write host = \"www.example.com\" beside `headers`"),
     ("connection", "take it out: every check has a connection of its own"),

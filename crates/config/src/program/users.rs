@@ -14,7 +14,7 @@ use nix::unistd::{self, Gid};
 
 use crate::names;
 
-/// How long callers wait for a lookup before they use the previous answer.
+/// How long callers wait for a user account lookup before they use the previous answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a user lookup is cached while a file is loaded. Thousands of monitors can name the same user.
 const FRESH: Duration = Duration::from_secs(1);
@@ -27,10 +27,11 @@ static ANSWERED: Condvar = Condvar::new();
 type Answer = nix::Result<Option<User>>;
 
 struct Lookup {
-    /// When the lookup started or, once it is finished, when it ended.
+    /// When the user account lookup started or, once it is finished, when it ended.
     at: Instant,
     is_running: bool,
-    /// The latest answer. While the lookup runs, this is the previous answer, or a provisional answer with only local groups.
+    /// The latest result of the user account lookup. While it runs, this is the previous result, or a provisional one with only local
+    /// groups.
     answer: Option<Answer>,
 }
 
@@ -39,8 +40,8 @@ pub(crate) fn find(name: &str) -> Answer {
     answer(name, FRESH, TIMEOUT)
 }
 
-/// Starts a lookup unless an answer is younger than `fresh`. Waits until the lookup has run for `timeout`, so that a lookup that hangs
-/// delays only the first callers.
+/// Looks up a user account unless the cached answer is younger than `fresh`. Waits until the lookup has run for `timeout`, so that a lookup
+/// that hangs delays only the first callers.
 fn answer(name: &str, fresh: Duration, timeout: Duration) -> Answer {
     let mut all = lookups();
     let is_current =

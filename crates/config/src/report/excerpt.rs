@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use unicode_width::UnicodeWidthChar;
 
-/// The widest excerpt, in columns.
+/// The maximum width, in columns, of a configuration line quoted in an error report.
 const WIDTH: usize = 100;
 /// How many columns of an overlong line are shown before and after the first caret.
 const BEFORE: usize = 40;

@@ -13,7 +13,7 @@ const MAX_DEPTH: usize = 64;
 /// If a directive's name contains one of these strings, messages hide the directive's value.
 const SECRETS: [&str; 2] = ["pass", "secret"];
 
-/// A line with its words, and the block that follows it. The first word is its name.
+/// A directive of an imported file: a line split into words, and the block that follows it. The first word is its name.
 #[derive(Debug, Default)]
 pub(super) struct Directive {
     pub(super) at: Location,
@@ -21,15 +21,15 @@ pub(super) struct Directive {
     words: Vec<String>,
     /// The separator between words in the source file, for quoting the line in messages.
     separator: &'static str,
-    /// How many leading words a reader has consumed.
+    /// How many leading words of the directive the importer has consumed.
     read: Cell<usize>,
     /// Whether the directive was read as the last of its name, and so overrides earlier occurrences.
     is_final: Cell<bool>,
-    /// The reader's remarks. A set, because a line that applies to many realservers gets the same remark for each.
+    /// The importer's remarks on the directive. A set, because a line that applies to many realservers gets the same remark for each.
     remarks: RefCell<BTreeSet<Remark>>,
 }
 
-/// A reader's verdict on a directive that is not converted exactly.
+/// The importer's verdict on a directive that is not converted exactly.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Remark {
     /// The directive is converted, but lvsd behaves differently.
@@ -51,24 +51,24 @@ impl Directive {
         self.peek(0)
     }
 
-    /// Returns a word without marking it as read. A missing word is empty.
+    /// Returns a word of the directive without marking it as consumed by the importer. A missing word is empty.
     pub(super) fn peek(&self, index: usize) -> &str {
         self.words.get(index).map_or("", String::as_str)
     }
 
-    /// Returns a word, and marks all words up to `index` as read. A missing word is empty.
+    /// Returns a word of the directive, and marks all words up to `index` as consumed by the importer. A missing word is empty.
     pub(super) fn word(&self, index: usize) -> &str {
         self.read.set(self.read.get().max(index + 1));
         self.peek(index)
     }
 
-    /// Marks all words as read, and returns the words from `index` onwards.
+    /// Returns the directive's words from `index` onwards, and marks the whole line as consumed by the importer.
     pub(super) fn words_from(&self, index: usize) -> &[String] {
         self.read.set(self.words.len().max(1));
         self.words.get(index..).unwrap_or_default()
     }
 
-    /// Reads the first argument, or notes that it is not `expected`.
+    /// Parses the directive's first argument. If it is invalid, an import note says what was `expected`.
     pub(super) fn parse<'a, T>(
         &'a self,
         expected: &str,
@@ -107,7 +107,7 @@ impl Directive {
         self.remarks.borrow()
     }
 
-    /// The words that were not read; `None` if not even the directive's name was read.
+    /// The words of the directive that the importer has not consumed; `None` if that includes its name.
     pub(super) fn unread(&self) -> Option<&[String]> {
         (self.read.get() > 0).then(|| self.words.get(self.read.get()..).unwrap_or_default())
     }

@@ -34,7 +34,7 @@ pub(super) struct Draft {
     /// The nodes of the cluster. With fewer than two nodes, no `[cluster]` is written.
     pub(super) nodes: Vec<Node>,
     pub(super) ping_hosts: Vec<IpAddr>,
-    /// The keys of `[cluster]` besides `nodes`, `ping` and `monitor`.
+    /// The keys of the generated `[cluster]` table besides `nodes`, `ping` and `monitor`.
     pub(super) cluster: Keys,
     pub(super) cluster_monitors: Vec<Monitor>,
     pub(super) groups: Vec<Group>,
@@ -85,7 +85,7 @@ impl Draft {
         self.nodes.iter().filter(|node| !node.is_witness).map(|node| node.name.clone()).collect()
     }
 
-    /// Adds the services of a file or director, which messages call `origin`.
+    /// Adds imported services. `origin` names their file or director in messages.
     pub(super) fn add_services(&mut self, origin: &str, services: Vec<Service>) {
         let notes = &mut self.notes;
         let services = services.into_iter().filter_map(|service| service.checked(notes)).collect();
@@ -93,7 +93,7 @@ impl Draft {
         merge::merge_lists(&mut self.services, services, origin, self.has_read_director, notes);
     }
 
-    /// Adds the addresses of a file or director, which messages call `origin`.
+    /// Adds imported groups of VIP addresses. `origin` names their file or director in messages.
     pub(super) fn add_groups(&mut self, origin: &str, groups: Vec<Group>) {
         let groups = group::match_names(&mut self.groups, groups, &mut self.notes);
         let groups = merge::distinct(groups, &mut self.notes);

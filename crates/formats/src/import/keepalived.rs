@@ -70,7 +70,7 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
     Ok(())
 }
 
-/// Adds the global mail settings and IPVS timeouts to the draft, and returns them for comparison between directors.
+/// Imports keepalived's global mail settings and IPVS timeouts, and returns them for comparison between directors.
 fn globals(director: &Director, draft: &mut Draft) -> Keys {
     let mut added = Keys::default();
     if let Some(list) = director.global("notification_email") {

@@ -65,11 +65,11 @@ struct File<'a> {
     machine: &'a Machine,
 }
 
-/// A word of a `hostgroup`, and the line that has it.
+/// A member of a mon `hostgroup`, with the line that lists it.
 type Member<'a> = (&'a Directive, &'a str);
 
 impl File<'_> {
-    /// A service without an address for each `service` of each `watch`.
+    /// Converts each `service` of each `watch` in `mon.cf` to a service that is only health-checked.
     fn watched(&self) -> Result<Vec<Service>, Error> {
         let groups = self.top.iter().filter(|it| it.name() == "hostgroup");
         let groups: HashMap<&str, &Directive> = groups.map(|group| (group.peek(1), group)).collect();

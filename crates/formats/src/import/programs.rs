@@ -49,7 +49,7 @@ impl<'a> Command<'a> {
         self.words.first().map_or("", String::as_str)
     }
 
-    /// The keys `run`, `args` and `user`.
+    /// Formats the command as the `run`, `args` and `user` keys of `lvsd.toml`.
     pub(super) fn keys(&self) -> Keys {
         let arguments = self.words.get(1..).filter(|arguments| !arguments.is_empty());
         Keys::default()
@@ -58,7 +58,7 @@ impl<'a> Command<'a> {
             .with_some("user", self.user)
     }
 
-    /// The value of `on_acquire` or `on_release`.
+    /// Formats the command as the value of a VIP's `on_acquire` or `on_release` key.
     pub(super) fn hook(&self) -> Value {
         self.keys().with("timeout", HOOK_TIMEOUT).into()
     }

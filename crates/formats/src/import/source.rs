@@ -11,7 +11,7 @@ pub(super) use config::Location;
 /// The maximum size of a file in bytes. The configuration of 30,000 realservers in keepalived takes less.
 const MAX_BYTES: usize = 32 * 1024 * 1024;
 
-/// The text of a file.
+/// A configuration file to import, with its decoded text.
 #[derive(Clone, Debug)]
 pub(super) struct Source {
     name: Arc<str>,
@@ -34,7 +34,7 @@ impl Source {
         Ok(Self { name, text })
     }
 
-    /// A text that was not read from a file.
+    /// Creates the input of an import from a string instead of a file.
     pub(super) fn new(name: &str, text: &str) -> Self {
         Self { name: name.into(), text: text.to_owned() }
     }
@@ -59,7 +59,7 @@ impl Source {
     }
 }
 
-/// Why nothing can be imported.
+/// An error that aborts the whole import.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{cause}")]
 pub struct Error {

@@ -13,7 +13,7 @@ pub(super) enum Syntax {
     Plain,
     /// Both quotes and the escapes of C, as in commands of keepalived (`alloc_strvec_quoted_escaped`).
     Escapes,
-    /// `quotewords` of Perl, which mon uses.
+    /// Quoting as in Perl's `quotewords`, which mon uses.
     Perl,
     /// Quoting as in the POSIX Shell Command Language, section 2.2.
     Shell,
@@ -45,7 +45,7 @@ pub(super) enum Role {
 /// A character of a line, with its quoting state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sign {
-    /// The byte offset in the line.
+    /// The character's byte offset in its line.
     pub(super) offset: usize,
     pub(super) character: char,
     pub(super) role: Role,

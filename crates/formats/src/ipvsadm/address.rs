@@ -58,7 +58,7 @@ pub(super) fn listed(endpoint: Endpoint, protocol: Option<Protocol>, names: &dyn
     text
 }
 
-/// Writes `host:port` in full.
+/// Formats `host:port` without the truncation of ipvsadm's listings.
 pub(super) fn host_port(endpoint: Endpoint, protocol: Option<Protocol>, names: &dyn Names) -> String {
     let address = endpoint.address();
     let host = names.host(address).unwrap_or_else(|| inet_ntop(address));

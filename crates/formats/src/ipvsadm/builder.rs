@@ -70,7 +70,7 @@ pub(super) struct CommandBuilder<'a> {
 }
 
 impl<'a> CommandBuilder<'a> {
-    /// Reads the next option.
+    /// Records one option of an ipvsadm command line.
     pub(super) fn add(&mut self, option: &GivenOption<'a>, names: &dyn Names) -> Result<(), UsageError> {
         use OptionKind as O;
         if let O::Command(_) = option.spec.kind {

@@ -52,7 +52,7 @@ pub enum Subject {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Columns {
-    /// Forwarding method, weight and connections.
+    /// The default columns of `ipvsadm -L`: forwarding method, weight and connections.
     Plain,
     /// `--stats`: the connection, packet and byte counters.
     Stats,

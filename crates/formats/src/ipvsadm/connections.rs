@@ -7,7 +7,7 @@ use ipvs::{ConnectionEntry, Protocol};
 use super::address::listed;
 use super::names::Names;
 
-/// The header of the listing. `engines` adds the columns of `--persistent-conn`.
+/// The header of `ipvsadm -L -c`. `engines` adds the columns of `--persistent-conn`.
 #[must_use]
 pub fn connections_header(engines: bool) -> &'static str {
     if engines {

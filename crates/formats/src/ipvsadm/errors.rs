@@ -26,14 +26,14 @@ pub enum UsageError {
     Needed {
         option: &'static str,
         name: &'static str,
-        /// What `name` refers to: `command` or `tunnel type`.
+        /// What restricts the option, as worded in the error message: `command` or `tunnel type`.
         what: &'static str,
     },
     #[error("Illegal '{option}' option with the '{name}' {what}")]
     Illegal {
         option: &'static str,
         name: &'static str,
-        /// What `name` refers to: `command` or `tunnel type`.
+        /// What restricts the option, as worded in the error message: `command` or `tunnel type`.
         what: &'static str,
     },
     #[error("The option '{option}' conflicts with the '{other}' option in the '{name}' {what}")]
@@ -41,7 +41,7 @@ pub enum UsageError {
         option: &'static str,
         other: &'static str,
         name: &'static str,
-        /// What `name` refers to: `command` or `tunnel type`.
+        /// What restricts the option, as worded in the error message: `command` or `tunnel type`.
         what: &'static str,
     },
     #[error("options conflicts in the list command")]

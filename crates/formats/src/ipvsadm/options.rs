@@ -88,7 +88,7 @@ pub(super) struct OptionSpec {
     pub(super) short: Option<char>,
     pub(super) argument: Argument,
     pub(super) kind: OptionKind,
-    /// The name in error messages. Only one option of each name can be given.
+    /// The ipvsadm option's name in error messages. Only one option of each name can be given.
     pub(super) name: &'static str,
     allowed_by: Commands,
     required_by: Commands,
@@ -223,7 +223,7 @@ enum Rule {
     Illegal,
 }
 
-/// The options of a command line.
+/// The options seen on an ipvsadm command line.
 #[derive(Default)]
 pub(super) struct GivenOptions(Vec<&'static OptionSpec>);
 
@@ -310,7 +310,7 @@ impl GivenOptions {
     }
 }
 
-/// An option on a command line.
+/// One option of an ipvsadm command line, with its argument.
 pub(super) struct GivenOption<'a> {
     pub(super) spec: &'static OptionSpec,
     pub(super) argument: Option<&'a str>,
@@ -318,7 +318,7 @@ pub(super) struct GivenOption<'a> {
     pub(super) word: &'a str,
 }
 
-/// The first option in the table that matches.
+/// Finds the first known ipvsadm option that satisfies `matches`.
 pub(super) fn find(matches: impl Fn(&OptionSpec) -> bool) -> Option<&'static OptionSpec> {
     OPTIONS.iter().find(|spec| matches(spec))
 }

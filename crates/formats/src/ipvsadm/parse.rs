@@ -79,7 +79,7 @@ pub fn restore(program: &str, text: &str, names: &dyn Names) -> Result<Vec<(usiz
 /// Splits a command line into options like popt, the option library of ipvsadm.
 struct OptionReader<'a> {
     words: std::slice::Iter<'a, &'a str>,
-    /// The last word that was read.
+    /// The command-line word that the option parser consumed last.
     word: &'a str,
     /// The unread letters of bundled short options such as `-Ln`.
     letters: &'a str,

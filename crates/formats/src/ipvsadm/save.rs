@@ -104,7 +104,7 @@ impl Names for NumericHosts<'_> {
     }
 }
 
-/// The settings of a service as options.
+/// Formats the settings of an IPVS service as ipvsadm options.
 struct Scheduling<'a>(&'a ServiceListing);
 
 impl Display for Scheduling<'_> {
@@ -141,7 +141,7 @@ fn method(forward: Forward) -> Option<&'static str> {
     }
 }
 
-/// The settings of a destination as options, without its forwarding method.
+/// Formats the settings of an IPVS destination as ipvsadm options, without its forwarding method.
 struct Serving<'a>(&'a Destination);
 
 impl Display for Serving<'_> {

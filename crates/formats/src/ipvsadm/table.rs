@@ -12,9 +12,9 @@ use super::command::{Columns, List};
 use super::names::Names;
 use super::order;
 
-/// The width of a service's name. Longer names are cut if the address is IPv4.
+/// The width of the service column in `ipvsadm -L`. Longer names are cut if the address is IPv4.
 const SERVICE_COLUMNS: usize = 33;
-/// The width of a destination's name.
+/// The width of the realserver column in `ipvsadm -L`.
 const DESTINATION_COLUMNS: usize = 28;
 
 /// A listing of services in the format of ipvsadm.
@@ -254,7 +254,7 @@ pub(super) fn netmask(netmask: Netmask) -> Option<String> {
     }
 }
 
-/// The settings of a service, which follow its name.
+/// Formats the scheduler and flags that follow a service's address in `ipvsadm -L`.
 struct Scheduling<'a>(&'a Service);
 
 impl Display for Scheduling<'_> {

@@ -6,7 +6,7 @@ use roxmltree::Document;
 /// The size limit of a tag in bytes. The XML parser compares all attributes of a tag pairwise, which takes quadratic time.
 const MAX_TAG: usize = 4096;
 
-/// Why a file was refused.
+/// Why a `cib.xml` was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Error(pub(super) String);
@@ -64,7 +64,7 @@ pub(super) type Element<'a> = roxmltree::Node<'a, 'a>;
 /// An element or setting that lvsd does not support.
 #[derive(Debug)]
 pub(super) struct Fault {
-    /// The byte offset in the XML file.
+    /// The byte offset of the unsupported element in `cib.xml`.
     pub(super) offset: usize,
     pub(super) what: String,
 }

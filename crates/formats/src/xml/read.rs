@@ -47,13 +47,13 @@ pub(crate) struct Salvaged {
 
 /// An element or setting that the import leaves out, with advice for the user.
 pub(crate) struct Loss {
-    /// The byte offset in the XML file.
+    /// The byte offset of the omitted element in `cib.xml`.
     pub(crate) offset: usize,
     pub(crate) setting: String,
     pub(crate) advice: String,
 }
 
-/// Reads a file, and leaves out what lvsd does not support. All scores for single nodes become preferences.
+/// Reads a `cib.xml`, and leaves out what lvsd does not support. All location scores for single nodes become VIP preferences.
 pub(crate) fn salvage(bytes: &[u8]) -> Result<Salvaged, Error> {
     let Reader { imported, addresses, places, is_asymmetric, losses, .. } = Reader::read(bytes, true)?;
     Ok(Salvaged { cib: imported.cib, addresses, places, is_symmetric: !is_asymmetric, losses })
@@ -112,7 +112,7 @@ impl Reader {
         result.map(|()| reader).map_err(|fault| fault.into_error(document.input_text()))
     }
 
-    /// Finds unsupported elements. Elements in `IGNORED` get a note; the rest are errors or, in lenient mode, losses.
+    /// Finds unsupported XML elements. Those in `IGNORED` get a note; the rest are errors or, in lenient mode, reported as left out.
     fn check(&mut self, root: Element<'_>) -> Result<(), Fault> {
         let mut found = Vec::new();
         unknown(root, &mut found);
@@ -134,7 +134,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Records a loss for `lvsd import cib`.
+    /// Records an XML setting that `lvsd import cib` leaves out, with advice for the user.
     fn lose(&mut self, element: Element<'_>, setting: String, advice: &str) {
         self.losses.push(Loss { offset: element.range().start, setting, advice: advice.to_owned() });
     }
@@ -145,7 +145,7 @@ impl Reader {
         self.lose(element, what, advice);
     }
 
-    /// In lenient mode, records a fault in `element` as a loss and returns `Ok(None)`. In strict mode, passes the fault on.
+    /// In lenient mode, records an unsupported XML element as left out and returns `Ok(None)`. In strict mode, returns the error.
     fn tolerate<T>(
         &mut self,
         element: Element<'_>,
@@ -173,7 +173,7 @@ impl Reader {
         self.tolerate(settings.element, settings.take(name, parse))
     }
 
-    /// Records the settings that no reader has consumed as losses, unless they have no effect.
+    /// Reports the XML settings that the import has not used as left out, unless they have no effect.
     fn finish(&mut self, settings: Settings<'_>) {
         for (name, value, place) in settings.rest() {
             let advice = match name.as_str() {

@@ -49,7 +49,7 @@ impl<'a> Settings<'a> {
         parse(value).map(Some).ok_or_else(|| fault(place, format!("{name}={value:?} is not supported")))
     }
 
-    /// Consumes a setting only if its value is supported.
+    /// Removes and returns a setting of the XML element, but only if lvsd supports its value.
     pub(super) fn take_if<T>(&mut self, name: &str, parse: impl Fn(&'a str) -> Option<T>) -> Option<T> {
         let value = parse(self.values.get(name)?.0)?;
         self.values.remove(name);
@@ -69,13 +69,13 @@ impl<'a> Settings<'a> {
         self.values.contains_key(name)
     }
 
-    /// The unconsumed settings: name, value and defining element.
+    /// The XML settings that the import has not used: name, value and defining element.
     pub(super) fn rest(self) -> impl Iterator<Item = (String, &'a str, Element<'a>)> {
         let values = self.values.into_iter().filter(|(name, _)| !LABELS.contains(&name.as_str()));
         values.map(|(name, (value, place))| (name, value, place))
     }
 
-    /// Fails if any setting has not been consumed.
+    /// Fails if the XML element has a setting that the import has not used.
     pub(super) fn finish(self) -> Result<(), Fault> {
         let element = self.element;
         match self.rest().next() {

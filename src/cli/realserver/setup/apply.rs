@@ -33,13 +33,13 @@ struct Content {
     /// The kernel's boot ID. A record from an earlier boot is discarded, since no change survives a reboot.
     boot: String,
     services: BTreeMap<String, Needs>,
-    /// The needs that required a change, each with the value that the change overwrote.
+    /// The realserver settings that `--apply` had to change, each with the value that it overwrote.
     #[serde_as(as = "Seq<(_, _)>")]
     changes: BTreeMap<Need, Option<String>>,
 }
 
 impl Record {
-    /// Locks and reads the record, blocking while another command holds the lock.
+    /// Locks and reads the record of changes made by `--apply`, blocking while another command holds the lock.
     pub(super) fn open(directory: &Path) -> anyhow::Result<Self> {
         let lock = fs::create_dir_all(directory)
             .and_then(|()| File::open(directory))
@@ -93,7 +93,7 @@ impl Record {
         Ok(())
     }
 
-    /// Undoes the changes that no service needs any more, and meets the needs of `service`.
+    /// Undoes the realserver settings that no service needs any more, and applies those that `service` requires.
     fn set_needs(&mut self, service: &str, needs: Option<Needs>) -> anyhow::Result<()> {
         match &needs {
             Some(needs) => self.content.services.insert(service.to_owned(), needs.clone()),
@@ -152,14 +152,14 @@ fn restore(commands: &Commands, former: Option<&str>) -> anyhow::Result<()> {
     }
 }
 
-/// Whether a need is met. A test command that fails, as it does without its device or module, counts as not met.
+/// Whether a required realserver setting is in place. False if its test command fails, as it does without the device or module.
 fn is_met(commands: &Commands) -> anyhow::Result<bool> {
     let stdout = output(&commands.test)?.stdout;
     let is_expected = |line: &str| commands.expected.as_ref().map_or(!line.is_empty(), |it| it == line);
     Ok(String::from_utf8_lossy(&stdout).lines().map(str::trim).any(is_expected))
 }
 
-/// Returns the value that the change would overwrite.
+/// Returns the sysctl value or route that a realserver setup command would overwrite.
 fn current_value(commands: &Commands) -> anyhow::Result<Option<String>> {
     let Some(replaced) = &commands.replaces else { return Ok(None) };
     // The next hops of a route are on indented lines. Only the first route is replaced.

@@ -14,21 +14,21 @@ pub(super) const WAIT_FOR_UDEV: &str = "udevadm settle --timeout=5";
 pub(super) struct Commands {
     /// Why the change is needed, printed as a comment in scripts.
     pub(super) reason: &'static str,
-    /// A command that produces output if the need is met.
+    /// A shell command that produces output if the realserver setting is already in place.
     pub(super) test: String,
-    /// The line that `test` must print. With `None`, any non-empty line will do.
+    /// The line that the test command prints if the realserver setting is in place. With `None`, any non-empty line will do.
     pub(super) expected: Option<String>,
     pub(super) change: String,
-    /// The command that reverses `change` if no value was overwritten.
+    /// The shell command that undoes the realserver setting if no earlier value was overwritten.
     pub(super) remove: Option<String>,
     pub(super) replaces: Option<Replaced>,
 }
 
-/// A value that a change overwrites.
+/// The commands that read and restore a sysctl or route that the realserver setup overwrites.
 pub(super) struct Replaced {
-    /// The command that prints the current value, if any.
+    /// The shell command that prints the current sysctl value or route, if any.
     pub(super) read: String,
-    /// The command that restores a value, to be completed by appending the value.
+    /// The shell command that restores a sysctl or route, once the saved value is appended.
     pub(super) write: String,
 }
 
@@ -45,7 +45,7 @@ impl Commands {
 }
 
 impl Need {
-    /// The name and value of the sysctl that this need sets, if any.
+    /// The name and value of the sysctl, if this realserver setting is one.
     pub(super) fn sysctl(&self) -> Option<(String, u8)> {
         let (device, key, value) = match self {
             Self::ArpIgnore => ("all", "arp_ignore", 1),
@@ -110,7 +110,7 @@ impl Need {
         }
     }
 
-    /// An idempotent shell line that meets the need.
+    /// An idempotent shell line that applies this realserver setting.
     pub(super) fn shell(&self) -> String {
         match self.commands() {
             // Read the value back, because some versions of sysctl exit with 0 when a write is denied.

@@ -7,7 +7,7 @@ use ipvs::{Encapsulation, GreChecksum};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// A set of needs, sorted in the order in which they must be met. Above all, the ARP sysctls come before the VIP.
+/// The settings that a realserver requires, in the order in which they must be applied. Above all, ARP sysctls come before the VIP.
 pub(super) type Needs = BTreeSet<Need>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -39,14 +39,14 @@ pub(super) enum Need {
         device: String,
         address: IpAddr,
     },
-    /// The default route.
+    /// A default route through this gateway, for a NAT realserver.
     Gateway(IpAddr),
 }
 
 pub(super) const LOOPBACK: &str = "lo";
 
 impl Need {
-    /// Returns why one machine cannot meet both needs.
+    /// Returns why two realserver settings cannot coexist on one machine.
     pub(super) fn conflict(&self, other: &Self) -> Option<String> {
         match (self, other) {
             (Self::Gateway(one), Self::Gateway(other)) if one != other && one.is_ipv4() == other.is_ipv4() => {
@@ -72,7 +72,7 @@ pub(super) fn direct_routing(vip: IpAddr) -> Vec<Need> {
     silent_vip(LOOPBACK, vip)
 }
 
-/// The needs of the realserver at `address`, which receives packets for `vip` through a tunnel.
+/// The settings required by the realserver at `address`, which receives packets for `vip` through a tunnel.
 pub(super) fn tunnel(encapsulation: Encapsulation, address: IpAddr, vip: IpAddr) -> Vec<Need> {
     use Encapsulation::{Gre, Gue, Ipip};
     use IpAddr::{V4, V6};
@@ -106,7 +106,7 @@ pub(super) fn tunnel(encapsulation: Encapsulation, address: IpAddr, vip: IpAddr)
     needs
 }
 
-/// The needs for holding a VIP without answering ARP for it. IPv6 needs no sysctls, since Linux answers neighbour solicitations only for
+/// The settings for holding a VIP without answering ARP for it. IPv6 needs no sysctls, since Linux answers neighbour solicitations only for
 /// addresses of the receiving interface.
 fn silent_vip(device: &str, address: IpAddr) -> Vec<Need> {
     let vip = Need::Vip { device: device.to_owned(), address };

@@ -15,12 +15,12 @@ pub(super) enum Manager {
     Networkmanager,
 }
 
-/// The files to write: their lines, by path.
+/// The files that make a realserver's setup survive a reboot: their lines, by path.
 #[derive(Default)]
 struct Files(BTreeMap<String, Vec<String>>);
 
 impl Files {
-    /// Appends to a file, which begins with `head`.
+    /// Appends lines to a generated file. A new file starts with the header `head`.
     fn add(&mut self, path: String, head: &str, lines: impl IntoIterator<Item = String>) {
         self.0.entry(path).or_insert_with(|| head.lines().map(str::to_owned).collect()).extend(lines);
     }

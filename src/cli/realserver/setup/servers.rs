@@ -103,7 +103,7 @@ impl<'a> Servers<'a> {
         Ok(servers)
     }
 
-    /// Returns the combined needs of `servers`, which all run on one machine. Fails if the needs conflict.
+    /// Returns the combined network settings required by `servers`, which all run on one machine. Fails if the settings conflict.
     pub(super) fn needs(&self, servers: &[Server<'_>]) -> anyhow::Result<Needs> {
         let mut needs = Needs::new();
         for server in servers {

@@ -22,11 +22,11 @@ pub(in crate::import) struct Group {
     pub(in crate::import) at: Location,
     pub(in crate::import) name: String,
     pub(in crate::import) addresses: Vec<Address>,
-    /// The scores of directors.
+    /// Each director's preference score for owning this group of VIP addresses.
     pub(in crate::import) prefer: Vec<(String, Score)>,
     /// The placement keys other than `prefer`, such as `stickiness`.
     pub(in crate::import) keys: Keys,
-    /// `on_acquire` and `on_release`.
+    /// The VIP's `on_acquire` and `on_release` programs.
     pub(in crate::import) hooks: Keys,
     /// Whether the group is colocated with another group, which has the same scores.
     pub(in crate::import) is_colocated: bool,
@@ -44,7 +44,7 @@ pub(super) struct Vip {
     pub(super) name: String,
     pub(super) addresses: Vec<IpNet>,
     pub(super) interface: String,
-    /// The keys besides name, addresses and interface.
+    /// The keys of the generated `[[vip]]` table besides `name`, `addresses` and `interface`.
     pub(super) keys: Keys,
 }
 

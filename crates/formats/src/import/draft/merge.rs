@@ -12,16 +12,16 @@ pub(super) trait Part: Sized {
 
     fn key(&self) -> Self::Key;
     fn at(&self) -> &Location;
-    /// How notes refer to the part.
+    /// How import notes refer to this service, realserver, group or address.
     fn title(&self) -> String;
     /// The settings that are compared between directors.
     fn settings(&self) -> Keys;
 
-    /// Merges in what another file's version of this part has in addition.
+    /// Merges in the additional content that another imported file has for the same object.
     fn absorb(&mut self, _other: Self, _origin: &str, _notes: &mut Notes) {}
 }
 
-/// Removes the duplicates within one file, with a note for each. The first part with a given key is kept.
+/// Removes duplicate objects within one imported file, with a note for each. The first occurrence is kept.
 pub(super) fn distinct<T: Part>(mut parts: Vec<T>, notes: &mut Notes) -> Vec<T> {
     let mut keys = HashSet::new();
     parts.retain(|part| {
@@ -50,7 +50,7 @@ pub(super) fn merge_lists<T: Part>(
     }
 }
 
-/// Merges the parts from `origin` into `known`, and notes each difference. In a conflict, the earlier value wins by default.
+/// Merges the objects imported from `origin` into `known`, and notes each difference. In a conflict, the earlier value wins by default.
 pub(super) fn merge<T: Part>(known: &mut Vec<T>, new: Vec<T>, origin: &str, notes: &mut Notes) {
     let mut unmatched: HashMap<T::Key, usize> =
         known.iter().enumerate().map(|(index, it)| (it.key(), index)).collect();

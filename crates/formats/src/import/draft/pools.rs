@@ -13,7 +13,7 @@ pub(super) struct Pool<'a> {
     pub(super) implied_port: Option<u16>,
 }
 
-/// The pools of the source in which all services have the same realservers.
+/// The realserver pools of the imported configuration whose services all have the same realservers.
 pub(super) fn shared(services: &[Service]) -> BTreeMap<&str, Pool<'_>> {
     let members = services.iter().filter_map(|it| Some((it.pool.as_deref()?, it))).into_group_map();
     members.into_iter().filter_map(|(name, members)| Some((name, pool(&members)?))).collect()

@@ -19,7 +19,7 @@ use crate::import::source::{Location, Notes};
 const PATH: &str = "/etc/lvsd/lvsd.toml";
 
 impl Draft {
-    /// Returns the file and all notes. `first` is the first imported file.
+    /// Returns the generated `lvsd.toml` and all import notes. `first` is the first imported file.
     pub(in crate::import) fn render(mut self, title: &str, first: &Location) -> (String, Notes) {
         let sections = self.sections(first);
         let needless = self

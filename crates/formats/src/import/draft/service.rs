@@ -14,7 +14,7 @@ use crate::import::source::{Location, Notes};
 #[derive(Clone, Debug)]
 pub(in crate::import) struct Service {
     pub(in crate::import) at: Location,
-    /// The service's name in the source. With `None`, a name is derived from the port.
+    /// The service's name in the imported file. With `None`, a name is derived from the port.
     pub(in crate::import) name: Option<String>,
     pub(in crate::import) comments: Vec<String>,
     /// The IPVS service; `None` if the realservers are only health-checked.
@@ -188,7 +188,7 @@ impl Realserver {
     }
 }
 
-/// The value of the key `monitor`.
+/// Formats health checks as the value of the `monitor` key in `lvsd.toml`.
 pub(super) fn monitors(monitors: &[Monitor]) -> Value {
     match monitors {
         [] => "none".into(),

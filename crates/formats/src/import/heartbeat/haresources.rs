@@ -90,7 +90,7 @@ pub(super) fn read(source: &Source, setup: Setup, machine: &Machine, draft: &mut
     Ok(())
 }
 
-/// Returns the addresses of a line, and the resources that a program must start.
+/// Splits a line of `haresources` into VIP addresses and the resources that a program must start.
 fn sort<'a>(
     resources: &'a [Directive],
     setup: Setup,
@@ -158,7 +158,7 @@ fn add_hooks(group: &mut Group, script: &Directive, machine: &Machine) {
     }
 }
 
-/// Reads `ADDRESS[/PREFIX][/INTERFACE[:LABEL]][/BROADCAST]`.
+/// Reads an IP address resource of `haresources`: `ADDRESS[/PREFIX][/INTERFACE[:LABEL]][/BROADCAST]`.
 fn address(resource: &Directive, machine: &Machine) -> Result<Address, String> {
     let mut parts = resource.word(1).split('/').peekable();
     let address = machine.resolve(parts.next().unwrap_or_default())?;

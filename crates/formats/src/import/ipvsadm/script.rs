@@ -111,7 +111,7 @@ struct Parser {
     tree: Builder,
     /// The `&&` or `||` that makes the next command conditional.
     condition: Option<&'static str>,
-    /// Whether the brace of a function is still to come.
+    /// Whether the parser has seen a shell function's header, but not yet its opening brace.
     expects_brace: bool,
 }
 
@@ -239,7 +239,7 @@ pub(super) fn redirections(command: &str) -> (String, Vec<&str>) {
     (plain, targets)
 }
 
-/// Splits `NAME=VALUE`, unless a command follows it.
+/// Splits a shell assignment `NAME=VALUE`, unless a command follows it.
 pub(super) fn assignment(command: &str) -> Option<(&str, &str)> {
     let (name, value) = command.strip_prefix("local ").unwrap_or(command).split_once('=')?;
     let is_whole = words::words(value, Syntax::Shell).len() < 2 || value.contains(['(', '`']);

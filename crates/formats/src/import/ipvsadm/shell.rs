@@ -72,7 +72,7 @@ struct Call<'a> {
     outer: Vec<(String, Option<String>)>,
 }
 
-/// Why the rest of a block does not run.
+/// Why the shell interpreter skips the remaining commands of a block.
 enum End {
     Return,
     Exit,
@@ -132,7 +132,7 @@ impl<'a> Shell<'a> {
         self.run(&branch.block)
     }
 
-    /// Leaves out a condition or a loop. The variables that it sets are unknown afterwards.
+    /// Skips a shell conditional or loop. The variables that it sets are unknown afterwards.
     fn skip(&mut self, compound: &'a Directive) {
         let (mut pending, mut is_harmless) = (vec![compound], true);
         while let Some(directive) = pending.pop() {

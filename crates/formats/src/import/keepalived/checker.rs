@@ -12,7 +12,7 @@ use crate::import::directive::Directive;
 use crate::import::machine::Machine;
 use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, at_port, limited, monitor};
 
-/// The defaults of keepalived 2.2 (`alloc_vs`).
+/// The default check timing of keepalived 2.2 (`alloc_vs`).
 const DELAY_LOOP: Duration = Duration::from_secs(60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -36,7 +36,7 @@ pub(super) struct Checkers<'a> {
     pub(super) server: &'a Directive,
     pub(super) realserver: &'a Directive,
     pub(super) endpoint: Endpoint,
-    /// The port after `real_server`, or 0.
+    /// The port in keepalived's `real_server` line, or 0 if there is none.
     pub(super) port: u16,
     pub(super) is_tcp: bool,
 }

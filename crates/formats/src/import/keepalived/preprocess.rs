@@ -23,7 +23,7 @@ const INCLUDES: [&str; 6] = ["include", "includea", "includeb", "includem", "inc
 /// The lines of `keepalived.conf` after preprocessing.
 pub(super) struct Preprocessed {
     pub(super) lines: Vec<(Location, String)>,
-    /// Whether the lines can differ for another `--config-id`.
+    /// Whether the preprocessed file depends on keepalived's `--config-id`.
     pub(super) depends_on_id: bool,
     /// The identifiers in `@` conditions, in lower case, each with the location of its first use.
     pub(super) conditions: HashMap<String, Location>,
@@ -226,7 +226,7 @@ impl Preprocessor<'_> {
     }
 }
 
-/// Splits `$NAME=VALUE`.
+/// Splits a keepalived parameter definition, `$NAME=VALUE`.
 fn definition(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.strip_prefix('$')?.split_once('=')?;
     is_identifier(name).then(|| (name, value.trim()))

@@ -87,7 +87,7 @@ pub(super) fn hooks(blocks: &[&Directive], director: &Director, machine: &Machin
     keys
 }
 
-/// The monitors of the director for the scripts that these instances or groups track.
+/// Converts the scripts that these VRRP instances or sync groups track to monitors of the director.
 pub(super) fn tracked(blocks: &[&Directive], director: &Director, machine: &Machine) -> Vec<Monitor> {
     let lines =
         blocks.iter().flat_map(|owner| owner.block.all("track_script")).flat_map(|list| list.block.iter());

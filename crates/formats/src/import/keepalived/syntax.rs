@@ -33,7 +33,7 @@ pub(super) fn address(text: &str, machine: &Machine) -> Result<IpAddr, String> {
     }
 }
 
-/// Parses lines into a tree.
+/// Parses the preprocessed lines of `keepalived.conf` into nested blocks of directives.
 pub(super) fn parse(lines: &[(Location, String)]) -> Result<Block, Error> {
     let mut tree = Builder::default();
     for (at, line) in lines {
@@ -45,7 +45,7 @@ pub(super) fn parse(lines: &[(Location, String)]) -> Result<Block, Error> {
             let opened = text.strip_suffix('{').filter(|_| !is_quoted && !text.contains('$'));
             if let Some(name) = opened {
                 words.extend(Some(name.to_owned()).filter(|name| !name.is_empty()));
-                // The brace can be in the line below the name.
+                // A block's opening brace can be on the line after its directive.
                 let directive = take(&mut words).or_else(|| tree.pop());
                 tree.open(directive.ok_or_else(|| {
                     Error::new(at, "this `{` follows no name", "write the name of the block before it")

@@ -16,7 +16,7 @@ use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, at_port
 use crate::import::programs::Command;
 use crate::import::words::{Syntax, split};
 
-/// The defaults of ldirectord (`set_defaults`).
+/// The default check timing of ldirectord (`set_defaults`).
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const NEGOTIATE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,7 +46,7 @@ const PORT_SERVICES: [(u16, &str); 19] = [
     (5432, "pgsql"),
 ];
 
-/// A realserver that is checked.
+/// The realserver whose ldirectord check is being converted.
 pub(super) struct Target<'a> {
     pub(super) service: &'a Service,
     /// The realserver's `real` line.

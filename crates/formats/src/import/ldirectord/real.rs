@@ -9,7 +9,7 @@ use crate::import::directive::Directive;
 use crate::import::machine::Machine;
 use crate::import::range;
 
-/// `FIRST[->LAST][:PORT] METHOD [WEIGHT] ["REQUEST", "RECEIVE"] [l:LOWER] [u:UPPER]`
+/// A `real` line of ldirectord: `FIRST[->LAST][:PORT] METHOD [WEIGHT] ["REQUEST", "RECEIVE"] [l:LOWER] [u:UPPER]`.
 pub(super) struct Real<'a> {
     pub(super) first: &'a str,
     pub(super) last: Option<&'a str>,

@@ -39,12 +39,12 @@ pub(super) fn text(directive: &Directive) -> &str {
     value.strip_prefix('"').and_then(|rest| rest.rsplit_once('"')).map_or(value, |(text, _)| text)
 }
 
-/// The first word of the value.
+/// The first word of an ldirectord directive's value.
 pub(super) fn word(directive: &Directive) -> &str {
     text(directive).split([' ', '\t', ';']).next().unwrap_or_default()
 }
 
-/// The first number in the value: `600s` is 600, and so is `600m`.
+/// The first number in an ldirectord directive's value. Units are ignored: `600s` and `600m` are both 600.
 pub(super) fn number<T: FromStr>(directive: &Directive) -> Option<T> {
     directive.parse("a valid number", |value| {
         value.split(|it: char| !it.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok()

@@ -15,7 +15,7 @@ use crate::import::words::{Syntax, split};
 
 const OCCASIONS: [(&str, &str); 3] = [("alert", "down"), ("upalert", "up"), ("startupalert", "startup")];
 
-/// The words after the time of `alertevery`, and the values of `compare`.
+/// The options of mon's `alertevery`, each with the equivalent value of lvsd's `compare` key.
 const COMPARISONS: [(&str, Option<&str>); 5] = [
     ("", None),
     ("summary", None),
@@ -24,7 +24,7 @@ const COMPARISONS: [(&str, Option<&str>); 5] = [
     ("ignore_summary", Some("nothing")),
 ];
 
-/// The shortest `every` that lvsd accepts.
+/// The shortest interval between repeated alerts (`every`) that lvsd accepts.
 const MIN_EVERY: Duration = Duration::from_secs(1);
 
 impl File<'_> {

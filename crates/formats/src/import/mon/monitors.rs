@@ -40,7 +40,7 @@ pub(super) fn variables(service: &Directive) -> impl Iterator<Item = &Directive>
 }
 
 impl File<'_> {
-    /// The monitor for `host` or, if the members of the hostgroup are not hosts, for all these `words` together.
+    /// Converts a mon monitor. It checks `host` or, if the hostgroup's members are not hosts, gets all members (`words`) in one call.
     pub(super) fn monitor(
         &self,
         service: &Directive,

@@ -16,7 +16,7 @@ const ADDRESS_AGENTS: &[&str] = &["IPaddr", "IPaddr2", "IPv6addr"];
 
 /// The parameters of an IP address resource. The resource agent derives a missing prefix length or interface from the routing table.
 pub(crate) struct Address {
-    /// The byte offset in the XML file.
+    /// The byte offset of the IP address resource in `cib.xml`.
     pub(crate) offset: usize,
     pub(crate) ip: IpAddr,
     pub(crate) prefix: Option<u8>,

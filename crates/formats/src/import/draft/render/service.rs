@@ -100,7 +100,7 @@ fn realservers(service: &Service, implied_port: Option<u16>, common: &Common<'_>
     service.realservers.iter().map(realserver).collect()
 }
 
-/// A realserver or fallback: a string, or a table if it has a name or `own` keys.
+/// The TOML value for a realserver or fallback: a string, or a table if it has a name or settings of its own.
 fn server(name: Option<&str>, endpoint: Endpoint, implied_port: Option<u16>, own: &Keys) -> Value {
     let port = Some(endpoint.port()).filter(|port| Some(*port) != implied_port && *port != 0);
     if name.is_none() && own.is_empty() {

@@ -6,7 +6,7 @@ use crate::document::Value;
 use crate::import::directive::Directive;
 use crate::import::monitor::{Monitor, expecting, request};
 
-/// The values of `regex_options`, and the flags of an expression that stand for them.
+/// keepalived's `regex_options`, each with the equivalent inline flag of a regular expression.
 const OPTIONS: [(&str, &str); 5] =
     [("caseless", "i"), ("dotall", "s"), ("extended", "x"), ("multiline", "m"), ("ungreedy", "U")];
 

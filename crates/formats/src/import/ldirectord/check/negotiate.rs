@@ -16,7 +16,7 @@ use crate::import::monitor::{Monitor, expecting, greeting, monitor, request};
 /// How many redirections ldirectord's client follows (`max_redirect` of `LWP::UserAgent`).
 const REDIRECTS: u32 = 7;
 
-/// A value and the directive that has it.
+/// The value of an ldirectord setting, with the directive that sets it.
 type Setting<'a> = (&'a Directive, &'a str);
 
 impl<'a> Reader<'a> {
