@@ -21,7 +21,7 @@ fn status(health: Health) -> Status {
     if health != Health::Ok {
         status.problems.push(Finding {
             code: "status_problem".into(),
-            effect: String::new(),
+            effect: "see `lvsd status`".into(),
             severity: health,
             object: "service http".into(),
             what: "\u{1b}]0;owned\u{7}\u{9b}2J".into(),
