@@ -148,7 +148,7 @@ impl Director {
         if let Some(member) = &mut director.cluster {
             member.read_overrides();
         }
-        let warnings = config.warnings().iter().map(ToString::to_string).collect();
+        let warnings = config.warnings();
         Box::pin(director.replace_config(config, warnings, false, Cause::Start)).await?;
         director.reconciler.watch(director.watchdog.clone())?;
         if let Some(member) = &mut director.cluster {

@@ -12,7 +12,7 @@ use failover::BootTime;
 use failover::keys::ReadError;
 
 use crate::cluster::not_enforced_text;
-use crate::config::{Cluster, Config, Diagnostic, Realserver, Role, read_keys};
+use crate::config::{Cluster, Config, Diagnostic, Place, Realserver, Role, read_keys};
 use crate::daemon;
 use crate::kernel::address::Addresses;
 use crate::kernel::nat::{RuleSet, nft};
@@ -56,12 +56,13 @@ pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
 fn print_warnings(path: &Path, config: &Config, sources: Vec<Diagnostic>) {
     let mut stderr = io::stderr().lock();
     let rules = !RuleSet::new(config).is_empty();
-    let nft = (rules && !nft::is_installed()).then(|| nft::Error::NotInstalled.to_string());
+    let nft = (rules && !nft::is_installed())
+        .then(|| Diagnostic::warning(Place::File, nft::Error::NotInstalled.to_string(), ""));
     let keys = config.cluster.iter().flat_map(key_warnings);
     let host = host_warnings(config);
     let paths =
         limit_warnings(config, &assign_slots(config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()));
-    let file = config.warnings().into_iter().chain(sources).map(|warning| warning.to_string()).chain(paths);
+    let file = config.warnings().into_iter().chain(sources).chain(paths);
     for warning in file.chain(nft).chain(keys).chain(lease_warning(config)).chain(host) {
         let _ = writeln!(stderr, "{}: warning: {warning}", path.display());
     }
@@ -69,7 +70,7 @@ fn print_warnings(path: &Path, config: &Config, sources: Vec<Diagnostic>) {
 
 /// Warns about missing interfaces and routing problems on this machine. Returns nothing if the machine is probably not a director of this
 /// configuration, for example because it lacks IPVS or shares no subnet with a realserver.
-pub(super) fn host_warnings(config: &Config) -> Vec<String> {
+pub(super) fn host_warnings(config: &Config) -> Vec<Diagnostic> {
     let is_director = |cluster| role_here(cluster).is_some_and(|role| role != Role::Witness);
     if !Path::new("/proc/net/ip_vs").exists() || !config.cluster.as_ref().is_none_or(is_director) {
         return Vec::new();
@@ -86,8 +87,12 @@ pub(super) fn host_warnings(config: &Config) -> Vec<String> {
         return Vec::new();
     }
     let missing = config.vips.iter().filter_map(|vip| missing_interface(vip, &kernel.links));
-    let routing_problems = paths.routing_problems.iter().map(|it| format!("service {}: {it}", it.service));
-    missing.chain(routing_problems).collect()
+    let routing_problems = paths
+        .routing_problems
+        .iter()
+        .map(|it| (Place::Named(format!("service {}", it.service)), it.to_string()));
+    let all = missing.map(|why| (Place::File, why)).chain(routing_problems);
+    all.map(|(place, message)| Diagnostic::warning(place, message, "")).collect()
 }
 
 /// The cluster role of this machine, or `None` if it is not a node of the cluster.
@@ -97,13 +102,14 @@ fn role_here(cluster: &Cluster) -> Option<Role> {
 }
 
 /// Warns if this machine is a director of the cluster and its kernel cannot enforce leases. Only root can find out.
-fn lease_warning(config: &Config) -> Option<String> {
+fn lease_warning(config: &Config) -> Option<Diagnostic> {
     let cluster = config.cluster.as_ref()?;
     if role_here(cluster)? == Role::Witness || !nix::unistd::geteuid().is_root() {
         return None;
     }
     let error = lease_filter::check_support().err()?;
-    Some(format!("leases: {}", not_enforced_text(&error_text(&error), cluster.deadtime)))
+    let message = not_enforced_text(&error_text(&error), cluster.deadtime);
+    Some(Diagnostic::warning(Place::Named("leases".into()), message, ""))
 }
 
 /// Whether `lvsd run` would refuse the key file for its owner or mode. False on a machine outside the cluster, which may have test keys.
@@ -113,7 +119,7 @@ fn refuses_keys(cluster: &Cluster) -> bool {
 }
 
 /// Warns about weak keys and about keys that are missing or unreadable on this machine.
-fn key_warnings(cluster: &Cluster) -> Vec<String> {
+fn key_warnings(cluster: &Cluster) -> Vec<Diagnostic> {
     let here = env::current_dir().unwrap_or_default();
     let shown = cluster.keys.strip_prefix(here).unwrap_or(&cluster.keys);
     let warnings = match read_keys(&cluster.keys, role_here(cluster).unwrap_or_default()) {
@@ -123,7 +129,8 @@ fn key_warnings(cluster: &Cluster) -> Vec<String> {
         }
         Err(error) => vec![format!("{error}; the keys were not checked, but `lvsd run` needs them")],
     };
-    warnings.into_iter().map(|warning| format!("keys \"{}\": {warning}", shown.display())).collect()
+    let place = Place::Named(format!("keys \"{}\"", shown.display()));
+    warnings.into_iter().map(|message| Diagnostic::warning(place.clone(), message, "")).collect()
 }
 
 fn summary(config: &Config) -> String {

@@ -13,7 +13,7 @@ use super::discovery::Lookups;
 use super::error::Reply;
 use super::{Preview, RequestError};
 use crate::cluster;
-use crate::config::{Config, Discovered, Purpose, Server, Source};
+use crate::config::{Config, Diagnostic, Discovered, Purpose, Server, Source};
 use crate::realservers::discovery::{Lookup, look_up_all};
 use crate::reconcile::state::{Store, StoreError};
 use crate::status::ActiveConfig;
@@ -50,7 +50,7 @@ pub(super) enum Job {
 /// A fully loaded configuration, with its warnings and cluster settings.
 pub(super) struct Loaded {
     pub(super) config: Config,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Diagnostic>,
     pub(super) cluster: Option<cluster::ClusterSettings>,
 }
 
@@ -206,7 +206,7 @@ fn complete(
     let mut config = if active.is_witness { config.for_witness() } else { config };
     // Skip the status page's warnings for discovered realservers: computing them reads its certificate, on which discovery must not depend.
     let status = config.status.take_if(|_| is_discovery);
-    let warnings = config.warnings().iter().map(ToString::to_string).collect();
+    let warnings = config.warnings();
     config.status = config.status.or(status);
     Ok(Loaded { config, warnings, cluster })
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use healthcheck::HealthChange;
 use ipvs::ServiceId;
 
-use crate::config::Config;
+use crate::config::{Config, Diagnostic};
 use crate::realservers::checks::Checks;
 use crate::realservers::health::{HealthTracker, Key, PathMonitors};
 use crate::realservers::overrides::Overrides;
@@ -35,7 +35,7 @@ pub(super) struct Realservers {
     /// The via-VIP monitors last sent to the check thread, kept to detect changes.
     path_monitors: PathMonitors,
     /// The warnings about via-VIP checks for which no firewall mark is left.
-    path_limits: Vec<String>,
+    path_limits: Vec<Diagnostic>,
     saved_at: Instant,
     has_unsaved_changes: bool,
     events: Events,
@@ -89,7 +89,7 @@ impl Realservers {
         &self.checks
     }
 
-    pub(super) fn path_limits(&self) -> &[String] {
+    pub(super) fn path_limits(&self) -> &[Diagnostic] {
         &self.path_limits
     }
 

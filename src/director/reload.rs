@@ -13,7 +13,7 @@ use super::loading::{Job, Loaded, Step};
 use super::overrides::shared_overrides;
 use super::plan::{Current, Preview, ReloadPlan, check_interfaces, plan};
 use super::{Director, RequestError};
-use crate::config::{Config, Name};
+use crate::config::{Config, Diagnostic, Name};
 use crate::reconcile::ATTEMPTS;
 use crate::support::events::{Cause, Kind};
 
@@ -93,7 +93,7 @@ impl Director {
     pub(super) async fn replace_config(
         &mut self,
         config: Config,
-        warnings: Vec<String>,
+        warnings: Vec<Diagnostic>,
         cut: bool,
         cause: Cause,
     ) -> Result<String, RequestError> {
@@ -112,7 +112,7 @@ impl Director {
         };
         let path = config.path.display().to_string();
         for warning in warnings {
-            self.events.record(Kind::Warned, path.clone(), warning, cause);
+            self.events.record(Kind::Warned, path.clone(), warning.to_string(), cause);
         }
         if is_reload && config.status != self.config.status {
             let warning = "the changes of [status] need a restart of the daemon";

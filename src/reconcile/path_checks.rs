@@ -22,7 +22,7 @@ use ipvs::{
 };
 
 use super::state::{PathSlot, PathSlots};
-use crate::config::{Config, Interface, Name, Realserver, VirtualService};
+use crate::config::{Config, Diagnostic, Interface, Name, Place, Realserver, VirtualService};
 use crate::kernel::KernelState;
 use crate::realservers::health::{Key, PathMonitors, monitors};
 
@@ -232,7 +232,7 @@ pub fn assign_slots(
 
 /// Warns about the checks through VIPs for which no firewall mark is left.
 #[must_use]
-pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<String> {
+pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<Diagnostic> {
     let mut missing = BTreeMap::new();
     for check in wanted(config, &BTreeSet::new()).filter(|check| check.slot(slots).is_none()) {
         let is_asked = check.monitor.origin.via.is_some();
@@ -242,18 +242,15 @@ pub fn limit_warnings(config: &Config, slots: &PathSlots) -> Vec<String> {
     let warning = |(is_asked, (first, count)): (bool, (PathCheck<'_>, usize))| {
         let which =
             format!("{count} of them, beginning with {}/{}", first.service.name, first.realserver.name);
-        if is_asked {
-            format!(
-                "checks with via = \"vip\" have reached the limit of {} marks: lvsd uses the realserver's own address for {which}; \
-                 take `via` out of some monitors",
-                ProbeMark::COUNT
-            )
+        let (checks, limit, effect, help) = if is_asked {
+            let help = "take `via` out of some monitors";
+            ("checks with via = \"vip\"", ProbeMark::COUNT, "uses the realserver's own address for", help)
         } else {
-            format!(
-                "the default tests through the vip have reached the limit of {ADVISORY_SLOTS} marks: lvsd leaves out {which}; add a \
-                 monitor with via = \"vip\" to test a service, or write via = \"realserver\" to do without"
-            )
-        }
+            let help = "add a monitor with via = \"vip\" to test a service, or write via = \"realserver\" to do without";
+            ("the default tests through the vip", ADVISORY_SLOTS, "leaves out", help)
+        };
+        let message = format!("{checks} have reached the limit of {limit} marks: lvsd {effect} {which}");
+        Diagnostic::warning(Place::File, message, help)
     };
     missing.into_iter().map(warning).collect()
 }

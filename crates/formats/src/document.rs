@@ -110,7 +110,7 @@ fn string(text: &str) -> toml_edit::Value {
 }
 
 /// A key of an inline TOML table, with control characters escaped as in strings.
-fn key(name: &str) -> toml_edit::Key {
+fn key(name: &str) -> Key {
     let escaped = name.contains(char::is_control).then(|| string(name).to_string());
     escaped.and_then(|it| it.parse().ok()).unwrap_or_else(|| name.into())
 }

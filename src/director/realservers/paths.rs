@@ -26,7 +26,7 @@ impl Realservers {
     pub(super) fn report_path_limits(&mut self, config: &Config, reconciler: &Reconciler, cause: Cause) {
         let warnings = limit_warnings(config, &reconciler.state().path_slots);
         for warning in warnings.iter().filter(|warning| !self.path_limits.contains(warning)) {
-            self.events.record(Kind::Warned, config.path.display().to_string(), warning.clone(), cause);
+            self.events.record(Kind::Warned, config.path.display().to_string(), warning.to_string(), cause);
         }
         self.path_limits = warnings;
     }

@@ -8,7 +8,7 @@ use ipvs::{Endpoint, ServiceId};
 use jiff::Timestamp;
 
 use super::cluster::ClusterSnapshot;
-use crate::config::{Config, Name, Source};
+use crate::config::{Config, Diagnostic, Name, Source};
 use crate::kernel::neighbour::conflicts::Conflicts;
 use crate::kernel::{self, KernelState};
 use crate::realservers::health::{HealthTracker, Key};
@@ -32,7 +32,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) rejected: Option<&'a (Timestamp, String)>,
     pub(crate) lookup_problems: Vec<(&'a Source, Timestamp, String)>,
     /// The warnings about health checks through VIPs for which no firewall mark was left.
-    pub(crate) path_limits: &'a [String],
+    pub(crate) path_limits: &'a [Diagnostic],
 
     pub(crate) overrides: &'a Overrides,
     pub(crate) health: &'a HealthTracker,

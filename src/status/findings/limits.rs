@@ -3,17 +3,17 @@
 use healthcheck::Counters;
 
 use super::{Code, edit};
-use crate::config::Config;
+use crate::config::{Config, Diagnostic};
 use crate::status::Finding;
 use crate::support::object::Object;
 
 /// Reports the limits that health checks have reached. `paths` are the warnings about checks through VIPs that got no firewall mark.
 pub(crate) fn reached_limits(
     config: &Config,
-    paths: &[String],
+    paths: &[Diagnostic],
     checks: &Counters,
 ) -> impl Iterator<Item = Finding> {
-    let paths = paths.iter().map(|warning| Code::PathsLimited.finding(Object::File, warning, edit(config)));
+    let paths = paths.iter().map(|it| Code::PathsLimited.finding(Object::File, it.to_string(), edit(config)));
     paths.chain(checks.is_at_limit.then(|| {
         let what = format!(
             "the limit of {} simultaneous checks is reached, so further checks start late; use a shorter `timeout` or a longer `interval`",
