@@ -13,6 +13,7 @@
 //! - `lease_filter` attaches the eBPF programs that drop a VIP's traffic after its lease has expired.
 //! - `nat` maintains lvsd's nftables table in the `rules` thread, and deletes and transfers conntrack entries.
 //! - `neighbour` schedules gratuitous ARP and neighbour advertisements, and detects address conflicts.
+//! - `tables` reads how full the conntrack and neighbour tables are.
 
 pub mod address;
 mod bpf;
@@ -35,6 +36,7 @@ mod null;
 pub mod rtnetlink;
 mod state;
 pub mod sysctl;
+pub mod tables;
 #[cfg(test)]
 pub(crate) mod tests;
 mod wakeups;

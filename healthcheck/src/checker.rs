@@ -10,6 +10,7 @@
 //!
 //! A target is down as soon as one of its checks has failed `fall` times in a row. It is also dead (`FailureKind`) if another realserver
 //! has answered a cross-check since. The `expiry` module ends connections only for dead realservers.
+//! An inconclusive result counts neither towards `fall` nor as the answer to a cross-check.
 //!
 //! A check through the VIP is advisory unless its monitor asks for `Via::Vip`: it affects the target's `PathHealth`, but not its health.
 
@@ -387,6 +388,9 @@ impl<K: Ord + Clone> Checker<K> {
 
     /// Takes a result of a check that continues: a [`Check::Idle`] whose connection is still open.
     pub fn report(&mut self, now: Instant, id: CheckId, outcome: Outcome) {
+        if outcome.is_inconclusive {
+            return;
+        }
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
         let before = check.verdict();
         let passed = check.record(now, outcome);

@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use strum::{Display, EnumString, IntoStaticStr};
 
-use crate::Reply;
+use crate::{Check, Hosts, Monitor, Reply};
+
+/// The shortest timeout that a monitor program is assumed to have itself.
+const MIN_PROGRAM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a check, and the layer that it comes from.
 ///
@@ -79,6 +82,8 @@ pub struct Outcome {
     pub reply: Option<Reply>,
     /// The kind of the I/O error that has failed the check, such as a refused connection.
     pub error: Option<io::ErrorKind>,
+    /// Whether a limit of this machine may have caused the failure. Such a result changes no verdict.
+    pub is_inconclusive: bool,
 }
 
 impl Outcome {
@@ -88,7 +93,31 @@ impl Outcome {
     /// Creates the result of a health check. Its description may come from an untrusted source, and is sanitised.
     #[must_use]
     pub fn new(code: Code, detail: impl AsRef<str>, took: Duration) -> Self {
-        Self { code, detail: sanitize(detail.as_ref()), took, reply: None, error: None }
+        Self {
+            code,
+            detail: sanitize(detail.as_ref()),
+            took,
+            reply: None,
+            error: None,
+            is_inconclusive: false,
+        }
+    }
+
+    /// Whether dropped packets can explain the result: it is a timeout or a local error, and neither a refusal nor a wrong answer.
+    #[must_use]
+    pub fn may_be_packet_loss(&self, monitor: &Monitor) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset};
+        match (self.code, &monitor.check) {
+            (Code::L4Timeout | Code::L6Timeout | Code::L7Timeout, _) => true,
+            (Code::L4Connection, _) => {
+                !matches!(self.error, None | Some(ConnectionRefused | ConnectionReset | BrokenPipe))
+            }
+            // Only the duration shows that a program may have waited in vain. A check that shares a run does not know that duration.
+            (Code::ExecFail, Check::Exec(exec)) => {
+                matches!(exec.hosts, Hosts::All(_)) || self.took >= monitor.timeout.min(MIN_PROGRAM_TIMEOUT)
+            }
+            _ => false,
+        }
     }
 }
 

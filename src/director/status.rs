@@ -100,6 +100,7 @@ impl Director {
         let (targets, checks) = checked.map(|it| (it.targets, it.counters)).unwrap_or_default();
         let retiring = reconciler.retiring().map(|(id, endpoint)| (id, endpoint, None));
         let draining = reconciler.draining().map(|(id, endpoint, left)| (id, endpoint, Some(left)));
+        let host = reconciler.host(config);
         Snapshot {
             number: self.status.latest().snapshot + 1,
             now,
@@ -116,7 +117,8 @@ impl Director {
             checks,
             suppressed_alerts: self.alerts.suppressed(),
             kernel: reconciler.observed(),
-            host: reconciler.host(config),
+            overflows: realservers.checks().local_drops.record(&host.tables),
+            host,
             kernel_error: reconciler.error(),
             storage_error: self
                 .storage

@@ -4,43 +4,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
 
-use netlink_packet_core::{NLM_F_DUMP, parse_u32};
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
 use super::netlink::NetlinkClient;
-use super::rtnetlink::{self, Route, attribute};
+use super::rtnetlink::{self, Route};
+use super::tables::{self, Usage};
 use crate::config::Interface;
 
 /// The sysctls to read, as paths below `/proc/sys/net`.
-const SYSCTLS: [&str; 7] = [
+const SYSCTLS: [&str; 6] = [
     "ipv4/ip_forward",
     "ipv6/conf/all/forwarding",
     "ipv4/vs/backup_only",
     "ipv4/vs/conn_reuse_mode",
     "ipv4/vs/conntrack",
     "netfilter/nf_conntrack_count",
-    "netfilter/nf_conntrack_max",
 ];
 const OF_INTERFACES: [&str; 2] = ["rp_filter", "arp_ignore"];
 
-/// A snapshot of the host's sysctls and neighbour table sizes. Values that cannot be read are omitted.
+/// A snapshot of the host's sysctls and table sizes. Values that cannot be read are omitted.
 #[derive(Clone, Debug, Default)]
 pub struct Host {
     sysctls: BTreeMap<String, u32>,
     /// The interfaces whose sysctls were read.
     pub interfaces: Vec<Interface>,
-    pub neighbours: Vec<NeighbourTable>,
-}
-
-/// The size of the kernel's ARP or IPv6 neighbour table, which all network namespaces share.
-#[derive(Clone, Copy, Debug)]
-pub struct NeighbourTable {
-    /// The neighbour table's address family: `ipv4` or `ipv6`.
-    pub family: &'static str,
-    pub entries: u32,
-    /// The maximum number of entries in the neighbour table (`gc_thresh3`).
-    pub limit: u32,
+    pub tables: Vec<Usage>,
 }
 
 impl Host {
@@ -51,11 +40,8 @@ impl Host {
             let value = fs::read_to_string(format!("/proc/sys/net/{name}")).ok()?.trim().parse().ok()?;
             Some((name, value))
         });
-        let tables = NetlinkClient::open(NETLINK_ROUTE)
-            .and_then(|mut requests| requests.request(libc::RTM_GETNEIGHTBL, NLM_F_DUMP, &[0; 4]));
-        let neighbours = tables.iter().flatten().filter_map(|body| neighbour_table(body));
         let interfaces = interfaces.iter().copied().cloned().collect();
-        Self { sysctls: sysctls.collect(), interfaces, neighbours: neighbours.collect() }
+        Self { sysctls: sysctls.collect(), interfaces, tables: tables::read() }
     }
 
     /// The value of the sysctl whose path below `/proc/sys/net` is `name`.
@@ -72,20 +58,6 @@ impl Host {
             .filter_map(|it| self.sysctl(&format!("ipv4/conf/{it}/{name}")))
             .max()
     }
-}
-
-/// Parses an `RTM_NEWNEIGHTBL` message (`include/uapi/linux/neighbour.h`). Returns `None` for per-interface messages, which have no limit.
-fn neighbour_table(body: &[u8]) -> Option<NeighbourTable> {
-    const NDTA_THRESH3: u16 = 4;
-    const NDTA_CONFIG: u16 = 5;
-    let (&[family, ..], attributes) = body.split_first_chunk::<4>()?;
-    let entries =
-        attribute(attributes, NDTA_CONFIG, |config| parse_u32(config.get(4..8).unwrap_or_default()));
-    Some(NeighbourTable {
-        family: if i32::from(family) == libc::AF_INET { "ipv4" } else { "ipv6" },
-        entries: entries.ok()??,
-        limit: attribute(attributes, NDTA_THRESH3, parse_u32).ok()??,
-    })
 }
 
 /// How many packets `rp_filter` has dropped since the start of this machine.

@@ -1,5 +1,7 @@
 //! Runs the checks in a thread of their own.
 
+mod local_drops;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
@@ -11,6 +13,7 @@ use healthcheck::{Check, Code, HealthChange, Monitor, Outcome, Prober};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::sync::mpsc;
 
+use self::local_drops::LocalDrops;
 use super::health::{HealthTracker, Key, PathMonitors, targets};
 use crate::config::Config;
 use crate::kernel::KernelState;
@@ -29,6 +32,7 @@ pub type BrokenPaths = BTreeSet<(SocketAddr, SocketAddr)>;
 pub struct Checks {
     pub(crate) checker: healthcheck::CheckerHandle<Key>,
     pub(crate) changes: mpsc::Receiver<Vec<HealthChange<Key>>>,
+    pub(crate) local_drops: Arc<LocalDrops>,
     prober: Arc<Mutex<Arc<Prober>>>,
     /// The forwarding paths to realservers that the owners of VIPs report as broken. An owner's checks detect failures that other directors
     /// cannot see.
@@ -44,6 +48,8 @@ impl Checks {
         let current = Arc::clone(&prober);
         let broken_at_owners = Arc::<Mutex<BrokenPaths>>::default();
         let broken = Arc::clone(&broken_at_owners);
+        let local_drops = Arc::<LocalDrops>::default();
+        let drops = Arc::clone(&local_drops);
         // Directors that were started together must not send their health checks at the same moments.
         let seed = u64::from(std::process::id());
         let report = move || watchdog.report(Component::Checks);
@@ -60,9 +66,12 @@ impl Checks {
                     .as_ref()
                     .map(|path| (path.vip, path.realserver))
                     .filter(|path| threads::lock(&broken).contains(path));
+                let drops = Arc::clone(&drops);
                 async move {
                     report();
-                    let outcome = prober.check(address, &monitor, held).await;
+                    let mut outcome = prober.check(address, &monitor, held).await;
+                    outcome.is_inconclusive = outcome.may_be_packet_loss(&monitor)
+                        && Box::pin(drops.occurred_within(monitor.timeout)).await;
                     report();
                     match broken.filter(|_| outcome.code.passed()) {
                         Some((vip, _)) => Outcome::new(
@@ -87,7 +96,7 @@ impl Checks {
             }
         });
         threads::spawn("checks", move || runtime.block_on(run))?;
-        Ok(Self { checker, changes, prober, broken_at_owners })
+        Ok(Self { checker, changes, local_drops, prober, broken_at_owners })
     }
 
     /// A stand-in that runs no health checks, so that tests determine the results.
@@ -97,7 +106,7 @@ impl Checks {
             healthcheck::CheckerHandle::new(0, NonZeroUsize::MIN, |_, _, _| std::future::pending());
         tokio::spawn(run);
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(0))));
-        Self { checker, changes, prober, broken_at_owners: Arc::default() }
+        Self { checker, changes, local_drops: Arc::default(), prober, broken_at_owners: Arc::default() }
     }
 
     /// Replaces the running checks by the checks that `config` requires.

@@ -3,4 +3,5 @@
 pub(crate) mod dead_realservers;
 pub(crate) mod discovery;
 pub(crate) mod drain;
+pub(crate) mod full_tables;
 pub(crate) mod monitors;

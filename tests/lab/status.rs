@@ -3,3 +3,11 @@
 pub(crate) mod page;
 pub(crate) mod routed_vips;
 pub(crate) mod summaries;
+
+use lvsd::status::Status;
+
+use crate::harness::director::Director;
+
+pub(crate) fn status(director: &Director) -> Status {
+    serde_json::from_str(&director.request("GET", "/v1/status").unwrap().1).unwrap()
+}

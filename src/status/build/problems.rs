@@ -14,6 +14,7 @@ use rustc_hash::FxHashMap;
 
 use super::snapshot::Snapshot;
 use crate::config::text::shell_word;
+use crate::kernel::tables::Table;
 use crate::reconcile::paths::RoutingProblemKind;
 use crate::status::findings::{self, Code};
 use crate::status::{Finding, Health, Status, Vip};
@@ -45,6 +46,7 @@ enum Kind {
     Unserved,
     NotAdvertised,
     OnLink(IpAddr),
+    Overflow(Table),
 }
 
 /// When the current problems were first detected, by kind and object.
@@ -63,6 +65,7 @@ pub(super) fn find(
         Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),
         None => list.standalone_vips(&status.vips, snapshot.kernel),
     }
+    list.overflows(snapshot);
     list.routing_problems(snapshot.routing_problems);
     let context = RoutedVipContext {
         node: snapshot.node,
@@ -117,10 +120,16 @@ impl<'a> List<'a> {
         what: String,
         command: impl Into<String>,
     ) {
+        let since = self.start(kind, &object);
+        self.add(severity, object, what, command, since);
+    }
+
+    /// Returns when a problem was first detected, and remembers that time for the next status.
+    fn start(&mut self, kind: Kind, object: &Object) -> Timestamp {
         let key = (kind, object.clone());
         let since = self.before.0.get(&key).copied().unwrap_or(self.now);
         self.starts.0.insert(key, since);
-        self.add(severity, object, what, command, since);
+        since
     }
 
     /// Adds a problem with the severity `Degraded`, using the time of its first detection as its start time.

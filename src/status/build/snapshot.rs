@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use super::cluster::ClusterSnapshot;
 use crate::config::{Config, Diagnostic, Name, Source};
 use crate::kernel::neighbour::conflicts::Conflicts;
+use crate::kernel::tables::Overflows;
 use crate::kernel::{self, KernelState};
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::overrides::Overrides;
@@ -43,6 +44,7 @@ pub(crate) struct Snapshot<'a> {
 
     pub(crate) kernel: &'a KernelState,
     pub(crate) host: kernel::Host,
+    pub(crate) overflows: Overflows,
     pub(crate) kernel_error: Option<&'a (Timestamp, String)>,
     /// Since when and why a state file cannot be written.
     pub(crate) storage_error: Option<(Timestamp, String)>,

@@ -8,11 +8,10 @@ use super::{Code, edit};
 use crate::config::text::shell_word;
 use crate::config::{Config, Interface};
 use crate::kernel::host::Host;
+use crate::kernel::tables::{Table, Usage};
 use crate::status::Finding;
 use crate::support::object::Object;
 
-/// A kernel table counts as nearly full from this percentage on.
-const NEARLY_FULL: u64 = 90;
 pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
     if config.is_witness {
         return Vec::new();
@@ -48,25 +47,24 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
         let what = "NAT needs forwarding, but [host] has ip_forward = false; take it out";
         findings.push(Code::ForwardingOff.finding("host", what, edit(config)));
     }
-    let conntrack =
-        host.sysctl("netfilter/nf_conntrack_count").zip(host.sysctl("netfilter/nf_conntrack_max"));
-    findings.extend(conntrack.and_then(|(entries, limit)| {
-        nearly_full(Code::ConntrackFull, "conntrack", entries, limit, "net.netfilter.nf_conntrack_max")
-    }));
-    findings.extend(host.neighbours.iter().filter_map(|table| {
-        let (name, sysctl) =
-            (format!("{} neighbour", table.family), format!("net.{}.neigh.default.gc_thresh3", table.family));
-        nearly_full(Code::NeighboursFull, &name, table.entries, table.limit, &sysctl)
+    findings.extend(host.tables.iter().filter(|it| it.is_nearly_full()).map(|it| {
+        full_table(it, format!("the {} table has {} of {} entries", it.table, it.entries, it.limit))
     }));
     findings
 }
 
-/// Reports a kernel table that is nearly full. A `limit` of 0 means unlimited.
-fn nearly_full(code: Code, table: &str, entries: u32, limit: u32, sysctl: &str) -> Option<Finding> {
-    (limit > 0 && u64::from(entries) * 100 >= u64::from(limit) * NEARLY_FULL).then(|| {
-        let what = format!("the {table} table has {entries} of {limit} entries");
-        code.finding("host", what, format!("sysctl -w {sysctl}={}", 4 * u64::from(limit.max(entries))))
-    })
+/// The finding for a kernel table that is full or nearly full, with the command that enlarges the table.
+pub(crate) fn full_table(usage: &Usage, what: String) -> Finding {
+    let (code, sysctl) = match usage.table {
+        Table::Conntrack => (Code::ConntrackFull, "net.netfilter.nf_conntrack_max"),
+        Table::Arp => (Code::NeighboursFull, "net.ipv4.neigh.default.gc_thresh3"),
+        Table::NeighbourDiscovery => (Code::NeighboursFull, "net.ipv6.neigh.default.gc_thresh3"),
+    };
+    code.finding(
+        "host",
+        what,
+        format!("sysctl -w {sysctl}={}", 4 * u64::from(usage.limit.max(usage.entries))),
+    )
 }
 
 /// Finds interfaces whose `arp_ignore` silences a VIP: 8 answers nobody, and 2 only hosts in the address's subnet (`ip-sysctl.rst`).

@@ -112,3 +112,17 @@ fn a_faulty_realserver_is_not_unreachable_because_all_are() {
         [FailureKind::Unreachable]
     );
 }
+
+#[test]
+fn inconclusive_results_neither_fail_a_realserver_nor_confirm_a_death() {
+    let mut world = world(0, 1, &["web"; 2], |_| {});
+    for _ in 0..50 {
+        world.now = world.checker.poll_timeout().unwrap();
+        while let Some(check) = world.checker.poll(world.now) {
+            let is_inconclusive = check.address == server(2);
+            world.checker.finish(world.now, check.id, Outcome { is_inconclusive, ..outcome(false) });
+        }
+    }
+    assert_eq!((world.health("a"), world.health("b")), (Health::Down, Health::Up));
+    assert_eq!(deaths(&mut world), [].into());
+}

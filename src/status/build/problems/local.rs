@@ -1,16 +1,38 @@
 //! Finds the problems of this director's own VIPs, services and components.
 
 use std::mem::discriminant;
+use std::time::Duration;
 
 use super::{Kind, List, SHOW_LOG};
 use crate::config::text::shell_word;
 use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::snapshot::Snapshot;
+use crate::status::findings::host::full_table;
 use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Vip};
 use crate::support::object::Object;
 
+/// How long a kernel table stays a problem after it has last dropped packets, unless its limit is raised.
+const OVERFLOW_MEMORY: Duration = Duration::from_secs(30);
+
 impl List<'_> {
+    /// Reports the kernel tables that drop packets because they are full.
+    pub(super) fn overflows(&mut self, snapshot: &Snapshot<'_>) {
+        for usage in &snapshot.host.tables {
+            let Some(overflow) = snapshot.overflows.latest.get(&usage.table) else { continue };
+            let age = snapshot.instant.saturating_duration_since(overflow.noticed);
+            if age < OVERFLOW_MEMORY && usage.limit <= overflow.limit {
+                let what = format!(
+                    "the {} table is full, so the kernel drops packets, and timeouts of checks do not count; raise its limit of {} entries",
+                    usage.table, usage.limit
+                );
+                let finding = full_table(usage, what);
+                let since = self.start(Kind::Overflow(usage.table), &finding.object);
+                self.problems.push(finding.into_problem(Health::Degraded, since));
+            }
+        }
+    }
+
     pub(super) fn standalone_vips(&mut self, vips: &[Vip], kernel: &KernelState) {
         for vip in vips {
             let object = || Object::Vip(vip.name.clone());

@@ -1,0 +1,112 @@
+//! A full table of the director's kernel is no failure of its realservers.
+
+use std::fs;
+use std::process::Command;
+
+use lvsd::status::{RealserverState, Status};
+
+use crate::harness::director::Director;
+use crate::harness::realserver::{Forward, Realserver};
+use crate::harness::responder::Responder;
+use crate::harness::topology::Topology;
+use crate::harness::wait::until;
+use crate::status::status;
+
+/// A sysctl of the whole kernel, which gets its former value when this is dropped.
+struct Limit(String, String);
+
+impl Limit {
+    fn set(name: &str, value: usize) -> Self {
+        let path = format!("/proc/sys/net/{name}");
+        let former = fs::read_to_string(&path).unwrap();
+        fs::write(&path, value.to_string()).unwrap();
+        Self(path, former)
+    }
+}
+
+impl Drop for Limit {
+    fn drop(&mut self) {
+        drop(fs::write(&self.0, &self.1));
+    }
+}
+
+/// Starts a director with source NAT. Each entry of `monitors` has the keys of one monitor.
+fn start(topology: &Topology, realservers: &[Realserver; 2], monitors: &[&str]) -> Director {
+    let monitors =
+        monitors.iter().map(|keys| format!("{{ {keys}, interval = '1s', timeout = '1s', fall = 2 }}"));
+    let director = topology.start_director(&format!(
+        "[[service]]\nname = 'web'\nvip = 'web'\nport = 80\nsource_nat = true\nmonitor = [{}]\nrealservers = [{}]",
+        monitors.collect::<Vec<_>>().join(", "),
+        realservers.each_ref().map(Realserver::toml).join(", ")
+    ));
+    until("both realservers are up", || states(&status(&director)) == [RealserverState::Up; 2]);
+    director
+}
+
+fn states(status: &Status) -> Vec<RealserverState> {
+    status.services[0].realservers.iter().map(|it| it.state).collect()
+}
+
+/// Waits for more failed checks than `fall` allows. Returns the command of the only problem, which must name the table.
+fn survives_failed_checks(director: &Director, table: &str) -> String {
+    until("many checks have failed", || {
+        let made = status(director).checks.made;
+        ["L4TOUT", "L4CON"].iter().filter_map(|code| made.get(*code)).sum::<u64>() >= 12
+    });
+    let status = status(director);
+    assert_eq!(states(&status), [RealserverState::Up; 2]);
+    let [problem] = &status.problems[..] else { panic!("{:?}", status.problems) };
+    assert!(problem.what.contains(&format!("the {table} table is full")), "{problem:?}");
+    problem.command.clone()
+}
+
+#[test]
+fn with_a_full_conntrack_table_only_refusals_remove_a_realserver() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 2] = topology.realservers(Forward::Nat);
+    // The checks of port 81 bypass conntrack, so that they still get an answer.
+    let [first, _second] =
+        realservers.each_ref().map(|it| Responder::start(&it.node, [format!("{}:81", it.address)]));
+    for (hook, port) in [("output", "dport"), ("prerouting", "sport")] {
+        let chain = format!("type filter hook {hook} priority raw; tcp {port} 81 notrack;");
+        topology.director.run(["nft", &format!("table ip lab {{ chain in_{hook} {{ {chain} }}; }}")]);
+    }
+    let monitors = ["type = 'http'", "type = 'http', via = 'vip'", "type = 'tcp', port = 81"];
+    let director = start(&topology, &realservers, &monitors);
+    let mut connections = [(); 30].map(|()| topology.client.connect("192.168.71.205:80").unwrap());
+
+    let _limit = Limit::set("netfilter/nf_conntrack_max", 25);
+    let remedy = survives_failed_checks(&director, "conntrack");
+    assert!(connections.iter_mut().all(|it| it.request().is_ok()));
+
+    drop(first);
+    until("the refusal counts", || {
+        states(&status(&director)) == [RealserverState::Down, RealserverState::Up]
+    });
+
+    assert!(Command::new("sh").args(["-c", &remedy]).output().unwrap().status.success(), "{remedy}");
+    until("the problem has ended", || status(&director).problems.iter().all(|it| it.object != "host".into()));
+    assert_eq!(topology.client.request("192.168.71.205:80").unwrap(), "rs2");
+}
+
+#[test]
+fn timeouts_count_only_after_the_neighbour_table_has_room_again() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 2] = topology.realservers(Forward::Nat);
+    let director = start(&topology, &realservers, &["type = 'tcp'"]);
+
+    let limits = [2, 3].map(|number| Limit::set(&format!("ipv4/neigh/default/gc_thresh{number}"), 1));
+    // The kernel still makes room for a new entry as long as it finds an old one in any network namespace.
+    until("a check has failed", || {
+        topology.director.run(["ip", "neighbour", "flush", "all"]);
+        status(&director).checks.made.contains_key("L4TOUT")
+    });
+    let remedy = survives_failed_checks(&director, "ipv4 neighbour");
+    assert!(remedy.starts_with("sysctl -w net.ipv4.neigh.default.gc_thresh3="), "{remedy}");
+
+    realservers[0].node.run(["ip", "link", "set", "eth0", "down"]);
+    drop(limits);
+    until("the timeouts count", || {
+        states(&status(&director)) == [RealserverState::Down, RealserverState::Up]
+    });
+}
