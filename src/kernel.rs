@@ -17,6 +17,7 @@
 
 pub mod address;
 mod bpf;
+mod connection_sample;
 mod counters;
 mod error;
 mod expiry;
@@ -33,6 +34,7 @@ pub mod nat;
 pub mod neighbour;
 pub(crate) mod netlink;
 mod null;
+mod overload;
 pub mod rtnetlink;
 mod state;
 pub mod sysctl;
@@ -58,6 +60,7 @@ use crate::support::threads;
 use crate::support::watchdog::{Component, Watchdog};
 use neighbour::watch::{Claim, Transmit};
 
+pub use connection_sample::{ConnectionSample, SampledConnections};
 pub use counters::{Counters, DestinationCounters, ServiceCounters};
 pub use error::{KernelError, error_text};
 pub use expiry::connections;
@@ -66,6 +69,7 @@ pub use injector::Injector;
 pub use linux::{ADVERTISED_LIFETIME, Linux, OpenError};
 pub use neighbour::sockets::{probe_frame, who_has};
 pub use null::NullKernel;
+pub use overload::Overload;
 pub use rtnetlink::{Link, Route};
 pub use state::{
     ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, ParseAddressError, Routes, advertised,
@@ -129,6 +133,11 @@ pub trait Kernel: Send + 'static {
 
     /// The counters of the IPVS table, when it was last read.
     fn counters(&self) -> Arc<Counters>;
+
+    /// Reads a bounded part of the IPVS connection table. The sample is empty if that fails.
+    fn sample_connections(&mut self) -> ConnectionSample {
+        ConnectionSample::new()
+    }
 }
 
 /// The result of applying changes to the kernel: its new state, and any failures.

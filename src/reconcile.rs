@@ -258,6 +258,12 @@ impl Reconciler {
         self.kernel.lock().counters()
     }
 
+    /// Reads a bounded part of the IPVS connection table.
+    #[must_use]
+    pub fn sample_connections(&self) -> kernel::ConnectionSample {
+        self.kernel.lock().sample_connections()
+    }
+
     /// Why the kernel cannot be read or changed, and since when.
     #[must_use]
     pub fn error(&self) -> Option<&(Timestamp, String)> {

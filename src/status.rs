@@ -5,6 +5,7 @@
 //!
 //! - This file, `cluster`, `routed_vip`, `finding` and `code` define the data model. `former_names` adds the deprecated JSON fields.
 //! - `findings` has the tests of `lvsd doctor` that send no packets.
+//! - `handshakes` watches whether the clients of TCP services get connected.
 //! - `summary` is the part of the status that directors exchange.
 //! - `text`, `page` and `metrics` render the status for terminals, browsers and Prometheus. The first two share `explain` and `wording`.
 //! - `history` keeps seven days of the values listed in `charts`.
@@ -20,6 +21,7 @@ pub(crate) mod filter;
 mod finding;
 pub(crate) mod findings;
 mod former_names;
+pub(crate) mod handshakes;
 pub mod history;
 pub(crate) mod metrics;
 pub(crate) mod page;

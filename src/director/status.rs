@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::kernel::{Counters, KernelState};
 use crate::reconcile::Reconciler;
 use crate::status::build::{self, ClusterSnapshot, ProblemStarts, Snapshot};
+use crate::status::handshakes::Handshakes;
 use crate::status::summary::Summary;
 use crate::status::{ActiveConfig, Status};
 
@@ -24,6 +25,7 @@ const MIN_AGE: Duration = Duration::from_millis(500);
 pub(super) struct StatusPublisher {
     status: watch::Sender<Arc<Status>>,
     problem_starts: ProblemStarts,
+    handshakes: Handshakes,
     /// The kernel state and counters that the latest status was built from.
     shown: (Weak<KernelState>, Weak<Counters>),
 }
@@ -34,6 +36,7 @@ impl StatusPublisher {
         Self {
             status: watch::Sender::new(Arc::new(unknown)),
             problem_starts: ProblemStarts::default(),
+            handshakes: Handshakes::default(),
             shown: Default::default(),
         }
     }
@@ -80,6 +83,10 @@ impl Director {
             return;
         }
         let counters = self.reconciler.counters();
+        let services = self.config.services.iter().flat_map(|service| &service.ids).copied();
+        self.status
+            .handshakes
+            .update(Instant::now(), services, &counters, || self.reconciler.sample_connections());
         let (status, starts) =
             build::build(&self.snapshot(&counters, now).await, &self.status.problem_starts);
         if let Some(member) = &self.cluster {
@@ -127,6 +134,7 @@ impl Director {
                 .next()
                 .map(|(_, since, error)| (since, error.to_string())),
             counters,
+            handshakes: &self.status.handshakes,
             owned: reconciler.state(),
             leaving: retiring.chain(draining).collect(),
             conflicts: self

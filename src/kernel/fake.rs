@@ -183,7 +183,10 @@ impl Kernel for Fake {
         let services = actual.table.iter().map(|(&id, entry)| {
             let destinations = entry.destinations.keys().map(|&endpoint| {
                 let active = actual.connections.get(&(id, endpoint)).copied().unwrap_or_default();
-                (endpoint, DestinationCounters { active, inactive: 0, total: statistics.connections })
+                (
+                    endpoint,
+                    DestinationCounters { active, total: statistics.connections, ..Default::default() },
+                )
             });
             (id, ServiceCounters { statistics, destinations: destinations.collect() })
         });

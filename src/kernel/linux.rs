@@ -10,6 +10,7 @@ use failover::packet::{PacketError, PacketSocket};
 use ipvs::{Connection, Op, ServiceId, Timeouts};
 
 use super::address::Addresses;
+use super::connection_sample::{self, ConnectionSample};
 use super::expiry::{self, Clients};
 use super::host::Host;
 use super::ipvs_changes::{ChangeDetector, Version};
@@ -21,7 +22,7 @@ use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
-use super::{Applied, Counters, Destinations, Failure, Kernel, KernelError};
+use super::{Applied, Counters, Destinations, Failure, Kernel, KernelError, ServiceCounters};
 use crate::config::Interface;
 
 /// An audit reads the whole IPVS table although no change was detected. Audits take at most 1/200 of the time.
@@ -140,7 +141,11 @@ impl Linux {
         }
         tracing::debug!(services = listing.services.len(), elapsed = ?start.elapsed(), "read the whole table");
         Arc::make_mut(&mut self.state).set_listing(&listing);
-        let counters = listing.services.iter().map(|it| (it.id, it.into())).collect();
+        let counters = listing
+            .services
+            .iter()
+            .map(|it| (it.id, ServiceCounters::new(start, it, self.counters.get(&it.id))))
+            .collect();
         // Keep the `Arc` if the counters are unchanged, so that the director can recognise them by pointer equality.
         if *self.counters != counters {
             self.counters = Arc::new(counters);
@@ -313,8 +318,10 @@ impl Linux {
             let observed = self.ipvs.list_service(id).map_err(KernelError::new)?;
             Arc::make_mut(&mut self.state).set_service(id, observed.as_ref());
             let counters = Arc::make_mut(&mut self.counters);
-            counters.remove(&id);
-            counters.extend(observed.as_ref().map(|service| (id, service.into())));
+            let before = counters.remove(&id);
+            counters.extend(
+                observed.as_ref().map(|it| (id, ServiceCounters::new(Instant::now(), it, before.as_ref()))),
+            );
         }
         Ok(())
     }
@@ -421,6 +428,13 @@ impl Kernel for Linux {
 
     fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
+    }
+
+    fn sample_connections(&mut self) -> ConnectionSample {
+        self.ipvs
+            .timeouts()
+            .map(|timeouts| connection_sample::read(&self.state, timeouts))
+            .unwrap_or_default()
     }
 }
 

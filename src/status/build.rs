@@ -12,6 +12,7 @@ mod problems;
 mod routed_vip;
 mod services;
 mod snapshot;
+mod thresholds;
 mod vips;
 
 use super::findings;

@@ -3,6 +3,7 @@
 pub(crate) mod page;
 pub(crate) mod routed_vips;
 pub(crate) mod summaries;
+pub(crate) mod unserved_clients;
 
 use lvsd::status::Status;
 

@@ -43,6 +43,7 @@ enum Kind {
     Interface,
     RoutingProblem(IpAddr, Discriminant<RoutingProblemKind>),
     BrokenPath,
+    Handshakes,
     Unserved,
     NotAdvertised,
     OnLink(IpAddr),
@@ -79,6 +80,7 @@ pub(super) fn find(
     };
     list.routed_vips(&status.routed_vips, &context);
     list.services(&status.services);
+    list.handshakes(snapshot);
     if !findings::doubts_paths(snapshot.config, status, &snapshot.host) {
         status.services.iter().for_each(|service| list.paths(service));
     }

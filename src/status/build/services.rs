@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 
 use super::snapshot::Snapshot;
 use crate::config::{Name, Realserver, VirtualService, has_address};
-use crate::kernel::DestinationCounters;
+use crate::kernel::{DestinationCounters, Overload};
 use crate::realservers::health::{Key, monitors};
 use crate::realservers::overrides::{Action, Override};
 use crate::status::summary::Traffic;
@@ -27,7 +27,7 @@ impl Snapshot<'_> {
         services
     }
 
-    fn destination(&self, id: ServiceId, endpoint: Endpoint) -> Option<&DestinationCounters> {
+    pub(super) fn destination(&self, id: ServiceId, endpoint: Endpoint) -> Option<&DestinationCounters> {
         self.counters.get(&id)?.destinations.get(&endpoint)
     }
 
@@ -56,7 +56,7 @@ impl Snapshot<'_> {
             }
             None => (ServiceState::Up, "not monitored".into(), self.file.loaded_at),
         };
-        status::Service {
+        let mut status = status::Service {
             forward: service.realservers.first().map_or("", |it| forward(&it.destination)).to_owned(),
             state,
             reason,
@@ -68,7 +68,9 @@ impl Snapshot<'_> {
             ),
             realservers,
             ..self.traffic(service.name.as_str(), &service.ids, &service.definition)
-        }
+        };
+        self.apply_thresholds(&service.ids, &mut status);
+        status
     }
 
     /// Builds a service's status with its addresses and counters, leaving its state and realservers to the caller.
@@ -238,7 +240,15 @@ impl Snapshot<'_> {
         let unreached = unreached.map(|it| format_compact!("but {} {}", it.check.code, it.check.detail));
         // Omit the generic reason for an overridden realserver, since the operator's name or the agent's report is more specific.
         let reason = member.is_none_or(|member| member.reason != Reason::Overridden).then_some(reason);
-        let reason = reason.into_iter().chain(unreached).chain(set_by).chain(agent_report).join_compact("; ");
+        let is_overloaded = seen().any(|it| matches!(it.overload, Overload::Reached { .. }));
+        let overload = is_overloaded.then(|| "has reached upper_threshold".into());
+        let reason = reason
+            .into_iter()
+            .chain(unreached)
+            .chain(overload)
+            .chain(set_by)
+            .chain(agent_report)
+            .join_compact("; ");
         status::Realserver {
             name: realserver.name.as_str().into(),
             address: realserver.endpoint.to_compact_string(),
@@ -331,7 +341,7 @@ fn histogram(times: &healthcheck::Histogram) -> Histogram {
     }
 }
 
-fn address(id: &ServiceId) -> String {
+pub(super) fn address(id: &ServiceId) -> String {
     match id {
         ServiceId::Address { endpoint, .. } => endpoint.to_string(),
         ServiceId::Mark { mark, .. } => format!("fwmark {mark}"),

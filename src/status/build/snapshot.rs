@@ -17,6 +17,7 @@ use crate::realservers::overrides::Overrides;
 use crate::reconcile::paths::RoutingProblem;
 use crate::reconcile::routed_vips::{RouteInputs, RoutedVips};
 use crate::reconcile::state::State;
+use crate::status::handshakes::Handshakes;
 use crate::status::{ActiveConfig, Finding};
 
 /// The state of a director's components at one moment, from which the status is built.
@@ -49,6 +50,7 @@ pub(crate) struct Snapshot<'a> {
     /// Since when and why a state file cannot be written.
     pub(crate) storage_error: Option<(Timestamp, String)>,
     pub(crate) counters: &'a kernel::Counters,
+    pub(crate) handshakes: &'a Handshakes,
     pub(crate) owned: &'a State,
     /// The realservers removed from the configuration, with their remaining drain time, or `None` if they still serve.
     pub(crate) leaving: Vec<(ServiceId, Endpoint, Option<Duration>)>,

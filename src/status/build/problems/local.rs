@@ -7,6 +7,7 @@ use super::{Kind, List, SHOW_LOG};
 use crate::config::text::shell_word;
 use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
+use crate::status::build::services::address;
 use crate::status::build::snapshot::Snapshot;
 use crate::status::findings::host::full_table;
 use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Vip};
@@ -97,6 +98,16 @@ impl List<'_> {
                     self.add(Health::Degraded, object, what, command, it.since);
                 }
             }
+        }
+    }
+
+    /// Reports the services whose clients do not get connected.
+    pub(super) fn handshakes(&mut self, snapshot: &Snapshot<'_>) {
+        for service in &snapshot.config.services {
+            let Some(id) = service.ids.iter().find(|id| snapshot.handshakes.fail_at(**id)) else { continue };
+            let what = format!("many clients connect to {}, but none completes its handshake", address(id));
+            let command = format!("lvsd doctor {}", service.name);
+            self.degraded(Kind::Handshakes, Object::Service(service.name.to_string()), what, command);
         }
     }
 

@@ -1,0 +1,57 @@
+//! Summarises the TCP connections at the beginning of the IPVS connection table. The table is in hash order, so they are a random sample.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use healthcheck::NAT_SOURCES;
+use ipvs::{ConnectionEntry, Endpoint, Timeouts};
+
+use super::{KernelState, connections};
+
+/// The maximum number of entries of the connection table that one sample reads.
+const MAX_ENTRIES: usize = 10_000;
+
+/// The sampled connections of clients, by virtual address and port.
+pub type ConnectionSample = BTreeMap<Endpoint, SampledConnections>;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SampledConnections {
+    /// The number of connections whose handshake is not complete.
+    pub half_open: u64,
+    /// The time since the latest packet of any connection that is not half-open. `None` without such a connection.
+    pub idle: Option<Duration>,
+}
+
+/// Samples the connection table, without the connections of this machine's own checks.
+pub(super) fn read(state: &KernelState, timeouts: Timeouts) -> ConnectionSample {
+    let own = state.own_addresses();
+    let entries = connections(|entry| {
+        let source = entry.source.address();
+        // A persistence template has no source port.
+        let is_client = entry.source.port() != 0 && !own.contains(&source) && !NAT_SOURCES.contains(&source);
+        Some((entry.kind == "TCP" && is_client).then(|| (entry.virtual_, idle_time(&entry, timeouts))))
+    });
+    let mut sample = ConnectionSample::new();
+    for (service, idle) in entries.take(MAX_ENTRIES).flatten() {
+        let sampled = sample.entry(service).or_default();
+        sampled.half_open += u64::from(idle.is_none());
+        sampled.idle = sampled.idle.into_iter().chain(idle).min();
+    }
+    sample
+}
+
+/// The time since a connection's last packet, which has restarted the timeout of its state (`tcp_timeouts` in `ip_vs_proto_tcp.c`). `None`
+/// for a half-open connection.
+fn idle_time(entry: &ConnectionEntry<'_>, timeouts: Timeouts) -> Option<Duration> {
+    let seconds = match entry.state {
+        "SYN_RECV" | "SYNACK" => return None,
+        "ESTABLISHED" => timeouts.tcp,
+        "FIN_WAIT" => timeouts.tcp_fin,
+        "CLOSE" => 10,
+        "LAST_ACK" => 30,
+        "CLOSE_WAIT" => 60,
+        _ => 120,
+    };
+    // The kernel rounds the remaining time down, which must not make a packet look older.
+    Some(Duration::from_secs(seconds.saturating_sub(entry.expires).saturating_sub(1).into()))
+}

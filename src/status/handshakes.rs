@@ -1,0 +1,139 @@
+//! Finds the TCP services to which many clients connect while none completes its handshake.
+//!
+//! IPVS does not count handshakes. A half-open connection is "active" like an established one, and replies are counted only with NAT, even
+//! if a firewall drops them afterwards. But a client without an answer repeats its SYN, unlike a scan or a flood. So the counters of a
+//! service raise a suspicion if its packets look like repeated SYNs. Only then is the connection table sampled, whose states decide.
+//!
+//! The counters include no synchronised connections among the new ones, and checks through the VIP have IPVS services of their own.
+
+#[cfg(test)]
+mod tests;
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ipvs::{Endpoint, Protocol, ServiceId};
+
+use crate::kernel::{ConnectionSample, Counters, ServiceCounters};
+
+/// The minimum time between two comparisons of the counters, which the kernel updates every two seconds.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// How long the new connections of a service are added up. IPVS keeps a half-open connection for this time.
+const MAX_WINDOW: Duration = Duration::from_secs(60);
+/// The minimum number of half-open connections for a report.
+const MIN_CONNECTIONS: u64 = 10;
+/// More SYNs than a client sends for one connection.
+const MAX_SYNS: u64 = 16;
+/// The largest SYN without data, in bytes: an IPv6 header, and a TCP header with all options.
+const MAX_SYN_BYTES: u64 = 100;
+
+/// Watches the handshakes of clients, for the status only.
+#[derive(Default)]
+pub(crate) struct Handshakes {
+    updated: Option<Instant>,
+    windows: BTreeMap<ServiceId, Window>,
+}
+
+/// The period over which the counters of a service are compared.
+#[derive(Clone, Copy)]
+struct Window {
+    start: Instant,
+    at_start: Totals,
+    /// Whether handshakes were failing at the start of the period.
+    is_failing: bool,
+}
+
+/// The counters of a service, with the connections of all its destinations.
+#[derive(Clone, Copy)]
+struct Totals {
+    connections: u64,
+    packets_in: u64,
+    packets_out: u64,
+    bytes_in: u64,
+    active: u64,
+    inactive: u64,
+}
+
+/// What the counters show about the recent packets of a service.
+enum Packets {
+    NotOnlySyns,
+    TooFew,
+    LikeRepeatedSyns,
+}
+
+impl Handshakes {
+    /// Compares the counters of `services` with earlier values. Calls `sample` only if a service is suspected or failing.
+    pub(crate) fn update(
+        &mut self,
+        now: Instant,
+        services: impl Iterator<Item = ServiceId>,
+        counters: &Counters,
+        sample: impl FnOnce() -> ConnectionSample,
+    ) {
+        if self.updated.is_some_and(|updated| now < updated + INTERVAL) {
+            return;
+        }
+        let sample = LazyCell::new(sample);
+        let windows = services.filter_map(|id| {
+            let (endpoint, totals) = (tcp_endpoint(id)?, Totals::of(counters.get(&id)?));
+            let next = Window { start: now, at_start: totals, is_failing: false };
+            let Some(&window) = self.windows.get(&id) else { return Some((id, next)) };
+            let length = now.saturating_duration_since(window.start).min(MAX_WINDOW);
+            let is_failing = match (window.is_failing, totals.since(&window.at_start)) {
+                (true, _) | (_, Packets::LikeRepeatedSyns) => sample.get(&endpoint).is_some_and(|it| {
+                    it.half_open >= MIN_CONNECTIONS && it.idle.is_none_or(|idle| idle > length)
+                }),
+                (_, Packets::TooFew) if length < MAX_WINDOW => return Some((id, window)),
+                _ => false,
+            };
+            Some((id, Window { is_failing, ..next }))
+        });
+        *self = Self { updated: Some(now), windows: windows.collect() };
+    }
+
+    pub(crate) fn fail_at(&self, id: ServiceId) -> bool {
+        self.windows.get(&id).is_some_and(|window| window.is_failing)
+    }
+}
+
+/// The address of a TCP service with one port. The connection table does not show which entries belong to other kinds of services.
+fn tcp_endpoint(id: ServiceId) -> Option<Endpoint> {
+    match id {
+        ServiceId::Address { protocol: Protocol::Tcp, endpoint } if endpoint.port() != 0 => Some(endpoint),
+        _ => None,
+    }
+}
+
+impl Totals {
+    fn of(ServiceCounters { statistics, destinations }: &ServiceCounters) -> Self {
+        Self {
+            connections: statistics.connections,
+            packets_in: statistics.packets_in,
+            packets_out: statistics.packets_out,
+            bytes_in: statistics.bytes_in,
+            active: destinations.values().map(|it| u64::from(it.active)).sum(),
+            inactive: destinations.values().map(|it| u64::from(it.inactive)).sum(),
+        }
+    }
+
+    fn since(&self, start: &Self) -> Packets {
+        let new = |counter: fn(&Self) -> u64| counter(self).saturating_sub(counter(start));
+        let (connections, packets) = (new(|it| it.connections), new(|it| it.packets_in));
+        let some_have_closed = self.inactive > start.inactive || self.active < connections;
+        if some_have_closed
+            || packets > MAX_SYNS * connections
+            || new(|it| it.bytes_in) > MAX_SYN_BYTES * packets
+        {
+            return Packets::NotOnlySyns;
+        }
+        // A scanner answers a SYN-ACK with a reset, after which a connection with NAT stays half-open.
+        let resets = new(|it| it.packets_out).min(connections);
+        let repetitions = packets.saturating_sub(connections + resets);
+        if connections >= MIN_CONNECTIONS && 2 * repetitions >= connections {
+            Packets::LikeRepeatedSyns
+        } else {
+            Packets::TooFew
+        }
+    }
+}
