@@ -108,6 +108,9 @@ pub struct Planned {
     pub message: String,
     #[serde(default)]
     pub changes: Vec<String>,
+    /// The effects of the changes on the host and on other services.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -322,9 +325,9 @@ async fn plan(
     Query(PlanQuery { file }): Query<PlanQuery>,
     text: Bytes,
 ) -> Result<Json<Planned>, Failure> {
-    let Preview { changes, summary } =
+    let Preview { changes, summary, notes } =
         control.request(|reply| Request::Plan { path: file, text: text.into(), reply }).await?;
-    Ok(Json(Planned { done: true, message: summary, changes }))
+    Ok(Json(Planned { done: true, message: summary, changes, notes }))
 }
 
 /// The error response to a command that was not carried out.

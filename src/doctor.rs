@@ -3,16 +3,19 @@
 //! The status already has the passive findings (`status::findings`). A [`DoctorRun`] adds active probes, on a `doctor` thread that exists
 //! only during the examination. The director first sets up via-VIP check paths to the realservers, and removes them afterwards.
 //!
+//! - `transit` follows a client's handshake through this director's firewall and IPVS, with the TCP of `client`.
 //! - `paths` probes each realserver through the VIP, and `mtu` finds path MTU black holes.
 //! - `network` finds address conflicts, and clients in the subnet of a NAT realserver.
-//! - `routing` examines local routes and reverse path filtering.
+//! - `routing` examines local routes and reverse path filtering, and `exposure` writes the notes.
 //! - `peers` compares the nodes' configurations and probes the heartbeat links.
 //!
 //! Two modules run in the command line's process instead: [`managers`] looks for programs that interfere with lvsd, and `drill` is the test
 //! client of `lvsd vip drill`.
 
+mod client;
 #[cfg(feature = "cli")]
 pub(crate) mod drill;
+pub mod exposure;
 pub mod managers;
 mod mtu;
 mod network;
@@ -21,12 +24,16 @@ mod peers;
 mod routing;
 #[cfg(test)]
 mod tests;
+mod transit;
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use crate::config::{Config, Name, VirtualService};
+use crate::kernel::tables::{self, Overflows};
 use crate::kernel::{Host, KernelState};
 use crate::realservers::health::PathMonitors;
 use crate::reconcile::path_checks::Hops;
@@ -70,6 +77,8 @@ pub struct DoctorRun {
     pub routing_problems: Vec<RoutingProblem>,
     pub hops: Hops,
     pub monitors: PathMonitors,
+    /// The effects of lvsd's sysctls on the host and on other services.
+    pub side_effects: Vec<String>,
 }
 
 impl DoctorRun {
@@ -79,6 +88,13 @@ impl DoctorRun {
         let mut diagnosis = Diagnosis::default();
         let runtime = threads::runtime().ok()?;
         runtime.block_on(self.examine_paths(&mut diagnosis));
+        let has_overflowed = self.has_overflowed();
+        if has_overflowed {
+            diagnosis.findings.clear();
+            diagnosis
+                .skipped
+                .push("the way of clients: a full table of this director drops the probes".to_owned());
+        }
         self.examine_addresses(&mut diagnosis);
         let findings = &mut diagnosis.findings;
         findings.extend(self.local_clients());
@@ -90,13 +106,30 @@ impl DoctorRun {
         findings.extend(self.other_files());
         findings.extend(runtime.block_on(self.heartbeat_links()));
         findings.extend(self.changed_file());
-        let problems = self.other_problems(findings);
-        findings.extend(problems);
+        if !has_overflowed {
+            self.examine_transit(&mut diagnosis);
+        }
+        let problems = self.other_problems(&diagnosis.findings);
+        diagnosis.findings.extend(problems);
+        diagnosis.notes.extend(self.exposure());
         Some(diagnosis)
     }
 
     fn services(&self) -> impl Iterator<Item = &VirtualService> {
         self.config.services.iter().filter(|service| self.examined.contains(&service.name))
+    }
+
+    /// Whether a full table of the kernel has dropped packets since the examination began.
+    fn has_overflowed(&self) -> bool {
+        let mut overflows = Overflows::default();
+        for reading in [&self.host.tables, &tables::read()] {
+            overflows.record(Instant::now(), reading);
+        }
+        !overflows.latest.is_empty()
+    }
+
+    fn is_own(&self, address: IpAddr) -> bool {
+        address.is_loopback() || self.kernel.is_local(address)
     }
 
     fn changed_file(&self) -> Option<Finding> {
@@ -124,7 +157,19 @@ impl DoctorRun {
         }
         // Skip address conflicts, which stay in the status for a while after they have ended.
         let is_conflict = |problem: &Finding| problem.code() == Some(Code::AddressConflict);
-        let others = self.status.problems.iter().filter(|it| !known.contains(&it.object) && !is_conflict(it));
-        others.cloned().collect()
+        let is_known = |problem: &Finding| match problem.code() {
+            Some(Code::ConntrackFull | Code::NeighboursFull) => {
+                findings.iter().any(|it| it.code == problem.code)
+            }
+            _ => known.contains(&problem.object),
+        };
+        let mut others: Vec<_> =
+            self.status.problems.iter().filter(|it| !is_known(it) && !is_conflict(it)).cloned().collect();
+        // In the status, the command of this problem is `lvsd doctor`.
+        for problem in others.iter_mut().filter(|it| it.code() == Some(Code::HandshakesFail)) {
+            "tcpdump -ni any -c 50 'tcp[tcpflags] & tcp-syn != 0 or ip6 proto 6'"
+                .clone_into(&mut problem.command);
+        }
+        others
     }
 }

@@ -35,6 +35,7 @@ pub mod neighbour;
 pub(crate) mod netlink;
 mod null;
 mod overload;
+pub(crate) mod routing;
 pub mod rtnetlink;
 mod state;
 pub mod sysctl;

@@ -135,7 +135,9 @@ impl Observed {
         let mut paths = Paths::look_up(config, examined, |to| kernel.lock().routes(to))?;
         let mut kernel = observe(&paths)?;
         paths.local_node = LocalNode::default().next(config, &kernel);
-        if paths.local_node.has_ipv4() {
+        paths.accept_ra =
+            kernel.sysctls.keys().filter(|it| matches!(it, Sysctl::AcceptRa(_))).cloned().collect();
+        if paths.local_node.has_ipv4() || !paths.accept_ra.is_empty() {
             kernel = observe(&paths)?;
         }
         Ok(Self { paths, kernel })
@@ -195,6 +197,12 @@ impl Reconciler {
     #[must_use]
     pub fn observed(&self) -> &Arc<KernelState> {
         &self.observed
+    }
+
+    /// The effects of lvsd's sysctls on the host and on other services.
+    #[must_use]
+    pub fn side_effects(&self) -> Vec<String> {
+        self.desired.sysctls.iter().filter_map(|(sysctl, value)| sysctl.side_effect(value)).collect()
     }
 
     /// The other hosts that use the addresses of VIPs.
@@ -397,7 +405,8 @@ impl Reconciler {
         }
         let paths = Paths::look_up(config, self.paths.examined.clone(), |to| self.kernel.lock().routes(to))?;
         self.has_moved |= paths.hops != self.paths.hops;
-        self.paths = Paths { local_node: self.paths.local_node.next(config, &observed), ..paths };
+        let accept_ra = std::mem::take(&mut self.paths.accept_ra);
+        self.paths = Paths { accept_ra, local_node: self.paths.local_node.next(config, &observed), ..paths };
         let routes = std::mem::take(&mut self.desired.routes);
         self.desired = desired(config, &self.paths, &self.state.path_slots, decisions, routes);
         self.kernel.lock().observe(&self.sysctls(&self.desired))
@@ -525,10 +534,13 @@ impl Reconciler {
         self.report_foreign(&observed, cause);
         self.report_interfaces(&observed, cause);
         self.expiry.update(&self.desired, &observed);
-        if let Some(rules) = &mut self.rules
-            && rules.set_local_node(plan::local_node(&self.desired, &self.state, &observed).as_ref())
-        {
-            self.request_rules();
+        if let Some(rules) = &mut self.rules {
+            let is_changed = rules.observe(self.state.services.keys().copied(), &observed);
+            if rules.set_local_node(plan::local_node(&self.desired, &self.state, &observed).as_ref())
+                || is_changed
+            {
+                self.request_rules();
+            }
         }
         self.has_moved |= observed.addresses != self.observed.addresses;
         if std::mem::replace(&mut self.observed, observed).links != self.observed.links {

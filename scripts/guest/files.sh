@@ -6,18 +6,23 @@ LAB_PACKAGES="busybox-static cpio kmod nftables qemu-system-x86 xz-utils zstd"
 
 # The Debian packages that packet tests use. Their dependencies are added.
 TEST_PACKAGES="bird2 busybox-static curl e2fsprogs frr ipvsadm iproute2 iputils-arping iputils-ping keepalived kmod ldirectord libnss-systemd
-    mon mount nftables nginx-light openssl procps systemd tcpdump util-linux"
+    iptables mon mount nftables nginx-light openssl procps python3 systemd tcpdump util-linux"
+
+# test_packages: prints them. Only the long tests run firewalld, which needs further ones.
+test_packages() { echo "$TEST_PACKAGES ${LVSD_LONG_TESTS:+dbus-daemon python3-firewall python3-nftables}"; }
 
 # package_files: lists the files of these packages.
 package_files() {
     local essential
     essential=$(dpkg-query -W -f '${Essential} ${Package}\n' | sed -n 's/^yes //p')
     # Debian's /bin, /lib and so on are links to folders in /usr.
-    # shellcheck disable=SC2086 # lists of words
+    # shellcheck disable=SC2046,SC2086 # lists of words
     apt-cache depends --recurse --installed --no-{recommends,suggests,conflicts,breaks,replaces,enhances} \
-        $essential $TEST_PACKAGES | grep '^[a-z0-9]' | sort -u | { xargs dpkg-query -L 2>/dev/null || true; } |
+        $essential $(test_packages) | grep '^[a-z0-9]' | sort -u | { xargs dpkg-query -L 2>/dev/null || true; } |
         grep '^/' | grep -vE '^/usr/share/(doc|info|locale|man)/' | sed -E 's,^/(s?bin|lib(64)?)(/|$),/usr/\1\3,'
     find /bin /sbin /lib /lib64 /usr/bin/which /etc/alternatives/which
+    # Without its compiled modules, Python needs many seconds to start in the guest.
+    find /usr/lib/python3.* -name '*.pyc'
     # The alternatives can belong to any package. Not every user can read all folders.
     find /etc -xdev -path /etc/alternatives/\* -prune -o -print 2>/dev/null || true
 }
@@ -26,7 +31,7 @@ package_files() {
 test_files() {
     package_files
     project_files | while IFS= read -r file; do printf '%s\n' "$PWD/$file"; done
-    find "$PWD"/target/lab "$PWD"/target/samples/{keepalived,ldirectord,mon}
+    find "$PWD"/target/lab "$PWD"/target/samples/{firewalld,keepalived,ldirectord,mon,ufw}
     jq -r '."rust-binaries"[] | select(."binary-name" | IN("lab", "kernel", "lvsd")) | ."binary-path"' target/lab/binaries.json
     echo "$PWD/target/debug/lvsd"
     command -v cargo-nextest

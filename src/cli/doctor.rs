@@ -41,6 +41,8 @@ pub(super) async fn examine(daemon: &Daemon, service: Option<String>) -> anyhow:
     let events: Vec<Event> = daemon.get("/v1/events", &()).await?;
     status.services.retain(|it| query.service.as_ref().is_none_or(|wanted| *wanted == it.name));
     // Look for network managers here, because the systemd unit hides other processes from the daemon.
-    diagnosis.findings.extend(managers::findings(&status, &events));
+    let mut untraced = status.clone();
+    untraced.services.retain(|it| !diagnosis.traced.contains(&it.name));
+    diagnosis.findings.extend(managers::findings(&untraced, &events));
     Ok((diagnosis, status))
 }

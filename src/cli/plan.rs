@@ -13,6 +13,7 @@ use super::{check, client, colour, file_error, load_discovered, this_node};
 use crate::api::{PlanQuery, Planned};
 use crate::config::Config;
 use crate::director::{self, Current, Preview};
+use crate::doctor::exposure;
 use crate::kernel::nat::{self, Change, RuleSet, nft};
 use crate::kernel::{self, Linux};
 use crate::realservers::health::HealthTracker;
@@ -27,10 +28,13 @@ pub(super) fn plan(socket: &Path, file: &Path, node: Option<&str>) -> anyhow::Re
     let (config, _) = load_discovered(&this_node(node), file)
         .map_err(|report| file_error(file, &report.with_excerpts(colour(&io::stderr()))))?;
     let query = PlanQuery { file: path::absolute(file)? };
-    let Preview { changes, summary } = client::block_on(async {
+    let foreign = exposure::foreign_source_nat(&config, config.tracks_connections());
+    let Preview { changes, summary, notes } = client::block_on(async {
         let daemon = client::Daemon::at(socket)?;
         match daemon.post("/v1/plan", &query, config.text.expose().clone()).await {
-            Ok(Planned { done: true, message, changes }) => Ok(Preview { changes, summary: message }),
+            Ok(Planned { done: true, message, changes, notes }) => {
+                Ok(Preview { changes, summary: message, notes })
+            }
             Ok(Planned { message, .. }) => bail!(message),
             Err(error) if client::is_absent(&error) => without_daemon(config, node),
             Err(error) => Err(error),
@@ -39,6 +43,9 @@ pub(super) fn plan(socket: &Path, file: &Path, node: Option<&str>) -> anyhow::Re
     let mut out = io::stdout().lock();
     for line in changes.iter().chain([&summary]) {
         writeln!(out, "{line}")?;
+    }
+    for note in notes.iter().chain(&foreign) {
+        let _ = writeln!(io::stderr(), "note: {note}");
     }
     Ok(if changes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
 }
@@ -53,7 +60,7 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
     let cluster = cluster::ClusterSettings::new(&config, &daemon::node_name(node)?)?;
     let is_witness = cluster.is_some_and(|cluster| cluster.is_witness());
     if is_witness && !state.has_objects() {
-        return Ok(Preview { changes: Vec::new(), summary: reconcile::summary(&[]) });
+        return Ok(Preview { changes: Vec::new(), summary: reconcile::summary(&[]), notes: Vec::new() });
     }
     let config = if is_witness { config.for_witness() } else { config };
     for warning in check::host_warnings(&config) {

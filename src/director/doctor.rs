@@ -39,6 +39,8 @@ impl Director {
         let all = self.config.services.iter().map(|it| &it.name);
         let is_wanted = |name: &&Name| service.as_ref().is_none_or(|wanted| wanted == name.as_str());
         let services: BTreeSet<Name> = all.clone().filter(is_wanted).cloned().collect();
+        // The examination itself needs further sysctls for a moment.
+        let side_effects = self.reconciler.side_effects();
         let prepared = match service {
             _ if self.examination.is_some() => Err(RequestError::Examination("another one is running")),
             Some(name) if services.is_empty() => Err(RequestError::Unknown {
@@ -53,6 +55,7 @@ impl Director {
         }
         self.publish_status().await;
         let examination = DoctorRun {
+            side_effects,
             monitors: self.reconciler.path_monitors(&self.config),
             hops: self.reconciler.hops().clone(),
             routing_problems: self.reconciler.routing_problems().to_vec(),

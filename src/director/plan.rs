@@ -48,6 +48,8 @@ pub struct Preview {
     pub changes: Vec<String>,
     /// How many changes of each kind the reload would make.
     pub summary: String,
+    /// The effects of the changes on the host and on other services.
+    pub notes: Vec<String>,
 }
 
 impl ReloadPlan {
@@ -65,6 +67,7 @@ impl ReloadPlan {
         Preview {
             changes: text.iter().flat_map(|text| text.lines()).map(str::to_owned).collect(),
             summary: summaries.join(", "),
+            notes: self.kernel.side_effects(),
         }
     }
 }

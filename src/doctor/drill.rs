@@ -3,10 +3,9 @@
 //! An ordinary socket would not take the clients' path: the director's own IPVS would send its packets straight to a realserver. So the
 //! drill has a minimal TCP implementation, and sends raw frames to the MAC address that last announced the VIP.
 //!
-//! `Drill` drives the TCP state in `client` and the packet sockets in `wire` from a timer, on the calling thread, and returns `Losses`.
+//! `Drill` drives the TCP state in `doctor::client` and the packet sockets in `wire` from a timer, on the calling thread, and returns `Losses`.
 //! `forecast` predicts losses from the configuration before the VIP is moved.
 
-mod client;
 pub(crate) mod forecast;
 mod wire;
 
@@ -20,10 +19,10 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use crate::config::Interface;
 use crate::kernel::random;
 
-use client::Client;
+use super::client::Client;
 use wire::Wire;
 
-pub(crate) use client::Losses;
+pub(crate) use super::client::Losses;
 
 /// The time between two probe packets of a failover drill, and so the resolution of the measured outage.
 const TICK: Duration = Duration::from_millis(2);

@@ -1,4 +1,6 @@
 //! Other programs that manage the network of this machine.
+//!
+//! firewalld and Docker are asked only about services that `transit` cannot trace, as on a standby director.
 
 use std::collections::BTreeSet;
 use std::fs;

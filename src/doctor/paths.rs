@@ -17,7 +17,7 @@ use crate::kernel::host::next_hop;
 use crate::realservers::health::{Key, monitors};
 use crate::reconcile::paths::RoutingProblemKind;
 use crate::status::findings::host::rp_filter;
-use crate::status::findings::{Code, edit, file};
+use crate::status::findings::{Code, edit, enable_host_key, file};
 use crate::status::{Diagnosis, Finding, RealserverState};
 use crate::support::object::Object;
 use probe::{Probe, Shared, Verdict};
@@ -165,8 +165,13 @@ impl DoctorRun {
                 "a monitor has via = \"realserver\""
             }
             Some(ServiceId::Address { endpoint, .. }) if endpoint.port() != 0 => {
-                if self.kernel.owns(&self.config, endpoint.address()) {
-                    "this director is the realserver, has no address of its own on the way to it, or no free mark"
+                let address = realserver.endpoint.address();
+                if self.is_own(address) {
+                    "this director is the realserver"
+                } else if !self.hops.contains_key(&address) {
+                    "this director has no route to a realserver"
+                } else if self.kernel.owns(&self.config, endpoint.address()) {
+                    "this director has no address of its own on the way to a realserver, or no free mark"
                 } else if realserver.destination.forward == Forward::Masquerade {
                     "only the director that has its address can test NAT"
                 } else {
@@ -185,7 +190,11 @@ impl DoctorRun {
         if path.realserver.destination.forward == Forward::Masquerade {
             // Without `net.ipv4.vs.conntrack`, a stateful firewall does not know the connections of IPVS.
             let is_tracked = self.host.sysctl("ipv4/vs/conntrack") != Some(0);
-            let command = if is_tracked { "nft list ruleset" } else { "sysctl -w net.ipv4.vs.conntrack=1" };
+            let command = if is_tracked {
+                "nft list ruleset".to_owned()
+            } else {
+                enable_host_key(&self.config, "conntrack")
+            };
             let what =
                 format!("answers of {} arrive, but the firewall of this director drops them", path.address());
             return Code::NatAnswersDropped.finding(Object::Interface(interface.to_string()), what, command);

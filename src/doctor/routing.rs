@@ -6,8 +6,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 
 use super::DoctorRun;
+use crate::config::VirtualService;
 use crate::config::text::shell_word;
 use crate::kernel::host::{next_hop, reverse_path_drops};
+use crate::kernel::routing::vrfs;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::Finding;
 use crate::status::findings::host::rp_filter;
@@ -41,6 +43,25 @@ impl DoctorRun {
             Some((&vip.interface, rp_filter(&vip.interface, &packets)))
         });
         findings.collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+
+    /// Finds the interfaces in a VRF that lead to these services or their realservers. IPVS and the checks route outside of VRFs.
+    pub(super) fn vrfs<'a>(&self, services: impl Iterator<Item = &'a VirtualService>) -> Vec<Finding> {
+        let endpoints = services.flat_map(|it| {
+            it.endpoints().chain(it.servers().map(|(server, _)| server).filter(|_| !it.ids.is_empty()))
+        });
+        let addresses: Vec<IpAddr> = endpoints.map(ipvs::Endpoint::address).collect();
+        let finding = |(index, vrf)| {
+            let (interface, vrf) = (self.kernel.interface(index)?, self.kernel.interface(vrf)?);
+            let mut own = self.kernel.addresses.iter().filter(|own| own.interface == *interface);
+            own.find(|own| addresses.iter().any(|it| own.net.contains(it)))?;
+            let what = format!(
+                "it is in the VRF {vrf}, whose routes IPVS does not use; keep the services in the default VRF, or use a network namespace"
+            );
+            let command = format!("ip link set dev {} nomaster", shell_word(interface.as_str()));
+            Some(Code::InterfaceInVrf.finding(Object::Interface(interface.to_string()), what, command))
+        };
+        vrfs().unwrap_or_default().into_iter().filter_map(finding).collect()
     }
 
     pub(super) fn routing_problems(&self) -> impl Iterator<Item = Finding> {

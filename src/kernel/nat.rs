@@ -1,11 +1,13 @@
-//! Maintains lvsd's nftables table, `inet lvsd`. Its rules do source NAT, clear the firewall marks of checks on arriving packets, and let
-//! packets for the local node bypass IPVS.
+//! Maintains lvsd's nftables table, `inet lvsd`. Its rules do source NAT, let direct routing bypass conntrack, clear the firewall marks of
+//! checks on arriving packets, and let packets for the local node bypass IPVS.
 //!
 //! A [`RuleSet`] lists the rules of a configuration. [`RulesThread`] runs `nft`, which may take seconds. The director and the cluster
 //! request rules through the [`Rules`] handle, which never blocks: a request returns a `Revision`, whose `Outcome` is available later.
 //!
 //! The thread replaces the whole table in one transaction, retries every second after a failure, and undoes changes by other programs.
 //! After a change, it deletes the conntrack entries whose source address no longer fits the rules. It reports all this as `NatEvent`s.
+//!
+//! For diagnoses, `ruleset` reads the rules of other programs, and `trace` receives the verdicts of all rules about a packet.
 
 mod chain;
 pub mod conntrack;
@@ -14,8 +16,13 @@ pub(crate) mod fake;
 mod handle;
 pub mod nft;
 mod rules;
+pub(crate) mod ruleset;
 mod thread;
+pub(crate) mod trace;
 
 pub use handle::{Outcome, Revision, Rules};
-pub use rules::{Action, Change, InstalledRule, Match, Rule, RuleSet, changes, summary};
+pub(crate) use rules::ip_keyword;
+pub use rules::{
+    Action, Change, Clients, DirectPackets, InstalledRule, Match, Rule, RuleSet, changes, summary,
+};
 pub use thread::{NatEvent, RulesThread};

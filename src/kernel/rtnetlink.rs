@@ -341,6 +341,30 @@ pub(super) fn local_routes_body(example: IpAddr) -> Vec<u8> {
     bytes(&local_route_header(example))
 }
 
+/// Describes a route of lvsd in the main table, to one address on a link.
+pub(super) fn host_route_body(to: IpAddr, interface: Option<u32>) -> Vec<u8> {
+    let mut message = RouteMessage::default();
+    message.header = RouteHeader {
+        destination_prefix_length: IpNet::from(to).prefix_len(),
+        scope: RouteScope::Link,
+        table: RouteHeader::RT_TABLE_MAIN,
+        kind: RouteType::Unicast,
+        ..local_route_header(to)
+    };
+    message.attributes = vec![RouteAttribute::Destination(to.into())];
+    message.attributes.extend(interface.map(RouteAttribute::Oif));
+    bytes(&message)
+}
+
+/// Parses a link that is in a VRF into its index and the VRF's index.
+pub(super) fn parse_vrf_port(body: &[u8]) -> Option<(u32, u32)> {
+    let header = LinkHeader::parse(body).ok()?;
+    let attributes = after(&header, body);
+    let info = attribute(attributes, libc::IFLA_LINKINFO, |info| Ok(info.to_vec())).ok()??;
+    let is_port = attribute(&info, libc::IFLA_INFO_SLAVE_KIND, |kind| Ok(kind == b"vrf\0")).ok()??;
+    is_port.then_some((header.index, attribute(attributes, libc::IFLA_MASTER, parse_u32).ok()??))
+}
+
 /// The body of an `RTM_NEWROUTE` or `RTM_DELROUTE` message for a local route of lvsd.
 pub(super) fn local_route_body(to: IpAddr) -> Vec<u8> {
     let mut message = RouteMessage::default();

@@ -1,5 +1,6 @@
 //! Reads and writes the sysctls that a director needs. The timeouts of IPVS count as sysctls, although only netlink has them.
 
+mod side_effects;
 #[cfg(test)]
 mod tests;
 
@@ -88,6 +89,9 @@ pub enum Sysctl {
     /// Whether the kernel acts as an IPv6 router on an interface.
     #[strum(disabled)]
     Ipv6Forwarding(Interface),
+    /// Whether an interface accepts router advertisements: with 1 unless it forwards packets, with 2 always.
+    #[strum(disabled)]
+    AcceptRa(Interface),
 }
 
 /// The value of a sysctl.
@@ -150,6 +154,7 @@ impl Sysctl {
             Self::AcceptRedirectsAll => ("net/ipv4/conf/all/accept_redirects", Switch),
             Self::Ipv4Forwarding(_) => ("net/ipv4/conf/*/forwarding", Switch),
             Self::Ipv6Forwarding(_) => ("net/ipv6/conf/*/forwarding", Switch),
+            Self::AcceptRa(_) => ("net/ipv6/conf/*/accept_ra", Numbers),
             Self::PingGroupRange => ("net/ipv4/ping_group_range", Numbers),
             Self::IpvsConntrack => ("net/ipv4/vs/conntrack", Switch),
             Self::SyncThreshold => ("net/ipv4/vs/sync_threshold", Numbers),
@@ -202,6 +207,7 @@ impl Sysctl {
             | Self::AcceptLocal(interface)
             | Self::Ipv4Forwarding(interface)
             | Self::Ipv6Forwarding(interface)
+            | Self::AcceptRa(interface)
             | Self::RpFilter(interface) => Some(interface),
             _ => None,
         }
@@ -232,6 +238,7 @@ impl FromStr for Sysctl {
                 Self::SendRedirects,
                 Self::AcceptLocal,
                 Self::RpFilter,
+                Self::AcceptRa,
                 Self::Ipv4Forwarding,
                 Self::Ipv6Forwarding,
             ]
@@ -308,25 +315,6 @@ impl Sysctls {
         let numbers = text.split_whitespace().map(|number| number.parse::<i64>().map(|_| number));
         let numbers: Vec<&str> = numbers.collect::<Result<_, _>>().map_err(not_a_number)?;
         Ok(Some(Value::Numbers(numbers.join(" "))))
-    }
-
-    /// The sysctl values that would be lost if IP forwarding, which is off, were switched on and off again.
-    pub(super) fn lost_by(&self, forward: &Sysctl) -> Vec<(Sysctl, Value)> {
-        let (directory, of_interface): (_, fn(Interface) -> Sysctl) = match forward {
-            Sysctl::Ipv4Forward => ("net/ipv4/conf", Sysctl::Ipv4Forwarding),
-            Sysctl::Ipv6Forward => ("net/ipv6/conf", Sysctl::Ipv6Forwarding),
-            _ => return Vec::new(),
-        };
-        // The sysctl directory `conf/default` counts as an interface.
-        let interfaces = fs::read_dir(self.root.join(directory)).into_iter().flatten().flatten();
-        let interfaces = interfaces.filter_map(|entry| Interface::new(entry.file_name().to_str()?));
-        let unusual =
-            interfaces.map(|it| (of_interface(it), true)).chain([(Sysctl::AcceptRedirectsAll, false)]);
-        let unusual = unusual.filter(|(sysctl, _)| sysctl.overwritten_by().as_ref() == Some(forward));
-        let unusual = unusual.map(|(sysctl, is_on)| (sysctl, Value::from(is_on)));
-        unusual
-            .filter(|(sysctl, value)| self.read(sysctl).is_ok_and(|it| it.as_ref() == Some(value)))
-            .collect()
     }
 
     pub(super) fn watch(&self, sysctl: &Sysctl) -> Option<WatchedFile> {

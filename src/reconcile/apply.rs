@@ -8,7 +8,7 @@ use super::desired::Desired;
 use super::plan::{self, Plan};
 use super::state::State;
 use crate::kernel::nat::RuleSet;
-use crate::kernel::{Applied, Failure, KernelChange, KernelError, KernelState};
+use crate::kernel::{Applied, Failure, KernelChange, KernelError, KernelState, Sysctl};
 use crate::support::events::Cause;
 
 /// How long the daemon's start waits for the state file to reach the disk. It is short, because clients are waiting to be served.
@@ -131,6 +131,16 @@ impl Reconciler {
 
     /// Makes the kernel changes that precede adding addresses, and installs the NAT rules after old addresses are gone.
     async fn make_changes(&self, changes: &[KernelChange], rules: &RuleSet) -> Applied {
+        // A connection that began between this sysctl and the rules would be tracked, and could get another program's source NAT.
+        if self.is_configured()
+            && changes.contains(&KernelChange::Sysctl(Sysctl::IpvsConntrack, true.into()))
+            && let Err(what) = self.install_rules(rules).await
+        {
+            return Applied {
+                actual: Ok(Arc::clone(&self.observed)),
+                failures: vec![Failure::Refused(what)],
+            };
+        }
         let mut applied = self.kernel.lock().apply(changes);
         if applied.actual.is_ok()
             && applied.failures.is_empty()

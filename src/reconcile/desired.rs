@@ -33,6 +33,9 @@ const ANNOUNCE_BEST_ADDRESS: u32 = 2;
 /// The `rp_filter` value for loose mode, which accepts a source that is reachable through any interface.
 const LOOSE_FILTER: u32 = 2;
 
+/// The `accept_ra` value with which an interface accepts router advertisements although it forwards packets.
+const ACCEPT_RA_AS_ROUTER: u32 = 2;
+
 /// The `ping_group_range` that lets all groups ping. This is also systemd's default.
 const PING_GROUP_RANGE: &str = "0 2147483647";
 
@@ -302,7 +305,7 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
         let nets = config.host.masquerade.iter().filter_map(|traffic| traffic.source);
         nets.map(|net| net.addr().is_ipv4()).any(|it| it == v4)
     };
-    if config.services.iter().any(|service| service.source_nat) {
+    if config.tracks_connections() {
         sysctls.insert(Sysctl::IpvsConntrack, true.into());
     }
     if config.host.ip_forward.unwrap_or_else(|| nat4 || masquerades(true)) {
@@ -310,6 +313,7 @@ pub fn sysctls(config: &Config, paths: &Paths) -> BTreeMap<Sysctl, Value> {
     }
     if (nat6 || masquerades(false)) && config.host.ip_forward != Some(false) {
         sysctls.insert(Sysctl::Ipv6Forward, true.into());
+        sysctls.extend(paths.accept_ra.iter().map(|it| (it.clone(), ACCEPT_RA_AS_ROUTER.into())));
     }
     if !config.host.send_redirects.unwrap_or(!nat4) {
         let used = paths.egress.iter().chain(config.vips.iter().map(|vip| &vip.interface));

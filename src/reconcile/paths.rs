@@ -12,7 +12,7 @@ use ipvs::{Endpoint, Forward};
 use super::local_node::LocalNode;
 use super::path_checks::{self, Hops};
 use crate::config::{Config, Interface, Name, Realserver, VirtualService};
-use crate::kernel::Route;
+use crate::kernel::{Route, Sysctl};
 use crate::realservers::health::monitors;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +26,9 @@ pub struct Paths {
     pub(super) hops: Hops,
     /// The interfaces that need `accept_local`, because replies to checks through VIPs arrive there from an address of this machine.
     pub(super) accept_local: BTreeSet<Interface>,
+    /// `accept_ra` of the interfaces that depend on router advertisements. They are found before IPv6 forwarding is switched on, and the
+    /// state file remembers them afterwards.
+    pub(super) accept_ra: BTreeSet<Sysctl>,
     /// This director's role as a local node. [`look_up`](Self::look_up) leaves it empty, since an IPv6 address gets its local route late.
     pub(super) local_node: LocalNode,
 }

@@ -63,12 +63,24 @@ impl Plan {
         let now = BootTime::now();
         retarget(&mut state, &desired, &before, now, cut);
         claim(&mut state, &desired, &before);
+        rules.observe(state.services.keys().copied(), &before);
         rules.set_local_node(local_node(&desired, &state, &before).as_ref());
         let changes = changes(&desired, &state, &before, now);
         let later = retiring(&desired, &state, &before);
         let later =
             later.map(|(id, endpoint)| format!("drain destination {endpoint} of {id} when others serve"));
         Self { paths, later: later.collect(), desired, state, before, changes, rules, cut }
+    }
+
+    /// The effects on the host and on other services of the sysctls that this plan sets.
+    #[must_use]
+    pub fn side_effects(&self) -> Vec<String> {
+        let set = self
+            .desired
+            .sysctls
+            .iter()
+            .filter(|(sysctl, value)| self.before.sysctls.get(sysctl) != Some(value));
+        set.filter_map(|(sysctl, value)| sysctl.side_effect(value)).collect()
     }
 
     /// Summarises the planned changes to the kernel, with a count for each kind.

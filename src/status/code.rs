@@ -28,6 +28,18 @@ pub(crate) enum Code {
     AnswersDropped,
     #[strum(message = "they hang while they connect, unless it treats forwarded packets differently")]
     NatAnswersDropped,
+    #[strum(message = "they hang or are refused")]
+    PacketsDropped,
+    #[strum(message = "they do not reach the realservers")]
+    PacketsDiverted,
+    #[strum(
+        message = "closed connections stay open in IPVS and on realservers, and a client that reuses its port fails"
+    )]
+    FinsDropped,
+    #[strum(message = "they hang or are refused")]
+    InterfaceInVrf,
+    #[strum(message = "they hang while they connect")]
+    HandshakesFail,
     #[strum(message = "either none is served, or they notice nothing")]
     PathsUnverified,
     #[strum(message = "nothing, but lvsd cannot tell whether these realservers serve them")]
@@ -91,6 +103,7 @@ impl Code {
                 | Self::TunnelMss
                 | Self::TunnelMtu
                 | Self::AnswersDropped
+                | Self::FinsDropped
                 | Self::PathsUnverified
                 | Self::PathsLimited
                 | Self::ChecksLimited

@@ -99,4 +99,10 @@ pub struct Diagnosis {
     pub findings: Vec<Finding>,
     /// What was not examined, and why.
     pub skipped: Vec<String>,
+    /// What this director exposes, and how lvsd's settings affect the host. Notes are no faults.
+    #[serde(default)]
+    pub notes: Vec<String>,
+    /// The services for which a client's packet was traced through the firewall of this director.
+    #[serde(default)]
+    pub traced: Vec<String>,
 }

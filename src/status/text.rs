@@ -193,7 +193,7 @@ fn write_problem(writer: &mut StyledWriter, problem: &Finding, explained: Option
 
 /// The output of `lvsd doctor`.
 #[must_use]
-pub fn diagnosis(Diagnosis { findings, skipped }: &Diagnosis, colour: bool) -> String {
+pub fn diagnosis(Diagnosis { findings, skipped, notes, .. }: &Diagnosis, colour: bool) -> String {
     // Set no terminal width: a suggested command that is cut off could do harm.
     let mut writer = StyledWriter { style: Style { colour, width: None }, text: String::new() };
     writer.line(&[match findings.len() {
@@ -205,10 +205,12 @@ pub fn diagnosis(Diagnosis { findings, skipped }: &Diagnosis, colour: bool) -> S
         writer.text.push('\n');
         write_finding(&mut writer, finding);
     }
-    if !skipped.is_empty() {
-        writer.title("not examined");
-        for why in skipped {
-            writer.line(&[Cell::new(""), Cell::new(why)]);
+    for (title, lines) in [("not examined", skipped), ("notes", notes)] {
+        if !lines.is_empty() {
+            writer.title(title);
+        }
+        for line in lines {
+            writer.line(&[Cell::new(""), Cell::new(line)]);
         }
     }
     writer.text

@@ -1,9 +1,11 @@
 //! `lvsd doctor` reports each prepared fault with its code and nothing else, and its command removes the finding.
 
 mod cluster;
+mod firewalls;
 mod host;
 mod managers;
 mod realservers;
+mod transit;
 
 use std::fs::{self, Permissions};
 use std::os::fd::AsRawFd;
@@ -14,6 +16,7 @@ use std::process::{self, Command};
 use lvsd::status::{Diagnosis, Finding};
 
 use crate::harness::director::{Director, LVSD};
+use crate::harness::firewall::BUS;
 use crate::harness::network::Node;
 use crate::harness::realserver::{Forward, Realserver};
 use crate::harness::topology::{Topology, config, service};
@@ -58,7 +61,11 @@ impl Shell {
 
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
-        command.args(["-c", line]).env("HOME", self.node.directory()).env("EDITOR", "editor");
+        command
+            .args(["-c", line])
+            .env("HOME", self.node.directory())
+            .env("EDITOR", "editor")
+            .env(BUS.0, BUS.1);
         command.env("PATH", format!("{}:/usr/sbin:/usr/bin", self.programs.display()));
         command
     }
@@ -123,7 +130,8 @@ impl Healthy {
             shell.add_host(&it.address, it.node());
         }
         shell.set_editor(&Self::file_for(&realservers, ""));
-        assert_eq!(shell.diagnosis(), Diagnosis::default());
+        let Diagnosis { findings, skipped, .. } = shell.diagnosis();
+        assert_eq!((findings, skipped), (vec![], vec![]));
         Self { shell, director, realservers, topology }
     }
 
@@ -146,10 +154,12 @@ impl Healthy {
 #[test]
 fn an_examination_is_printed_and_leaves_the_kernel_as_it_was() {
     let Healthy { shell, director, realservers, topology: _topology } = Healthy::new(Forward::Nat);
-    let kernel =
-        || shell.run("ipvsadm -Sn; ip route show table local; grep . /proc/sys/net/ipv4/conf/*/accept_local");
+    let kernel = || {
+        shell.run("ipvsadm -Sn; ip -4 route show table all; nft list ruleset; grep . /proc/sys/net/ipv4/conf/*/accept_local")
+    };
     let (before, events) = (kernel(), director.events().len());
-    assert_eq!(shell.run("lvsd doctor"), (Some(0), "no findings\n".to_owned()));
+    let (status, text) = shell.run("lvsd doctor");
+    assert!(status == Some(0) && text.starts_with("no findings\n"), "{text}");
 
     realservers[1].node().run(["ip", "route", "delete", "default"]);
     let (status, text) = shell.run("lvsd doctor web");

@@ -1,5 +1,6 @@
 //! Forwarding methods that `schedulers` does not cover.
 
+pub(crate) mod containment;
 pub(crate) mod fwmark;
 pub(crate) mod maglev;
 pub(crate) mod persistence;

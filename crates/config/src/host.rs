@@ -3,6 +3,7 @@
 use ipvs::Timeouts;
 use toml::de::DeValue;
 
+use crate::Config;
 use crate::nat::{Traffic, masquerade};
 use crate::report::Reported;
 use crate::section::{Schema, Section};
@@ -15,6 +16,9 @@ const HOST: Schema = Schema {
         "ip_forward",
         "send_redirects",
         "masquerade",
+        "conntrack",
+        "notrack",
+        "keep_source",
         "conn_reuse_mode",
         "expire_nodest_conn",
         "prepare_realserver",
@@ -33,6 +37,12 @@ pub struct Host {
     pub send_redirects: Option<bool>,
     /// The traffic to masquerade: its source address is rewritten to the address of the outgoing interface.
     pub masquerade: Vec<Traffic>,
+    /// Whether to set `net.ipv4.vs.conntrack` even without `source_nat`. Plain NAT needs it behind a stateful firewall.
+    pub conntrack: Option<bool>,
+    /// Whether direct routing and tunnels bypass conntrack.
+    pub notrack: Option<bool>,
+    /// Whether plain NAT keeps the client's address despite source NAT rules of other programs.
+    pub keep_source: Option<bool>,
     /// `net.ipv4.vs.conn_reuse_mode`.
     pub conn_reuse_mode: Option<u32>,
     /// `net.ipv4.vs.expire_nodest_conn`.
@@ -43,6 +53,27 @@ pub struct Host {
     pub timeouts: Timeouts,
 }
 
+impl Config {
+    /// Whether lvsd sets `net.ipv4.vs.conntrack`, which applies to all IPVS services of the machine.
+    #[must_use]
+    pub fn tracks_connections(&self) -> bool {
+        self.host.conntrack == Some(true) || self.services.iter().any(|service| service.source_nat)
+    }
+
+    /// Whether direct routing and tunnels bypass conntrack. This is not always on, because a firewall that accepts only `ct state new`
+    /// drops untracked packets.
+    #[must_use]
+    pub fn bypasses_conntrack(&self) -> bool {
+        self.host.notrack.unwrap_or_else(|| self.tracks_connections())
+    }
+
+    /// Whether plain NAT is exempt from other programs' source NAT. Files with only `source_nat` may rely on such a rule.
+    #[must_use]
+    pub fn keeps_source(&self) -> bool {
+        self.host.keep_source.or(self.host.conntrack) == Some(true)
+    }
+}
+
 pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
     let Some(section) = root.table("host", &HOST)? else {
         return Ok(Host::default());
@@ -50,6 +81,8 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
     let ip_forward = section.optional("ip_forward", value::boolean);
     let send_redirects = section.optional("send_redirects", value::boolean);
     let masquerade = masquerade(&section);
+    let [conntrack, notrack, keep_source] =
+        ["conntrack", "notrack", "keep_source"].map(|key| section.optional(key, value::boolean));
     let conn_reuse_mode = section.optional("conn_reuse_mode", value::integer(0..=3));
     let expire_nodest_conn = section.optional("expire_nodest_conn", value::boolean);
     let prepare_realserver = section.optional("prepare_realserver", value::boolean);
@@ -59,6 +92,9 @@ pub(crate) fn host(root: &Section<'_>) -> Result<Host, Reported> {
         ip_forward: ip_forward?,
         send_redirects: send_redirects?,
         masquerade: masquerade?,
+        conntrack: conntrack?,
+        notrack: notrack?,
+        keep_source: keep_source?,
         conn_reuse_mode: conn_reuse_mode?,
         expire_nodest_conn: expire_nodest_conn?,
         prepare_realserver: prepare_realserver?,

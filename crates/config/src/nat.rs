@@ -5,13 +5,14 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
-use ipvs::Family;
+use ipvs::{Family, ServiceId};
 use strum::{IntoStaticStr, VariantArray};
 use toml::de::DeValue;
 
 use crate::name::Interface;
 use crate::report::{Reported, quoted};
 use crate::section::{Schema, Section, collect_all, one_or_many, read};
+use crate::service::has_address;
 use crate::value::{self, Fault, wrong_type};
 
 const SNAT: Schema = Schema {
@@ -297,4 +298,22 @@ fn port_range(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {
         }
         _ => Err(Fault::new(format!("{} is not a port", quoted(text)), PORT_HELP)),
     }
+}
+
+/// Reads `source_addresses` of a service. Only addresses that move with the service bring the replies to its director.
+pub(crate) fn source_addresses(
+    section: &Section<'_>,
+    source_nat: bool,
+    ids: &[ServiceId],
+) -> Result<Vec<IpAddr>, Reported> {
+    let source = |value: &DeValue<'_>| match value::address(value)? {
+        _ if !source_nat => Err(Fault::new("`source_addresses` needs source NAT", "add source_nat = true")),
+        address if has_address(ids, address) => Ok(address),
+        address => Err(Fault::new(
+            format!("{address} is not an address of this service"),
+            "add it to `addresses` of a [[vip]], and name that vip in the service's `vip`",
+        )),
+    };
+    let values = section.get("source_addresses").map(one_or_many).unwrap_or_default();
+    collect_all(values.iter().map(|value| read(section.problems, value, source).map(|at| at.value)))
 }

@@ -13,6 +13,7 @@ use toml::de::DeValue;
 use crate::forwarding::{Forwarding, Method};
 use crate::monitor;
 use crate::name::Name;
+use crate::nat;
 use crate::policy::{self, Dependencies, Dependency};
 use crate::pool::{self, Pools, RealserverList, RealserverReader};
 use crate::realservers::{self, Fallback, Realserver, ServiceContext};
@@ -54,6 +55,7 @@ const SERVICE: Schema = Schema {
         "fallback",
         "depends",
         "source_nat",
+        "source_addresses",
     ],
 };
 
@@ -89,6 +91,8 @@ pub struct VirtualService {
     pub one_packet_obstacle: Option<Endpoint>,
     /// Whether realservers see an address of the VIP or of this director instead of the client's. Requires NAT forwarding throughout.
     pub source_nat: bool,
+    /// The VIP addresses over which source NAT spreads the clients. For a family without any, lvsd chooses one address.
+    pub source_addresses: Vec<IpAddr>,
 }
 
 impl VirtualService {
@@ -278,6 +282,7 @@ impl ServiceReader<'_, '_> {
             realservers::by_nat(&realservers, fallback).filter(|_| definition.one_packet && !ids.is_empty());
         definition.one_packet &= one_packet_obstacle.is_none();
         Ok(VirtualService {
+            source_addresses: nat::source_addresses(section, source_nat, &ids)?,
             group: section.raw_text("pool").and_then(Name::new).unwrap_or_else(|| name.clone()),
             name,
             definition,

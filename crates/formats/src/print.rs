@@ -174,6 +174,7 @@ fn service(service: &VirtualService, config: &Config) -> Keys {
         fallback,
         depends,
         source_nat,
+        source_addresses,
         group: _,
         is_discovered: _,
         one_packet_obstacle: _,
@@ -184,6 +185,7 @@ fn service(service: &VirtualService, config: &Config) -> Keys {
         scheduling(&mut keys, definition);
         keys.set("flags", Value::texts(definition.flag_names()));
         keys.set("source_nat", *source_nat);
+        keys = keys.with_some("source_addresses", list(source_addresses.iter().map(ToString::to_string)));
     }
     let expiry = |time: Option<Duration>| time.map_or_else(|| "never".into(), Value::from);
     let min_serving = match policy.min_serving {
@@ -313,6 +315,9 @@ fn host(
         ip_forward,
         send_redirects,
         masquerade,
+        conntrack,
+        notrack,
+        keep_source,
         conn_reuse_mode,
         expire_nodest_conn,
         prepare_realserver,
@@ -323,6 +328,9 @@ fn host(
         .with_some("ip_forward", *ip_forward)
         .with_some("send_redirects", *send_redirects)
         .with_some("masquerade", list(masquerade.iter().map(traffic)))
+        .with_some("conntrack", *conntrack)
+        .with_some("notrack", *notrack)
+        .with_some("keep_source", *keep_source)
         .with_some("conn_reuse_mode", *conn_reuse_mode)
         .with_some("expire_nodest_conn", *expire_nodest_conn)
         .with_some("prepare_realserver", *prepare_realserver);

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TransportSlice};
+use etherparse::{NetSlice, SlicedPacket, TransportSlice};
 use failover::arp::Arp;
 use failover::neighbour_discovery::parse_advertisement;
 use failover::packet::{PacketListener, PacketSocket};
@@ -14,22 +13,19 @@ use ipnet::IpNet;
 use socket2::{Domain, SockFilter, Socket, Type};
 
 use super::Target;
-use super::client::{Flag, Segment};
 use crate::cluster::DROP_RESETS;
 use crate::config::Interface;
+use crate::doctor::client::packet::Envelope;
+use crate::doctor::client::{Flag, PORTS, Segment};
 use crate::kernel::address::Addresses;
 use crate::kernel::neighbour::MacAddr;
 use crate::kernel::sysctl::{Sysctl, Sysctls};
 use crate::kernel::{Injector, InterfaceAddress, probe_frame, random};
 
-/// The client's source ports, below the kernel's ephemeral range. No port is reused, because IPVS remembers its connection.
-const PORTS: RangeInclusive<u16> = 16_384..=32_767;
 /// How many Ethernet frames are read at once, so that a flood does not stop the failover drill.
 const BATCH: usize = 4096;
 /// How long replies from the VIP's former owner may still be in flight: longer than a round trip on a LAN.
 const IN_FLIGHT: Duration = Duration::from_millis(100);
-const HOP_LIMIT: u8 = 64;
-const WINDOW: u16 = u16::MAX;
 /// A socket filter that drops every packet: `ret #0` in classic BPF.
 const DROP_ALL: SockFilter = SockFilter::new(0x06, 0, 0, 0);
 
@@ -135,23 +131,8 @@ impl Wire {
         Ok(())
     }
 
-    fn frame(&self, to: MacAddr, segment: Segment) -> anyhow::Result<Vec<u8>> {
-        let ethernet = PacketBuilder::ethernet2(self.mac, to);
-        let ip = match (self.source, self.server.ip()) {
-            (IpAddr::V4(from), IpAddr::V4(to)) => ethernet.ipv4(from.octets(), to.octets(), HOP_LIMIT),
-            (IpAddr::V6(from), IpAddr::V6(to)) => ethernet.ipv6(from.octets(), to.octets(), HOP_LIMIT),
-            (from, to) => anyhow::bail!("{from} cannot reach {to}"),
-        };
-        let tcp = ip.tcp(segment.port, self.server.port(), segment.sequence, WINDOW);
-        let (tcp, data): (_, &[u8]) = match segment.flag {
-            Flag::Syn => (tcp.syn(), &[]),
-            Flag::Reset => (tcp.rst(), &[]),
-            Flag::KeepAlive => (tcp.ack(segment.acknowledgment), &[0]),
-            Flag::Ack | Flag::Fin => (tcp.ack(segment.acknowledgment), &[]),
-        };
-        let mut frame = Vec::new();
-        tcp.write(&mut frame, data)?;
-        Ok(frame)
+    fn frame(&self, receiver: MacAddr, segment: Segment) -> anyhow::Result<Vec<u8>> {
+        Envelope { sender: self.mac, receiver, source: self.source, server: self.server }.segment(segment)
     }
 
     /// Returns the received segments, and updates the VIP's owner from ARP and neighbour advertisements.
@@ -216,15 +197,7 @@ fn segment(frame: &[u8]) -> Option<(MacAddr, IpAddr, Segment)> {
         NetSlice::Ipv6(ip) => ip.header().source_addr().into(),
         NetSlice::Arp(_) => return None,
     };
-    let flags = [(tcp.rst(), Flag::Reset), (tcp.syn(), Flag::Syn), (tcp.fin(), Flag::Fin)];
-    let segment = Segment {
-        port: tcp.destination_port(),
-        flag: flags.iter().find(|(is_set, _)| *is_set).map_or(Flag::Ack, |(_, flag)| *flag),
-        sequence: tcp.sequence_number(),
-        acknowledgment: tcp.acknowledgment_number(),
-        length: tcp.payload().len().try_into().ok()?,
-    };
-    Some((*frame.get(6..)?.first_chunk()?, source, segment))
+    Some((*frame.get(6..)?.first_chunk()?, source, Segment::read(&tcp)?))
 }
 
 /// Enables `accept_local` until dropped, so that the kernel accepts the client's frames despite their local source address.

@@ -6,6 +6,8 @@ use strum::{IntoStaticStr, VariantArray};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum Chain {
+    BeforeConntrack,
+    AfterConntrack,
     #[strum(serialize = "input")]
     Checks,
     InputBeforeIpvs,
@@ -33,6 +35,9 @@ impl Chain {
     /// earlier. The first chain that sets a flow's source wins, so [`Self::Nat`] precedes the chains at `srcnat` (100).
     pub(super) const fn hook(self) -> &'static str {
         match self {
+            Self::BeforeConntrack => "filter hook prerouting priority -290",
+            // Firewall marks are set up to `mangle` (-150), and firewalls filter at 0.
+            Self::AfterConntrack => "filter hook input priority -140",
             Self::Checks => "filter hook input priority 90",
             Self::InputBeforeIpvs => "filter hook input priority 97",
             Self::InputAfterIpvs => "filter hook input priority 100",

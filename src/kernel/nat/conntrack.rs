@@ -6,6 +6,7 @@
 //! are deleted, and their next packet starts a new flow. Connections of TCP and SCTP would not survive a new source, so
 //! those that work are kept.
 
+pub(super) mod liberal;
 pub mod transfer;
 
 use std::collections::BTreeSet;
@@ -87,7 +88,7 @@ impl StaleFlows {
         let is_translated = source != flow.original.source.ip();
         let has_former_source = is_translated && self.former_sources.contains(&source);
         let sets_source =
-            |rule: &Rule| rule.action == Action::Snat(source) && !matches!(rule.matches, Match::Service(_));
+            |rule: &Rule| rule.action == Action::Snat(source) && !matches!(rule.matches, Match::Service(..));
         if has_former_source && !self.rules.iter().any(sets_source) {
             return true;
         }
@@ -124,7 +125,11 @@ impl Match {
                     && flow.protocol == IpProtocol::Udp.number()
             }
             // These rules match no conntrack entry here: flows to services were already excluded, and entries do not show firewall marks.
-            Self::Service(_) | Self::CheckMarks | Self::ForLocalNode(_) | Self::OwnClient(..) => false,
+            Self::Service(..)
+            | Self::Direct(_)
+            | Self::CheckMarks
+            | Self::ForLocalNode(_)
+            | Self::OwnClient(..) => false,
             Self::Traffic(family, traffic) => {
                 let Traffic { out, source: from, destination: to, protocol, ports } = traffic;
                 *family == destination.into()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -58,6 +59,8 @@ struct State {
     failure: Option<Failure>,
     /// Whether a configuration has requested NAT rules. Until then, the nftables table stays as the previous daemon left it.
     is_configured: bool,
+    /// The addresses of released VIPs whose conntrack entries are not liberal yet.
+    released: BTreeSet<IpAddr>,
     is_stopping: bool,
 }
 
@@ -100,6 +103,8 @@ impl Rules {
     pub fn configure(&self, rule_set: RuleSet) -> Revision {
         let mut state = self.0.lock();
         let is_first = !std::mem::replace(&mut state.is_configured, true);
+        // The previous daemon may have lost its VIPs without releasing them.
+        state.released.extend(rule_set.addresses(|_| is_first));
         self.request(state, is_first, |requested| requested.rule_set = rule_set)
     }
 
@@ -121,7 +126,11 @@ impl Rules {
 
     /// Requests the removal of the NAT rules of a VIP that this node has released.
     pub fn remove_vip(&self, vip: VipId) {
-        self.request(self.0.lock(), false, |requested| {
+        let mut state = self.0.lock();
+        let addresses = state.requested.rule_set.addresses(|it| it == vip);
+        state.released.extend(addresses);
+        self.0.wake();
+        self.request(state, false, |requested| {
             requested.vips.remove(&vip);
         });
     }
@@ -236,6 +245,10 @@ impl Shared {
     pub(super) fn stop(&self) {
         self.lock().is_stopping = true;
         self.wake();
+    }
+
+    pub(super) fn take_released(&self) -> BTreeSet<IpAddr> {
+        std::mem::take(&mut self.lock().released)
     }
 
     pub(super) fn task(&self) -> Task {

@@ -1,10 +1,12 @@
 //! The nftables table of this network namespace, which the program `nft` reads and writes.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
+use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -26,10 +28,11 @@ use super::rules::InstalledRule;
 use crate::kernel::KernelError;
 use crate::kernel::NullKernel;
 use crate::kernel::netlink::{Subscription, messages};
+use crate::kernel::sysctl::{Sysctl, Sysctls};
 
-/// No other program uses this nftables table, and lvsd uses no other table.
+/// No other program uses this nftables table.
 const FAMILY: &str = "inet";
-const TABLE: &str = "lvsd";
+pub(super) const TABLE: &str = "lvsd";
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two checks whether `nft` has ended. It usually runs for about ten times as long.
@@ -42,7 +45,7 @@ const SBIN: [&str; 2] = ["/usr/sbin", "/sbin"];
 /// `NFNLGRP_NFTABLES`; group n is bit n - 1.
 const GROUP: u32 = 7;
 /// The size of `struct nfgenmsg`.
-const HEADER: usize = 4;
+pub(super) const HEADER: usize = 4;
 /// The netlink attribute with the name of the nftables table, in the messages about tables, chains, rules and sets alike.
 const TABLE_NAME: u16 = 1;
 /// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_DELTABLE`
@@ -81,6 +84,11 @@ pub trait Table: Send {
     /// Deletes stale flows from conntrack, and returns their number.
     fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError>;
 
+    /// Makes the conntrack entries of connections to these addresses accept any sequence number.
+    fn make_liberal(&mut self, _vips: &BTreeSet<IpAddr>) -> Result<(), KernelError> {
+        Ok(())
+    }
+
     /// The last change to lvsd's nftables table by any program, including this one, since the last call.
     fn take_change(&mut self) -> Result<TableChange, KernelError>;
 
@@ -116,6 +124,15 @@ impl Table for Nft {
 
     fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError> {
         conntrack::delete_flows(stale)
+    }
+
+    fn make_liberal(&mut self, vips: &BTreeSet<IpAddr>) -> Result<(), KernelError> {
+        // The kernel's value counts, since operators also set this sysctl themselves.
+        if Sysctls::default().read(&Sysctl::IpvsConntrack).map_err(KernelError::new)? != Some(true.into()) {
+            return Ok(());
+        }
+        conntrack::liberal::make_liberal(vips)
+            .map_err(KernelError::during("update the flows of a released vip"))
     }
 
     fn take_change(&mut self) -> Result<TableChange, KernelError> {
@@ -225,7 +242,7 @@ pub fn search_path() -> OsString {
 }
 
 /// Runs `nft` and returns its output. Input and output are files in memory, since a full pipe would block.
-fn run(arguments: &[&str], input: &str) -> Result<String, Error> {
+pub(crate) fn run(arguments: &[&str], input: &str) -> Result<String, Error> {
     let [mut stdin, mut stdout, mut stderr] = [memory_file()?, memory_file()?, memory_file()?];
     stdin.write_all(input.as_bytes()).and_then(|()| stdin.rewind()).map_err(Error::Start)?;
     let child = Command::new("nft")

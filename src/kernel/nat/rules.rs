@@ -3,6 +3,8 @@
 //! To add a kind of rule, extend [`Match`] or [`Action`], and [`RuleSet::new`].
 
 mod local_node;
+mod notrack;
+mod services;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,19 +13,23 @@ use std::num::NonZeroU32;
 
 use failover::VipId;
 use healthcheck::ProbeMark;
-use ipnet::IpNet;
 use ipvs::{Endpoint, Family, Protocol, ServiceId};
 use sha2::{Digest, Sha256};
 
 use super::chain::Chain;
 use crate::config::{Config, Traffic, Vip, VirtualService, port_text};
+use crate::kernel::KernelState;
 use crate::kernel::lease_filter::FOR_LOCAL_NODE;
+use notrack::Notrack;
+
+pub use notrack::DirectPackets;
+pub use services::Clients;
 
 /// A rule of lvsd's nftables table. The first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The part of the configuration that requires the rule: `vip web`, `service http`, `host`, `cluster` or `checks`. Local-node rules
-    /// have the name of their chain instead.
+    /// The part of the configuration that requires the rule: `vip web`, `service http`, `host`, `cluster` or `checks`. Rules outside the
+    /// NAT chain have the name of their chain instead.
     pub owner: String,
     pub matches: Match,
     pub action: Action,
@@ -34,7 +40,9 @@ pub struct Rule {
 pub enum Match {
     Traffic(Family, Traffic),
     /// Packets from clients to a service.
-    Service(ServiceId),
+    Service(ServiceId, Clients),
+    /// Packets to services by direct routing or tunnel.
+    Direct(DirectPackets),
     /// Matches cluster heartbeats to this address and port of another node.
     Heartbeat(IpAddr, u16),
     /// Matches arriving packets with a firewall mark reserved for health checks through VIPs. IPVS would take them for such checks.
@@ -53,6 +61,10 @@ pub enum Action {
     Masquerade,
     /// Exempts the packet from lvsd's later source NAT rules.
     Accept,
+    /// Translates the source address to itself. Unlike `Accept`, this also keeps the NAT chains of other programs from the flow.
+    KeepSource(Family),
+    /// Exempts the packet from connection tracking.
+    Notrack,
     /// Clears the firewall mark.
     ClearMark,
     /// Sets the priority that tags the packet as [for the local node](Match::ForLocalNode).
@@ -65,7 +77,11 @@ impl Rule {
     /// The rule in nft's syntax, without the comment.
     #[must_use]
     pub fn text(&self) -> String {
-        format!("{} {}", self.matches.text(), self.action.text())
+        let action = match (&self.matches, self.action) {
+            (Match::Service(_, clients), action) if clients.has_low_port => services::with_all_ports(action),
+            (_, action) => action.text(),
+        };
+        format!("{} {action}", self.matches.text())
     }
 
     /// The comment that identifies the rule: its owner and a digest of its text. It has at most 82 bytes, and nft allows
@@ -89,7 +105,8 @@ impl fmt::Display for Rule {
                     f.write_str(if *family == Family::V4 { " (IPv4)" } else { " (IPv6)" })?;
                 }
             }
-            Match::Service(id) => write!(f, "clients of {id}")?,
+            Match::Service(id, clients) => write!(f, "clients of {id}{clients}")?,
+            Match::Direct(packets) => packets.fmt(f)?,
             Match::Heartbeat(to, port) => write!(f, "heartbeats to {to} port {port}")?,
             Match::CheckMarks => f.write_str("arriving packets with the mark of a check")?,
             Match::ForLocalNode(None) => f.write_str("packets for this realserver")?,
@@ -101,7 +118,8 @@ impl fmt::Display for Rule {
         match self.action {
             Action::Snat(address) => write!(f, ", source {address}"),
             Action::Masquerade => f.write_str(", masqueraded"),
-            Action::Accept => f.write_str(", source unchanged"),
+            Action::Accept | Action::KeepSource(_) => f.write_str(", source unchanged"),
+            Action::Notrack => f.write_str(", not tracked"),
             Action::ClearMark => f.write_str(", mark cleared"),
             Action::ToLocalNode => f.write_str(", for this realserver"),
             Action::Invert(Family::V4) => f.write_str(", past IPVS (IPv4)"),
@@ -114,18 +132,8 @@ impl Match {
     fn text(&self) -> String {
         match self {
             Self::Traffic(family, traffic) => traffic_text(*family, traffic),
-            Self::Service(ServiceId::Address { protocol, endpoint }) => {
-                let address = endpoint.address();
-                let port = match endpoint.port() {
-                    0 => String::new(),
-                    port => format!(" ct original proto-dst {port}"),
-                };
-                let (protocol, ip) = (protocol.name(), ip_keyword(Family::from(address)));
-                format!("meta l4proto {protocol} ct original {ip} daddr {address}{port}")
-            }
-            Self::Service(ServiceId::Mark { mark, family }) => {
-                format!("meta nfproto {} meta mark {mark}", nfproto(*family))
-            }
+            Self::Service(id, clients) => clients.text(*id),
+            Self::Direct(packets) => packets.text(),
             Self::Heartbeat(to, port) => {
                 format!("{} daddr {to} udp dport {port}", ip_keyword(Family::from(*to)))
             }
@@ -172,6 +180,8 @@ impl Action {
             Self::Snat(address) => format!("snat {} to {address}", ip_keyword(Family::from(address))),
             Self::Masquerade => "masquerade".to_owned(),
             Self::Accept => "accept".to_owned(),
+            Self::KeepSource(family) => format!("snat {0} to {0} saddr", ip_keyword(family)),
+            Self::Notrack => "notrack".to_owned(),
             Self::ClearMark => "meta mark set 0".to_owned(),
             Self::ToLocalNode => format!("meta priority set {}", priority()),
             Self::Invert(Family::V4) => "ip daddr set ip daddr ^ 255.255.255.255".to_owned(),
@@ -190,7 +200,7 @@ fn traffic_family(traffic: &Traffic) -> Option<Family> {
     net.map(|net| Family::from(net.addr())).or_else(|| traffic.protocol?.family())
 }
 
-fn ip_keyword(family: Family) -> &'static str {
+pub(crate) fn ip_keyword(family: Family) -> &'static str {
     match family {
         Family::V4 => "ip",
         Family::V6 => "ip6",
@@ -207,6 +217,7 @@ fn nfproto(family: Family) -> &'static str {
 /// All NAT rules of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSet {
+    notrack: Notrack,
     checks: Option<Rule>,
     local_node: Vec<Rule>,
     /// The rules that exempt cluster heartbeats from the source NAT of VIPs and of the host.
@@ -214,6 +225,8 @@ pub struct RuleSet {
     services: Vec<Rule>,
     vips: Vec<(VipId, Vec<Rule>)>,
     host: Vec<Rule>,
+    /// The addresses of each VIP of the cluster.
+    addresses: Vec<(VipId, IpAddr)>,
     /// Without a cluster, this node always has all VIPs.
     standalone: bool,
 }
@@ -222,15 +235,22 @@ impl RuleSet {
     #[must_use]
     pub fn new(config: &Config) -> Self {
         let vips = config.vips.iter().filter(|vip| !vip.snat.is_empty());
+        let addresses = config
+            .vips
+            .iter()
+            .filter(|_| config.cluster.is_some() && !config.is_witness)
+            .flat_map(|vip| vip.addresses.iter().map(|net| (VipId::of(vip.name.as_str()), net.addr())));
         Self {
             checks: config.services.iter().any(VirtualService::checks_via_vip).then(|| Rule {
                 owner: Chain::Checks.owner().to_owned(),
                 matches: Match::CheckMarks,
                 action: Action::ClearMark,
             }),
+            notrack: Notrack::new(config),
+            addresses: addresses.collect(),
             local_node: Vec::new(),
             heartbeats: heartbeat_rules(config),
-            services: service_rules(config),
+            services: services::rules(config),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),
@@ -241,6 +261,17 @@ impl RuleSet {
     pub fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
         let rules = services.map(local_node::rules).unwrap_or_default();
         std::mem::replace(&mut self.local_node, rules) != self.local_node
+    }
+
+    /// Adapts the conntrack bypass to this machine's addresses, and to realservers that are still draining in the `owned` services. Returns
+    /// whether the rules change.
+    pub fn observe(&mut self, owned: impl Iterator<Item = ServiceId>, kernel: &KernelState) -> bool {
+        self.notrack.observe(owned, kernel)
+    }
+
+    /// The addresses of those VIPs of the cluster that `is_wanted` selects.
+    pub(super) fn addresses(&self, is_wanted: impl Fn(VipId) -> bool) -> Vec<IpAddr> {
+        self.addresses.iter().filter(|(vip, _)| is_wanted(*vip)).map(|(_, address)| *address).collect()
     }
 
     #[must_use]
@@ -254,8 +285,10 @@ impl RuleSet {
         let vips = self.vips.iter().filter(|(vip, _)| self.standalone || vips.contains(vip));
         let broad: Vec<&Rule> = vips.flat_map(|(_, rules)| rules).chain(&self.host).collect();
         let heartbeats = self.heartbeats.iter().filter(|_| !broad.is_empty());
-        self.checks
+        self.notrack
+            .rules
             .iter()
+            .chain(&self.checks)
             .chain(&self.local_node)
             .chain(heartbeats)
             .chain(&self.services)
@@ -287,7 +320,11 @@ impl RuleSet {
     /// Whether the configuration requires no NAT rule on any node.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.checks.is_none() && self.services.is_empty() && self.vips.is_empty() && self.host.is_empty()
+        self.notrack.rules.is_empty()
+            && self.checks.is_none()
+            && self.services.is_empty()
+            && self.vips.is_empty()
+            && self.host.is_empty()
     }
 }
 
@@ -299,36 +336,6 @@ fn heartbeat_rules(config: &Config) -> Vec<Rule> {
         action: Action::Accept,
     };
     cluster.nodes.iter().flat_map(|node| &node.links).map(rule).collect()
-}
-
-/// The NAT rules of all services. If one service has `source_nat`, netfilter sees the packets of all services, so the other services need a
-/// rule that keeps their source address.
-fn service_rules(config: &Config) -> Vec<Rule> {
-    if !config.services.iter().any(|service| service.source_nat) {
-        return Vec::new();
-    }
-    let rules = config.services.iter().flat_map(|service| {
-        let rule = move |id: &ServiceId| Rule {
-            owner: format!("service {}", service.name),
-            matches: Match::Service(*id),
-            action: if service.source_nat { service_source(config, service, *id) } else { Action::Accept },
-        };
-        service.ids.iter().map(rule)
-    });
-    rules.collect()
-}
-
-/// The action for a service with `source_nat`. In a cluster, this is SNAT to an address of the VIP whose network has all realservers, so
-/// that their replies also reach the VIP's next owner. Without such an address, the service is masqueraded.
-fn service_source(config: &Config, service: &VirtualService, id: ServiceId) -> Action {
-    let ServiceId::Address { endpoint, .. } = id else { return Action::Masquerade };
-    let fallback = service.fallback.filter(|fallback| fallback.serves(id)).map(|fallback| fallback.endpoint);
-    let servers = || service.realservers_of(id).map(|server| server.endpoint).chain(fallback);
-    let is_reachable = |net: &&IpNet| servers().all(|server| net.contains(&server.address()));
-    let vips = config.vips.iter().filter(|_| config.cluster.is_some());
-    let mut vips = vips.filter(|vip| vip.addresses.iter().any(|net| net.addr() == endpoint.address()));
-    let net = vips.next().and_then(|vip| vip.addresses.iter().find(is_reachable));
-    net.map_or(Action::Masquerade, |net| Action::Snat(net.addr()))
 }
 
 fn snat_rules(vip: &Vip) -> Vec<Rule> {
@@ -404,10 +411,12 @@ pub fn changes(requested: &[Rule], installed: &[InstalledRule]) -> Vec<Change> {
     if tags.iter().eq(installed.iter().map(|rule| &rule.tag)) {
         return Vec::new();
     }
-    let removed = installed.iter().filter(|rule| !tags.contains(&rule.tag));
+    let wanted: BTreeSet<&String> = tags.iter().collect();
+    let present: BTreeSet<&String> = installed.iter().map(|rule| &rule.tag).collect();
+    let removed = installed.iter().filter(|rule| !wanted.contains(&rule.tag));
     let removed = removed
         .map(|rule| Change::Remove(rule.owner().unwrap_or("another program").to_owned(), rule.text.clone()));
-    let added = requested.iter().zip(&tags).filter(|(_, tag)| installed.iter().all(|rule| rule.tag != **tag));
+    let added = requested.iter().zip(&tags).filter(|(_, tag)| !present.contains(tag));
     let added = added.map(|(rule, _)| Change::Add(rule.owner.clone(), rule.to_string()));
     let changes: Vec<Change> = removed.chain(added).collect();
     if changes.is_empty() { vec![Change::Reorder] } else { changes }

@@ -1,4 +1,4 @@
-//! The thread that keeps the requested rules in the kernel. No other thread runs `nft`, which may take seconds.
+//! The thread that keeps the requested rules in the kernel. Other threads must not wait for `nft`, which may take seconds.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -124,6 +124,12 @@ impl<'a, T: Table> Worker<'a, T> {
 
     fn run(mut self) {
         while !self.update() {
+            let released = self.shared.take_released();
+            if !released.is_empty()
+                && let Err(error) = self.table.make_liberal(&released)
+            {
+                self.send(NatEvent::Failed(error.to_string()));
+            }
             self.wait();
         }
     }
@@ -218,7 +224,7 @@ impl<'a, T: Table> Worker<'a, T> {
 
     fn delete_flows(&mut self, rules: Vec<Rule>) {
         let services = rules.iter().filter_map(|rule| match &rule.matches {
-            Match::Service(ipvs::ServiceId::Address { endpoint, .. }) => Some(endpoint.address()),
+            Match::Service(ipvs::ServiceId::Address { endpoint, .. }, _) => Some(endpoint.address()),
             _ => None,
         });
         let local = services.chain(self.former_sources.iter().copied()).collect();

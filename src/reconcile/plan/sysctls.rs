@@ -21,8 +21,12 @@ fn is_due(sysctl: &Sysctl, wanted: &Values, current: &Values) -> bool {
 
 /// The sysctl writes that lead from the current to the wanted values. A sysctl comes after the one that overwrites it.
 pub(super) fn changes(wanted: &Values, current: &Values) -> Vec<KernelChange> {
-    let changed = wanted.iter().filter(|(sysctl, _)| is_due(sysctl, wanted, current));
-    changed.map(|(sysctl, value)| KernelChange::Sysctl(sysctl.clone(), value.clone())).collect()
+    let mut changed: Vec<_> = wanted.iter().filter(|(sysctl, _)| is_due(sysctl, wanted, current)).collect();
+    // Switching IPv6 forwarding on deletes the advertised default routes of all interfaces whose `accept_ra` is not 2 yet.
+    if wanted.get(&Sysctl::Ipv6Forward) == Some(&true.into()) {
+        changed.sort_by_key(|(sysctl, _)| !matches!(sysctl, Sysctl::AcceptRa(_)));
+    }
+    changed.into_iter().map(|(sysctl, value)| KernelChange::Sysctl(sysctl.clone(), value.clone())).collect()
 }
 
 /// The changes that restore the original values of the sysctls that lvsd does not need any more.

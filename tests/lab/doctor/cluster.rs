@@ -16,8 +16,8 @@ fn a_healthy_cluster_has_no_findings_until_a_peer_differs() {
         let nodes = cluster.status(0).cluster.unwrap().nodes;
         nodes[1..].iter().all(|node| node.version.is_some() && node.clock_offset_seconds.is_some())
     });
-    // Only the owner can test NAT, and find other hosts with the VIP.
-    for (shell, skipped) in shells.iter().zip([0, 2]) {
+    // Only the owner can test NAT, trace clients, and find other hosts with the VIP.
+    for (shell, skipped) in shells.iter().zip([0, 3]) {
         shell.finds(&[]);
         assert_eq!(shell.diagnosis().skipped.len(), skipped);
     }

@@ -5,6 +5,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 
 use super::Healthy;
+use crate::harness::limit::Limit;
 use crate::harness::realserver::Forward;
 use crate::harness::three_directors::drop_packets;
 
@@ -61,24 +62,6 @@ fn rp_filter_on_the_interface_of_realservers() {
     healthy.shell.finds(&[]);
     healthy.topology.director.set_sysctl("ipv4/conf/eth0/rp_filter", "1");
     healthy.shell.cures("rp_filter");
-}
-
-/// A sysctl of the whole kernel, which gets its former value when this is dropped.
-struct Limit(String, String);
-
-impl Limit {
-    fn set(name: &str, value: usize) -> Self {
-        let path = format!("/proc/sys/net/{name}");
-        let former = fs::read_to_string(&path).unwrap();
-        fs::write(&path, value.to_string()).unwrap();
-        Self(path, former)
-    }
-}
-
-impl Drop for Limit {
-    fn drop(&mut self) {
-        drop(fs::write(&self.0, &self.1));
-    }
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::Path;
 
+use nix::sys::signal::Signal;
+
 use super::{Healthy, Shell};
 use crate::harness::network::Process;
 use crate::harness::realserver::Forward;
@@ -71,8 +73,14 @@ fn network_managers() {
 
 #[test]
 fn firewalls() {
-    let healthy = Healthy::new(Forward::Nat);
-    let shell = &healthy.shell;
+    let mut healthy = Healthy::new(Forward::Nat);
+    let Healthy { shell, director, .. } = &mut healthy;
+    // The programs are asked only if the daemon cannot trace packets.
+    shell.install("nft", "echo No such file or directory >&2; exit 1");
+    director.set_env("PATH", &shell.programs);
+    director.stop(Signal::SIGKILL);
+    director.start_again();
+    assert!(shell.diagnosis().skipped.concat().contains("service web: nft: No such file"));
     shell.install(
         "firewall-cmd",
         "case $* in

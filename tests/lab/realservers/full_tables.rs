@@ -6,29 +6,12 @@ use std::process::Command;
 use lvsd::status::{RealserverState, Status};
 
 use crate::harness::director::Director;
+use crate::harness::limit::Limit;
 use crate::harness::realserver::{Forward, Realserver};
 use crate::harness::responder::Responder;
 use crate::harness::topology::Topology;
 use crate::harness::wait::until;
 use crate::status::status;
-
-/// A sysctl of the whole kernel, which gets its former value when this is dropped.
-struct Limit(String, String);
-
-impl Limit {
-    fn set(name: &str, value: usize) -> Self {
-        let path = format!("/proc/sys/net/{name}");
-        let former = fs::read_to_string(&path).unwrap();
-        fs::write(&path, value.to_string()).unwrap();
-        Self(path, former)
-    }
-}
-
-impl Drop for Limit {
-    fn drop(&mut self) {
-        drop(fs::write(&self.0, &self.1));
-    }
-}
 
 /// Starts a director with source NAT. Each entry of `monitors` has the keys of one monitor.
 fn start(topology: &Topology, realservers: &[Realserver; 2], monitors: &[&str]) -> Director {
@@ -78,6 +61,9 @@ fn with_a_full_conntrack_table_only_refusals_remove_a_realserver() {
     let _limit = Limit::set("netfilter/nf_conntrack_max", 25);
     let remedy = survives_failed_checks(&director, "conntrack");
     assert!(connections.iter_mut().all(|it| it.request().is_ok()));
+
+    let doctor = String::from_utf8(director.lvsd(["doctor"]).stdout).unwrap();
+    assert!(doctor.starts_with("1 finding") && doctor.contains("conntrack_full"), "{doctor}");
 
     drop(first);
     until("the refusal counts", || {

@@ -21,11 +21,11 @@ use crate::config::IpProtocol;
 use crate::kernel::netlink::{NetlinkClient, malformed};
 
 /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_NEW`
-const NEW: u16 = 1 << 8;
+pub(super) const NEW: u16 = 1 << 8;
 /// `NLM_F_CREATE | NLM_F_EXCL`
 const CREATE: u16 = 0x600;
 /// `NLM_F_ACK`
-const ACKNOWLEDGE: u16 = 4;
+pub(super) const ACKNOWLEDGE: u16 = 4;
 
 const CTA_STATUS: u16 = 3;
 const CTA_PROTOINFO: u16 = 4;
@@ -105,13 +105,19 @@ impl ServiceFlow {
         append_attribute(&mut attributes, CTA_TIMEOUT, &self.timeout.to_be_bytes())?;
         append_attribute(&mut attributes, CTA_STATUS, &ESTABLISHED_STATUS.to_be_bytes())?;
         if self.protocol == IpProtocol::Tcp.number() {
-            let [original, reply] = CTA_PROTOINFO_TCP_FLAGS.map(|kind| (kind, &LIBERAL[..]));
-            let state = (CTA_PROTOINFO_TCP_STATE, &[TCP_ESTABLISHED][..]);
-            let tcp = nested(CTA_PROTOINFO_TCP, &[state, original, reply])?;
-            append_attribute(&mut attributes, CTA_PROTOINFO | NESTED, &tcp)?;
+            attributes.extend(liberal_tcp(Some(TCP_ESTABLISHED))?);
         }
         Ok(attributes)
     }
+}
+
+/// The attribute that makes a TCP entry accept all sequence numbers, and optionally sets its state.
+pub(super) fn liberal_tcp(state: Option<u8>) -> io::Result<Vec<u8>> {
+    let mut parts = CTA_PROTOINFO_TCP_FLAGS.map(|kind| (kind, &LIBERAL[..])).to_vec();
+    parts.extend(state.is_some().then_some((CTA_PROTOINFO_TCP_STATE, state.as_slice())));
+    let mut attribute = Vec::new();
+    append_attribute(&mut attribute, CTA_PROTOINFO | NESTED, &nested(CTA_PROTOINFO_TCP, &parts)?)?;
+    Ok(attribute)
 }
 
 fn nested(kind: u16, parts: &[(u16, &[u8])]) -> io::Result<Vec<u8>> {
@@ -143,7 +149,7 @@ fn tuple(kind: u16, protocol: u8, from: SocketAddr, to: SocketAddr) -> io::Resul
     Ok(attribute)
 }
 
-fn header(address: IpAddr) -> [u8; HEADER] {
+pub(super) fn header(address: IpAddr) -> [u8; HEADER] {
     let family = if address.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
     [u8::try_from(family).unwrap_or_default(), 0, 0, 0]
 }

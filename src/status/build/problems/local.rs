@@ -9,6 +9,7 @@ use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::services::address;
 use crate::status::build::snapshot::Snapshot;
+use crate::status::findings::Code;
 use crate::status::findings::host::full_table;
 use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Vip};
 use crate::support::object::Object;
@@ -107,7 +108,10 @@ impl List<'_> {
             let Some(id) = service.ids.iter().find(|id| snapshot.handshakes.fail_at(**id)) else { continue };
             let what = format!("many clients connect to {}, but none completes its handshake", address(id));
             let command = format!("lvsd doctor {}", service.name);
-            self.degraded(Kind::Handshakes, Object::Service(service.name.to_string()), what, command);
+            let finding =
+                Code::HandshakesFail.finding(Object::Service(service.name.to_string()), what, command);
+            let since = self.start(Kind::Handshakes, &finding.object);
+            self.problems.push(finding.into_problem(Health::Degraded, since));
         }
     }
 

@@ -25,7 +25,7 @@ fn rules() -> Vec<Rule> {
     let udp = |ports| Traffic { protocol: Some(IpProtocol::Udp), ports, ..Traffic::default() };
     let net = |text: &str| Some(text.parse().unwrap());
     let six = Traffic { source: net("fd00::/64"), protocol: Some(IpProtocol::Icmpv6), ..Traffic::default() };
-    let service = |text: &str| Match::Service(text.parse().unwrap());
+    let service = |text: &str| Match::Service(text.parse().unwrap(), crate::kernel::nat::Clients::default());
     let host = |matches, action| Rule { owner: "host".to_owned(), matches, action };
     let all = <IpProtocol as strum::VariantArray>::VARIANTS
         .iter()

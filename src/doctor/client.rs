@@ -1,16 +1,22 @@
-//! The connections of a drill. Nothing here does I/O or reads a clock.
+//! The TCP client of `lvsd doctor` and `lvsd vip drill`. Nothing here does I/O or reads a clock.
 //!
 //! The client sends no data, so that it suits every protocol. It tests a connection by a keep-alive, which the kernel of the realserver
 //! acknowledges (RFC 9293, 3.8.4).
 
+#![cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only the drill measures losses"))]
+
+pub(super) mod packet;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+/// The client's source ports, below the kernel's ephemeral range. No port is reused, because IPVS remembers its connection.
+pub(super) const PORTS: RangeInclusive<u16> = 16_384..=32_767;
 /// The number of long-lived test connections. At 10 unauthenticated connections, sshd starts to refuse other clients.
 const OPEN: usize = 8;
 /// The interval at which the test client opens new connections.
@@ -200,6 +206,11 @@ impl Client {
 
     pub(super) fn take_segments(&mut self) -> Vec<Segment> {
         std::mem::take(&mut self.segments)
+    }
+
+    /// Queues a FIN.
+    pub(super) fn shut_down(&mut self, port: u16) {
+        self.push(port, Flag::Fin);
     }
 
     pub(super) fn close_all(&mut self) {

@@ -1,0 +1,66 @@
+//! Builds and reads the packets of the test client.
+
+use std::net::{IpAddr, SocketAddr};
+
+use etherparse::{IpHeaders, PacketBuilder, PacketBuilderStep, TcpSlice};
+
+use super::{Flag, Segment};
+use crate::kernel::neighbour::MacAddr;
+
+const HOP_LIMIT: u8 = 64;
+const WINDOW: u16 = u16::MAX;
+
+/// The addresses of a frame from the client to a service.
+#[derive(Clone, Copy)]
+pub(in crate::doctor) struct Envelope {
+    pub(in crate::doctor) sender: MacAddr,
+    pub(in crate::doctor) receiver: MacAddr,
+    pub(in crate::doctor) source: IpAddr,
+    pub(in crate::doctor) server: SocketAddr,
+}
+
+impl Envelope {
+    pub(in crate::doctor) fn segment(self, segment: Segment) -> anyhow::Result<Vec<u8>> {
+        let tcp = self.ip()?.tcp(segment.port, self.server.port(), segment.sequence, WINDOW);
+        let (tcp, data): (_, &[u8]) = match segment.flag {
+            Flag::Syn => (tcp.syn(), &[]),
+            Flag::Reset => (tcp.rst(), &[]),
+            Flag::KeepAlive => (tcp.ack(segment.acknowledgment), &[0]),
+            Flag::Ack => (tcp.ack(segment.acknowledgment), &[]),
+            Flag::Fin => (tcp.fin().ack(segment.acknowledgment), &[]),
+        };
+        let mut frame = Vec::new();
+        tcp.write(&mut frame, data)?;
+        Ok(frame)
+    }
+
+    /// Builds an empty UDP datagram from this port.
+    pub(in crate::doctor) fn datagram(self, port: u16) -> anyhow::Result<Vec<u8>> {
+        let mut frame = Vec::new();
+        self.ip()?.udp(port, self.server.port()).write(&mut frame, &[])?;
+        Ok(frame)
+    }
+
+    fn ip(self) -> anyhow::Result<PacketBuilderStep<IpHeaders>> {
+        let ethernet = PacketBuilder::ethernet2(self.sender, self.receiver);
+        match (self.source, self.server.ip()) {
+            (IpAddr::V4(from), IpAddr::V4(to)) => Ok(ethernet.ipv4(from.octets(), to.octets(), HOP_LIMIT)),
+            (IpAddr::V6(from), IpAddr::V6(to)) => Ok(ethernet.ipv6(from.octets(), to.octets(), HOP_LIMIT)),
+            (from, to) => anyhow::bail!("{from} cannot reach {to}"),
+        }
+    }
+}
+
+impl Segment {
+    /// Reads a segment from the server.
+    pub(in crate::doctor) fn read(tcp: &TcpSlice<'_>) -> Option<Self> {
+        let flags = [(tcp.rst(), Flag::Reset), (tcp.syn(), Flag::Syn), (tcp.fin(), Flag::Fin)];
+        Some(Self {
+            port: tcp.destination_port(),
+            flag: flags.iter().find(|(is_set, _)| *is_set).map_or(Flag::Ack, |(_, flag)| *flag),
+            sequence: tcp.sequence_number(),
+            acknowledgment: tcp.acknowledgment_number(),
+            length: tcp.payload().len().try_into().ok()?,
+        })
+    }
+}

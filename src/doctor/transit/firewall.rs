@@ -1,0 +1,199 @@
+//! The commands that make a firewall accept the packets of a service. The trace tells which program manages the rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use ipvs::Protocol;
+
+use super::table::Checkpoint;
+use crate::config::text::shell_word;
+use crate::kernel::nat::ip_keyword;
+use crate::kernel::nat::ruleset::{ChainId, ForeignRules, has_word};
+use crate::kernel::nat::trace::Event;
+use crate::status::findings::Code;
+
+/// The packets that a firewall must accept.
+pub(super) struct Packets {
+    /// `None` for the outer packets of a tunnel.
+    pub(super) protocol: Option<Protocol>,
+    /// Whether the packets come from the endpoints, instead of going to them.
+    pub(super) are_answers: bool,
+    pub(super) endpoints: BTreeSet<SocketAddr>,
+}
+
+impl Packets {
+    /// Joins one command for each port, which gets the protocol with the port, and the addresses.
+    fn commands(&self, command: impl Fn(Option<(&str, u16)>, Vec<String>) -> String) -> String {
+        let mut ports: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        for it in &self.endpoints {
+            ports
+                .entry(self.protocol.map(|protocol| (protocol.name(), it.port())))
+                .or_default()
+                .push(it.ip().to_string());
+        }
+        ports.into_iter().map(|(port, addresses)| command(port, addresses)).collect::<Vec<_>>().join(" && ")
+    }
+
+    fn address(&self) -> IpAddr {
+        self.endpoints.first().map_or_else(|| IpAddr::from([0; 4]), SocketAddr::ip)
+    }
+
+    fn side(&self) -> char {
+        if self.are_answers { 's' } else { 'd' }
+    }
+
+    fn nft(&self, ChainId { family, table, name }: &ChainId) -> String {
+        let (ip, side) = (ip_keyword(self.address().into()), self.side());
+        // Shell quotes would not protect names from nft's own parser.
+        if ![table, name].iter().all(|it| shell_word(it) == it.as_str()) {
+            return "nft --handle list ruleset".to_owned();
+        }
+        self.commands(|port, addresses| {
+            let port =
+                port.map(|(protocol, port)| format!(" {protocol} {side}port {port}")).unwrap_or_default();
+            format!(
+                "nft 'insert rule {family} {table} {name} {ip} {side}addr {{ {} }}{port} accept'",
+                addresses.join(", ")
+            )
+        })
+    }
+
+    /// `variant` is empty or `-legacy`.
+    pub(super) fn iptables(&self, variant: &str, table: &str, chain: &str) -> String {
+        let (ip, side) = (ip_keyword(self.address().into()), self.side());
+        let table = if table == "filter" { String::new() } else { format!(" -t {table}") };
+        self.commands(|port, addresses| {
+            let port = port
+                .map(|(protocol, port)| format!(" -p {protocol} --{side}port {port}"))
+                .unwrap_or_default();
+            format!("{ip}tables{variant}{table} -I {chain} -{side} {}{port} -j ACCEPT", addresses.join(","))
+        })
+    }
+
+    fn ufw(&self, hook: Option<Checkpoint>) -> String {
+        let rule = match hook {
+            Some(Checkpoint::Forward) => "route prepend allow",
+            Some(Checkpoint::Output) => "prepend allow out",
+            _ => "prepend allow",
+        };
+        let side = if self.are_answers { "from" } else { "to" };
+        self.commands(|port, addresses| {
+            let port =
+                port.map(|(protocol, port)| format!(" port {port} proto {protocol}")).unwrap_or_default();
+            addresses
+                .iter()
+                .map(|it| format!("ufw {rule} {side} {it}{port}"))
+                .collect::<Vec<_>>()
+                .join(" && ")
+        })
+    }
+
+    fn firewalld(&self, zone: &str) -> String {
+        self.commands(|port, _| {
+            let (protocol, port) = port.unwrap_or_default();
+            let add = format!("--zone={} --add-port={port}/{protocol}", shell_word(zone));
+            format!("firewall-cmd {add} && firewall-cmd --permanent {add}")
+        })
+    }
+}
+
+/// The rule or policy of another program that has stopped a packet.
+pub(super) struct Culprit<'a> {
+    /// The packet's events from the base chain to this rule.
+    events: &'a [Event],
+    base: &'a ChainId,
+    last: &'a Event,
+    rules: &'a ForeignRules,
+}
+
+impl<'a> Culprit<'a> {
+    pub(super) fn new(events: &'a [Event], rules: &'a ForeignRules) -> Option<Self> {
+        Some(Self { events, base: &events.first()?.chain, last: events.last()?, rules })
+    }
+
+    /// The text of the rule. Empty for a policy.
+    fn rule(&self) -> &str {
+        text(self.rules, self.last)
+    }
+
+    pub(super) fn describe(&self) -> String {
+        match self.last.rule {
+            Some(handle) => format!("{}, rule `{}` (handle {handle})", self.last.chain, self.rule()),
+            None => format!("{}, policy drop", self.last.chain),
+        }
+    }
+
+    fn visited(&self) -> impl Iterator<Item = &str> {
+        self.events.iter().map(|it| it.chain.name.as_str())
+    }
+
+    /// Whether the packet was dropped because conntrack does not know its connection.
+    pub(super) fn is_stateful(&self) -> bool {
+        let is_default =
+            !["daddr", "dport", "saddr", "sport", "flags"].iter().any(|it| has_word(self.rule(), it));
+        // Docker accepts established connections only on its own interfaces.
+        let accepts_established = |rule: &String| has_word(rule, "established") && !rule.contains("ifname");
+        let mut visited = self.events.iter().filter_map(|it| self.rules.0.get(&it.chain));
+        has_word(self.rule(), "ct")
+            || is_default && visited.any(|chain| chain.rules.values().any(accepts_established))
+    }
+
+    /// Whether the firewall admits some clients to this port by their address, so that the probe's fate says nothing about them.
+    pub(super) fn selects_clients(&self, port: u16) -> bool {
+        let by_source = |rule: &str| has_word(rule, "saddr") && !has_word(rule, "fib");
+        let table: Vec<_> = self.rules.rules().filter(|(chain, _)| chain.is_in_table_of(self.base)).collect();
+        // firewalld calls the chain of a zone, whose name begins the names of the zone's other chains.
+        let called: BTreeSet<_> = table
+            .iter()
+            .filter(|(_, it)| by_source(it))
+            .filter_map(|(_, it)| it.rsplit(' ').next())
+            .collect();
+        let admits = |(chain, rule): &(&ChainId, &str)| {
+            has_port(rule, port)
+                && has_word(rule, "accept")
+                && (by_source(rule) || called.iter().any(|it| chain.name.starts_with(it)))
+        };
+        by_source(self.rule()) || self.last.chain.name.ends_with("user-limit") || table.iter().any(admits)
+    }
+
+    /// The command that lets the packets pass, and the code if the fault has one of its own.
+    pub(super) fn remedy(&self, packets: &Packets, hook: Option<Checkpoint>) -> (Option<Code>, String) {
+        let ChainId { family, table, name } = self.base;
+        let zone = self
+            .visited()
+            .find_map(|it| it.strip_prefix("filter_IN_").filter(|it| !it.starts_with("policy_")));
+        let is_iptables = ["ip", "ip6"].contains(&family.as_str())
+            && ["filter", "nat", "mangle", "raw", "security"].contains(&table.as_str())
+            && ["PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"].contains(&name.as_str());
+        // A port opens a zone only after its rules that deny.
+        if let Some(zone) = zone.filter(|_| {
+            table == "firewalld"
+                && self.visited().any(|it| zone.is_some_and(|zone| it == format!("filter_IN_{zone}_allow")))
+        }) {
+            (Some(Code::FirewalldBlocksPort), packets.firewalld(zone))
+        } else if !is_iptables {
+            (None, packets.nft(self.base))
+        } else if self.visited().any(|it| it.starts_with("ufw") && it.contains("-user-")) {
+            (None, packets.ufw(hook))
+        } else if self.visited().any(|it| it == "DOCKER-USER") {
+            (Some(Code::DockerDropsForwarding), packets.iptables("", table, "DOCKER-USER"))
+        } else {
+            (None, packets.iptables("", table, name))
+        }
+    }
+}
+
+/// The text of the rule that has caused an event. Empty if it is no rule of another program.
+pub(super) fn text<'a>(rules: &'a ForeignRules, event: &Event) -> &'a str {
+    event.rule.and_then(|handle| rules.rule(&event.chain, handle)).unwrap_or_default()
+}
+
+/// Whether a rule names a destination port, alone or in a range.
+pub(super) fn has_port(rule: &str, port: u16) -> bool {
+    let includes = |word: &str| {
+        let (first, last) = word.split_once('-').unwrap_or((word, word));
+        first.parse().is_ok_and(|first: u16| first <= port)
+            && last.parse().is_ok_and(|last: u16| port <= last)
+    };
+    rule.split_once("dport").is_some_and(|(_, ports)| ports.split([' ', ',', '{', '}']).any(includes))
+}

@@ -1,0 +1,132 @@
+//! The temporary nftables table that traces the probe, and keeps its packets from strangers.
+//!
+//! Inside this machine, the probe has a reserved, remote source address. With an address of the director, the firewall and conntrack would
+//! treat it unlike a client, and its answers would not be forwarded. The table replaces this source before the probe leaves, and drops all
+//! packets to it.
+
+use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ipvs::Family;
+use strum::{EnumString, IntoStaticStr, VariantArray};
+
+use crate::kernel::nat::{ip_keyword, nft};
+
+pub(super) const NAME: &str = "lvsd_doctor";
+/// How long the rules work if the daemon crashes. It outlasts an examination, and the 63 s in which Linux repeats a SYN-ACK.
+const LIFETIME: &str = "2m";
+
+/// The probe's source inside this machine: the neighbour of `NAT_SOURCES`, which are local while checks use them.
+pub(super) const fn client(family: Family) -> IpAddr {
+    match family {
+        Family::V4 => IpAddr::V4(Ipv4Addr::new(198, 18, 0, 2)),
+        Family::V6 => IpAddr::V6(Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 0, 2)),
+    }
+}
+
+/// How far a probe goes, and with which source it leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Mode {
+    /// The probe ends just before IPVS.
+    Entry,
+    /// The realserver answers to this address of the director. Conntrack does not see the answer, as with a real client.
+    Direct(IpAddr),
+    /// The realserver answers through the director, to this address or to the one that source NAT has set.
+    Nat(IpAddr),
+}
+
+/// A chain of the table. The last checkpoint in the trace of a lost packet locates the loss, even if nftables has not caused it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
+pub(super) enum Checkpoint {
+    Prerouting,
+    Routing,
+    Input,
+    Ipvs,
+    /// IPVS has left the packet to this machine's own sockets.
+    Delivery,
+    Forward,
+    Output,
+    Postrouting,
+    Departure,
+}
+
+impl Checkpoint {
+    const fn hook(self) -> (&'static str, i32) {
+        const FIRST: i32 = -100_000;
+        const LAST: i32 = 100_000;
+        match self {
+            Self::Prerouting => ("prerouting", FIRST),
+            Self::Routing => ("prerouting", LAST),
+            Self::Input => ("input", FIRST),
+            // IPVS has the priorities 98 and 99.
+            Self::Ipvs => ("input", 96),
+            Self::Delivery => ("input", 101),
+            Self::Forward => ("forward", FIRST),
+            Self::Output => ("output", FIRST),
+            Self::Postrouting => ("postrouting", FIRST),
+            Self::Departure => ("postrouting", LAST),
+        }
+    }
+
+    /// Answers are recognised by their acknowledgement number, since source NAT can give them any address and port.
+    fn rules(self, family: Family, mode: Mode, sequence: u32) -> Vec<String> {
+        let (ip, client) = (ip_keyword(family), client(family));
+        let (request, syn_ack) = (format!("{ip} saddr {client}"), format!("tcp ackseq {sequence}"));
+        let answer = format!("tcp ackseq {{ {sequence}, {} }}", sequence.wrapping_add(1));
+        let mut rules = match self {
+            Self::Prerouting => [&request, &syn_ack].map(|it| format!("{it} meta nftrace set 1")).to_vec(),
+            Self::Departure => vec![format!("{ip} daddr {client} drop")],
+            // A request that is forwarded has missed IPVS, and could reach any host.
+            Self::Forward => vec![format!("{request} drop")],
+            _ => Vec::new(),
+        };
+        rules.extend(match (self, mode) {
+            (Self::Prerouting, Mode::Direct(source)) => Some(format!("{ip} daddr {source} {answer} drop")),
+            (Self::Prerouting, Mode::Nat(source)) => {
+                Some(format!("{ip} daddr {source} {answer} {ip} daddr set {client}"))
+            }
+            (Self::Ipvs, Mode::Entry) => Some(format!("{request} drop")),
+            // A tunnel hides the source from later hooks.
+            (Self::Ipvs, Mode::Direct(source)) | (Self::Departure, Mode::Nat(source)) => {
+                Some(format!("{request} {ip} saddr set {source}"))
+            }
+            _ => None,
+        });
+        rules
+    }
+}
+
+/// Deletes the table when dropped.
+pub(super) struct Table;
+
+impl Table {
+    /// Replaces the table. `sequence` is the sequence number that follows the probe's SYN.
+    pub(super) fn install(family: Family, mode: Mode, sequence: u32) -> Result<Self, nft::Error> {
+        let mut script = format!(
+            "{}table inet {NAME} {{\nset alive {{ type nf_proto; timeout {LIFETIME}; elements = {{ ipv4, ipv6 }}; }}\n",
+            deletion()
+        );
+        for &checkpoint in Checkpoint::VARIANTS {
+            let (name, (hook, priority)) = (<&str>::from(checkpoint), checkpoint.hook());
+            let _ = writeln!(script, "chain {name} {{\ntype filter hook {hook} priority {priority};");
+            for rule in checkpoint.rules(family, mode, sequence) {
+                let _ = writeln!(script, "meta nfproto @alive {rule}");
+            }
+            script.push_str("}\n");
+        }
+        nft::run(&["-f", "-"], &(script + "}\n")).map(|_| Self)
+    }
+}
+
+impl Drop for Table {
+    fn drop(&mut self) {
+        if let Err(error) = nft::run(&["-f", "-"], &deletion()) {
+            tracing::warn!(%error, "the table {NAME} stays, but its rules expire");
+        }
+    }
+}
+
+fn deletion() -> String {
+    format!("add table inet {NAME}\ndelete table inet {NAME}\n")
+}

@@ -1,0 +1,245 @@
+//! Injects the packets of one connection at a time, and collects their traces.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use etherparse::Ethernet2Header;
+use ipvs::{Forward, Protocol, ServiceId};
+use nix::libc;
+use socket2::{Domain, Socket, Type};
+
+use super::journey::{Headers, Journey};
+use super::table::{self, Checkpoint, Mode, Table};
+use super::targets::{Entrance, Target};
+use crate::doctor::client::packet::Envelope;
+use crate::doctor::client::{Client, Flag, PORTS, Segment};
+use crate::kernel::host::next_hop;
+use crate::kernel::nat::trace::Trace;
+use crate::kernel::routing::HostRoute;
+use crate::kernel::{Injector, random};
+
+/// How long a packet or its answer may take. Only losses outside of nftables need all this time.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A packet of the probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+pub(super) enum Step {
+    #[strum(serialize = "a client's first packet")]
+    First,
+    #[strum(serialize = "the realserver's SYN-ACK")]
+    Answer,
+    #[strum(serialize = "a client's ACK")]
+    Ack,
+    #[strum(serialize = "a client's FIN")]
+    Fin,
+}
+
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Passed,
+    /// IPVS has selected a server on this machine, or one whose forwarding method this probe does not test.
+    OtherServer,
+    /// The SYN has left, but no SYN-ACK has arrived.
+    Unanswered,
+    /// The first packet has missed IPVS.
+    Diverted,
+    /// The first packet has reached IPVS without the firewall mark of its service.
+    Unmarked,
+    Lost(Step, Journey),
+}
+
+/// The result of one connection.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) first: Journey,
+    pub(super) outcome: Outcome,
+}
+
+pub(super) struct Tracer {
+    entrance: Entrance,
+    sequence: u32,
+    ports: Box<dyn Iterator<Item = u16>>,
+    injector: Injector,
+    trace: Trace,
+    raw: Socket,
+    _route: Option<HostRoute>,
+    _table: Table,
+}
+
+impl Tracer {
+    pub(super) fn open(entrance: Entrance) -> anyhow::Result<Self> {
+        let Entrance { interface, family, mode, .. } = entrance;
+        let (client, sequence) = (table::client(family), u32::from_ne_bytes(random()?));
+        let injector =
+            Injector::open(interface).context("inject packets, which needs CAP_BPF and Linux 5.8")?;
+        let table = Table::install(family, mode, sequence)?;
+        // Clients may all be in known networks. Like them, the probe needs a route back through the interface at which it arrives.
+        let is_routed = next_hop(client, None).is_some_and(|hop| hop.interface == interface);
+        let route = (!is_routed)
+            .then(|| HostRoute::add(client, interface))
+            .transpose()
+            .context("add a route for the probe")?;
+        let domain = Domain::for_address(SocketAddr::new(client, 0));
+        Ok(Self {
+            entrance,
+            sequence,
+            ports: Box::new(PORTS.cycle().skip(u16::from_ne_bytes(random()?).into())),
+            injector,
+            trace: Trace::open().context("receive the trace of nftables")?,
+            raw: Socket::new(domain, Type::RAW, Some(libc::IPPROTO_RAW.into()))
+                .context("open a raw socket")?,
+            _route: route,
+            _table: table,
+        })
+    }
+
+    /// Opens a connection, and closes it again.
+    pub(super) fn connect(&mut self, target: &Target<'_>) -> anyhow::Result<Attempt> {
+        let port = self.ports.next().context("no port is left")?;
+        let mut client = Client::new(self.sequence, Instant::now());
+        client.connect(Instant::now(), port);
+        let syn = client.take_segments().pop().context("the client has no SYN")?;
+        let attempt = self.send(target, syn).and_then(|[first, answer]| {
+            let outcome = match self.judge_first(target, &first) {
+                Some(outcome) => outcome,
+                None => self.complete(target, &mut client, port, answer)?,
+            };
+            Ok(Attempt { first, outcome })
+        });
+        if attempt.as_ref().ok().is_none_or(|it| it.first.at(Checkpoint::Ipvs).is_some()) {
+            self.reset(target, syn)?;
+        }
+        attempt
+    }
+
+    /// The outcome of a connection, if its first packet decides it.
+    fn judge_first(&self, target: &Target<'_>, first: &Journey) -> Option<Outcome> {
+        if first.headers_at(Checkpoint::Routing).is_some_and(|it| it.destination != target.server) {
+            return Some(Outcome::Diverted);
+        }
+        if let (ServiceId::Mark { mark, .. }, Some(event)) = (target.id, first.at(Checkpoint::Ipvs))
+            && event.mark != mark.get()
+        {
+            return Some(Outcome::Unmarked);
+        }
+        let is_nat = first
+            .headers_at(Checkpoint::Departure)
+            .is_some_and(|it| it.tcp.is_some() && it.destination != target.server);
+        match (first.reached(), self.entrance.mode) {
+            _ if first.dropped_in().is_some() => Some(Outcome::Lost(Step::First, first.clone())),
+            (Some(Checkpoint::Ipvs), Mode::Entry) => Some(Outcome::Passed),
+            (Some(Checkpoint::Delivery), _) if target.has_own_server => Some(Outcome::OtherServer),
+            (Some(Checkpoint::Delivery | Checkpoint::Forward), _) => Some(Outcome::Diverted),
+            (Some(Checkpoint::Departure), mode) => {
+                (is_nat != matches!(mode, Mode::Nat(_))).then_some(Outcome::OtherServer)
+            }
+            _ => Some(Outcome::Lost(Step::First, first.clone())),
+        }
+    }
+
+    /// Continues a connection whose SYN has left for a realserver.
+    fn complete(
+        &mut self,
+        target: &Target<'_>,
+        client: &mut Client,
+        port: u16,
+        answer: Journey,
+    ) -> anyhow::Result<Outcome> {
+        let syn_ack = answer.headers_at(Checkpoint::Prerouting).and_then(|it| it.tcp);
+        let Some(syn_ack) = syn_ack.filter(|it| it.flag == Flag::Syn) else { return Ok(Outcome::Unanswered) };
+        let is_for_client =
+            answer.headers_at(Checkpoint::Departure).is_some_and(|it| it.source == target.server);
+        if matches!(self.entrance.mode, Mode::Nat(_)) && !is_for_client {
+            return Ok(Outcome::Lost(Step::Answer, answer));
+        }
+        client.receive(Instant::now(), Segment { port, ..syn_ack });
+        client.shut_down(port);
+        for segment in client.take_segments().into_iter().filter(|it| it.flag != Flag::KeepAlive) {
+            let [request, _] = self.send(target, segment)?;
+            if request.reached() != Some(Checkpoint::Departure) {
+                return Ok(Outcome::Lost(
+                    if segment.flag == Flag::Fin { Step::Fin } else { Step::Ack },
+                    request,
+                ));
+            }
+        }
+        Ok(Outcome::Passed)
+    }
+
+    fn envelope(&self, target: &Target<'_>) -> Envelope {
+        let Entrance { mac, family, .. } = self.entrance;
+        Envelope { sender: mac, receiver: mac, source: table::client(family), server: target.server }
+    }
+
+    /// Injects a packet. Returns its journey and, for a SYN, the journey of the answer.
+    fn send(&mut self, target: &Target<'_>, segment: Segment) -> anyhow::Result<[Journey; 2]> {
+        let envelope = self.envelope(target);
+        let frame = if target.protocol == Protocol::Udp {
+            envelope.datagram(segment.port)
+        } else {
+            envelope.segment(segment)
+        };
+        // Discard what earlier packets have caused.
+        self.trace.receive(Duration::ZERO)?;
+        self.injector.inject(&frame?).context("inject a packet")?;
+        let is_tunnel = |to: IpAddr| {
+            target
+                .service
+                .servers()
+                .any(|(server, it)| server.address() == to && matches!(it.forward, Forward::Tunnel(_)))
+        };
+        let is_request = |it: Headers| match it.tcp {
+            Some(tcp) => (tcp.flag, tcp.sequence) == (segment.flag, segment.sequence),
+            None => it.source.ip() == envelope.source || is_tunnel(it.destination.ip()),
+        };
+        let is_answer =
+            |it: Segment| it.acknowledgment == self.sequence && matches!(it.flag, Flag::Syn | Flag::Reset);
+        let (mut request, mut answer) = (Journey::default(), Journey::default());
+        let (deadline, mut packets) = (Instant::now() + TIMEOUT, BTreeMap::new());
+        while let Some(timeout) = deadline.checked_duration_since(Instant::now()) {
+            for event in self.trace.receive(timeout)? {
+                packets.extend(Headers::parse(&event.headers).map(|it| (event.id, it)));
+                match packets.get(&event.id) {
+                    Some(it) if is_request(*it) => request.events.push(event),
+                    Some(it) if it.tcp.is_some_and(is_answer) && !answer.has_ended() => {
+                        answer.events.push(event)
+                    }
+                    _ => {}
+                }
+            }
+            if request.has_ended()
+                && (segment.flag != Flag::Syn
+                    || answer.has_ended()
+                    || self.judge_first(target, &request).is_some())
+            {
+                break;
+            }
+        }
+        Ok([request, answer])
+    }
+
+    /// Ends a connection in IPVS, in conntrack and on the realserver.
+    fn reset(&self, target: &Target<'_>, syn: Segment) -> anyhow::Result<()> {
+        let envelope = self.envelope(target);
+        let source = match self.entrance.mode {
+            Mode::Entry => return Ok(()),
+            Mode::Direct(source) => source,
+            Mode::Nat(_) => envelope.source,
+        };
+        if let ServiceId::Mark { mark, .. } = target.id {
+            self.raw.set_mark(mark.get())?;
+        }
+        // Only the exact sequence number counts (RFC 5961), which depends on whether the FIN has arrived.
+        for sequence in [self.sequence, self.sequence.wrapping_add(1)] {
+            let reset = Segment { flag: Flag::Reset, sequence, ..syn };
+            self.injector.inject(&envelope.segment(reset)?).context("inject a packet")?;
+            // The firewall may drop that reset. IPVS also takes local packets, which do not pass `input`.
+            let frame = Envelope { source, ..envelope }.segment(reset)?;
+            let packet = frame.get(Ethernet2Header::LEN..).unwrap_or_default();
+            drop(self.raw.send_to(packet, &SocketAddr::new(target.server.ip(), 0).into()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,165 @@
+//! The rules that let direct routing and tunnels bypass conntrack.
+//!
+//! Conntrack never sees the replies of these realservers, and takes the client's ACK for invalid. A stateful firewall then drops the ACK.
+//!
+//! Conntrack runs before IPVS selects a realserver. A service therefore bypasses conntrack completely only if none of its packets needs
+//! tracking. For the other services, such as one with a server on this director, only the packets that conntrack has found invalid become
+//! untracked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+
+use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
+
+use super::{Action, Match, Rule, ip_keyword, nfproto};
+use crate::config::{Config, VirtualService};
+use crate::kernel::nat::chain::Chain;
+use crate::kernel::{KernelState, is_path_check};
+use crate::support::format::listed;
+
+/// The packets that a rule exempts from conntrack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DirectPackets {
+    /// All packets to these services. One set lookup serves them all, because the rule runs for each packet.
+    All {
+        family: Family,
+        services: Vec<ServiceId>,
+        /// The realservers with source NAT. Their replies can go to the address and port of a service, and need conntrack.
+        except_from: Vec<Endpoint>,
+    },
+    /// The packets to this service that conntrack has found invalid.
+    Invalid(ServiceId),
+}
+
+impl DirectPackets {
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::All { family, services, except_from } => {
+                let ip = ip_keyword(*family);
+                let element = |it: &Endpoint| format!("{} . {}", it.address(), it.port());
+                let services = services.iter().filter_map(|id| match id {
+                    ServiceId::Address { protocol, endpoint } => {
+                        Some(format!("{} . {}", protocol.name(), element(endpoint)))
+                    }
+                    ServiceId::Mark { .. } => None,
+                });
+                let to = format!(
+                    "meta l4proto . {ip} daddr . th dport {{ {} }}",
+                    services.collect::<Vec<_>>().join(", ")
+                );
+                match except_from.iter().map(element).collect::<Vec<_>>().join(", ").as_str() {
+                    "" => to,
+                    sources => format!("{to} {ip} saddr . th sport != {{ {sources} }}"),
+                }
+            }
+            Self::Invalid(ServiceId::Mark { mark, family }) => {
+                format!("meta nfproto {} meta mark {mark} ct state invalid", nfproto(*family))
+            }
+            Self::Invalid(ServiceId::Address { protocol, endpoint }) => {
+                let (ip, address, protocol) =
+                    (ip_keyword(endpoint.family()), endpoint.address(), protocol.name());
+                match endpoint.port() {
+                    0 => format!("{ip} daddr {address} meta l4proto {protocol} ct state invalid"),
+                    port => format!("{ip} daddr {address} {protocol} dport {port} ct state invalid"),
+                }
+            }
+        }
+    }
+}
+
+impl fmt::Display for DirectPackets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::All { services, .. } => write!(f, "clients of {}", listed(services, 5)),
+            Self::Invalid(id) => write!(f, "packets to {id} that conntrack cannot follow"),
+        }
+    }
+}
+
+/// The bypass rules, and the parts of the configuration from which they are derived.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Notrack {
+    pub(super) rules: Vec<Rule>,
+    /// The configured servers of each service. Empty if nothing bypasses conntrack.
+    servers: BTreeMap<ServiceId, Vec<(Endpoint, Destination)>>,
+    /// The services that can also get the replies to a VIP's `snat` rule, as NTP does between two ports 123.
+    shared: BTreeSet<ServiceId>,
+    with_source_nat: BTreeSet<Endpoint>,
+}
+
+impl Notrack {
+    pub(super) fn new(config: &Config) -> Self {
+        let mut notrack = Self::default();
+        if !config.bypasses_conntrack() {
+            return notrack;
+        }
+        for service in &config.services {
+            notrack.servers.extend(service.ids.iter().map(|id| (*id, service.servers().collect())));
+        }
+        let translated = config.services.iter().filter(|it| it.source_nat).flat_map(VirtualService::servers);
+        notrack.with_source_nat = translated.map(|(server, _)| server).collect();
+        notrack.shared = notrack.servers.keys().copied().filter(|id| gets_replies(config, *id)).collect();
+        notrack.observe([].into_iter(), &KernelState::default());
+        notrack
+    }
+
+    /// Derives the rules again, and returns whether they have changed.
+    pub(super) fn observe(&mut self, owned: impl Iterator<Item = ServiceId>, kernel: &KernelState) -> bool {
+        if self.servers.is_empty() {
+            return false;
+        }
+        let own = kernel.own_addresses();
+        let is_own = |address: IpAddr| address.is_loopback() || own.contains(&address);
+        let is_direct = |(server, it): (Endpoint, Destination)| {
+            matches!(it.forward, Forward::Route | Forward::Tunnel(_)) && !is_own(server.address())
+        };
+        let ids: BTreeSet<_> =
+            owned.filter(|id| !is_path_check(*id)).chain(self.servers.keys().copied()).collect();
+        let (mut complete, mut partial) = (Vec::new(), Vec::new());
+        for id in ids {
+            let present = kernel.table.get(&id).into_iter().flat_map(|it| &it.destinations);
+            let mut servers = self
+                .servers
+                .get(&id)
+                .into_iter()
+                .flatten()
+                .copied()
+                .chain(present.map(|(server, it)| (*server, *it)));
+            if !servers.clone().any(is_direct) {
+                continue;
+            }
+            // Firewall marks are set after conntrack, and a service for all ports overlaps other services.
+            let has_port = id.endpoint().is_some_and(|it| it.port() != 0);
+            if has_port && !self.shared.contains(&id) && servers.all(is_direct) {
+                complete.push(id);
+            } else {
+                partial.push(rule(Chain::AfterConntrack, DirectPackets::Invalid(id)));
+            }
+        }
+        let complete = [Family::V4, Family::V6].into_iter().filter_map(|family| {
+            let services: Vec<_> = complete.iter().copied().filter(|it| it.family() == family).collect();
+            let except_from =
+                self.with_source_nat.iter().copied().filter(|it| it.family() == family).collect();
+            (!services.is_empty())
+                .then(|| rule(Chain::BeforeConntrack, DirectPackets::All { family, services, except_from }))
+        });
+        let rules = complete.chain(partial).collect();
+        std::mem::replace(&mut self.rules, rules) != self.rules
+    }
+}
+
+fn rule(chain: Chain, packets: DirectPackets) -> Rule {
+    Rule { owner: chain.owner().to_owned(), matches: Match::Direct(packets), action: Action::Notrack }
+}
+
+/// Whether a VIP's `snat` rule can give a flow the address and port of this service. TCP clients do not use ports below 1024.
+fn gets_replies(config: &Config, id: ServiceId) -> bool {
+    let ServiceId::Address { protocol, endpoint } = id else { return false };
+    let mut rules = config.vips.iter().flat_map(|vip| &vip.snat);
+    (protocol == ipvs::Protocol::Udp || endpoint.port() >= 1024)
+        && rules.any(|it| {
+            it.to.contains(&endpoint.address())
+                && it.traffic.protocol.is_none_or(|it| it.name() == protocol.name())
+        })
+}

@@ -1,0 +1,111 @@
+//! The nftables rules of all programs, as `nft` lists them. This includes iptables-nft, but not iptables-legacy.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::nft;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ChainId {
+    /// `ip`, `ip6`, `inet` and so on.
+    pub(crate) family: String,
+    pub(crate) table: String,
+    pub(crate) name: String,
+}
+
+impl ChainId {
+    pub(crate) fn is_in_table_of(&self, other: &Self) -> bool {
+        (&self.family, &self.table) == (&other.family, &other.table)
+    }
+}
+
+impl fmt::Display for ChainId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "table {} {}, chain {}", self.family, self.table, self.name)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Chain {
+    /// The hook of a base chain.
+    pub(crate) hook: Option<String>,
+    /// The text of each rule without its counter and comment, by handle.
+    pub(crate) rules: BTreeMap<u64, String>,
+}
+
+/// The chains of all tables except lvsd's.
+#[derive(Debug, Default)]
+pub(crate) struct ForeignRules(pub(crate) BTreeMap<ChainId, Chain>);
+
+impl ForeignRules {
+    pub(crate) fn read() -> Result<Self, nft::Error> {
+        // `--terse` leaves out the elements of named sets, which can be millions.
+        nft::run(&["--handle", "--stateless", "--terse", "list", "ruleset"], "")
+            .map(|text| Self::parse(&text))
+    }
+
+    pub(crate) fn parse(listing: &str) -> Self {
+        let (mut chains, mut id) = (BTreeMap::<_, Chain>::new(), ChainId::default());
+        for line in listing.lines() {
+            // The text reaches terminals.
+            let line = line.replace(char::is_control, " ");
+            let (text, handle) = line.rsplit_once(" # handle ").unwrap_or((&line, ""));
+            let text = text.split(" comment \"").next().unwrap_or_default();
+            let words: Vec<_> = text.split_whitespace().filter(|word| *word != "counter").collect();
+            match words[..] {
+                ["table", family, table, "{", ..] => {
+                    id = ChainId { family: family.into(), table: table.into(), name: String::new() }
+                }
+                ["chain", name, "{"] => id.name = name.into(),
+                ["}"] => id.name.clear(),
+                _ if id.name.is_empty() || id.table == nft::TABLE => {}
+                ["type", _, "hook", hook, ..] => {
+                    chains.entry(id.clone()).or_default().hook = Some(hook.into())
+                }
+                _ => chains
+                    .entry(id.clone())
+                    .or_default()
+                    .rules
+                    .extend(handle.parse().map(|it| (it, words.join(" ")))),
+            }
+        }
+        Self(chains)
+    }
+
+    pub(crate) fn rule(&self, chain: &ChainId, handle: u64) -> Option<&str> {
+        self.0.get(chain)?.rules.get(&handle).map(String::as_str)
+    }
+
+    pub(crate) fn rules(&self) -> impl Iterator<Item = (&ChainId, &str)> {
+        self.0.iter().flat_map(|(id, chain)| chain.rules.values().map(move |rule| (id, rule.as_str())))
+    }
+}
+
+/// Whether a rule contains a keyword or number. Case is ignored, since `nft` can show targets of iptables as `xt target "MASQUERADE"`.
+pub(crate) fn has_word(rule: &str, word: &str) -> bool {
+    rule.split([' ', ',', '"']).any(|it| it.eq_ignore_ascii_case(word))
+}
+
+/// Whether iptables-legacy has this table, whose rules nftables can neither list nor trace.
+pub(crate) fn has_legacy_table(is_ipv4: bool, table: &str) -> bool {
+    let names = format!("/proc/thread-self/net/{}_tables_names", if is_ipv4 { "ip" } else { "ip6" });
+    std::fs::read_to_string(names).is_ok_and(|names| names.lines().any(|name| name == table))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_yields_only_the_rules_of_others() {
+        let rules = ForeignRules::parse(
+            "table inet f { # handle 1\n set s { # handle 2\n type ipv4_addr\n }\n chain in { # handle 3\n\
+             type filter hook input priority filter; policy drop;\n\
+             iifname \"\x1b\" counter accept comment \"drop # handle 9\" # handle 4\n }\n}\n\
+             table inet lvsd { # handle 2\n chain postrouting { # handle 1\n masquerade # handle 2\n }\n}\n",
+        );
+        let id = ChainId { family: "inet".into(), table: "f".into(), name: "in".into() };
+        assert_eq!((rules.rules().count(), rules.rule(&id, 4)), (1, Some("iifname \" \" accept")));
+        assert_eq!(rules.0[&id].hook.as_deref(), Some("input"));
+    }
+}
