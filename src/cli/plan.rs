@@ -28,7 +28,7 @@ pub(super) fn plan(socket: &Path, file: &Path, node: Option<&str>) -> anyhow::Re
     let (config, _) = load_discovered(&this_node(node), file)
         .map_err(|report| file_error(file, &report.with_excerpts(colour(&io::stderr()))))?;
     let query = PlanQuery { file: path::absolute(file)? };
-    let foreign = exposure::foreign_source_nat(&config, config.tracks_connections());
+    let of_rules = exposure::rule_effects(&config, config.tracks_connections());
     let Preview { changes, summary, notes } = client::block_on(async {
         let daemon = client::Daemon::at(socket)?;
         match daemon.post("/v1/plan", &query, config.text.expose().clone()).await {
@@ -44,7 +44,7 @@ pub(super) fn plan(socket: &Path, file: &Path, node: Option<&str>) -> anyhow::Re
     for line in changes.iter().chain([&summary]) {
         writeln!(out, "{line}")?;
     }
-    for note in notes.iter().chain(&foreign) {
+    for note in notes.iter().chain(&of_rules) {
         let _ = writeln!(io::stderr(), "note: {note}");
     }
     Ok(if changes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })

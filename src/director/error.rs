@@ -68,8 +68,8 @@ pub enum RequestError {
     #[error("there is no {what} {name:?}; the {what}s are {}", .present.join(", "))]
     Unknown { what: &'static str, name: String, present: Vec<String> },
     #[error(
-        "the file uses snat, masquerade, source_nat, conntrack, notrack or via = \"vip\", but there is no program nft on this machine: \
-         install the package nftables"
+        "the file uses snat, masquerade, source_nat, conntrack, notrack, keep_source or via = \"vip\", but there is no program nft on \
+         this machine: install the package nftables"
     )]
     NoNft,
     #[error(

@@ -19,7 +19,7 @@ impl DoctorRun {
         let mut notes = self.side_effects.clone();
         notes.extend(self.networks_behind());
         notes.extend(self.own_ports());
-        notes.extend(foreign_source_nat(&self.config, self.host.sysctl("ipv4/vs/conntrack") == Some(1)));
+        notes.extend(rule_effects(&self.config, self.host.sysctl("ipv4/vs/conntrack") == Some(1)));
         notes
     }
 
@@ -92,12 +92,24 @@ fn wildcard_ports(protocol: Protocol) -> BTreeSet<u16> {
     lines.filter_map(port).collect()
 }
 
-/// Names the source NAT rules of other programs that can apply to services with plain NAT. They can only while IPVS connections are tracked.
+/// Notes on how lvsd's rules and those of other programs affect each other. `is_tracked` is the value of `net.ipv4.vs.conntrack`.
 #[must_use]
-pub fn foreign_source_nat(config: &Config, is_tracked: bool) -> Option<String> {
+pub fn rule_effects(config: &Config, is_tracked: bool) -> Vec<String> {
+    let is_direct = |it: &&VirtualService| {
+        !it.ids.is_empty() && it.servers().any(|(_, it)| it.forward != Forward::Masquerade)
+    };
+    let direct: Vec<_> = config.services.iter().filter(is_direct).map(|it| &it.name).collect();
+    let bypass = (config.bypasses_conntrack() && !direct.is_empty()).then(|| {
+format!("the clients of {} bypass conntrack: rules with `ct state new`, connection limits and DNAT do not apply to them", listed(&direct, MAX_LISTED))
+});
+    bypass.into_iter().chain(foreign_source_nat(config, is_tracked)).collect()
+}
+
+/// Names the source NAT rules of other programs that can match plain NAT. Such rules see only tracked connections.
+fn foreign_source_nat(config: &Config, is_tracked: bool) -> Option<String> {
     let plain = config.services.iter().filter(|it| uses_nat(it) && !it.source_nat);
     let services: Vec<_> = plain.map(|it| &it.name).collect();
-    if !is_tracked || config.keeps_source() || services.is_empty() {
+    if !is_tracked || config.host.keep_source == Some(true) || services.is_empty() {
         return None;
     }
     let all = ForeignRules::read();
@@ -109,11 +121,10 @@ pub fn foreign_source_nat(config: &Config, is_tracked: bool) -> Option<String> {
     if all.is_err() || [true, false].into_iter().any(|is_ipv4| has_legacy_table(is_ipv4, "nat")) {
         rules.push("a source NAT rule that nft cannot list".to_owned());
     }
-    (!rules.is_empty()).then(|| {
-        format!(
-            "the realservers of {} see another address than the client's where {} matches; keep_source = true in [host] prevents that",
-            listed(&services, MAX_LISTED),
-            listed(&rules, MAX_LISTED)
-        )
-    })
+    let (services, rules) = (listed(&services, MAX_LISTED), listed(&rules, MAX_LISTED));
+    (!rules.is_empty()).then(|| if config.keeps_source() {
+format!("the clients of {services} are exempt from {rules}; if the realservers rely on it, write keep_source = false in [host]")
+} else {
+format!("{rules} can hide the clients of {services} from the realservers; keep_source = true in [host] prevents that")
+})
 }

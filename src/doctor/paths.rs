@@ -14,6 +14,7 @@ use super::DoctorRun;
 use crate::config::text::shell_word;
 use crate::config::{Interface, Realserver, VirtualService};
 use crate::kernel::host::next_hop;
+use crate::kernel::nat::ruleset::ForeignRules;
 use crate::realservers::health::{Key, monitors};
 use crate::reconcile::paths::RoutingProblemKind;
 use crate::status::findings::host::rp_filter;
@@ -190,13 +191,15 @@ impl DoctorRun {
         if path.realserver.destination.forward == Forward::Masquerade {
             // Without `net.ipv4.vs.conntrack`, a stateful firewall does not know the connections of IPVS.
             let is_tracked = self.host.sysctl("ipv4/vs/conntrack") != Some(0);
-            let command = if is_tracked {
+            let command = if is_tracked || self.drops_untracked(ForeignRules::read().ok().as_ref()) {
                 "nft list ruleset".to_owned()
             } else {
                 enable_host_key(&self.config, "conntrack")
             };
-            let what =
-                format!("answers of {} arrive, but the firewall of this director drops them", path.address());
+            let what = format!(
+                "answers of {} arrive, but the firewall of this director drops them at input, and probably at forward",
+                path.address()
+            );
             return Code::NatAnswersDropped.finding(Object::Interface(interface.to_string()), what, command);
         }
         let is_strict = vip.is_ipv4() && self.host.of_interface(interface, "rp_filter") == Some(1);

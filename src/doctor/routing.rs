@@ -50,7 +50,15 @@ impl DoctorRun {
         let endpoints = services.flat_map(|it| {
             it.endpoints().chain(it.servers().map(|(server, _)| server).filter(|_| !it.ids.is_empty()))
         });
-        let addresses: Vec<IpAddr> = endpoints.map(ipvs::Endpoint::address).collect();
+        let vrfs = vrfs().unwrap_or_default();
+        // A management interface in a VRF can be in the same network as the interface of the services.
+        let outside = self.kernel.addresses.iter().filter(|own| {
+            self.kernel.links.get(&own.interface).is_some_and(|it| !vrfs.contains_key(&it.index))
+        });
+        let addresses = endpoints
+            .map(ipvs::Endpoint::address)
+            .filter(|it| !vrfs.is_empty() && !outside.clone().any(|own| own.net.contains(it)));
+        let addresses: Vec<IpAddr> = addresses.collect();
         let finding = |(index, vrf)| {
             let (interface, vrf) = (self.kernel.interface(index)?, self.kernel.interface(vrf)?);
             let mut own = self.kernel.addresses.iter().filter(|own| own.interface == *interface);
@@ -61,7 +69,7 @@ impl DoctorRun {
             let command = format!("ip link set dev {} nomaster", shell_word(interface.as_str()));
             Some(Code::InterfaceInVrf.finding(Object::Interface(interface.to_string()), what, command))
         };
-        vrfs().unwrap_or_default().into_iter().filter_map(finding).collect()
+        vrfs.into_iter().filter_map(finding).collect()
     }
 
     pub(super) fn routing_problems(&self) -> impl Iterator<Item = Finding> {

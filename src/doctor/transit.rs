@@ -14,14 +14,17 @@ mod targets;
 mod tracer;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use healthcheck::NAT_SOURCES;
 use ipvs::{Family, Forward, Protocol};
 
 use super::DoctorRun;
 use crate::config::{Name, VirtualService};
+use crate::kernel::connections;
 use crate::kernel::host::next_hop;
-use crate::kernel::nat::ruleset::{ForeignRules, has_word};
+use crate::kernel::nat::ruleset::{ForeignRules, has_legacy_table, has_word};
 use crate::kernel::routing::HostRoute;
 use crate::status::findings::Code;
 use crate::status::{Diagnosis, Finding};
@@ -36,6 +39,9 @@ use tracer::{Attempt, Outcome, Tracer};
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The maximum number of connections to a target. The scheduler selects their realservers, which a firewall may treat differently.
 const MAX_CONNECTIONS: usize = 4;
+
+/// How many entries of the IPVS connection table are searched for real clients.
+const MAX_ENTRIES: usize = 10_000;
 
 /// The services that were not examined completely, by reason.
 #[derive(Default)]
@@ -53,9 +59,6 @@ impl DoctorRun {
         let mut skipped = Skipped::default();
         let attempts = self.trace_all(&mut skipped);
         diagnosis.notes.extend(missing_routes(&attempts));
-        let traced: BTreeSet<_> =
-            attempts.iter().map(|(target, _)| target.service.name.to_string()).collect();
-        diagnosis.traced.extend(traced);
 
         let works = |it: &(Target<'_>, Attempt)| {
             it.0.entrance.mode != Mode::Entry && matches!(it.1.outcome, Outcome::Passed)
@@ -65,13 +68,16 @@ impl DoctorRun {
         diagnosis.findings.splice(0..0, self.vrfs(self.services().filter(|it| !working.contains(&it.name))));
         let findings = self.explain_all(&attempts, &diagnosis.findings, &mut skipped);
 
+        let is_traced = |it: &&VirtualService| {
+            !it.ids.is_empty() && skipped.0.values().all(|names| !names.contains(&it.name))
+        };
+        diagnosis.traced.extend(self.services().filter(is_traced).map(|it| it.name.to_string()));
+
         // The sockets of `paths` get their answers through `input`. Their finding only stands in for a trace of `forward`.
-        let is_nat = |it: &&VirtualService| it.servers().any(|(_, it)| it.forward == Forward::Masquerade);
-        let mut is_covered = self
-            .services()
-            .filter(is_nat)
-            .all(|it| skipped.0.values().all(|names| !names.contains(&it.name)));
-        is_covered |= !findings.is_empty();
+        let is_nat = |it: &&VirtualService| {
+            !it.ids.is_empty() && it.servers().any(|(_, it)| it.forward == Forward::Masquerade)
+        };
+        let is_covered = !findings.is_empty() || self.services().filter(is_nat).all(|it| is_traced(&it));
         diagnosis.findings.retain(|it| !is_covered || it.code() != Some(Code::NatAnswersDropped));
         diagnosis.findings.splice(0..0, findings);
         for (why, services) in skipped.0 {
@@ -124,8 +130,10 @@ impl DoctorRun {
     ) -> Vec<Finding> {
         let has_failed = attempts.iter().any(|(_, it)| !matches!(it.outcome, Outcome::Passed));
         // Without the listing, a finding still has the table, the chain and the rule's handle.
-        let rules = has_failed.then(ForeignRules::read).and_then(Result::ok).unwrap_or_default();
-        let drops_untracked = self.drops_untracked(&rules);
+        let rules = has_failed.then(ForeignRules::read).and_then(Result::ok);
+        let drops_untracked = self.drops_untracked(rules.as_ref());
+        let rules = rules.unwrap_or_default();
+        let with_clients = if has_failed { self.with_clients() } else { BTreeSet::new() };
         let causes = [
             Code::BackupOnly,
             Code::ForwardingOff,
@@ -136,7 +144,10 @@ impl DoctorRun {
         let has_cause = known.iter().filter_map(Finding::code).any(|it| causes.contains(&it));
         let (mut findings, mut keys) = (Vec::new(), BTreeMap::new());
         for &(target, ref attempt) in attempts {
-            match (Explainer { run: self, rules: &rules, target, drops_untracked }).explain(attempt) {
+            let has_clients = with_clients.contains(&target.server);
+            match (Explainer { run: self, rules: &rules, target, drops_untracked, has_clients })
+                .explain(attempt)
+            {
                 Some(Explanation::Symptom(it)) if has_cause || self.is_overloaded(&it.object, attempt) => {}
                 Some(Explanation::Cause(it) | Explanation::Symptom(it)) => findings.push(it),
                 Some(Explanation::NeedsKey(it, key)) => _ = keys.entry(key).or_insert(it),
@@ -168,8 +179,20 @@ impl DoctorRun {
             && self.status.problems.iter().any(|it| it.object == *service)
     }
 
-    /// Whether a rule admits a service by direct routing or tunnel only with `ct state new`. All services count, not only examined ones.
-    fn drops_untracked(&self, rules: &ForeignRules) -> bool {
+    /// The addresses and ports at which IPVS has connections of real clients.
+    fn with_clients(&self) -> BTreeSet<SocketAddr> {
+        let own = self.kernel.own_addresses();
+        let is_client =
+            |it: IpAddr| !own.contains(&it) && !NAT_SOURCES.contains(&it) && it != table::client(it.into());
+        connections(|it| Some(is_client(it.source.address()).then(|| it.virtual_.into())))
+            .take(MAX_ENTRIES)
+            .flatten()
+            .collect()
+    }
+
+    /// Whether a rule may admit a service by direct routing or tunnel only with `ct state new`. That is assumed of rules that cannot be
+    /// read. All services count, not only the examined services.
+    pub(super) fn drops_untracked(&self, rules: Option<&ForeignRules>) -> bool {
         let is_direct = |it: &&VirtualService| it.servers().any(|(_, it)| it.forward != Forward::Masquerade);
         let ports: BTreeSet<_> = self
             .config
@@ -179,9 +202,11 @@ impl DoctorRun {
             .flat_map(VirtualService::endpoints)
             .map(ipvs::Endpoint::port)
             .collect();
+        let is_legacy = [true, false].into_iter().any(|is_ipv4| has_legacy_table(is_ipv4, "filter"));
+        let Some(rules) = rules.filter(|_| !is_legacy) else { return !ports.is_empty() };
         let mut only_new = rules.rules().filter(|(chain, rule)| {
             let is_admitting = ["accept", "jump", "goto"].iter().any(|it| has_word(rule, it));
-            // ufw's chains of this kind only switch tracking on.
+            // `ufw-track-output` and its siblings only repeat a policy that accepts.
             is_admitting
                 && has_word(rule, "new")
                 && !has_word(rule, "untracked")

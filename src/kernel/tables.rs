@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::net::IpAddr;
 use std::time::Instant;
 
-use netlink_packet_core::{NLM_F_DUMP, parse_u32, parse_u64};
-use netlink_sys::protocols::NETLINK_ROUTE;
+use netlink_packet_core::{NLM_F_DUMP, parse_u32, parse_u32_be, parse_u64};
+use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
 use nix::libc;
 
 use super::netlink::NetlinkClient;
@@ -23,6 +24,18 @@ pub enum Table {
     Arp,
     #[strum(serialize = "ipv6 neighbour")]
     NeighbourDiscovery,
+}
+
+impl Table {
+    /// Whether packets to this address need the table.
+    #[must_use]
+    pub const fn affects(self, to: IpAddr) -> bool {
+        match self {
+            Self::Conntrack => true,
+            Self::Arp => to.is_ipv4(),
+            Self::NeighbourDiscovery => to.is_ipv6(),
+        }
+    }
 }
 
 /// How full a kernel table is.
@@ -99,7 +112,7 @@ pub fn read() -> Vec<Usage> {
         .collect()
 }
 
-/// Reads the usage of the conntrack table without blocking. `None` if conntrack is not loaded.
+/// Reads the usage of the conntrack table without the RTNL lock. `None` if conntrack is not loaded.
 #[must_use]
 pub fn conntrack() -> Option<Usage> {
     let sysctl = |name| {
@@ -109,8 +122,25 @@ pub fn conntrack() -> Option<Usage> {
         table: Table::Conntrack,
         entries: sysctl("count")?,
         limit: sysctl("max")?,
-        drops: fs::read_to_string(CONNTRACK_STATISTICS).ok().and_then(|text| conntrack_drops(&text)),
+        drops: fs::read_to_string(CONNTRACK_STATISTICS)
+            .ok()
+            .and_then(|text| conntrack_drops(&text))
+            .or_else(drops_by_netlink),
     })
+}
+
+/// Reads conntrack's count of dropped packets by ctnetlink. The file in `/proc` is preferred, since it needs no further kernel module.
+#[must_use]
+pub fn drops_by_netlink() -> Option<u64> {
+    /// `NFNL_SUBSYS_CTNETLINK << 8 | IPCTNL_MSG_CT_GET_STATS_CPU`
+    const GET_STATISTICS: u16 = 1 << 8 | 4;
+    const CTA_STATS_DROP: u16 = 10;
+    let processors =
+        NetlinkClient::open(NETLINK_NETFILTER).ok()?.request(GET_STATISTICS, NLM_F_DUMP, &[0; 4]).ok()?;
+    processors
+        .iter()
+        .map(|body| attribute(body.get(4..)?, CTA_STATS_DROP, parse_u32_be).ok()?.map(u64::from))
+        .sum()
 }
 
 /// Adds up the column `drop`, which has a hexadecimal number for each processor.

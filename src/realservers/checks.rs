@@ -71,7 +71,7 @@ impl Checks {
                     report();
                     let mut outcome = prober.check(address, &monitor, held).await;
                     outcome.is_inconclusive = outcome.may_be_packet_loss(&monitor)
-                        && Box::pin(drops.occurred_within(monitor.timeout)).await;
+                        && Box::pin(drops.occurred_within(monitor.timeout, address.ip())).await;
                     report();
                     match broken.filter(|_| outcome.code.passed()) {
                         Some((vip, _)) => Outcome::new(

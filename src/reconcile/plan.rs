@@ -26,7 +26,7 @@ use super::{Observed, summary};
 use crate::config::{Config, Interface, Name, VirtualService};
 use crate::kernel::nat::RuleSet;
 use crate::kernel::{
-    ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, Routes, is_path_check,
+    ADVERTISED_INTERFACE, InterfaceAddress, KernelChange, KernelState, Routes, Sysctl, is_path_check,
 };
 
 use lookup_table::LookupTables;
@@ -251,10 +251,15 @@ pub(super) fn changes(
         }
     }
 
-    let needed = sysctls::changes(&desired.sysctls, &observed.sysctls).into_iter();
+    // Tracking ends before the rules that contain it are removed. Open connections stay tracked, so a drain does not need the sysctl.
+    let is_tracking =
+        |change: &KernelChange| matches!(change, KernelChange::Sysctl(Sysctl::IpvsConntrack, _));
+    let (tracking, restored): (Vec<_>, Vec<_>) =
+        sysctls::restoration(state, desired, observed).into_iter().partition(is_tracking);
+    let needed = sysctls::changes(&desired.sysctls, &observed.sysctls).into_iter().chain(tracking);
     // Draining connections still need the sysctls and the local node's addresses.
     let is_draining = matches!(target, Cow::Owned(_));
-    let restored = sysctls::restoration(state, desired, observed).into_iter().filter(|_| !is_draining);
+    let restored = restored.into_iter().filter(|_| !is_draining);
     // Remove primary addresses last, since the kernel promotes a secondary address in their place.
     let is_first = |address: &InterfaceAddress| !observed.secondary.contains(address);
     let mut removed: Vec<_> = removed_addresses(desired, state, observed).into_iter().collect();

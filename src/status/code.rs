@@ -26,7 +26,7 @@ pub(crate) enum Code {
     TunnelMtu,
     #[strum(message = "nothing, but lvsd cannot tell whether they are served")]
     AnswersDropped,
-    #[strum(message = "they hang while they connect, unless it treats forwarded packets differently")]
+    #[strum(message = "they hang while they connect")]
     NatAnswersDropped,
     #[strum(message = "they hang or are refused")]
     PacketsDropped,

@@ -2,12 +2,14 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use etherparse::{IpHeaders, PacketBuilder, PacketBuilderStep, TcpSlice};
+use etherparse::{IpHeaders, PacketBuilder, PacketBuilderStep, TcpOptionElement, TcpSlice};
 
 use super::{Flag, Segment};
 use crate::kernel::neighbour::MacAddr;
 
 const HOP_LIMIT: u8 = 64;
+/// Common firewall rules drop a SYN without this option. The value fits into the smallest MTU of IPv6.
+const MSS: u16 = 1220;
 const WINDOW: u16 = u16::MAX;
 
 /// The addresses of a frame from the client to a service.
@@ -23,7 +25,7 @@ impl Envelope {
     pub(in crate::doctor) fn segment(self, segment: Segment) -> anyhow::Result<Vec<u8>> {
         let tcp = self.ip()?.tcp(segment.port, self.server.port(), segment.sequence, WINDOW);
         let (tcp, data): (_, &[u8]) = match segment.flag {
-            Flag::Syn => (tcp.syn(), &[]),
+            Flag::Syn => (tcp.syn().options(&[TcpOptionElement::MaximumSegmentSize(MSS)])?, &[]),
             Flag::Reset => (tcp.rst(), &[]),
             Flag::KeepAlive => (tcp.ack(segment.acknowledgment), &[0]),
             Flag::Ack => (tcp.ack(segment.acknowledgment), &[]),

@@ -1,7 +1,7 @@
 //! Turns the trace of a failed connection into a finding.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ipvs::{Forward, ServiceId};
 
@@ -12,7 +12,10 @@ use super::targets::Target;
 use super::tracer::{Attempt, Outcome, Step};
 use crate::config::text::shell_word;
 use crate::doctor::DoctorRun;
+use crate::kernel::host::next_hop;
+use crate::kernel::nat::ip_keyword;
 use crate::kernel::nat::ruleset::{ForeignRules, has_legacy_table, has_word};
+use crate::kernel::sysctl::{Sysctl, Sysctls};
 use crate::status::Finding;
 use crate::status::findings::{Code, enable_host_key};
 use crate::support::object::Object;
@@ -42,6 +45,8 @@ pub(super) struct Explainer<'a> {
     pub(super) target: Target<'a>,
     /// Whether the firewall would drop direct routing or tunnels if they bypassed conntrack.
     pub(super) drops_untracked: bool,
+    /// Whether IPVS has connections of real clients to the target.
+    pub(super) has_clients: bool,
 }
 
 impl Explainer<'_> {
@@ -72,7 +77,7 @@ impl Explainer<'_> {
         let command = format!(
             "nft 'add table inet marks; add chain inet marks prerouting {{ type filter hook prerouting priority mangle; }}; \
              add rule inet marks prerouting {} daddr {} {} dport {} meta mark set {mark}'",
-            crate::kernel::nat::ip_keyword(family),
+            ip_keyword(family),
             server.ip(),
             protocol.name(),
             server.port()
@@ -131,24 +136,32 @@ impl Explainer<'_> {
             hook => hook.map_or("ingress", Into::into),
         };
         let is_filter = matches!(hook, Some(Checkpoint::Input | Checkpoint::Forward | Checkpoint::Output));
-        let (by, is_stateful, (own_code, command)) =
-            match journey.dropped_in().and_then(|it| Culprit::new(it, self.rules)) {
-                Some(it) if step == Step::First && it.selects_clients(server.port()) => {
-                    let client = table::client(self.target.entrance.family);
-                    return Explanation::Inconclusive(format!(
-                        "the firewall selects clients by address, and drops {client} in {}",
-                        it.describe()
-                    ));
-                }
-                Some(it) => (it.describe(), it.is_stateful(), it.remedy(&packets, hook)),
-                None if is_filter && has_legacy_table(server.is_ipv4(), "filter") => (
-                    "iptables-legacy, whose rules cannot be traced".to_owned(),
-                    self.run.host.sysctl("netfilter/nf_conntrack_count") > Some(0),
-                    (None, packets.iptables("-legacy", "filter", &name.to_uppercase())),
-                ),
-                None => return self.lost_without_rule(code, step, journey),
-            };
-        let what = format!("{step} is dropped at {name}, by {by}");
+        let culprit = journey.dropped_in().and_then(|it| Culprit::new(it, self.rules));
+        let (by, is_stateful, (own_code, command)) = match &culprit {
+            Some(it) if it.is_proxy() => {
+                return Explanation::Inconclusive(format!("{} answers the handshake", it.describe()));
+            }
+            Some(it) => (it.describe(), it.is_stateful(), it.remedy(&packets, hook)),
+            None if is_filter && has_legacy_table(server.is_ipv4(), "filter") => (
+                "iptables-legacy, whose rules cannot be traced".to_owned(),
+                self.run.host.sysctl("netfilter/nf_conntrack_count") > Some(0),
+                (None, packets.iptables("-legacy", "filter", &name.to_uppercase())),
+            ),
+            None => return self.lost_without_rule(code, step, journey),
+        };
+        let mut what = format!("{step} is dropped at {name}, by {by}");
+        if step == Step::First {
+            let may_select = culprit.as_ref().is_none_or(Culprit::may_select_clients);
+            if may_select && self.has_clients || culprit.is_some_and(|it| it.selects_clients(server.port())) {
+                let client = table::client(self.target.entrance.family);
+                return Explanation::Inconclusive(format!(
+                    "the firewall selects clients by address, and drops {client} in {by}"
+                ));
+            }
+            what.extend(
+                may_select.then_some("; other rules may admit certain clients, and the command admits all"),
+            );
+        }
         match self.missing_key().filter(|_| is_stateful && step != Step::First) {
             Some(key) => {
                 let what = format!(
@@ -182,15 +195,23 @@ impl Explainer<'_> {
             .map(|it| shell_word(it.as_str()))
             .unwrap_or_default();
         let (place, command) = match journey.reached() {
+            Some(Checkpoint::Routing) => {
+                match self.closed_interface(journey).filter(|_| step == Step::Answer) {
+                    Some(sysctl) => (
+                        format!("in routing, because {sysctl} is 0"),
+                        format!("sysctl -w {}=1", shell_word(&sysctl.to_string())),
+                    ),
+                    None => (
+                        "in routing: a route, a routing rule or rp_filter refuses it".to_owned(),
+                        self.show_routing(),
+                    ),
+                }
+            }
             None => (
                 format!("at the ingress of {interface}, before prerouting"),
                 format!("tc filter show dev {interface} ingress; nft --handle list ruleset netdev"),
             ),
-            Some(Checkpoint::Routing) => (
-                "in routing: a route, a routing rule, rp_filter or the forwarding of an interface refuses it"
-                    .to_owned(),
-                self.show_routing(),
-            ),
+
             Some(Checkpoint::Ipvs) => (
                 "in IPVS, which has no available realserver or no route to it".to_owned(),
                 format!("lvsd explain service {}", self.target.service.name),
@@ -205,6 +226,14 @@ impl Explainer<'_> {
             ),
         };
         Explanation::Symptom(self.finding(code, &format!("{step} is lost {place}"), command))
+    }
+
+    /// The sysctl that keeps the interface of a realserver's answer from forwarding. Only IPv4 has such a switch.
+    fn closed_interface(&self, answer: &Journey) -> Option<Sysctl> {
+        let realserver = Some(answer.headers_at(Checkpoint::Routing)?.source.ip()).filter(IpAddr::is_ipv4)?;
+        let sysctl =
+            Sysctl::Ipv4Forwarding(self.run.kernel.interface(next_hop(realserver, None)?.interface)?.clone());
+        (Sysctls::default().read(&sysctl).ok()? == Some(false.into())).then_some(sysctl)
     }
 
     fn show_routing(&self) -> String {

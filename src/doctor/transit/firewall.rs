@@ -140,7 +140,6 @@ impl<'a> Culprit<'a> {
 
     /// Whether the firewall admits some clients to this port by their address, so that the probe's fate says nothing about them.
     pub(super) fn selects_clients(&self, port: u16) -> bool {
-        let by_source = |rule: &str| has_word(rule, "saddr") && !has_word(rule, "fib");
         let table: Vec<_> = self.rules.rules().filter(|(chain, _)| chain.is_in_table_of(self.base)).collect();
         // firewalld calls the chain of a zone, whose name begins the names of the zone's other chains.
         let called: BTreeSet<_> = table
@@ -153,7 +152,22 @@ impl<'a> Culprit<'a> {
                 && has_word(rule, "accept")
                 && (by_source(rule) || called.iter().any(|it| chain.name.starts_with(it)))
         };
-        by_source(self.rule()) || self.last.chain.name.ends_with("user-limit") || table.iter().any(admits)
+        let leads_here = |rule: &str| rule.ends_with(&self.last.chain.name) && by_source(rule);
+        by_source(self.rule())
+            || self.events.iter().any(|it| leads_here(text(self.rules, it)))
+            || self.last.chain.name.ends_with("user-limit")
+            || table.iter().any(admits)
+    }
+
+    /// Whether any rule on the packet's way depends on its source. Such a rule can admit all clients, or only an administrator.
+    pub(super) fn may_select_clients(&self) -> bool {
+        let visited = self.events.iter().filter_map(|it| self.rules.0.get(&it.chain));
+        visited.flat_map(|chain| chain.rules.values()).any(|rule| by_source(rule))
+    }
+
+    /// Whether the rule answers the handshake itself.
+    pub(super) fn is_proxy(&self) -> bool {
+        has_word(self.rule(), "synproxy")
     }
 
     /// The command that lets the packets pass, and the code if the fault has one of its own.
@@ -171,6 +185,9 @@ impl<'a> Culprit<'a> {
                 && self.visited().any(|it| zone.is_some_and(|zone| it == format!("filter_IN_{zone}_allow")))
         }) {
             (Some(Code::FirewalldBlocksPort), packets.firewalld(zone))
+        } else if table == "firewalld" {
+            // firewalld refuses or removes rules of others in its table.
+            (None, "firewall-cmd --list-all-zones; firewall-cmd --list-all-policies".to_owned())
         } else if !is_iptables {
             (None, packets.nft(self.base))
         } else if self.visited().any(|it| it.starts_with("ufw") && it.contains("-user-")) {
@@ -196,4 +213,9 @@ pub(super) fn has_port(rule: &str, port: u16) -> bool {
             && last.parse().is_ok_and(|last: u16| port <= last)
     };
     rule.split_once("dport").is_some_and(|(_, ports)| ports.split([' ', ',', '{', '}']).any(includes))
+}
+
+/// Whether a rule matches source addresses other than link-local ones.
+fn by_source(rule: &str) -> bool {
+    has_word(rule, "saddr") && !has_word(rule, "fib") && !rule.contains("saddr fe80:")
 }

@@ -16,6 +16,9 @@ pub(super) const NAME: &str = "lvsd_doctor";
 /// How long the rules work if the daemon crashes. It outlasts an examination, and the 63 s in which Linux repeats a SYN-ACK.
 const LIFETIME: &str = "2m";
 
+/// The packet priority by which a probe is recognised inside a tunnel.
+const TAG: &str = "6c76:6472";
+
 /// The probe's source inside this machine: the neighbour of `NAT_SOURCES`, which are local while checks use them.
 pub(super) const fn client(family: Family) -> IpAddr {
     match family {
@@ -76,7 +79,12 @@ impl Checkpoint {
         let answer = format!("tcp ackseq {{ {sequence}, {} }}", sequence.wrapping_add(1));
         let mut rules = match self {
             Self::Prerouting => [&request, &syn_ack].map(|it| format!("{it} meta nftrace set 1")).to_vec(),
-            Self::Departure => vec![format!("{ip} daddr {client} drop")],
+            // If the scheduler selects direct routing or a tunnel instead of NAT, the realserver would answer past this director.
+            Self::Departure => vec![
+                format!("{ip} daddr {client} drop"),
+                format!("{request} fib daddr type local drop"),
+                format!("meta priority {TAG} meta l4proto != tcp drop"),
+            ],
             // A request that is forwarded has missed IPVS, and could reach any host.
             Self::Forward => vec![format!("{request} drop")],
             _ => Vec::new(),
@@ -87,6 +95,7 @@ impl Checkpoint {
                 Some(format!("{ip} daddr {source} {answer} {ip} daddr set {client}"))
             }
             (Self::Ipvs, Mode::Entry) => Some(format!("{request} drop")),
+            (Self::Ipvs, Mode::Nat(_)) => Some(format!("{request} meta priority set {TAG}")),
             // A tunnel hides the source from later hooks.
             (Self::Ipvs, Mode::Direct(source)) | (Self::Departure, Mode::Nat(source)) => {
                 Some(format!("{request} {ip} saddr set {source}"))

@@ -84,9 +84,14 @@ pub trait Table: Send {
     /// Deletes stale flows from conntrack, and returns their number.
     fn delete_flows(&mut self, stale: &StaleFlows) -> Result<usize, KernelError>;
 
-    /// Makes the conntrack entries of connections to these addresses accept any sequence number.
-    fn make_liberal(&mut self, _vips: &BTreeSet<IpAddr>) -> Result<(), KernelError> {
-        Ok(())
+    /// Makes the conntrack entries of connections to these addresses accept any sequence number. Returns `false` if it has
+    /// stopped early, because other work is urgent.
+    fn make_liberal(
+        &mut self,
+        _vips: &BTreeSet<IpAddr>,
+        _is_urgent: &dyn Fn() -> bool,
+    ) -> Result<bool, KernelError> {
+        Ok(true)
     }
 
     /// The last change to lvsd's nftables table by any program, including this one, since the last call.
@@ -126,12 +131,16 @@ impl Table for Nft {
         conntrack::delete_flows(stale)
     }
 
-    fn make_liberal(&mut self, vips: &BTreeSet<IpAddr>) -> Result<(), KernelError> {
+    fn make_liberal(
+        &mut self,
+        vips: &BTreeSet<IpAddr>,
+        is_urgent: &dyn Fn() -> bool,
+    ) -> Result<bool, KernelError> {
         // The kernel's value counts, since operators also set this sysctl themselves.
         if Sysctls::default().read(&Sysctl::IpvsConntrack).map_err(KernelError::new)? != Some(true.into()) {
-            return Ok(());
+            return Ok(true);
         }
-        conntrack::liberal::make_liberal(vips)
+        conntrack::liberal::make_liberal(vips, is_urgent)
             .map_err(KernelError::during("update the flows of a released vip"))
     }
 

@@ -1,4 +1,4 @@
-//! The thread that keeps the requested rules in the kernel. Other threads must not wait for `nft`, which may take seconds.
+//! The thread that keeps the requested rules in the kernel. The director and the cluster must not wait for `nft`, which may take seconds.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -123,12 +123,11 @@ impl<'a, T: Table> Worker<'a, T> {
     }
 
     fn run(mut self) {
+        let mut released = BTreeSet::new();
         while !self.update() {
-            let released = self.shared.take_released();
-            if !released.is_empty()
-                && let Err(error) = self.table.make_liberal(&released)
-            {
-                self.send(NatEvent::Failed(error.to_string()));
+            released.extend(self.shared.take_released());
+            if !released.is_empty() && self.make_liberal(&released) {
+                released.clear();
             }
             self.wait();
         }
@@ -220,6 +219,16 @@ impl<'a, T: Table> Worker<'a, T> {
         if let Err(error) = self.table.replace(&initial) {
             self.send(NatEvent::Failed(error_text(&error)));
         }
+    }
+
+    /// Returns `false` if the work must be repeated: a takeover may wait for new rules, and a large conntrack table takes seconds.
+    fn make_liberal(&mut self, vips: &BTreeSet<IpAddr>) -> bool {
+        let is_urgent = || {
+            let task = self.shared.task();
+            task.is_new || task.is_stopping
+        };
+        let result = self.table.make_liberal(vips, &is_urgent);
+        result.inspect_err(|error| self.send(NatEvent::Failed(error.to_string()))).unwrap_or(true)
     }
 
     fn delete_flows(&mut self, rules: Vec<Rule>) {

@@ -45,9 +45,11 @@ impl Sysctl {
             Self::ExpireNodestConn if *value == true.into() => {
                 "deleting a realserver of any IPVS service ends its connections"
             }
-            // These keep or restore what the host did before, have the kernel's default, or only accompany a sysctl above.
-            Self::AcceptRa(_)
-            | Self::PromoteSecondaries(_)
+            Self::AcceptRa(_) => {
+                "routers at this interface can still set the default route, although this machine forwards"
+            }
+            // The other sysctls restore former values, have the kernel's default, or only accompany a sysctl above.
+            Self::PromoteSecondaries(_)
             | Self::AcceptRedirectsAll
             | Self::Ipv4Forwarding(_)
             | Self::Ipv6Forwarding(_)

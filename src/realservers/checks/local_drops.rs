@@ -1,5 +1,6 @@
 //! Finds out whether a full table of this machine's kernel may have caused the failure of a check.
 
+use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -37,15 +38,18 @@ impl LocalDrops {
         overflows.clone()
     }
 
-    /// Whether a full table may have dropped packets in the last `period`.
-    pub(super) async fn occurred_within(&self, period: Duration) -> bool {
+    /// Whether a full table may have dropped packets to this address in the last `period`.
+    pub(super) async fn occurred_within(&self, period: Duration, to: IpAddr) -> bool {
         let end = Instant::now();
         let mut reading = self.reading.lock().await;
         if reading.start.is_none_or(|start| start < end) {
             self.record(&reading.repeat().await);
         }
         let overflows = threads::lock(&self.overflows);
-        overflows.latest.values().any(|it| end.saturating_duration_since(it.noticed) <= period)
+        overflows
+            .latest
+            .iter()
+            .any(|(table, it)| table.affects(to) && end.saturating_duration_since(it.noticed) <= period)
     }
 }
 

@@ -8,6 +8,7 @@ use crate::harness::responder::Responder;
 use crate::harness::shared_host::SharedHost;
 use crate::harness::shared_host::Way::{self, Dr, Nat, SourceNat, Tunnel};
 use crate::harness::topology::{VIP, VIP6};
+use crate::harness::wait::until;
 use crate::is_long_run;
 
 impl Shell {
@@ -19,7 +20,8 @@ impl Shell {
             // This finding is about checks only, and leaves the choice of a remedy to the operator.
             findings.retain(|it| it.code != "answers_dropped");
             if findings.is_empty() {
-                return assert!(!before.contains(&false), "no findings, but served are {before:?}");
+                // A new IPv6 router needs two seconds for its link-local address.
+                return until("without findings, all clients are served", || !served().contains(&false));
             }
             for finding in findings {
                 let (status, output) = self.run(&finding.command);

@@ -10,7 +10,7 @@ use crate::harness::responder::Responder;
 use crate::harness::shared_host::SharedHost;
 use crate::harness::shared_host::Way::{self, Dr, Nat, SourceNat};
 use crate::harness::three_directors::{accept_all, drop_packets};
-use crate::harness::topology::{VIP, VIP6};
+use crate::harness::topology::{Topology, VIP, VIP6};
 use crate::harness::wait::until;
 
 /// A director with one service.
@@ -74,6 +74,8 @@ fn a_forward_chain_that_drops() {
     case.cures("docker_drops_forwarding", "chain FORWARD");
     case.run("iptables-legacy -P FORWARD DROP");
     case.cures("nat_answers_dropped", "at forward, by iptables-legacy");
+    case.run("sysctl -w net.ipv4.conf.eth1.forwarding=0");
+    case.cures("nat_answers_dropped", "in routing");
     case.run("! ip route | grep 198.18");
 }
 
@@ -171,4 +173,35 @@ fn the_rules_of_the_probe_expire_after_a_crash() {
             .all(|it| it.contains("@alive")),
         "{table}"
     );
+}
+
+#[test]
+fn rules_that_real_clients_pass_are_no_findings() {
+    let case = Case::new(VIP, SourceNat);
+    drop_packets(&case.shell.node, "input", "tcp flags == syn tcp option maxseg missing");
+    assert_eq!(case.shell.diagnosis().findings, []);
+    firewall::stateful(&case.shell.node, "ip saddr 192.168.4.0/24");
+    case.names("packets_dropped", "the command admits all");
+    assert!(case.host.serves(SourceNat));
+    assert_eq!(case.shell.diagnosis().findings, []);
+}
+
+#[test]
+fn notrack_is_not_recommended_for_rules_that_cannot_be_read() {
+    let case = Case::new(VIP, Dr);
+    case.run(
+        "iptables-legacy -P INPUT DROP; iptables-legacy -A INPUT -m state --state NEW,ESTABLISHED -j ACCEPT",
+    );
+    case.run(&case.names("fins_dropped", "iptables-legacy"));
+    assert!(case.host.serves(Dr));
+}
+
+#[test]
+fn the_probe_of_a_service_with_several_methods_reaches_no_stranger() {
+    let topology = Topology::new();
+    let realservers = [Forward::Nat, Forward::Dr, Forward::Ipip].map(|it| topology.realserver(it));
+    let _director = Director::start(&topology.director, &Healthy::file_for(&realservers, "scheduler = 'rr'"));
+    drop_packets(&topology.router, "prerouting", "ip daddr 198.18.0.0/15 counter");
+    assert_eq!(Shell::new(&topology.director).diagnosis().traced, ["web"]);
+    assert!(topology.router.run(["nft", "list", "ruleset"]).contains("packets 0 "));
 }

@@ -1,7 +1,8 @@
 //! What one service needs from the host changes no other service.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV6, UdpSocket};
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV6, TcpListener, TcpStream, UdpSocket};
 
 use nix::sys::signal::Signal;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -32,6 +33,9 @@ fn source_nat_leaves_other_services_working_behind_a_firewall() {
     assert!(!host.topology.director.run(["nft", "list", "ruleset"]).contains("notrack"));
     reload(&director, &host.file(&ways));
     assert_eq!(ways.map(|way| host.serves(way)), [true; 3]);
+    // The removed service is still draining.
+    reload(&director, &host.file(&[Dr, Tunnel]));
+    assert_eq!(ways.map(|way| host.serves(way)), [true, true, false]);
 }
 
 #[test]
@@ -196,4 +200,19 @@ fn ipv6_forwarding_keeps_an_advertised_default_route() {
     node.run(["ip", "-6", "route", "delete", "default"]);
     director.start_again();
     advertise();
+}
+
+#[test]
+fn path_mtu_discovery_passes_a_firewall_with_notrack() {
+    let host = SharedHost::new(VIP, &[Dr]);
+    let Topology { director: node, router, client, .. } = &host.topology;
+    firewall::stateful(node, "meta l4proto { tcp, icmp }");
+    router.run(["ip", "route", "add", "192.168.4.100", "dev", "eth0", "mtu", "lock", "1300"]);
+    let _director =
+        Director::start(node, &(host.file(&[Dr]).replace("8001", "81") + "[host]\nnotrack = true"));
+    let listener = host.realserver(Dr).node.enter(|| TcpListener::bind((VIP, 81))).unwrap();
+    let mut stream = client.enter(|| TcpStream::connect((VIP, 81))).unwrap();
+    listener.accept().unwrap().0.write_all(&[0; 1400]).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap(), 1400);
 }

@@ -58,10 +58,13 @@ fn with_a_full_conntrack_table_only_refusals_remove_a_realserver() {
     let director = start(&topology, &realservers, &monitors);
     let mut connections = [(); 30].map(|()| topology.client.connect("192.168.71.205:80").unwrap());
 
+    let drops = || topology.director.enter(lvsd::kernel::tables::drops_by_netlink).unwrap();
+    assert_eq!(drops(), 0);
     let _limit = Limit::set("netfilter/nf_conntrack_max", 25);
     let remedy = survives_failed_checks(&director, "conntrack");
     assert!(connections.iter_mut().all(|it| it.request().is_ok()));
 
+    assert!(drops() > 0);
     let doctor = String::from_utf8(director.lvsd(["doctor"]).stdout).unwrap();
     assert!(doctor.starts_with("1 finding") && doctor.contains("conntrack_full"), "{doctor}");
 

@@ -67,7 +67,10 @@ fn the_end_of_forwarding_restores_what_the_kernel_has_overwritten() {
         director.write(&config(""));
         assert!(director.lvsd([command]).status.success());
         until("forwarding is off", || sysctls(&host) == ["0", "1", "1", "0"]);
-        assert_eq!(NAMES.map(|name| host.sysctl(name)), values, "{command}");
+        // lvsd writes these values after the forwarding, which overwrites them.
+        until(&format!("{command} has restored {values:?}"), || {
+            NAMES.map(|name| host.sysctl(name)) == values
+        });
     }
 }
 

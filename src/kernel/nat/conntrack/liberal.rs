@@ -17,21 +17,41 @@ use super::{Flow, GET, flow_identifier, parse_flow};
 use crate::config::IpProtocol;
 use crate::kernel::netlink::{NetlinkClient, is};
 
-/// Makes the entries of all TCP connections to these addresses liberal.
-pub(in crate::kernel::nat) fn make_liberal(vips: &BTreeSet<IpAddr>) -> io::Result<()> {
-    let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
-    let (flags, mut updates) = (liberal_tcp(None)?, Vec::new());
+/// The number of conntrack entries that are read between two updates.
+const BATCH: usize = 1024;
+
+/// Makes the entries of all TCP connections to these addresses liberal. Returns `false` if it has stopped early because of `is_urgent`.
+pub(in crate::kernel::nat) fn make_liberal(
+    vips: &BTreeSet<IpAddr>,
+    is_urgent: &dyn Fn() -> bool,
+) -> io::Result<bool> {
+    let (mut reader, mut writer) =
+        (NetlinkClient::open(NETLINK_NETFILTER)?, NetlinkClient::open(NETLINK_NETFILTER)?);
+    let (flags, mut batch) = (liberal_tcp(None)?, Vec::new());
     let is_affected =
         |it: Flow| it.protocol == IpProtocol::Tcp.number() && vips.contains(&it.original.destination.ip());
+    let mut update = |batch: &mut Vec<Vec<u8>>| {
+        let affected =
+            batch.drain(..).filter(|body| parse_flow(body).ok().flatten().is_some_and(is_affected));
+        let updates: Vec<_> = affected
+            .filter_map(|body| Some([flow_identifier(&body).ok()?.as_slice(), &flags].concat()))
+            .collect();
+        let mut errors = writer.request_each(NEW, ACKNOWLEDGE, &updates)?.into_iter().filter_map(Result::err);
+        // An entry may have expired since the dump.
+        errors.find(|error| !is(error, &[libc::ENOENT])).map_or(Ok(()), Err)
+    };
     for header in vips.iter().copied().map(header).collect::<BTreeSet<_>>() {
-        requests.dump(GET, &header, &mut |body| {
-            if parse_flow(&body).ok().flatten().is_some_and(is_affected) {
-                updates.extend(flow_identifier(&body).map(|flow| [flow.as_slice(), &flags].concat()));
+        let mut goes_on = Ok(true);
+        reader.dump(GET, &header, &mut |body| {
+            batch.push(body);
+            if batch.len() == BATCH {
+                goes_on = update(&mut batch).map(|()| !is_urgent());
             }
-            ControlFlow::Continue(())
+            if matches!(goes_on, Ok(true)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
+        if !goes_on? {
+            return Ok(false);
+        }
     }
-    let mut errors = requests.request_each(NEW, ACKNOWLEDGE, &updates)?.into_iter().filter_map(Result::err);
-    // An entry may have expired since the dump.
-    errors.find(|error| !is(error, &[libc::ENOENT])).map_or(Ok(()), Err)
+    update(&mut batch).map(|()| true)
 }

@@ -21,7 +21,8 @@ use crate::support::format::listed;
 /// The packets that a rule exempts from conntrack.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectPackets {
-    /// All packets to these services. One set lookup serves them all, because the rule runs for each packet.
+    /// All packets to these services, unless this machine only routes them to the VIP's owner. One set lookup serves all services, because
+    /// the rule runs for each packet.
     All {
         family: Family,
         services: Vec<ServiceId>,
@@ -30,6 +31,8 @@ pub enum DirectPackets {
     },
     /// The packets to this service that conntrack has found invalid.
     Invalid(ServiceId),
+    /// ICMP errors to these addresses about untracked connections. IPVS passes them on, which path MTU discovery needs.
+    Errors(Family, Vec<IpAddr>),
 }
 
 impl DirectPackets {
@@ -45,13 +48,25 @@ impl DirectPackets {
                     ServiceId::Mark { .. } => None,
                 });
                 let to = format!(
-                    "meta l4proto . {ip} daddr . th dport {{ {} }}",
+                    "meta l4proto . {ip} daddr . th dport {{ {} }} fib daddr type local",
                     services.collect::<Vec<_>>().join(", ")
                 );
                 match except_from.iter().map(element).collect::<Vec<_>>().join(", ").as_str() {
                     "" => to,
                     sources => format!("{to} {ip} saddr . th sport != {{ {sources} }}"),
                 }
+            }
+            Self::Errors(family, vips) => {
+                let icmp = if *family == Family::V4 {
+                    "icmp type destination-unreachable"
+                } else {
+                    "icmpv6 type packet-too-big"
+                };
+                format!(
+                    "{icmp} {} daddr {{ {} }} ct state invalid",
+                    ip_keyword(*family),
+                    listed(vips, usize::MAX)
+                )
             }
             Self::Invalid(ServiceId::Mark { mark, family }) => {
                 format!("meta nfproto {} meta mark {mark} ct state invalid", nfproto(*family))
@@ -72,6 +87,9 @@ impl fmt::Display for DirectPackets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::All { services, .. } => write!(f, "clients of {}", listed(services, 5)),
+            Self::Errors(_, vips) => {
+                write!(f, "ICMP errors to {} that conntrack cannot follow", listed(vips, 5))
+            }
             Self::Invalid(id) => write!(f, "packets to {id} that conntrack cannot follow"),
         }
     }
@@ -117,6 +135,7 @@ impl Notrack {
         let ids: BTreeSet<_> =
             owned.filter(|id| !is_path_check(*id)).chain(self.servers.keys().copied()).collect();
         let (mut complete, mut partial) = (Vec::new(), Vec::new());
+        let mut vips = BTreeSet::new();
         for id in ids {
             let present = kernel.table.get(&id).into_iter().flat_map(|it| &it.destinations);
             let mut servers = self
@@ -129,6 +148,7 @@ impl Notrack {
             if !servers.clone().any(is_direct) {
                 continue;
             }
+            vips.extend(id.endpoint().map(Endpoint::address));
             // Firewall marks are set after conntrack, and a service for all ports overlaps other services.
             let has_port = id.endpoint().is_some_and(|it| it.port() != 0);
             if has_port && !self.shared.contains(&id) && servers.all(is_direct) {
@@ -144,7 +164,11 @@ impl Notrack {
             (!services.is_empty())
                 .then(|| rule(Chain::BeforeConntrack, DirectPackets::All { family, services, except_from }))
         });
-        let rules = complete.chain(partial).collect();
+        let errors = [Family::V4, Family::V6].into_iter().filter_map(|family| {
+            let vips: Vec<IpAddr> = vips.iter().copied().filter(|it| family == (*it).into()).collect();
+            (!vips.is_empty()).then(|| rule(Chain::AfterConntrack, DirectPackets::Errors(family, vips)))
+        });
+        let rules = complete.chain(partial).chain(errors).collect();
         std::mem::replace(&mut self.rules, rules) != self.rules
     }
 }
