@@ -3,8 +3,8 @@
 //! An ordinary socket would not take the clients' path: the director's own IPVS would send its packets straight to a realserver. So the
 //! drill has a minimal TCP implementation, and sends raw frames to the MAC address that last announced the VIP.
 //!
-//! `Drill` drives the TCP state in `doctor::client` and the packet sockets in `wire` from a timer, on the calling thread, and returns `Losses`.
-//! `forecast` predicts losses from the configuration before the VIP is moved.
+//! `Drill` drives the TCP state in `doctor::client` and the packet sockets in `wire` from a timer, on the calling thread, and returns
+//! `Losses`. `forecast` predicts losses from the configuration before the VIP is moved.
 
 pub(crate) mod forecast;
 mod wire;

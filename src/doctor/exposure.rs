@@ -100,8 +100,9 @@ pub fn rule_effects(config: &Config, is_tracked: bool) -> Vec<String> {
     };
     let direct: Vec<_> = config.services.iter().filter(is_direct).map(|it| &it.name).collect();
     let bypass = (config.bypasses_conntrack() && !direct.is_empty()).then(|| {
-format!("the clients of {} bypass conntrack: rules with `ct state new`, connection limits and DNAT do not apply to them", listed(&direct, MAX_LISTED))
-});
+        let services = listed(&direct, MAX_LISTED);
+        format!("the clients of {services} bypass conntrack: rules with `ct state new`, connection limits and DNAT do not apply to them")
+    });
     bypass.into_iter().chain(foreign_source_nat(config, is_tracked)).collect()
 }
 
@@ -122,9 +123,14 @@ fn foreign_source_nat(config: &Config, is_tracked: bool) -> Option<String> {
         rules.push("a source NAT rule that nft cannot list".to_owned());
     }
     let (services, rules) = (listed(&services, MAX_LISTED), listed(&rules, MAX_LISTED));
-    (!rules.is_empty()).then(|| if config.keeps_source() {
-format!("the clients of {services} are exempt from {rules}; if the realservers rely on it, write keep_source = false in [host]")
-} else {
-format!("{rules} can hide the clients of {services} from the realservers; keep_source = true in [host] prevents that")
-})
+    let note = if config.keeps_source() {
+        format!(
+            "the clients of {services} are exempt from {rules}; if the realservers rely on it, write keep_source = false in [host]"
+        )
+    } else {
+        format!(
+            "{rules} can hide the clients of {services} from the realservers; keep_source = true in [host] prevents that"
+        )
+    };
+    (!rules.is_empty()).then_some(note)
 }

@@ -110,7 +110,7 @@ impl DoctorRun {
         Ok(modes.into_iter().flatten().chain(entry).map(target).collect())
     }
 
-    /// The interface at which the clients of an address arrive. For a routed VIP or an address on `lo`, that of the default route is assumed.
+    /// The interface at which the clients of an address arrive. For a routed VIP or an address on `lo`, the default route decides.
     fn link_of(&self, address: IpAddr) -> Result<&Link, &'static str> {
         if !self.kernel.owns(&self.config, address) && !self.kernel.local_routes.contains(&address) {
             return Err("only the director that has its address can trace it");

@@ -1,6 +1,5 @@
 //! Faults of the director's file and kernel.
 
-use std::fs;
 use std::net::{TcpStream, UdpSocket};
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! A full table of the director's kernel is no failure of its realservers.
 
-use std::fs;
 use std::process::Command;
 
 use lvsd::status::{RealserverState, Status};
