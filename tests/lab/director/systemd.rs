@@ -68,6 +68,10 @@ fn the_units_start_restart_reload_and_stop_lvsd() {
     let started = table();
     assert!(started.contains("-a -t 192.0.2.205:80 -r 192.0.2.101:80 -m -w 1"), "{started}");
 
+    // The sandbox allows all that the doctor's trace needs. The realserver does not exist.
+    let doctor = String::from_utf8(Command::new("lvsd").arg("doctor").output().unwrap().stdout).unwrap();
+    assert!(doctor.contains("the probe left this director"), "{doctor}");
+
     let first = main_pid().unwrap();
     kill(first, Signal::SIGKILL).unwrap();
     until("systemd has restarted lvsd", || main_pid().is_some_and(|pid| pid != first));
