@@ -80,7 +80,9 @@ impl Plan {
             .sysctls
             .iter()
             .filter(|(sysctl, value)| self.before.sysctls.get(sysctl) != Some(value));
-        set.filter_map(|(sysctl, value)| sysctl.side_effect(value)).collect()
+        let end = KernelChange::Sysctl(Sysctl::IpvsConntrack, false.into());
+        let ended = self.changes.contains(&end).then(|| Sysctl::IpvsConntrack.side_effect(&false.into()));
+        set.map(|(sysctl, value)| sysctl.side_effect(value)).chain(ended).flatten().collect()
     }
 
     /// Summarises the planned changes to the kernel, with a count for each kind.

@@ -22,6 +22,10 @@ impl Sysctl {
                 "this machine routes between all its networks, and ignores router advertisements unless accept_ra is 2; without a \
                  firewall, neighbours can reach every port of the hosts behind it"
             }
+            Self::IpvsConntrack if *value == false.into() => {
+                "a stateful firewall drops plain NAT unless [host] has conntrack = true; without notrack = true, a masquerade rule of the \
+                 host can break open connections by direct routing"
+            }
             Self::IpvsConntrack => {
                 "each NAT connection of any service takes a conntrack entry; direct routing and tunnels do too, where they cannot bypass \
                  conntrack, and a client that reuses its port then waits a second"

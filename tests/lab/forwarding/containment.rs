@@ -33,6 +33,10 @@ fn source_nat_leaves_other_services_working_behind_a_firewall() {
     assert!(!host.topology.director.run(["nft", "list", "ruleset"]).contains("notrack"));
     reload(&director, &host.file(&ways));
     assert_eq!(ways.map(|way| host.serves(way)), [true; 3]);
+    director.write(&host.file(&[Dr, Tunnel]));
+    assert!(
+        String::from_utf8(director.plan().stderr).unwrap().contains("vs.conntrack = 0: a stateful firewall")
+    );
     // The removed service is still draining.
     reload(&director, &host.file(&[Dr, Tunnel]));
     assert_eq!(ways.map(|way| host.serves(way)), [true, true, false]);
