@@ -8,7 +8,7 @@ use ipvs::{Endpoint, Forward, Protocol, ServiceId};
 
 use super::DoctorRun;
 use crate::config::{Config, VirtualService};
-use crate::kernel::nat::ruleset::{ForeignRules, has_legacy_table, has_word};
+use crate::kernel::nat::foreign_rules::{ForeignRules, has_legacy_table, has_word};
 use crate::support::format::listed;
 
 /// How many ports, networks, rules or services a note names.

@@ -14,7 +14,7 @@ use super::DoctorRun;
 use crate::config::text::shell_word;
 use crate::config::{Interface, Realserver, VirtualService};
 use crate::kernel::host::next_hop;
-use crate::kernel::nat::ruleset::ForeignRules;
+use crate::kernel::nat::foreign_rules::ForeignRules;
 use crate::realservers::health::{Key, monitors};
 use crate::reconcile::paths::RoutingProblemKind;
 use crate::status::findings::host::rp_filter;

@@ -3,12 +3,12 @@
 //! A socket on the director passes neither `prerouting` nor `input`, and its answers are not forwarded. This probe is therefore injected at
 //! the VIP's interface, and traced by nftables. It sends an ACK and a FIN too, since a stateful firewall can accept the SYN and drop those.
 //!
-//! `targets` selects the probes, `table` prepares nftables, and `tracer` sends the packets. `journey` reads a packet's trace, `explain`
+//! `targets` selects the probes, `table` prepares nftables, and `tracer` sends the packets. `packet_trace` reads their events, `explain`
 //! makes a finding of it, and `firewall` writes the command that corrects the fault.
 
 mod explain;
 mod firewall;
-mod journey;
+mod packet_trace;
 mod table;
 mod targets;
 mod tracer;
@@ -24,7 +24,7 @@ use super::DoctorRun;
 use crate::config::{Name, VirtualService};
 use crate::kernel::connections;
 use crate::kernel::host::next_hop;
-use crate::kernel::nat::ruleset::{ForeignRules, has_legacy_table, has_word};
+use crate::kernel::nat::foreign_rules::{ForeignRules, has_legacy_table, has_word};
 use crate::kernel::routing::HostRoute;
 use crate::status::findings::Code;
 use crate::status::{Diagnosis, Finding};
@@ -61,7 +61,7 @@ impl DoctorRun {
         diagnosis.notes.extend(missing_routes(&attempts));
 
         let works = |it: &(Target<'_>, Attempt)| {
-            it.0.entrance.mode != Mode::Entry && matches!(it.1.outcome, Outcome::Passed)
+            it.0.ingress.mode != Mode::Entry && matches!(it.1.outcome, Outcome::Passed)
         };
         let working: BTreeSet<_> =
             attempts.iter().filter(|it| works(it)).map(|(it, _)| &it.service.name).collect();
@@ -91,16 +91,16 @@ impl DoctorRun {
         for family in [Family::V4, Family::V6] {
             HostRoute::remove(table::client(family));
         }
-        let mut entrances: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut by_ingress: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (service, id) in self.services().flat_map(|it| it.ids.iter().map(move |id| (it, *id))) {
             for target in
                 self.targets(service, id).inspect_err(|why| skipped.add(service, *why)).unwrap_or_default()
             {
-                entrances.entry(target.entrance).or_default().push(target);
+                by_ingress.entry(target.ingress).or_default().push(target);
             }
         }
         let (deadline, mut attempts) = (Instant::now() + TIME_LIMIT, Vec::new());
-        for (entrance, targets) in entrances {
+        for (ingress, targets) in by_ingress {
             let mut tracer = None;
             for target in targets {
                 if Instant::now() > deadline {
@@ -108,7 +108,7 @@ impl DoctorRun {
                     continue;
                 }
                 match tracer
-                    .get_or_insert_with(|| Tracer::open(entrance))
+                    .get_or_insert_with(|| Tracer::open(ingress))
                     .as_mut()
                     .map(|it| trace(it, &target))
                 {
@@ -152,7 +152,7 @@ impl DoctorRun {
                 Some(Explanation::Cause(it) | Explanation::Symptom(it)) => findings.push(it),
                 Some(Explanation::NeedsKey(it, key)) => _ = keys.entry(key).or_insert(it),
                 Some(Explanation::Inconclusive(why)) => skipped.add(target.service, why),
-                None if target.entrance.mode != Mode::Entry => {}
+                None if target.ingress.mode != Mode::Entry => {}
                 None if target.protocol == Protocol::Udp => {
                     skipped.add(target.service, "UDP is traced only up to IPVS")
                 }
@@ -223,7 +223,7 @@ impl DoctorRun {
 /// Connects up to once for each realserver. Returns the first failure, or else the connection that went furthest.
 fn trace(tracer: &mut Tracer, target: &Target<'_>) -> anyhow::Result<Attempt> {
     let mut best = tracer.connect(target)?;
-    let count = if target.entrance.mode == Mode::Entry { 1 } else { target.serving.min(MAX_CONNECTIONS) };
+    let count = if target.ingress.mode == Mode::Entry { 1 } else { target.serving.min(MAX_CONNECTIONS) };
     let is_open = |it: &Attempt| matches!(it.outcome, Outcome::OtherServer | Outcome::Unanswered);
     for _ in 1..count {
         if !is_open(&best) && !matches!(best.outcome, Outcome::Passed) {
@@ -236,7 +236,7 @@ fn trace(tracer: &mut Tracer, target: &Target<'_>) -> anyhow::Result<Attempt> {
 
 /// Notes on the families in which NAT has no route to remote clients. That is no fault if all clients are in known networks.
 fn missing_routes(attempts: &[(Target<'_>, Attempt)]) -> Vec<String> {
-    let by_nat = attempts.iter().map(|(it, _)| it).filter(|it| matches!(it.entrance.mode, Mode::Nat(_)));
+    let by_nat = attempts.iter().map(|(it, _)| it).filter(|it| matches!(it.ingress.mode, Mode::Nat(_)));
     let vips: BTreeSet<_> = by_nat.map(|it| it.server.ip()).collect();
     let unrouted =
         vips.into_iter().filter(|vip| next_hop(table::client((*vip).into()), Some(*vip)).is_none());

@@ -7,16 +7,16 @@
 //! The thread replaces the whole table in one transaction, retries every second after a failure, and undoes changes by other programs.
 //! After a change, it deletes the conntrack entries whose source address no longer fits the rules. It reports all this as `NatEvent`s.
 //!
-//! For diagnoses, `ruleset` reads the rules of other programs, and `trace` receives the verdicts of all rules about a packet.
+//! For diagnoses, `foreign_rules` reads the rules of other programs, and `trace` receives the verdicts of all rules about a packet.
 
 mod chain;
 pub mod conntrack;
 #[cfg(test)]
 pub(crate) mod fake;
+pub(crate) mod foreign_rules;
 mod handle;
 pub mod nft;
 mod rules;
-pub(crate) mod ruleset;
 mod thread;
 pub(crate) mod trace;
 

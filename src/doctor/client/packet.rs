@@ -14,14 +14,14 @@ const WINDOW: u16 = u16::MAX;
 
 /// The addresses of a frame from the client to a service.
 #[derive(Clone, Copy)]
-pub(in crate::doctor) struct Envelope {
+pub(in crate::doctor) struct FrameBuilder {
     pub(in crate::doctor) sender: MacAddr,
     pub(in crate::doctor) receiver: MacAddr,
     pub(in crate::doctor) source: IpAddr,
     pub(in crate::doctor) server: SocketAddr,
 }
 
-impl Envelope {
+impl FrameBuilder {
     pub(in crate::doctor) fn segment(self, segment: Segment) -> anyhow::Result<Vec<u8>> {
         let tcp = self.ip()?.tcp(segment.port, self.server.port(), segment.sequence, WINDOW);
         let (tcp, data): (_, &[u8]) = match segment.flag {

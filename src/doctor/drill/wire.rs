@@ -15,7 +15,7 @@ use socket2::{Domain, SockFilter, Socket, Type};
 use super::Target;
 use crate::cluster::DROP_RESETS;
 use crate::config::Interface;
-use crate::doctor::client::packet::Envelope;
+use crate::doctor::client::packet::FrameBuilder;
 use crate::doctor::client::{Flag, PORTS, Segment};
 use crate::kernel::address::Addresses;
 use crate::kernel::neighbour::MacAddr;
@@ -132,7 +132,7 @@ impl Wire {
     }
 
     fn frame(&self, receiver: MacAddr, segment: Segment) -> anyhow::Result<Vec<u8>> {
-        Envelope { sender: self.mac, receiver, source: self.source, server: self.server }.segment(segment)
+        FrameBuilder { sender: self.mac, receiver, source: self.source, server: self.server }.segment(segment)
     }
 
     /// Returns the received segments, and updates the VIP's owner from ARP and neighbour advertisements.

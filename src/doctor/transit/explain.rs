@@ -5,16 +5,16 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipvs::{Forward, ServiceId};
 
-use super::firewall::{Culprit, Packets, text};
-use super::journey::{Headers, Journey};
+use super::firewall::{BlockingRule, Packets, text};
+use super::packet_trace::{Headers, PacketTrace};
 use super::table::{self, Checkpoint, Mode};
 use super::targets::Target;
 use super::tracer::{Attempt, Outcome, Step};
 use crate::config::text::shell_word;
 use crate::doctor::DoctorRun;
 use crate::kernel::host::next_hop;
+use crate::kernel::nat::foreign_rules::{ForeignRules, has_legacy_table, has_word};
 use crate::kernel::nat::ip_keyword;
-use crate::kernel::nat::ruleset::{ForeignRules, has_legacy_table, has_word};
 use crate::kernel::sysctl::{Sysctl, Sysctls};
 use crate::status::Finding;
 use crate::status::findings::{Code, enable_host_key};
@@ -61,7 +61,7 @@ impl Explainer<'_> {
             ),
             Outcome::Unmarked => Explanation::Cause(self.unmarked()?),
             Outcome::Diverted => self.diverted(first),
-            Outcome::Lost(step, journey) => self.lost(*step, journey),
+            Outcome::Lost(step, trace) => self.lost(*step, trace),
         })
     }
 
@@ -89,7 +89,7 @@ impl Explainer<'_> {
         ))
     }
 
-    fn diverted(&self, first: &Journey) -> Explanation {
+    fn diverted(&self, first: &PacketTrace) -> Explanation {
         let Target { server, protocol, .. } = self.target;
         let Some(to) =
             first.headers_at(Checkpoint::Routing).map(|it| it.destination).filter(|to| *to != server)
@@ -103,7 +103,7 @@ impl Explainer<'_> {
             return Explanation::Symptom(self.finding(Code::PacketsDiverted, what, command));
         };
         let packets = Packets { protocol: Some(protocol), are_answers: false, endpoints: [server].into() };
-        let (by, command) = match self.culprit(first, &["dnat", "redirect"]) {
+        let (by, command) = match self.blocking_rule(first, &["dnat", "redirect"]) {
             Some(it) => (it.describe(), it.remedy(&packets, Some(Checkpoint::Prerouting)).1),
             None if has_legacy_table(server.is_ipv4(), "nat") => {
                 ("iptables-legacy".into(), packets.iptables("-legacy", "nat", "PREROUTING"))
@@ -115,29 +115,29 @@ impl Explainer<'_> {
     }
 
     /// The first rule with one of these statements that a packet has matched.
-    fn culprit<'a>(&'a self, journey: &'a Journey, statements: &[&str]) -> Option<Culprit<'a>> {
-        Culprit::new(
-            journey.up_to(|it| statements.iter().any(|word| has_word(text(self.rules, it), word)))?,
+    fn blocking_rule<'a>(&'a self, trace: &'a PacketTrace, statements: &[&str]) -> Option<BlockingRule<'a>> {
+        BlockingRule::new(
+            trace.up_to(|it| statements.iter().any(|word| has_word(text(self.rules, it), word)))?,
             self.rules,
         )
     }
 
-    fn lost(&self, step: Step, journey: &Journey) -> Explanation {
-        let (hook, server) = (journey.reached(), self.target.server);
+    fn lost(&self, step: Step, trace: &PacketTrace) -> Explanation {
+        let (hook, server) = (trace.reached(), self.target.server);
         let code = match step {
             Step::Answer => Code::NatAnswersDropped,
             Step::Fin => Code::FinsDropped,
             Step::First | Step::Ack => Code::PacketsDropped,
         };
-        let packets = self.packets(step, journey);
+        let packets = self.packets(step, trace);
         let name = match hook {
             Some(Checkpoint::Departure) => "egress",
             Some(Checkpoint::Ipvs | Checkpoint::Delivery) => "input",
             hook => hook.map_or("ingress", Into::into),
         };
         let is_filter = matches!(hook, Some(Checkpoint::Input | Checkpoint::Forward | Checkpoint::Output));
-        let culprit = journey.dropped_in().and_then(|it| Culprit::new(it, self.rules));
-        let (by, is_stateful, (own_code, command)) = match &culprit {
+        let blocking_rule = trace.dropped_in().and_then(|it| BlockingRule::new(it, self.rules));
+        let (by, is_stateful, (own_code, command)) = match &blocking_rule {
             Some(it) if it.is_proxy() => {
                 return Explanation::Inconclusive(format!("{} answers the handshake", it.describe()));
             }
@@ -147,13 +147,15 @@ impl Explainer<'_> {
                 self.run.host.sysctl("netfilter/nf_conntrack_count") > Some(0),
                 (None, packets.iptables("-legacy", "filter", &name.to_uppercase())),
             ),
-            None => return self.lost_without_rule(code, step, journey),
+            None => return self.lost_without_rule(code, step, trace),
         };
         let mut what = format!("{step} is dropped at {name}, by {by}");
         if step == Step::First {
-            let may_select = culprit.as_ref().is_none_or(Culprit::may_select_clients);
-            if may_select && self.has_clients || culprit.is_some_and(|it| it.selects_clients(server.port())) {
-                let client = table::client(self.target.entrance.family);
+            let may_select = blocking_rule.as_ref().is_none_or(BlockingRule::may_select_clients);
+            if may_select && self.has_clients
+                || blocking_rule.is_some_and(|it| it.selects_clients(server.port()))
+            {
+                let client = table::client(self.target.ingress.family);
                 return Explanation::Inconclusive(format!(
                     "the firewall selects clients by address, and drops {client} in {by}"
                 ));
@@ -179,7 +181,7 @@ impl Explainer<'_> {
 
     /// The key that reconciles the service with a stateful firewall, unless it is set already or would harm another service.
     fn missing_key(&self) -> Option<Key> {
-        match self.target.entrance.mode {
+        match self.target.ingress.mode {
             _ if self.drops_untracked => None,
             Mode::Nat(_) if self.run.host.sysctl("ipv4/vs/conntrack") == Some(0) => Some(Key::Conntrack),
             Mode::Direct(_) if !self.run.config.bypasses_conntrack() => Some(Key::Notrack),
@@ -187,16 +189,16 @@ impl Explainer<'_> {
         }
     }
 
-    fn lost_without_rule(&self, code: Code, step: Step, journey: &Journey) -> Explanation {
+    fn lost_without_rule(&self, code: Code, step: Step, trace: &PacketTrace) -> Explanation {
         let interface = self
             .run
             .kernel
-            .interface(self.target.entrance.interface)
+            .interface(self.target.ingress.interface)
             .map(|it| shell_word(it.as_str()))
             .unwrap_or_default();
-        let (place, command) = match journey.reached() {
+        let (place, command) = match trace.reached() {
             Some(Checkpoint::Routing) => {
-                match self.closed_interface(journey).filter(|_| step == Step::Answer) {
+                match self.closed_interface(trace).filter(|_| step == Step::Answer) {
                     Some(sysctl) => (
                         format!("in routing, because {sysctl} is 0"),
                         format!("sysctl -w {}=1", shell_word(&sysctl.to_string())),
@@ -229,7 +231,7 @@ impl Explainer<'_> {
     }
 
     /// The sysctl that keeps the interface of a realserver's answer from forwarding. Only IPv4 has such a switch.
-    fn closed_interface(&self, answer: &Journey) -> Option<Sysctl> {
+    fn closed_interface(&self, answer: &PacketTrace) -> Option<Sysctl> {
         let realserver = Some(answer.headers_at(Checkpoint::Routing)?.source.ip()).filter(IpAddr::is_ipv4)?;
         let sysctl =
             Sysctl::Ipv4Forwarding(self.run.kernel.interface(next_hop(realserver, None)?.interface)?.clone());
@@ -242,10 +244,10 @@ impl Explainer<'_> {
     }
 
     /// The packets of this service that look like the lost one at the place of the loss. They include those of the other realservers.
-    fn packets(&self, step: Step, journey: &Journey) -> Packets {
+    fn packets(&self, step: Step, trace: &PacketTrace) -> Packets {
         let Target { service, server, protocol, .. } = self.target;
         let are_answers = step == Step::Answer;
-        let last = journey.events.iter().rev().find_map(|it| Headers::parse(&it.headers));
+        let last = trace.events.iter().rev().find_map(|it| Headers::parse(&it.headers));
         let Some((last, seen)) = last
             .map(|it| (it, if are_answers { it.source } else { it.destination }))
             .filter(|(_, it)| *it != server)

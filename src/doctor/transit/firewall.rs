@@ -7,8 +7,8 @@ use ipvs::Protocol;
 
 use super::table::Checkpoint;
 use crate::config::text::shell_word;
+use crate::kernel::nat::foreign_rules::{ChainId, ForeignRules, has_word};
 use crate::kernel::nat::ip_keyword;
-use crate::kernel::nat::ruleset::{ChainId, ForeignRules, has_word};
 use crate::kernel::nat::trace::Event;
 use crate::status::findings::Code;
 
@@ -98,7 +98,7 @@ impl Packets {
 }
 
 /// The rule or policy of another program that has stopped a packet.
-pub(super) struct Culprit<'a> {
+pub(super) struct BlockingRule<'a> {
     /// The packet's events from the base chain to this rule.
     events: &'a [Event],
     base: &'a ChainId,
@@ -106,7 +106,7 @@ pub(super) struct Culprit<'a> {
     rules: &'a ForeignRules,
 }
 
-impl<'a> Culprit<'a> {
+impl<'a> BlockingRule<'a> {
     pub(super) fn new(events: &'a [Event], rules: &'a ForeignRules) -> Option<Self> {
         Some(Self { events, base: &events.first()?.chain, last: events.last()?, rules })
     }

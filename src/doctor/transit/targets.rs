@@ -13,9 +13,9 @@ use crate::kernel::neighbour::MacAddr;
 use crate::kernel::{ADVERTISED_INTERFACE, Link};
 use crate::realservers::health::Key;
 
-/// Where and how probes enter. Probes with the same entrance share one nftables table.
+/// Where and how probes enter. Probes with the same ingress share one nftables table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entrance {
+pub(super) struct Ingress {
     pub(super) interface: u32,
     pub(super) mac: MacAddr,
     pub(super) family: Family,
@@ -29,7 +29,7 @@ pub(super) struct Target<'a> {
     pub(super) id: ServiceId,
     pub(super) server: SocketAddr,
     pub(super) protocol: Protocol,
-    pub(super) entrance: Entrance,
+    pub(super) ingress: Ingress,
     pub(super) has_own_server: bool,
     /// The number of realservers that get new connections.
     pub(super) serving: usize,
@@ -103,7 +103,7 @@ impl DoctorRun {
             id,
             server,
             protocol,
-            entrance: Entrance { interface: link.index, mac, family, mode },
+            ingress: Ingress { interface: link.index, mac, family, mode },
             has_own_server: !own.is_empty(),
             serving: own.len() + remote.len(),
         };

@@ -10,10 +10,10 @@ use ipvs::{Forward, Protocol, ServiceId};
 use nix::libc;
 use socket2::{Domain, Socket, Type};
 
-use super::journey::{Headers, Journey};
+use super::packet_trace::{Headers, PacketTrace};
 use super::table::{self, Checkpoint, Mode, Table};
-use super::targets::{Entrance, Target};
-use crate::doctor::client::packet::Envelope;
+use super::targets::{Ingress, Target};
+use crate::doctor::client::packet::FrameBuilder;
 use crate::doctor::client::{Client, Flag, PORTS, Segment};
 use crate::kernel::host::next_hop;
 use crate::kernel::nat::trace::Trace;
@@ -47,18 +47,18 @@ pub(super) enum Outcome {
     Diverted,
     /// The first packet has reached IPVS without the firewall mark of its service.
     Unmarked,
-    Lost(Step, Journey),
+    Lost(Step, PacketTrace),
 }
 
 /// The result of one connection.
 #[derive(Debug)]
 pub(super) struct Attempt {
-    pub(super) first: Journey,
+    pub(super) first: PacketTrace,
     pub(super) outcome: Outcome,
 }
 
 pub(super) struct Tracer {
-    entrance: Entrance,
+    ingress: Ingress,
     sequence: u32,
     ports: Box<dyn Iterator<Item = u16>>,
     injector: Injector,
@@ -69,8 +69,8 @@ pub(super) struct Tracer {
 }
 
 impl Tracer {
-    pub(super) fn open(entrance: Entrance) -> anyhow::Result<Self> {
-        let Entrance { interface, family, mode, .. } = entrance;
+    pub(super) fn open(ingress: Ingress) -> anyhow::Result<Self> {
+        let Ingress { interface, family, mode, .. } = ingress;
         let (client, sequence) = (table::client(family), u32::from_ne_bytes(random()?));
         let injector =
             Injector::open(interface).context("inject packets, which needs CAP_BPF and Linux 5.8")?;
@@ -83,7 +83,7 @@ impl Tracer {
             .context("add a route for the probe")?;
         let domain = Domain::for_address(SocketAddr::new(client, 0));
         Ok(Self {
-            entrance,
+            ingress,
             sequence,
             ports: Box::new(PORTS.cycle().skip(u16::from_ne_bytes(random()?).into())),
             injector,
@@ -115,7 +115,7 @@ impl Tracer {
     }
 
     /// The outcome of a connection, if its first packet decides it.
-    fn judge_first(&self, target: &Target<'_>, first: &Journey) -> Option<Outcome> {
+    fn judge_first(&self, target: &Target<'_>, first: &PacketTrace) -> Option<Outcome> {
         if first.headers_at(Checkpoint::Routing).is_some_and(|it| it.destination != target.server) {
             return Some(Outcome::Diverted);
         }
@@ -127,7 +127,7 @@ impl Tracer {
         let is_nat = first
             .headers_at(Checkpoint::Departure)
             .is_some_and(|it| it.tcp.is_some() && it.destination != target.server);
-        match (first.reached(), self.entrance.mode) {
+        match (first.reached(), self.ingress.mode) {
             _ if first.dropped_in().is_some() => Some(Outcome::Lost(Step::First, first.clone())),
             (Some(Checkpoint::Ipvs), Mode::Entry) => Some(Outcome::Passed),
             (Some(Checkpoint::Delivery), _) if target.has_own_server => Some(Outcome::OtherServer),
@@ -145,13 +145,13 @@ impl Tracer {
         target: &Target<'_>,
         client: &mut Client,
         port: u16,
-        answer: Journey,
+        answer: PacketTrace,
     ) -> anyhow::Result<Outcome> {
         let syn_ack = answer.headers_at(Checkpoint::Prerouting).and_then(|it| it.tcp);
         let Some(syn_ack) = syn_ack.filter(|it| it.flag == Flag::Syn) else { return Ok(Outcome::Unanswered) };
         let is_for_client =
             answer.headers_at(Checkpoint::Departure).is_some_and(|it| it.source == target.server);
-        if matches!(self.entrance.mode, Mode::Nat(_)) && !is_for_client {
+        if matches!(self.ingress.mode, Mode::Nat(_)) && !is_for_client {
             return Ok(Outcome::Lost(Step::Answer, answer));
         }
         client.receive(Instant::now(), Segment { port, ..syn_ack });
@@ -168,18 +168,18 @@ impl Tracer {
         Ok(Outcome::Passed)
     }
 
-    fn envelope(&self, target: &Target<'_>) -> Envelope {
-        let Entrance { mac, family, .. } = self.entrance;
-        Envelope { sender: mac, receiver: mac, source: table::client(family), server: target.server }
+    fn builder(&self, target: &Target<'_>) -> FrameBuilder {
+        let Ingress { mac, family, .. } = self.ingress;
+        FrameBuilder { sender: mac, receiver: mac, source: table::client(family), server: target.server }
     }
 
-    /// Injects a packet. Returns its journey and, for a SYN, the journey of the answer.
-    fn send(&mut self, target: &Target<'_>, segment: Segment) -> anyhow::Result<[Journey; 2]> {
-        let envelope = self.envelope(target);
+    /// Injects a packet. Returns its trace and, for a SYN, the trace of the answer.
+    fn send(&mut self, target: &Target<'_>, segment: Segment) -> anyhow::Result<[PacketTrace; 2]> {
+        let builder = self.builder(target);
         let frame = if target.protocol == Protocol::Udp {
-            envelope.datagram(segment.port)
+            builder.datagram(segment.port)
         } else {
-            envelope.segment(segment)
+            builder.segment(segment)
         };
         // Discard what earlier packets have caused.
         self.trace.receive(Duration::ZERO)?;
@@ -192,11 +192,11 @@ impl Tracer {
         };
         let is_request = |it: Headers| match it.tcp {
             Some(tcp) => (tcp.flag, tcp.sequence) == (segment.flag, segment.sequence),
-            None => it.source.ip() == envelope.source || is_tunnel(it.destination.ip()),
+            None => it.source.ip() == builder.source || is_tunnel(it.destination.ip()),
         };
         let is_answer =
             |it: Segment| it.acknowledgment == self.sequence && matches!(it.flag, Flag::Syn | Flag::Reset);
-        let (mut request, mut answer) = (Journey::default(), Journey::default());
+        let (mut request, mut answer) = (PacketTrace::default(), PacketTrace::default());
         let (deadline, mut packets) = (Instant::now() + TIMEOUT, BTreeMap::new());
         while let Some(timeout) = deadline.checked_duration_since(Instant::now()) {
             for event in self.trace.receive(timeout)? {
@@ -222,11 +222,11 @@ impl Tracer {
 
     /// Ends a connection in IPVS, in conntrack and on the realserver.
     fn reset(&self, target: &Target<'_>, syn: Segment) -> anyhow::Result<()> {
-        let envelope = self.envelope(target);
-        let source = match self.entrance.mode {
+        let builder = self.builder(target);
+        let source = match self.ingress.mode {
             Mode::Entry => return Ok(()),
             Mode::Direct(source) => source,
-            Mode::Nat(_) => envelope.source,
+            Mode::Nat(_) => builder.source,
         };
         if let ServiceId::Mark { mark, .. } = target.id {
             self.raw.set_mark(mark.get())?;
@@ -234,9 +234,9 @@ impl Tracer {
         // Only the exact sequence number counts (RFC 5961), which depends on whether the FIN has arrived.
         for sequence in [self.sequence, self.sequence.wrapping_add(1)] {
             let reset = Segment { flag: Flag::Reset, sequence, ..syn };
-            self.injector.inject(&envelope.segment(reset)?).context("inject a packet")?;
+            self.injector.inject(&builder.segment(reset)?).context("inject a packet")?;
             // The firewall may drop that reset. IPVS also takes local packets, which do not pass `input`.
-            let frame = Envelope { source, ..envelope }.segment(reset)?;
+            let frame = FrameBuilder { source, ..builder }.segment(reset)?;
             let packet = frame.get(Ethernet2Header::LEN..).unwrap_or_default();
             drop(self.raw.send_to(packet, &SocketAddr::new(target.server.ip(), 0).into()));
         }

@@ -10,8 +10,8 @@ use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{setsockopt, sockopt};
 
+use super::foreign_rules::ChainId;
 use super::nft::HEADER;
-use super::ruleset::ChainId;
 use crate::kernel::netlink::{Subscription, messages};
 use crate::kernel::rtnetlink::attribute;
 

@@ -34,7 +34,7 @@ impl Headers {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Journey {
+pub(super) struct PacketTrace {
     pub(super) events: Vec<Event>,
 }
 
@@ -42,7 +42,7 @@ fn checkpoint(event: &Event) -> Option<Checkpoint> {
     event.chain.name.parse().ok().filter(|_| event.chain.table == table::NAME)
 }
 
-impl Journey {
+impl PacketTrace {
     /// The last checkpoint that the packet has reached.
     pub(super) fn reached(&self) -> Option<Checkpoint> {
         self.events.iter().rev().find_map(checkpoint)
