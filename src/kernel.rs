@@ -61,7 +61,7 @@ use crate::support::threads;
 use crate::support::watchdog::{Component, Watchdog};
 use neighbour::watch::{Claim, Transmit};
 
-pub use connection_sample::{ConnectionSample, SampledConnections};
+pub use connection_sample::{ConnectionSample, SampledConnections, client_connections};
 pub use counters::{Counters, DestinationCounters, ServiceCounters};
 pub use error::{KernelError, error_text};
 pub use expiry::connections;

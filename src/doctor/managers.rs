@@ -156,9 +156,8 @@ fn firewalld(status: &Status) -> Vec<Finding> {
                 continue;
             };
             if !open.iter().any(|ports| includes(ports, port, &service.protocol).unwrap_or(false)) {
-                let add = format!("{option} --add-port={port}/{}", service.protocol);
                 let what = format!("firewalld does not open port {port} on {interface}");
-                let command = format!("firewall-cmd {add} && firewall-cmd --permanent {add}");
+                let command = firewalld_command(&option, port, &service.protocol);
                 findings.push(Code::FirewalldBlocksPort.finding(
                     Object::Service(service.name.clone()),
                     what,
@@ -173,8 +172,19 @@ fn firewalld(status: &Status) -> Vec<Finding> {
 /// Whether a firewalld port specification, such as `80/tcp` or `5060-5080/udp`, covers the port.
 fn includes(ports: &str, port: u16, protocol: &str) -> Option<bool> {
     let range = ports.strip_suffix(protocol)?.strip_suffix('/')?;
+    Some(is_in_range(range, port))
+}
+
+/// Whether a port or a range of ports, such as `80` or `5060-5080`, covers the port.
+pub(super) fn is_in_range(range: &str, port: u16) -> bool {
     let (first, last) = range.split_once('-').unwrap_or((range, range));
-    Some((first.parse().ok()?..=last.parse().ok()?).contains(&port))
+    first.parse().is_ok_and(|first: u16| first <= port) && last.parse().is_ok_and(|last: u16| port <= last)
+}
+
+/// The command that opens a port in firewalld, now and permanently. `zone` is the option `--zone=NAME`.
+pub(super) fn firewalld_command(zone: &str, port: u16, protocol: &str) -> String {
+    let add = format!("{zone} --add-port={port}/{protocol}");
+    format!("firewall-cmd {add} && firewall-cmd --permanent {add}")
 }
 
 fn docker(status: &Status) -> Option<Finding> {

@@ -17,12 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use healthcheck::NAT_SOURCES;
 use ipvs::{Family, Forward, Protocol};
 
 use super::DoctorRun;
 use crate::config::{Name, VirtualService};
-use crate::kernel::connections;
+use crate::kernel::client_connections;
 use crate::kernel::host::next_hop;
 use crate::kernel::nat::foreign_rules::{ForeignRules, has_legacy_table, has_word};
 use crate::kernel::routing::HostRoute;
@@ -39,9 +38,6 @@ use tracer::{Attempt, Outcome, Tracer};
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// The maximum number of connections to a target. The scheduler selects their realservers, which a firewall may treat differently.
 const MAX_CONNECTIONS: usize = 4;
-
-/// How many entries of the IPVS connection table are searched for real clients.
-const MAX_ENTRIES: usize = 10_000;
 
 /// The services that were not examined completely, by reason.
 #[derive(Default)]
@@ -181,12 +177,8 @@ impl DoctorRun {
 
     /// The addresses and ports at which IPVS has connections of real clients.
     fn with_clients(&self) -> BTreeSet<SocketAddr> {
-        let own = self.kernel.own_addresses();
-        let is_client =
-            |it: IpAddr| !own.contains(&it) && !NAT_SOURCES.contains(&it) && it != table::client(it.into());
-        connections(|it| Some(is_client(it.source.address()).then(|| it.virtual_.into())))
-            .take(MAX_ENTRIES)
-            .flatten()
+        let is_probe = |source: IpAddr| source == table::client(source.into());
+        client_connections(&self.kernel, |it| (!is_probe(it.source.address())).then(|| it.virtual_.into()))
             .collect()
     }
 

@@ -22,17 +22,28 @@ pub struct SampledConnections {
     pub idle: Option<Duration>,
 }
 
-/// Samples the connection table, without the connections of this machine's own checks.
-pub(super) fn read(state: &KernelState, timeouts: Timeouts) -> ConnectionSample {
+/// Passes the first entries of the connection table to `select`, except the connections of this machine's own checks.
+pub fn client_connections<T>(
+    state: &KernelState,
+    select: impl Fn(ConnectionEntry<'_>) -> Option<T>,
+) -> impl Iterator<Item = T> {
     let own = state.own_addresses();
-    let entries = connections(|entry| {
+    let entries = connections(move |entry| {
         let source = entry.source.address();
+        Some(if own.contains(&source) || NAT_SOURCES.contains(&source) { None } else { select(entry) })
+    });
+    entries.take(MAX_ENTRIES).flatten()
+}
+
+/// Samples the TCP connections of clients.
+pub(super) fn read(state: &KernelState, timeouts: Timeouts) -> ConnectionSample {
+    let entries = client_connections(state, |entry| {
         // A persistence template has no source port.
-        let is_client = entry.source.port() != 0 && !own.contains(&source) && !NAT_SOURCES.contains(&source);
-        Some((entry.kind == "TCP" && is_client).then(|| (entry.virtual_, idle_time(&entry, timeouts))))
+        (entry.kind == "TCP" && entry.source.port() != 0)
+            .then(|| (entry.virtual_, idle_time(&entry, timeouts)))
     });
     let mut sample = ConnectionSample::new();
-    for (service, idle) in entries.take(MAX_ENTRIES).flatten() {
+    for (service, idle) in entries {
         let sampled = sample.entry(service).or_default();
         sampled.half_open += u64::from(idle.is_none());
         sampled.idle = sampled.idle.into_iter().chain(idle).min();

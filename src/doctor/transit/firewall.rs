@@ -7,6 +7,7 @@ use ipvs::Protocol;
 
 use super::table::Checkpoint;
 use crate::config::text::shell_word;
+use crate::doctor::managers::{firewalld_command, is_in_range};
 use crate::kernel::nat::foreign_rules::{ChainId, ForeignRules, has_word};
 use crate::kernel::nat::ip_keyword;
 use crate::kernel::nat::trace::Event;
@@ -91,8 +92,7 @@ impl Packets {
     fn firewalld(&self, zone: &str) -> String {
         self.commands(|port, _| {
             let (protocol, port) = port.unwrap_or_default();
-            let add = format!("--zone={} --add-port={port}/{protocol}", shell_word(zone));
-            format!("firewall-cmd {add} && firewall-cmd --permanent {add}")
+            firewalld_command(&format!("--zone={}", shell_word(zone)), port, protocol)
         })
     }
 }
@@ -138,7 +138,7 @@ impl<'a> BlockingRule<'a> {
             || is_default && visited.any(|chain| chain.rules.values().any(accepts_established))
     }
 
-    /// Whether the firewall admits some clients to this port by their address, so that the probe's fate says nothing about them.
+    /// Whether the firewall admits some clients to this port by their address, so that the probe's loss says nothing about them.
     pub(super) fn selects_clients(&self, port: u16) -> bool {
         let table: Vec<_> = self.rules.rules().filter(|(chain, _)| chain.is_in_table_of(self.base)).collect();
         // firewalld calls the chain of a zone, whose name begins the names of the zone's other chains.
@@ -179,10 +179,9 @@ impl<'a> BlockingRule<'a> {
         let is_iptables = ["ip", "ip6"].contains(&family.as_str())
             && ["filter", "nat", "mangle", "raw", "security"].contains(&table.as_str())
             && ["PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"].contains(&name.as_str());
-        // A port opens a zone only after its rules that deny.
-        if let Some(zone) = zone.filter(|_| {
-            table == "firewalld"
-                && self.visited().any(|it| zone.is_some_and(|zone| it == format!("filter_IN_{zone}_allow")))
+        // Opening the port helps only if the packet has reached the zone's `allow` chain, which follows its `deny` chain.
+        if let Some(zone) = zone.filter(|zone| {
+            table == "firewalld" && self.visited().any(|it| it == format!("filter_IN_{zone}_allow"))
         }) {
             (Some(Code::FirewalldBlocksPort), packets.firewalld(zone))
         } else if table == "firewalld" {
@@ -207,12 +206,8 @@ pub(super) fn text<'a>(rules: &'a ForeignRules, event: &Event) -> &'a str {
 
 /// Whether a rule names a destination port, alone or in a range.
 pub(super) fn has_port(rule: &str, port: u16) -> bool {
-    let includes = |word: &str| {
-        let (first, last) = word.split_once('-').unwrap_or((word, word));
-        first.parse().is_ok_and(|first: u16| first <= port)
-            && last.parse().is_ok_and(|last: u16| port <= last)
-    };
-    rule.split_once("dport").is_some_and(|(_, ports)| ports.split([' ', ',', '{', '}']).any(includes))
+    rule.split_once("dport")
+        .is_some_and(|(_, ports)| ports.split([' ', ',', '{', '}']).any(|it| is_in_range(it, port)))
 }
 
 /// Whether a rule matches source addresses other than link-local ones.

@@ -114,7 +114,7 @@ impl Table {
     pub(super) fn install(family: Family, mode: Mode, sequence: u32) -> Result<Self, nft::Error> {
         let mut script = format!(
             "{}table inet {NAME} {{\nset alive {{ type nf_proto; timeout {LIFETIME}; elements = {{ ipv4, ipv6 }}; }}\n",
-            deletion()
+            nft::deletion(NAME)
         );
         for &checkpoint in Checkpoint::VARIANTS {
             let (name, (hook, priority)) = (<&str>::from(checkpoint), checkpoint.hook());
@@ -130,12 +130,8 @@ impl Table {
 
 impl Drop for Table {
     fn drop(&mut self) {
-        if let Err(error) = nft::run(&["-f", "-"], &deletion()) {
+        if let Err(error) = nft::run(&["-f", "-"], &nft::deletion(NAME)) {
             tracing::warn!(%error, "the table {NAME} stays, but its rules expire");
         }
     }
-}
-
-fn deletion() -> String {
-    format!("add table inet {NAME}\ndelete table inet {NAME}\n")
 }

@@ -91,6 +91,14 @@ pub(super) struct Task {
     pub(super) is_stopping: bool,
 }
 
+impl State {
+    /// Whether installing the current revision of the NAT rules has not been attempted yet.
+    fn is_new(&self) -> bool {
+        self.installed != self.revision
+            && self.failure.as_ref().is_none_or(|failure| failure.revision != self.revision)
+    }
+}
+
 impl Requested {
     fn rules(&self) -> Vec<Rule> {
         self.rule_set.rules(&self.vips)
@@ -251,15 +259,21 @@ impl Shared {
         std::mem::take(&mut self.lock().released)
     }
 
+    /// Whether new rules or a stop wait for the `rules` thread.
+    pub(super) fn has_urgent_work(&self) -> bool {
+        let state = self.lock();
+        state.is_new() || state.is_stopping
+    }
+
     pub(super) fn task(&self) -> Task {
         let state = self.lock();
         let is_installed = state.installed == state.revision;
-        let is_failed = state.failure.as_ref().is_some_and(|failure| failure.revision == state.revision);
+
         Task {
             rules: state.is_configured.then(|| state.requested.rules()),
             revision: state.revision,
             is_installed,
-            is_new: !is_installed && !is_failed,
+            is_new: state.is_new(),
             is_stopping: state.is_stopping,
         }
     }

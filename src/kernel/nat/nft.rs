@@ -192,8 +192,7 @@ pub fn installed_rules() -> Result<Vec<InstalledRule>, Error> {
 
 /// An `nft` script that atomically replaces lvsd's table, or deletes it if there are no rules.
 pub(super) fn script(rules: &[InstalledRule]) -> String {
-    // nft's `delete table` fails if the table does not exist, so add it first.
-    let mut script = format!("add table {FAMILY} {TABLE}\ndelete table {FAMILY} {TABLE}\n");
+    let mut script = deletion(TABLE);
     if rules.is_empty() {
         return script;
     }
@@ -215,6 +214,11 @@ pub(super) fn script(rules: &[InstalledRule]) -> String {
     }
     script.push_str("}\n");
     script
+}
+
+/// An `nft` script that deletes a table. `delete table` fails if the table does not exist, so the script adds it first.
+pub(crate) fn deletion(table: &str) -> String {
+    format!("add table {FAMILY} {table}\ndelete table {FAMILY} {table}\n")
 }
 
 /// Parses the output of `nft list table`.

@@ -146,14 +146,23 @@ impl Match {
             }
             Self::ForLocalNode(Some(mark)) => format!("meta priority {} meta mark {mark}", priority()),
             Self::OwnClient(protocol, endpoint) => {
-                let (ip, vip, protocol) =
-                    (ip_keyword(endpoint.family()), endpoint.address(), protocol.name());
-                match endpoint.port() {
-                    0 => format!("{ip} saddr {vip} {ip} daddr {vip} meta l4proto {protocol}"),
-                    port => format!("{ip} saddr {vip} {ip} daddr {vip} {protocol} dport {port}"),
-                }
+                format!(
+                    "{} saddr {} {}",
+                    ip_keyword(endpoint.family()),
+                    endpoint.address(),
+                    destination_text(*protocol, *endpoint)
+                )
             }
         }
+    }
+}
+
+/// The match for packets to a service's address and port. Port 0 stands for all ports.
+fn destination_text(protocol: Protocol, endpoint: Endpoint) -> String {
+    let (ip, address, protocol) = (ip_keyword(endpoint.family()), endpoint.address(), protocol.name());
+    match endpoint.port() {
+        0 => format!("{ip} daddr {address} meta l4proto {protocol}"),
+        port => format!("{ip} daddr {address} {protocol} dport {port}"),
     }
 }
 

@@ -223,11 +223,7 @@ impl<'a, T: Table> Worker<'a, T> {
 
     /// Returns `false` if the work must be repeated: a takeover may wait for new rules, and a large conntrack table takes seconds.
     fn make_liberal(&mut self, vips: &BTreeSet<IpAddr>) -> bool {
-        let is_urgent = || {
-            let task = self.shared.task();
-            task.is_new || task.is_stopping
-        };
-        let result = self.table.make_liberal(vips, &is_urgent);
+        let result = self.table.make_liberal(vips, &|| self.shared.has_urgent_work());
         result.inspect_err(|error| self.send(NatEvent::Failed(error.to_string()))).unwrap_or(true)
     }
 

@@ -12,7 +12,7 @@ use std::net::IpAddr;
 
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 
-use super::{Action, Match, Rule, ip_keyword, nfproto};
+use super::{Action, Match, Rule, destination_text, ip_keyword, nfproto};
 use crate::config::{Config, VirtualService};
 use crate::kernel::nat::chain::Chain;
 use crate::kernel::{KernelState, is_path_check};
@@ -72,12 +72,7 @@ impl DirectPackets {
                 format!("meta nfproto {} meta mark {mark} ct state invalid", nfproto(*family))
             }
             Self::Invalid(ServiceId::Address { protocol, endpoint }) => {
-                let (ip, address, protocol) =
-                    (ip_keyword(endpoint.family()), endpoint.address(), protocol.name());
-                match endpoint.port() {
-                    0 => format!("{ip} daddr {address} meta l4proto {protocol} ct state invalid"),
-                    port => format!("{ip} daddr {address} {protocol} dport {port} ct state invalid"),
-                }
+                format!("{} ct state invalid", destination_text(*protocol, *endpoint))
             }
         }
     }
