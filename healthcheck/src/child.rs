@@ -16,11 +16,10 @@ use nix::unistd::{Pid, geteuid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, ChildStdin, Command};
-use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{self, Instant, timeout_at};
 
-use crate::User;
+use crate::{User, shortage};
 
 /// How many bytes of a child process's output are kept. The rest is read and discarded.
 pub const MAX_OUTPUT: usize = 64 * 1024;
@@ -225,9 +224,6 @@ pub enum End {
     /// The program did not end within this timeout, and was killed.
     #[strum(to_string = "did not end within {0:?}")]
     TimedOut(Duration),
-    /// The program was not started, because the limit of concurrent programs left no slot free within this timeout.
-    #[strum(to_string = "no free slot for {0:?}")]
-    NoSlot(Duration),
     /// The program could not be started.
     #[strum(to_string = "could not be started: {0}")]
     NotStarted(io::Error),
@@ -247,16 +243,13 @@ impl From<ExitStatus> for End {
     }
 }
 
-/// Runs a program, which occupies one of the limited slots for concurrent programs until it has ended.
+/// Runs a program.
 ///
-/// After `timeout`, which includes the wait for a slot, the whole process group gets SIGTERM, and one second later
+/// After `timeout`, the whole process group gets SIGTERM, and one second later
 /// SIGKILL. Processes that the program left behind may write to its output until then, and are killed as well. If the
 /// future is dropped, the process group is killed at once.
-pub async fn run(program: Program<'_>, timeout: Duration, slots: &Semaphore) -> Run {
+pub async fn run(program: Program<'_>, timeout: Duration) -> Run {
     let deadline = Instant::now() + timeout;
-    let Ok(Ok(_slot)) = timeout_at(deadline, slots.acquire()).await else {
-        return Run { end: End::NoSlot(timeout), output: Vec::new() };
-    };
     let user = with_current_groups(program.user, timeout).await;
     let program = Program { user: user.as_ref().or(program.user), ..program };
     let (command, has_input) = (program.command(), !program.input.is_empty());
@@ -308,7 +301,7 @@ impl Running {
             .stderr(writer)
             .process_group(0)
             .spawn()
-            .map_err(|cause| io::Error::new(cause.kind(), format!("{SETPRIV}: {cause}")))?;
+            .map_err(|cause| io::Error::new(shortage::kind(&cause), format!("{SETPRIV}: {cause}")))?;
         let number = leader.id().and_then(|id| i32::try_from(id).ok());
         let group = number.map(|number| Group(Pid::from_raw(number))).ok_or(io::ErrorKind::NotFound)?;
         Ok(Self { group, leader, pipe, output: Vec::new() })

@@ -13,6 +13,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout_at};
 
 use crate::random::random;
+use crate::shortage::{self, SHORTAGE};
 use crate::{NAT_SOURCES, Origin, ProbeMark};
 
 /// How long a server may take to close a connection after the conversation.
@@ -70,17 +71,27 @@ fn dial(
         }
     };
     let (Some((vip, slot)), Some(source)) = (origin.through(), origin.address) else {
-        return connect(address, &|socket| bind(socket, origin));
+        return connect(address, &|socket| bind(socket, origin)).map_err(|error| {
+            let lacks_port = error.kind() == io::ErrorKind::AddrNotAvailable && has_source(address, origin);
+            if lacks_port { io::Error::new(SHORTAGE, "no free source port") } else { error }
+        });
     };
     let mut result = Err(io::ErrorKind::AddrInUse.into());
     for port in slot.ports(u16::from(random().to_le_bytes()[0])) {
         result = connect(vip, &|socket| bind_to_slot(socket, kind, SocketAddr::new(source, port), slot));
         let kind = result.as_ref().err().map(io::Error::kind);
-        if !matches!(kind, Some(io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)) {
+        if !matches!(kind, Some(SHORTAGE | io::ErrorKind::AddrInUse | io::ErrorKind::AddrNotAvailable)) {
             break;
         }
     }
     result
+}
+
+/// Whether this machine has a source address for a host. TCP reports the lack of an address and the lack of a port with the same error.
+/// Connecting a UDP socket sends nothing.
+fn has_source(address: SocketAddr, origin: &Origin) -> bool {
+    let socket = open(address.ip(), Type::DGRAM, Protocol::UDP);
+    socket.and_then(|socket| bind(&socket, origin).and_then(|()| socket.connect(&address.into()))).is_ok()
 }
 
 /// Closes a connection in the background, if possible after the server has, so that `TIME_WAIT` falls to the server. Remaining data is
@@ -225,5 +236,7 @@ fn report_errors(socket: &Socket, address: IpAddr) -> io::Result<()> {
 
 /// Prefixes an error with the action that failed on this machine, so that the realserver is not blamed.
 fn local<T>(action: impl Display, result: io::Result<T>) -> io::Result<T> {
-    result.map_err(|error| io::Error::new(error.kind(), format!("cannot {action}: {}", describe(&error))))
+    result.map_err(|error| {
+        io::Error::new(shortage::kind(&error), format!("cannot {action}: {}", describe(&error)))
+    })
 }

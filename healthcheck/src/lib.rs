@@ -42,6 +42,8 @@ mod rise_fall;
 mod runner;
 mod secret;
 mod serving_set;
+#[cfg(feature = "io")]
+mod shortage;
 mod slow_start;
 #[cfg(feature = "io")]
 pub mod tls;

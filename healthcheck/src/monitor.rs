@@ -370,6 +370,15 @@ pub struct Exec {
     pub weight: Option<WeightSource>,
 }
 
+impl Exec {
+    /// The service that the program checks. Empty for a monitor of the director itself.
+    #[must_use]
+    pub fn service(&self) -> &str {
+        let variable = self.environment.iter().find(|(name, _)| name == "MON_SERVICE");
+        variable.map_or("", |(_, service)| service.expose())
+    }
+}
+
 /// How a monitor program reports a realserver's weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WeightSource {

@@ -30,6 +30,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use self::tls::TlsConfigs;
+use crate::shortage::{self, SHORTAGE};
 use crate::{Check, Code, HeldConnection, Monitor, Origin, Outcome, Reply, dialer, passwords, redact};
 
 /// Runs health checks. It holds what they share: TLS configurations, read when first needed, and the limit on concurrent monitor programs.
@@ -40,7 +41,7 @@ pub struct Prober {
 }
 
 impl Prober {
-    /// Creates a prober that runs at most `max_programs` monitor programs at the same time.
+    /// Creates a prober that runs `max_programs` monitor programs at the same time, and one more for each service.
     #[must_use]
     pub fn new(max_programs: usize) -> Self {
         Self { tls_configs: Arc::default(), programs: exec::Programs::new(max_programs) }
@@ -53,6 +54,7 @@ impl Prober {
     }
 
     /// Runs a check once. It ends within the monitor's timeout, whatever the server does. Programs and UDP checks can take a second longer.
+    /// The timeout of a program begins when a slot is free; a long wait is reported to `held`.
     ///
     /// Only [`Check::Idle`] continues, until its connection is lost. Meanwhile it reports the open connection to `held` in each interval.
     pub async fn check(&self, address: SocketAddr, monitor: &Monitor, held: HeldConnection) -> Outcome {
@@ -69,7 +71,7 @@ impl Prober {
             Check::Ping => Box::pin(ping::check(&attempt)).await,
             Check::Dns(dns) => Box::pin(dns::check(&attempt, dns)).await,
             Check::Smtp(smtp) => Box::pin(smtp::check(&attempt, smtp)).await,
-            Check::Exec(exec) => Box::pin(self.programs.check(&attempt, exec, monitor.pace.interval)).await,
+            Check::Exec(exec) => Box::pin(self.programs.check(&attempt, exec, &held)).await,
             Check::Idle => Box::pin(idle::check(&attempt, monitor.pace.interval, &held)).await,
             Check::Agent(agent) => Box::pin(agent::check(&attempt, agent)).await,
         };
@@ -104,7 +106,7 @@ impl ProbeResult {
     }
 
     fn io_error(code: Code, error: &io::Error) -> Self {
-        Self { error: Some(error.kind()), ..Self::new(code, dialer::describe(error)) }
+        Self { error: Some(shortage::kind(error)), ..Self::new(code, dialer::describe(error)) }
     }
 }
 
@@ -180,6 +182,7 @@ impl<'a> Attempt<'a> {
         Outcome {
             reply: result.reply,
             error: result.error,
+            is_inconclusive: result.error == Some(SHORTAGE),
             ..Outcome::new(result.code, detail, self.start.elapsed())
         }
     }

@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::sleep_until;
 
+use crate::shortage::SHORTAGE;
 use crate::{CheckId, Checker, Code, HealthChange, Monitor, Outcome, Target, TargetHealth};
 
 /// The capacity of the task's channels for commands and for reports of held connections. Senders wait while a channel is full.
@@ -50,6 +51,8 @@ pub struct Counters {
     pub held: usize,
     /// Whether the number of running health checks has reached the limit, so that further checks start late.
     pub is_at_limit: bool,
+    /// When and why a check last could not run, because this machine lacked a slot, a socket, a port or memory.
+    pub last_shortage: Option<(Instant, String)>,
 }
 
 /// A histogram of the durations or start delays of health checks.
@@ -101,7 +104,7 @@ enum Command<K> {
     Renew(oneshot::Sender<()>),
 }
 
-/// Lets a check that holds a connection report results before it ends.
+/// Lets a check that holds a connection, or waits for a slot, report results before it ends.
 #[derive(Debug)]
 pub struct HeldConnection {
     id: CheckId,
@@ -115,7 +118,7 @@ impl HeldConnection {
         Self { id, reports }
     }
 
-    /// Reports that the connection is still open. Each report is a result that counts towards rise and fall.
+    /// Reports an interim result. Unless the result is inconclusive, the connection is still open, which counts towards rise and fall.
     pub async fn report(&self, outcome: Outcome) {
         // Sending fails only if the runner task has ended, which also aborts this check.
         drop(self.reports.send((self.id, outcome)).await);
@@ -299,7 +302,8 @@ where
     }
 
     fn on_report(&mut self, id: CheckId, outcome: Outcome) {
-        if self.abort_handles.contains_key(&id) {
+        self.note_shortage(&outcome);
+        if self.abort_handles.contains_key(&id) && !outcome.is_inconclusive {
             if self.held.insert(id) {
                 self.record_duration(id, outcome.took);
             }
@@ -328,7 +332,14 @@ where
             self.record_duration(id, outcome.took);
         }
         *self.counters.made.entry(outcome.code).or_default() += 1;
+        self.note_shortage(&outcome);
         self.checker.finish(now, id, outcome);
+    }
+
+    fn note_shortage(&mut self, outcome: &Outcome) {
+        if outcome.error == Some(SHORTAGE) {
+            self.counters.last_shortage = Some((now(), outcome.detail.clone()));
+        }
     }
 
     fn record_duration(&mut self, id: CheckId, took: Duration) {

@@ -8,7 +8,6 @@ use healthcheck::passwords::{self, redact_arguments};
 use healthcheck::tls;
 use rustls::RootCertStore;
 use sha2::{Digest, Sha256};
-use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -100,8 +99,7 @@ impl Recipient {
                     input: input.as_bytes(),
                     user: program.user.as_ref(),
                 };
-                // The semaphore is a dummy, since each caller already limits the number of concurrent alert programs.
-                let run = child::run(program, ATTEMPT_TIMEOUT, &Semaphore::new(1)).await;
+                let run = child::run(program, ATTEMPT_TIMEOUT).await;
                 let result = run.into_result().map_err(|why| redact_arguments(&why, own_arguments));
                 // Never retry an alert program: it may have notified somebody before it failed.
                 return result.map_err(|why| Undelivered { why, retry: Retry::Never });

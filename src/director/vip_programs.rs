@@ -10,7 +10,6 @@ use failover::VipId;
 use healthcheck::child::{self, Program};
 use healthcheck::passwords::redact_arguments;
 use jiff::Timestamp;
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::config::{Name, Vip, VipProgram};
@@ -113,7 +112,7 @@ async fn run(
         input: &[],
         user: program.user.as_ref(),
     };
-    let result = child::run(program, *timeout, &Semaphore::new(1)).await.into_result();
+    let result = child::run(program, *timeout).await.into_result();
     result.map_err(|why| redact_arguments(&why, program.arguments))
 }
 

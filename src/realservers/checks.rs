@@ -22,7 +22,7 @@ use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
 
 /// The maximum number of concurrent checks if this process may open enough files.
 const MAX_CHECKS: u64 = 16_000;
-/// The maximum number of concurrent checks that run a program.
+/// The slots for monitor programs that all services share.
 const MAX_PROGRAMS: usize = 32;
 
 /// Broken forwarding paths, as pairs of VIP and realserver.
@@ -70,7 +70,7 @@ impl Checks {
                 async move {
                     report();
                     let mut outcome = prober.check(address, &monitor, held).await;
-                    outcome.is_inconclusive = outcome.may_be_packet_loss(&monitor)
+                    outcome.is_inconclusive |= outcome.may_be_packet_loss(&monitor)
                         && Box::pin(drops.occurred_within(monitor.timeout, address.ip())).await;
                     report();
                     match broken.filter(|_| outcome.code.passed()) {
@@ -151,8 +151,8 @@ fn with_state_directory(monitor: Arc<Monitor>, files: &Path) -> Arc<Monitor> {
     Arc::new(Monitor { check: Check::Exec(exec), ..Monitor::clone(&monitor) })
 }
 
-/// The maximum number of concurrent checks. Raises `RLIMIT_NOFILE` to the hard limit, and uses at most half of it: a check that cannot open
-/// a file would fail although the realserver works.
+/// The maximum number of concurrent checks. Raises `RLIMIT_NOFILE` to the hard limit, and uses at most half of it: the rest of the daemon
+/// needs files, too.
 fn max_checks() -> NonZeroUsize {
     let files = getrlimit(Resource::RLIMIT_NOFILE)
         .map_or(0, |(soft, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard).map_or(soft, |()| hard));

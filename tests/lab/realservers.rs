@@ -5,3 +5,4 @@ pub(crate) mod discovery;
 pub(crate) mod drain;
 pub(crate) mod full_tables;
 pub(crate) mod monitors;
+pub(crate) mod shortages;

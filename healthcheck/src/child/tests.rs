@@ -4,7 +4,6 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::{Pid, geteuid};
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::{MAX_OUTPUT, Program, Run, run};
@@ -22,7 +21,7 @@ async fn shell_as(user: Option<&User>, script: &str, input: &[u8], within: Durat
     let environment = [("NAME".to_owned(), "value".to_owned())];
     let program =
         Program { path: "/bin/sh".as_ref(), arguments: &arguments, environment: &environment, input, user };
-    run(program, within, &Semaphore::new(1)).await
+    run(program, within).await
 }
 
 /// Waits until a process has ended. It may still be a zombie.
@@ -95,7 +94,7 @@ async fn an_error_says_why_a_program_cannot_be_started() {
         {
             let path = programs.join(name);
             let program = Program { path: &path, arguments: &[], environment: &[], input: &[], user: None };
-            let run = run(program, LONG, &Semaphore::new(1)).await;
+            let run = run(program, LONG).await;
             let end = format!("could not be started: failed to execute {}: {reason}", path.display());
             assert_eq!((run.end.to_string(), run.output), (end, vec![]), "{score}");
         }
@@ -128,7 +127,7 @@ async fn variables_of_the_dynamic_loader_affect_only_the_program() {
     for score in ["0", "-900"] {
         // Only privileged users can set the second one.
         drop(std::fs::write(OOM_SCORE, score));
-        let run = run(program, LONG, &Semaphore::new(1)).await;
+        let run = run(program, LONG).await;
         let output = String::from_utf8(run.output).unwrap();
         // Each program that gets the variable reports that the library is absent.
         let reports = output.lines().filter(|line| line.contains("cannot be preloaded")).count();
@@ -138,7 +137,7 @@ async fn variables_of_the_dynamic_loader_affect_only_the_program() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a=b");
     std::os::unix::fs::symlink("/bin/sh", &path).unwrap();
-    let run = run(Program { path: &path, ..program }, LONG, &Semaphore::new(1)).await;
+    let run = run(Program { path: &path, ..program }, LONG).await;
     assert!(String::from_utf8(run.output).unwrap().ends_with("\n/absent value\n"));
 }
 
@@ -224,19 +223,6 @@ async fn dropping_the_future_kills_the_group() {
     for process in processes.split_whitespace() {
         assert!(is_gone(process.parse().unwrap()).await, "{process}");
     }
-}
-
-#[tokio::test]
-async fn no_more_programs_run_than_there_are_slots() {
-    let slots = Semaphore::new(1);
-    let arguments = ["-c".to_owned(), "exec sleep 600".to_owned()];
-    let hung =
-        Program { path: "/bin/sh".as_ref(), arguments: &arguments, environment: &[], input: &[], user: None };
-    let within = Duration::from_secs(1);
-    let (first, second) = tokio::join!(run(hung, within * 2, &slots), run(hung, within, &slots));
-    assert_eq!(first.end.to_string(), "did not end within 2s");
-    assert_eq!(second.end.to_string(), "no free slot for 1s");
-    assert_eq!(slots.available_permits(), 1);
 }
 
 #[test]

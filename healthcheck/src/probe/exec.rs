@@ -1,21 +1,28 @@
 //! Runs a program that checks the host, like the monitors of mon.
 
+mod slots;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+use self::slots::Slots;
 use super::{Attempt, ProbeResult, Result};
 use crate::child::{End, Program, Run, run};
-use crate::{Code, Exec, Hosts, Reply, Share, WeightSource};
+use crate::shortage::{self, SHORTAGE};
+use crate::{Code, Exec, HeldConnection, Hosts, Reply, Share, WeightSource};
+
+/// How long a program waits for a slot at most before the wait is reported, and again after each report.
+const MAX_SILENT_WAIT: Duration = Duration::from_secs(10);
 
 /// The state shared by all `exec` checks.
 #[derive(Debug)]
 pub(super) struct Programs {
-    slots: Semaphore,
+    slots: Slots,
     /// The last run of each program that checks several hosts at once.
     groups: Mutex<HashMap<Exec, Arc<tokio::sync::Mutex<GroupRun>>>>,
 }
@@ -29,21 +36,20 @@ struct GroupRun {
 }
 
 impl Programs {
-    /// At most `max` programs run at the same time.
     pub(super) fn new(max: usize) -> Self {
-        Self { slots: Semaphore::new(max), groups: Mutex::default() }
+        Self { slots: Slots::new(max), groups: Mutex::default() }
     }
 
     /// Checks a host with a monitor program. The result's detail is how the program ended and the first line of its output, which mon calls
-    /// the summary. The timeout includes the wait for a free slot.
-    pub(super) async fn check(&self, attempt: &Attempt<'_>, exec: &Exec, interval: Duration) -> Result {
+    /// the summary.
+    pub(super) async fn check(&self, attempt: &Attempt<'_>, exec: &Exec, held: &HeldConnection) -> Result {
         let host = attempt.address.ip();
         let hosts = match &exec.hosts {
             Hosts::None => BTreeSet::new(),
             Hosts::Own => [host].into(),
-            Hosts::All(hosts) => return Ok(self.check_group(attempt, exec, hosts, interval).await),
+            Hosts::All(hosts) => return Ok(self.check_group(attempt, exec, hosts, held).await),
         };
-        let run = self.run(attempt, exec, &hosts).await;
+        let run = self.run(attempt, exec, &hosts, held).await;
         let mut result = result(&run, &hosts, host);
         if let Some(reply) = exec.weight.and_then(|source| reply(&run, source)) {
             result.code = if reply.is_up == Some(false) { Code::ExecFail } else { Code::ExecOk };
@@ -58,7 +64,7 @@ impl Programs {
         attempt: &Attempt<'_>,
         exec: &Exec,
         hosts: &BTreeSet<IpAddr>,
-        interval: Duration,
+        held: &HeldConnection,
     ) -> ProbeResult {
         let group = {
             let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
@@ -67,17 +73,33 @@ impl Programs {
         // Wait while the shared monitor program runs for another host, since that run checks this host too.
         let mut group = group.lock().await;
         let is_used = !group.used_by.insert(attempt.address);
-        let is_usable = |end: Instant| end >= attempt.start || (!is_used && end.elapsed() < interval);
+        let is_usable = |end: Instant| end >= attempt.start || (!is_used && end.elapsed() < attempt.interval);
         if let Some((_, run)) = group.last.as_ref().filter(|(end, _)| is_usable(*end)) {
             return result(run, hosts, attempt.address.ip());
         }
-        let run = self.run(attempt, exec, hosts).await;
+        let run = self.run(attempt, exec, hosts, held).await;
         let result = result(&run, hosts, attempt.address.ip());
         *group = GroupRun { last: Some((Instant::now(), run)), used_by: [attempt.address].into() };
         result
     }
 
-    async fn run(&self, attempt: &Attempt<'_>, exec: &Exec, hosts: &BTreeSet<IpAddr>) -> Run {
+    async fn run(
+        &self,
+        attempt: &Attempt<'_>,
+        exec: &Exec,
+        hosts: &BTreeSet<IpAddr>,
+        held: &HeldConnection,
+    ) -> Run {
+        let mut slot = pin!(self.slots.acquire(exec.service()));
+        // The program keeps its place in the queue. If it gave up, the same programs could miss their turn in each interval.
+        let _slot = loop {
+            if let Ok(slot) = timeout(attempt.timeout.min(MAX_SILENT_WAIT), &mut slot).await {
+                break slot;
+            }
+            let detail = format!("no free slot for {}", exec.program.display());
+            let waiting = ProbeResult { error: Some(SHORTAGE), ..ProbeResult::new(Code::ExecFail, detail) };
+            held.report(attempt.outcome(&waiting)).await;
+        };
         let arguments = exec.arguments.iter().cloned().chain(hosts.iter().map(ToString::to_string));
         let environment = exec.environment.iter().map(|(name, value)| (name.clone(), value.expose().clone()));
         let program = Program {
@@ -87,7 +109,7 @@ impl Programs {
             input: &[],
             user: exec.user.as_ref(),
         };
-        run(program, attempt.timeout, &self.slots).await
+        run(program, attempt.timeout).await
     }
 }
 
@@ -118,7 +140,8 @@ fn result(run: &Run, hosts: &BTreeSet<IpAddr>, host: IpAddr) -> ProbeResult {
     let is_passed = run.end.is_success() || (matches!(run.end, End::Status(_)) && others_failed);
     let code = if is_passed { Code::ExecOk } else { Code::ExecFail };
     let detail = if summary.is_empty() { run.end.to_string() } else { format!("{}: {summary}", run.end) };
-    ProbeResult::new(code, detail)
+    let error = if let End::NotStarted(error) = &run.end { Some(shortage::kind(error)) } else { None };
+    ProbeResult { error, ..ProbeResult::new(code, detail) }
 }
 
 #[cfg(test)]
@@ -128,12 +151,12 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::{AgentReport, Check, CheckId, CheckTiming, HeldConnection, Monitor, Origin, Outcome, Prober};
+    use crate::{AgentReport, Check, CheckId, CheckTiming, Monitor, Origin, Outcome, Prober};
 
     /// Checks 192.0.2.10 with a shell script.
-    async fn run_script(script: &str, append_host: bool, slots: usize) -> Outcome {
-        let monitor = script_monitor(script, if append_host { Hosts::Own } else { Hosts::None }, slots);
-        check(&Prober::new(slots), &monitor, 10).await
+    async fn run_script(script: &str, append_host: bool) -> Outcome {
+        let monitor = script_monitor(script, if append_host { Hosts::Own } else { Hosts::None });
+        check(&Prober::new(1), &monitor, 10).await
     }
 
     async fn check(prober: &Prober, monitor: &Monitor, host: u8) -> Outcome {
@@ -142,7 +165,7 @@ mod tests {
         prober.check(([192, 0, 2, host], 80).into(), monitor, held).await
     }
 
-    fn script_monitor(script: &str, hosts: Hosts, slots: usize) -> Monitor {
+    fn script_monitor(script: &str, hosts: Hosts) -> Monitor {
         let exec = Exec {
             program: "/bin/sh".into(),
             arguments: vec!["-c".to_owned(), script.to_owned(), "monitor".to_owned(), "-p".to_owned()],
@@ -152,7 +175,7 @@ mod tests {
             weight: None,
         };
         // Long where the answer does not depend on it.
-        let timeout = Duration::from_secs(if slots == 0 || script.contains("sleep") { 1 } else { 60 });
+        let timeout = Duration::from_secs(if script.contains("sleep") { 1 } else { 60 });
         Monitor {
             check: Check::Exec(exec),
             address: None,
@@ -185,7 +208,7 @@ mod tests {
         ];
         for (output, status, expected) in table {
             let script = format!("echo \"$*\" >>{}; echo {output}; exit {status}", log.display());
-            let monitor = script_monitor(&script, hosts.clone(), 1);
+            let monitor = script_monitor(&script, hosts.clone());
             let prober = Prober::new(1);
             for round in 1..=2 {
                 let checks = [10, 11, 12].map(|host| check(&prober, &monitor, host));
@@ -198,6 +221,23 @@ mod tests {
             }
             std::fs::remove_file(&log).unwrap();
         }
+    }
+
+    #[tokio::test]
+    async fn a_program_that_has_waited_for_a_slot_gets_its_whole_timeout() {
+        let prober = Prober::new(0);
+        let hangs = script_monitor("exec sleep 600", Hosts::None);
+        let slow = Monitor { timeout: 2 * hangs.timeout, ..hangs.clone() };
+        let (reports, mut received) = mpsc::channel(100);
+        let waits = prober.check(
+            ([192, 0, 2, 11], 80).into(),
+            &hangs,
+            HeldConnection::new(CheckId::default(), reports),
+        );
+        let (_, outcome) = tokio::join!(biased; check(&prober, &slow, 10), waits);
+        assert_eq!((outcome.detail.as_str(), outcome.is_inconclusive), ("did not end within 1s", false));
+        let report = received.try_recv().unwrap().1;
+        assert_eq!((report.detail.as_str(), report.is_inconclusive), ("no free slot for /bin/sh", true));
     }
 
     #[tokio::test]
@@ -215,7 +255,7 @@ mod tests {
             ("exit 5", Some(ExitStatus), true, 3),
         ];
         for (script, source, passes, weight) in table {
-            let mut monitor = script_monitor(script, Hosts::None, 1);
+            let mut monitor = script_monitor(script, Hosts::None);
             if let Check::Exec(exec) = &mut monitor.check {
                 exec.weight = source;
             }
@@ -228,20 +268,19 @@ mod tests {
     #[tokio::test]
     async fn the_outcome_has_the_exit_status_and_the_first_line() {
         use Code::{ExecFail, ExecOk};
-        // (script, host appended, slots, code, detail)
+        // (script, host appended, code, detail)
         let table = [
-            ("exit 0", true, 1, ExecOk, "exit status 0"),
-            ("echo \"$*\"", true, 1, ExecOk, "exit status 0: -p 192.0.2.10"),
-            ("echo \"$*\"", false, 1, ExecOk, "exit status 0: -p"),
-            ("echo $MON_SERVICE", true, 1, ExecOk, "exit status 0: http"),
-            ("echo web1; echo refused; exit 2", true, 1, ExecFail, "exit status 2: web1"),
-            ("echo web1 >&2; exit 1", true, 1, ExecFail, "exit status 1: web1"),
-            ("kill -9 $$", true, 1, ExecFail, "killed by signal 9"),
-            ("exec sleep 600", true, 1, ExecFail, "did not end within 1s"),
-            ("exit 0", true, 0, ExecFail, "no free slot for 1s"),
+            ("exit 0", true, ExecOk, "exit status 0"),
+            ("echo \"$*\"", true, ExecOk, "exit status 0: -p 192.0.2.10"),
+            ("echo \"$*\"", false, ExecOk, "exit status 0: -p"),
+            ("echo $MON_SERVICE", true, ExecOk, "exit status 0: http"),
+            ("echo web1; echo refused; exit 2", true, ExecFail, "exit status 2: web1"),
+            ("echo web1 >&2; exit 1", true, ExecFail, "exit status 1: web1"),
+            ("kill -9 $$", true, ExecFail, "killed by signal 9"),
+            ("exec sleep 600", true, ExecFail, "did not end within 1s"),
         ];
-        for (script, append_host, slots, code, detail) in table {
-            let outcome = run_script(script, append_host, slots).await;
+        for (script, append_host, code, detail) in table {
+            let outcome = run_script(script, append_host).await;
             assert_eq!((outcome.code, outcome.detail.as_str()), (code, detail), "{script}");
         }
     }

@@ -1,5 +1,6 @@
 //! Finds the problems that an operator has to resolve, and remembers when they began.
 
+mod checks;
 mod cluster;
 mod local;
 mod routed_vips;
@@ -48,6 +49,7 @@ enum Kind {
     NotAdvertised,
     OnLink(IpAddr),
     Overflow(Table),
+    Shortage,
 }
 
 /// When the current problems were first detected, by kind and object.
@@ -67,6 +69,7 @@ pub(super) fn find(
         None => list.standalone_vips(&status.vips, snapshot.kernel),
     }
     list.overflows(snapshot);
+    list.shortage(snapshot);
     list.routing_problems(snapshot.routing_problems);
     let context = RoutedVipContext {
         node: snapshot.node,

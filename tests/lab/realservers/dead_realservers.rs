@@ -21,9 +21,9 @@ use crate::harness::wait::{TIMEOUT, throughout, until};
 const SERVER: &str = "192.168.71.205:80";
 /// The connections to other realservers, for each address family.
 const OTHERS: usize = 250;
-const FAST: &str = "interval = '500ms', timeout = '1s', rise = 1, fall = 2";
+pub(crate) const FAST: &str = "interval = '500ms', timeout = '1s', rise = 1, fall = 2";
 
-fn service(name: &str, keys: &str, realservers: &[String]) -> String {
+pub(crate) fn service(name: &str, keys: &str, realservers: &[String]) -> String {
     format!("[[service]]\nname = '{name}'\n{keys}\nrealservers = [{}]\n", realservers.join(", "))
 }
 
@@ -32,7 +32,7 @@ fn find<T>(name: &str, mut open: impl FnMut(u8) -> (T, String)) -> T {
     (0..40).map(&mut open).find(|(_, realserver)| realserver == name).expect("the realserver gets clients").0
 }
 
-fn connection_to(client: &Node, server: &str, name: &str) -> Connection {
+pub(crate) fn connection_to(client: &Node, server: &str, name: &str) -> Connection {
     find(name, |_| {
         let connection = client.connect(server).unwrap();
         let realserver = connection.realserver.clone();
@@ -40,7 +40,7 @@ fn connection_to(client: &Node, server: &str, name: &str) -> Connection {
     })
 }
 
-fn flow_to(client: &Node, server: &str, name: &str) -> Datagrams {
+pub(crate) fn flow_to(client: &Node, server: &str, name: &str) -> Datagrams {
     find(name, |_| {
         let flow = client.datagrams_to(server);
         let realserver = flow.request().unwrap();
@@ -49,7 +49,7 @@ fn flow_to(client: &Node, server: &str, name: &str) -> Datagrams {
 }
 
 /// A client that waits for an answer. Returns when it got a reset.
-fn time_of_reset(mut connection: Connection) -> JoinHandle<Timestamp> {
+pub(crate) fn time_of_reset(mut connection: Connection) -> JoinHandle<Timestamp> {
     thread::spawn(move || {
         assert_eq!(
             connection.wait_for_end(TIMEOUT).map_err(|error| error.kind()),
@@ -60,7 +60,7 @@ fn time_of_reset(mut connection: Connection) -> JoinHandle<Timestamp> {
 }
 
 /// A client that keeps its port. Returns when another realserver answered.
-fn time_of_move(flow: Datagrams, from: &'static str) -> JoinHandle<Timestamp> {
+pub(crate) fn time_of_move(flow: Datagrams, from: &'static str) -> JoinHandle<Timestamp> {
     flow.set_timeout(Duration::from_millis(100));
     thread::spawn(move || {
         let limit = Timestamp::now() + TIMEOUT;
@@ -72,12 +72,12 @@ fn time_of_move(flow: Datagrams, from: &'static str) -> JoinHandle<Timestamp> {
     })
 }
 
-fn times(director: &Director, kind: &str, object: &str) -> Vec<Timestamp> {
+pub(crate) fn times(director: &Director, kind: &str, object: &str) -> Vec<Timestamp> {
     let events = director.events().into_iter();
     events.filter(|event| event.kind == kind && event.object.starts_with(object)).map(|it| it.at).collect()
 }
 
-fn until_up(director: &Director, count: usize) {
+pub(crate) fn until_up(director: &Director, count: usize) {
     until("the realservers are up", || times(director, "realserver_up", "").len() >= count);
 }
 
