@@ -33,8 +33,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::anyhow;
-use failover::NotReady;
 use failover::core::LocalStatus;
+use failover::{Coverage, NotReady};
 use healthcheck::HealthChange;
 use jiff::Zoned;
 use tokio::sync::{mpsc, watch};
@@ -223,6 +223,8 @@ impl Director {
         if self.examination.is_none() && self.reconciler.has_new_paths() {
             self.realservers.follow_paths(&self.config, &mut self.reconciler).await;
         }
+        let peers = self.cluster.as_ref().and_then(|member| member.peers(&self.config));
+        self.realservers.compare_checks(&self.config, &mut self.reconciler, peers).await;
         self.update_routes();
         self.report_to_cluster();
         self.storage.report_failures(&self.events);
@@ -259,6 +261,7 @@ impl Director {
         let timeouts = [
             self.reconciler.next_timeout(),
             self.realservers.health().next_timeout(),
+            self.realservers.peers().next_timeout(),
             self.realservers.next_override_end(),
             (!self.config.services.is_empty()).then(|| self.realservers.next_save()),
             self.routed_vips.next_timeout(),
@@ -288,9 +291,11 @@ impl Director {
         let health = self.realservers.health();
         let (connectivity, unchecked) = health.connectivity(self.config.cluster.as_ref());
         let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked);
-        let status = LocalStatus { not_ready, connectivity, routed_vips, ..LocalStatus::default() };
+        let mut coverage = self.realservers.peers().coverage(&self.config, health);
+        coverage.retain(|it| *it != Coverage::without_deficits(it.vip, connectivity.realservers));
+        let status = LocalStatus { not_ready, connectivity, routed_vips, coverage, ..LocalStatus::default() };
         member.report_readiness(status, self.realservers.checks());
-        member.report_to_peers(&self.config, health, &self.reconciler);
+        member.report_to_peers(&self.config, health, self.realservers.peers(), &self.reconciler);
     }
 
     fn on_cluster_event(&mut self, event: NextEvent) {

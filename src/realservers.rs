@@ -4,6 +4,7 @@
 //! - `checks` runs all health checks in the `checks` thread, which never waits for the director. `Checks` is the director's handle to it.
 //! - `overrides` holds the operators' commands (`Overrides`): drain, disable, enable and weight.
 //! - `health` combines check results and overrides into `Decisions`. Its `HealthTracker` runs in the director's thread and does no I/O.
+//! - `peers` compares the results with those of the other directors, before connections end or a VIP moves.
 //!
 //! When a check has failed `fall` times, the `checks` thread tells the director. `HealthTracker` records the change, and the service's
 //! `ServingSet` decides whether the realserver is removed, quiesced or held in service. The `reconcile` module derives the IPVS table from
@@ -16,6 +17,7 @@ pub mod checks;
 pub mod discovery;
 pub mod health;
 pub mod overrides;
+pub mod peers;
 mod service_state;
 
 pub use service_state::ServiceState;

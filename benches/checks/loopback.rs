@@ -131,6 +131,7 @@ fn targets(port: u16) -> Vec<(Key, Target)> {
         let target = Target {
             agent_report: healthcheck::AgentReport::default(),
             is_local: false,
+            is_tcp: true,
             address: SocketAddr::new(address, port),
             monitors: vec![Arc::clone(&monitor)],
             initial: Health::Unknown,

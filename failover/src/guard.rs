@@ -45,6 +45,8 @@ pub enum Guard {
     Dampening,
     /// Prevents a node that has just lost connectivity from getting a VIP. In `core/reach.rs`.
     LostConnectivity,
+    /// Prevents a VIP from leaving a working owner for a node that lacks one of its services. In `core/coordinator.rs`.
+    Coverage,
     /// Prevents a node that hears no majority from taking a VIP from a working owner. In `core/reach.rs`.
     Majority,
     /// Prevents a node that returns from getting a VIP before it has the connections of the owner. In `core/recovery.rs`.

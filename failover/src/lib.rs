@@ -22,6 +22,7 @@ mod boot_time;
 pub mod channel;
 pub mod cib;
 pub mod core;
+mod coverage;
 mod guard;
 pub mod keys;
 mod lease_duration;
@@ -38,6 +39,7 @@ pub mod wire;
 
 pub use boot_time::BootTime;
 pub use core::Core;
+pub use coverage::{Coverage, Deficit};
 pub use guard::Guard;
 pub use score::Score;
 pub use types::*;

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::cib::{self, Digest, DocumentId};
+use crate::coverage::Coverage;
 use crate::types::{
     Connectivity, LinkId, NodeId, NodeSet, NotReady, Placements, RoutedVip, Term, VipFault, VipId,
 };
@@ -88,6 +89,15 @@ pub struct NodeStatus {
     pub connectivity: Connectivity,
     pub faults: Vec<(VipId, VipFault)>,
     pub routed_vips: Vec<RoutedVip>,
+    pub coverage: Vec<Coverage>,
+}
+
+impl NodeStatus {
+    /// What the node can serve of a VIP.
+    #[must_use]
+    pub fn coverage_of(&self, vip: VipId) -> Coverage {
+        Coverage::find(&self.coverage, vip, self.connectivity.realservers)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,55 +4,22 @@
 //! computation on both, without I/O or a clock. It takes each VIP after the VIPs that its colocations and orders refer to, and gives it to
 //! the eligible node with the greatest `Priority`. An `Allocation` holds the result and explains it.
 //!
-//! Readiness and connectivity rank above the Pacemaker-style score, so a mere preference never moves a VIP from a working owner to a node
-//! that cannot serve clients. A score of minus infinity makes a node ineligible. A reservation overrides the ranking.
+//! Readiness, coverage and connectivity rank above the Pacemaker-style score, so a mere preference never moves a VIP from a working owner to
+//! a node that serves less. A score of minus infinity makes a node ineligible. A reservation overrides the ranking.
 
 mod constraints;
+mod priority;
 mod scores;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
-
 use crate::score::Score;
-use crate::types::{Connectivity, Placement, PlacementReason, Placements, VipFault};
 use crate::types::{MAX_NODES, NodeId};
+use crate::types::{Placement, PlacementReason, Placements, VipFault};
 
 pub use constraints::{Constraints, Vip};
+pub use priority::Priority;
 pub use scores::{AllocationInput, NodeFacts, Readiness, Reason, ScoreTerm};
-
-/// A node's rank for a VIP, compared field by field. The eligible node with the greatest priority gets the VIP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Priority {
-    /// The node has its virtual services in IPVS, and reaches clients and realservers.
-    pub serves: bool,
-    /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs or gets no lease, so that it keeps the VIP when it
-    /// reloads its configuration or restarts its checks.
-    pub readiness: Readiness,
-    /// An operator moved the VIP to the node.
-    pub moved: bool,
-    /// The node's connectivity. `pings` is 0 if the VIP's location constraints already count `pingd` in the score.
-    pub connectivity: Connectivity,
-    /// The node's total score for the VIP; [`Score::NEG_INFINITY`] if the node cannot own the VIP.
-    pub score: Score,
-    pub is_owner: bool,
-    /// How many VIPs this run of the placement has already allocated to the node; fewer is better.
-    pub vips: Reverse<usize>,
-    pub node: Reverse<NodeId>,
-}
-
-impl Priority {
-    #[must_use]
-    pub fn is_eligible(&self) -> bool {
-        self.score > Score::NEG_INFINITY
-    }
-
-    /// The rank as a VIP's owner that the node will have once it is ready and able to serve.
-    #[must_use]
-    pub const fn once_ready(self) -> Self {
-        Self { serves: true, readiness: Readiness::Ready, ..self }
-    }
-}
 
 /// Which node gets a VIP, and how all nodes compare.
 #[derive(Debug)]
@@ -94,33 +61,8 @@ impl Constraints {
             let owner = owners.get(index).copied().flatten();
             let nodes = nodes(owner);
             let input = AllocationInput { nodes, owners, places: &places };
-            let uses_pingd = self.uses_pingd(index);
-            let ids = (0..).map_while(NodeId::new);
             candidates.clear();
-            candidates.extend(ids.zip(nodes).zip(counts).map(|((node, facts), vips)| {
-                let readiness = match facts.readiness {
-                    Readiness::Hung if owner == Some(node) => Readiness::HungOwner,
-                    // A node in a minority gets no lease, so it cannot serve even as the owner.
-                    Readiness::Minority => Readiness::Minority,
-                    _ if owner == Some(node) => Readiness::Ready,
-                    Readiness::Checks | Readiness::Distrusted if vip.is_moving_to(node) => Readiness::Ready,
-                    readiness => readiness,
-                };
-                let pings = facts.pings.filter(|_| !uses_pingd);
-                Priority {
-                    serves: readiness > Readiness::Ipvs && facts.reaches_both(),
-                    readiness,
-                    moved: vip.moved_to == Some(node),
-                    connectivity: Connectivity {
-                        pings: pings.map_or(0, |it| it.try_into().unwrap_or(u8::MAX)),
-                        realservers: facts.realservers,
-                    },
-                    score: self.score(index, node, &input),
-                    is_owner: owner == Some(node),
-                    vips: Reverse(vips),
-                    node: Reverse(node),
-                }
-            }));
+            candidates.extend(self.priorities(index, vip, input, counts));
             let mut allocation = Allocation {
                 vip,
                 owner,
@@ -217,8 +159,9 @@ impl<'a> Allocation<'a> {
             Reason::Failed(_) => Some(PlacementReason::Fault(from, VipFault::FailedTooOften)),
             _ => None,
         });
-        let connectivity =
-            |node: NodeId| self.candidates.get(node.index()).map(|it| (it.serves, it.connectivity));
+        let connectivity = |node: NodeId| {
+            self.candidates.get(node.index()).map(|it| (it.serves, it.services, it.connectivity))
+        };
         reasons.next().unwrap_or_else(|| {
             if self.vip.moved_to == Some(to) {
                 PlacementReason::Moved

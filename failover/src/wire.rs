@@ -43,6 +43,7 @@
 //! | 1            | ignored                                             | kept                      |
 //! | 2            | ignored                                             | `realservers` is applied  |
 //! | 3            | ignored; outages are also reported for others       | `realservers` is applied  |
+//! | 4            | the same; directors compare their checks            | `realservers` is applied  |
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors
@@ -77,7 +78,7 @@ const HEARTBEAT: u8 = 1;
 const DOCUMENT: u8 = 2;
 
 /// The level of optional protocol features (format level) that this release can read, and announces to its peers.
-pub(crate) const FORMAT_LEVEL: u8 = 3;
+pub(crate) const FORMAT_LEVEL: u8 = 4;
 /// The initial sequence counter, with the protocol feature level in its top byte. The first message of a session has this value plus 1.
 pub(crate) const SEQUENCE_START: u64 = u64::from_be_bytes([FORMAT_LEVEL, 0, 0, 0, 0, 0, 0, 0]);
 

@@ -6,9 +6,11 @@
 //!
 //! - `schedule` spreads the start times of checks over their intervals.
 //! - `check_state` accumulates the results of one check: the `rise` and `fall` count, and an agent's report.
-//! - `cross_checks` probes other realservers after a failure, to tell a dead realserver from an isolated director.
+//! - `target_state` combines the checks of a target.
+//! - `cross_checks` probes other hosts after a failure, to tell a dead realserver from an isolated director.
+//! - `rechecks` probes a target outside its schedule: for other directors, and after a failure at a separate health port.
 //!
-//! A target is down as soon as one of its checks has failed `fall` times in a row. It is also dead (`FailureKind`) if another realserver
+//! A target is down as soon as one of its checks has failed `fall` times in a row. It is also dead (`FailureKind`) if a host in its network
 //! has answered a cross-check since. The `expiry` module ends connections only for dead realservers.
 //! An inconclusive result counts neither towards `fall` nor as the answer to a cross-check.
 //!
@@ -16,7 +18,9 @@
 
 mod check_state;
 mod cross_checks;
+mod rechecks;
 mod schedule;
+mod target_state;
 #[cfg(test)]
 mod tests;
 
@@ -26,10 +30,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use self::check_state::{CheckState, last_check, path_health};
-use self::cross_checks::CrossChecks;
+use self::check_state::{CheckState, path_health};
+use self::cross_checks::{CrossChecks, Latest};
+use self::rechecks::{Purpose, Rechecks};
 use self::schedule::Schedule;
-use crate::{AgentReport, Check, Health, Monitor, Outcome, PathHealth, Streak};
+use self::target_state::{Checks, TargetState};
+use crate::{AgentReport, Health, Monitor, Outcome, PathHealth, Streak};
+
+pub use self::rechecks::Recheck;
 
 /// Identifies a check: a monitor at an address. It is repeated, but never runs twice at the same time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,6 +66,8 @@ pub struct Target {
     pub group: Option<Arc<str>>,
     /// Whether the checked host is this machine, whose answer does not show that the director's network works.
     pub is_local: bool,
+    /// Whether clients connect to `address` by TCP, so that its port can be tested.
+    pub is_tcp: bool,
 }
 
 impl Target {
@@ -71,6 +81,7 @@ impl Target {
             agent_report: AgentReport::default(),
             group: None,
             is_local: false,
+            is_tcp: false,
         }
     }
 }
@@ -94,6 +105,8 @@ pub struct Findings {
     pub agent_report: AgentReport,
     /// The health of the path through the VIP. `None` if no check takes that path, or if the results are inconclusive.
     pub path: Option<PathHealth>,
+    /// The result of the latest recheck.
+    pub recheck: Option<Recheck>,
 }
 
 /// A check that has to start now.
@@ -169,65 +182,14 @@ pub struct Checker<K> {
     next_id: CheckId,
     schedule: Schedule,
     cross_checks: CrossChecks,
-    /// The extra probes of other realservers (cross-checks) that a failure has triggered, and that are about to start.
+    /// The probes of hosts that are no targets, for cross-checks.
+    neighbours: BTreeMap<CheckId, (SocketAddr, Arc<Monitor>)>,
+    rechecks: Rechecks<K>,
+    /// The cross-checks and rechecks that are about to start.
     starting: VecDeque<DueCheck>,
     changes: VecDeque<HealthChange<K>>,
     /// The health checks that have not yet confirmed or changed their verdict since this machine's network may have changed.
     unconfirmed: BTreeSet<CheckId>,
-}
-
-#[derive(Debug)]
-struct TargetState {
-    address: SocketAddr,
-    checks: Box<[CheckId]>,
-    group: Option<Arc<str>>,
-    is_local: bool,
-    health: Health,
-    findings: Findings,
-    since: Instant,
-}
-
-type Checks<K> = BTreeMap<CheckId, Box<CheckState<K>>>;
-
-impl TargetState {
-    fn checks<'a, K>(
-        &self,
-        all: &'a Checks<K>,
-    ) -> impl DoubleEndedIterator<Item = &'a CheckState<K>> + Clone {
-        self.checks.iter().filter_map(|id| all.get(id)).map(AsRef::as_ref)
-    }
-
-    /// The checks that determine the checked host's health: all but the checks through the VIP that are only reported.
-    fn deciding<'a, K>(&self, all: &'a Checks<K>) -> impl DoubleEndedIterator<Item = &'a CheckState<K>> {
-        self.checks(all).filter(|check| !check.is_advisory())
-    }
-
-    /// Recomputes a host's health and its details (`Findings`) from its checks. Returns the former health if either changed.
-    fn update<K>(&mut self, now: Instant, checks: &Checks<K>) -> Option<Health> {
-        let (mut health, mut findings) = (Health::Up, Findings::default());
-        for (its_health, found) in self.deciding(checks).map(CheckState::verdict) {
-            health = health.min(its_health);
-            findings.failure_kind = findings.failure_kind.max(found.failure_kind);
-            findings.agent_report = findings.agent_report.and(found.agent_report);
-        }
-        if health != self.health {
-            self.since = now;
-        }
-        findings.path = path_health(self.checks(checks), health, self.since).map(|(path, _)| path);
-        if (health, findings) == (self.health, self.findings) {
-            return None;
-        }
-        self.findings = findings;
-        Some(mem::replace(&mut self.health, health))
-    }
-
-    fn last_check<K>(&self, checks: &Checks<K>) -> Option<LastCheck> {
-        last_check(self.deciding(checks))
-    }
-
-    fn change<K: Clone>(&self, key: &K, from: Health, cause: Option<LastCheck>) -> HealthChange<K> {
-        HealthChange { key: key.clone(), from, to: self.health, findings: self.findings, cause }
-    }
 }
 
 impl<K: Ord + Clone> Checker<K> {
@@ -240,6 +202,8 @@ impl<K: Ord + Clone> Checker<K> {
             next_id: CheckId::default(),
             schedule: Schedule::new(seed),
             cross_checks: CrossChecks::default(),
+            neighbours: BTreeMap::new(),
+            rechecks: Rechecks::new(),
             starting: VecDeque::new(),
             changes: VecDeque::new(),
             unconfirmed: BTreeSet::new(),
@@ -286,11 +250,22 @@ impl<K: Ord + Clone> Checker<K> {
                     (state.health, state.since) = (Health::Unknown, now);
                 }
                 (state.address, state.checks, state.group) = (target.address, checks, target.group);
-                state.is_local = target.is_local;
+                (state.is_local, state.is_tcp) = (target.is_local, target.is_tcp);
+                state.is_port_closed &= !has_moved;
             } else {
-                let Target { address, group, is_local, initial: health, agent_report, .. } = target;
+                let Target { address, group, is_local, is_tcp, initial: health, agent_report, .. } = target;
                 let findings = Findings { agent_report, ..Findings::default() };
-                let state = TargetState { address, checks, group, is_local, health, findings, since: now };
+                let state = TargetState {
+                    address,
+                    checks,
+                    group,
+                    is_local,
+                    is_tcp,
+                    is_port_closed: false,
+                    health,
+                    findings,
+                    since: now,
+                };
                 self.targets.insert(key, state);
             }
         }
@@ -321,6 +296,12 @@ impl<K: Ord + Clone> Checker<K> {
         }));
     }
 
+    /// Replaces the hosts that are only probed to test this machine's network, such as fallbacks and other directors.
+    pub fn set_neighbours(&mut self, neighbours: Vec<(SocketAddr, Arc<Monitor>)>) {
+        self.neighbours = neighbours.into_iter().map(|it| (self.next_id.take(), it)).collect();
+        self.cross_checks.set_unchecked(self.neighbours.iter().map(|(id, (address, _))| (address.ip(), *id)));
+    }
+
     fn add_check(&mut self, now: Instant, address: SocketAddr, monitor: Arc<Monitor>) -> CheckId {
         let id = self.next_id.take();
         let slot = self.schedule.add_first(now, id, &monitor.pace);
@@ -344,7 +325,7 @@ impl<K: Ord + Clone> Checker<K> {
     /// Whether the health check is still needed. If not, its running execution can be aborted.
     #[must_use]
     pub fn has(&self, id: CheckId) -> bool {
-        self.checks.contains_key(&id) || self.cross_checks.is_running(id)
+        self.checks.contains_key(&id) || self.cross_checks.is_running(id) || self.rechecks.is_running(id)
     }
 
     /// The virtual service of each realserver whose health depends on the check.
@@ -369,20 +350,25 @@ impl<K: Ord + Clone> Checker<K> {
 
     fn start_cross_checks(&mut self, now: Instant) {
         let Self { checks, targets, .. } = self;
-        let passes = |id| {
-            let target = checks.get(&id).and_then(|check| targets.get(check.targets.first()?));
-            target.is_some_and(|target| target.deciding(checks).all(CheckState::is_passing))
+        let latest = |id| {
+            let Some(check) = checks.get(&id) else { return Latest::Silence };
+            let target = check.targets.first().and_then(|key| targets.get(key));
+            if target.is_some_and(|target| target.deciding(checks).all(CheckState::is_passing)) {
+                Latest::Pass
+            } else if check.has_answer() && check.vip().is_none() {
+                Latest::Answer
+            } else {
+                Latest::Silence
+            }
         };
         // A failure through a VIP is cross-checked only within its service: other services say nothing about that path.
         let address_of = |id| Some(checks.get(&id).filter(|check| check.vip().is_none())?.address.ip());
-        for (id, other) in self.cross_checks.start(now, &mut self.next_id, passes, address_of) {
-            let Some(other) = checks.get(&other) else { continue };
-            let monitor = match other.monitor.check {
-                // An idle check holds its connection and would never finish, so cross-check with a TCP connect.
-                Check::Idle => Arc::new(Monitor { check: Check::Tcp, ..Monitor::clone(&other.monitor) }),
-                _ => Arc::clone(&other.monitor),
-            };
-            self.starting.push_back(DueCheck { id, address: other.address, monitor, due: now });
+        for (id, other) in self.cross_checks.start(now, &mut self.next_id, latest, address_of) {
+            let probe = checks
+                .get(&other)
+                .map(|it| it.single_probe())
+                .or_else(|| self.neighbours.get(&other).cloned());
+            self.starting.extend(probe.map(|(address, monitor)| DueCheck { id, address, monitor, due: now }));
         }
     }
 
@@ -392,7 +378,8 @@ impl<K: Ord + Clone> Checker<K> {
             return;
         }
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
-        let before = check.verdict();
+        let (before, was_unreachable, had_answer) =
+            (check.verdict(), check.is_unreachable(), check.has_answer());
         let passed = check.record(now, outcome);
         if passed == (check.health() == Health::Up) {
             self.unconfirmed.remove(&id);
@@ -402,19 +389,78 @@ impl<K: Ord + Clone> Checker<K> {
                 self.cross_checks.suspect(now, group, id);
             }
         }
-        if check.verdict() != before || check.vip().is_some() {
+        if check.verdict() != before || check.has_answer() != had_answer || check.vip().is_some() {
             self.update_targets(now, id);
         }
+        if was_unreachable || !passed {
+            self.test_service_ports(now, id);
+        }
+    }
+
+    /// Tests the port of the service after each failure at a separate health port, until the target is known to be unreachable. The tests
+    /// begin with the first failure, so that the result is usually there when the target goes down.
+    fn test_service_ports(&mut self, now: Instant, id: CheckId) {
+        let Some(check) = self.checks.get(&id) else { return };
+        let mut untested = Vec::new();
+        for key in &check.targets {
+            let Some(target) = self.targets.get_mut(key).filter(|it| it.is_tcp && it.is_separate(check))
+            else {
+                continue;
+            };
+            if !check.is_unreachable() {
+                target.is_port_closed = false;
+            } else if target.findings.failure_kind != Some(FailureKind::Unreachable) {
+                untested.push(key.clone());
+            }
+        }
+        for key in untested {
+            self.start_recheck(now, key, Purpose::ServicePort);
+        }
+    }
+
+    /// Runs the checks of a target once more, at once. The result changes no health, and appears in the target's [`Findings`].
+    pub fn recheck(&mut self, now: Instant, key: K) {
+        self.start_recheck(now, key, Purpose::Health);
+    }
+
+    fn start_recheck(&mut self, now: Instant, key: K, purpose: Purpose) {
+        let Some(target) = self.targets.get(&key) else { return };
+        let mut ids = Vec::new();
+        for (address, monitor) in target.probes(purpose, &self.checks) {
+            let id = self.next_id.take();
+            self.starting.push_back(DueCheck { id, address, monitor, due: now });
+            ids.push(id);
+        }
+        self.rechecks.start(key, purpose, now, &ids);
+    }
+
+    fn finish_recheck(&mut self, now: Instant, key: &K, purpose: Purpose, result: Recheck) {
+        let Some(target) = self.targets.get_mut(key) else { return };
+        let from = match purpose {
+            Purpose::Health => {
+                target.findings.recheck = target.findings.recheck.max(Some(result));
+                Some(target.health)
+            }
+            Purpose::ServicePort => {
+                target.is_port_closed = result.passed == Some(false)
+                    && target.deciding(&self.checks).any(CheckState::is_unreachable);
+                target.update(now, &self.checks)
+            }
+        };
+        self.changes.extend(from.map(|from| target.change(key, from, target.last_check(&self.checks))));
     }
 
     /// Takes the final result of a check and schedules the next execution.
     pub fn finish(&mut self, now: Instant, id: CheckId, outcome: Outcome) {
-        if let Some(answer) = self.cross_checks.finish(now, id, outcome.code.passed()) {
+        if let Some(answer) = self.cross_checks.finish(now, id, &outcome) {
             for &suspect in &answer.suspects {
                 let Some(check) = self.checks.get_mut(&suspect) else { continue };
                 check.cross_check(&answer);
                 self.update_targets(now, suspect);
             }
+        }
+        if let Some((key, purpose, result)) = self.rechecks.finish(id, &outcome) {
+            self.finish_recheck(now, &key, purpose, result);
         }
         self.report(now, id, outcome);
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };

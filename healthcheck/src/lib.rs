@@ -50,7 +50,7 @@ pub mod tls;
 
 pub use agent_report::{AgentReport, Reply, Share, State};
 pub use checker::{
-    CheckId, Checker, DueCheck, FailureKind, Findings, HealthChange, LastCheck, Target, TargetHealth,
+    CheckId, Checker, DueCheck, FailureKind, Findings, HealthChange, LastCheck, Recheck, Target, TargetHealth,
 };
 pub use expiry::Expiry;
 pub use monitor::*;

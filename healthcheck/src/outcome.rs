@@ -103,6 +103,13 @@ impl Outcome {
         }
     }
 
+    /// Whether the checked host has answered in any way, also with a refusal or a wrong response.
+    pub(crate) fn is_answer(&self) -> bool {
+        self.code.passed()
+            || matches!(self.code, Code::L6Response | Code::L7Response | Code::L7Status)
+            || self.error == Some(io::ErrorKind::ConnectionRefused)
+    }
+
     /// Whether dropped packets can explain the result: it is a timeout or a local error, and neither a refusal nor a wrong answer.
     #[must_use]
     pub fn may_be_packet_loss(&self, monitor: &Monitor) -> bool {

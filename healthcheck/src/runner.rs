@@ -100,6 +100,8 @@ impl Histogram {
 #[derive(Debug)]
 enum Command<K> {
     Watch(Vec<(K, Target)>),
+    Neighbours(Vec<(SocketAddr, Arc<Monitor>)>),
+    Recheck(Vec<K>),
     Overview(oneshot::Sender<Overview<K>>),
     Renew(oneshot::Sender<()>),
 }
@@ -167,6 +169,16 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
     pub async fn watch(&self, targets: Vec<(K, Target)>) {
         // Sending fails only if the task has ended, which the caller learns from the closed channel of health changes.
         drop(self.commands.send(Command::Watch(targets)).await);
+    }
+
+    /// Replaces the hosts that only test this machine's network, see [`Checker::set_neighbours`].
+    pub async fn set_neighbours(&self, neighbours: Vec<(SocketAddr, Arc<Monitor>)>) {
+        drop(self.commands.send(Command::Neighbours(neighbours)).await);
+    }
+
+    /// Runs the checks of these hosts once more, see [`Checker::recheck`].
+    pub async fn recheck(&self, keys: Vec<K>) {
+        drop(self.commands.send(Command::Recheck(keys)).await);
     }
 
     /// Returns the health of all checked hosts and the counters, or `None` if the task has ended.
@@ -282,6 +294,8 @@ where
                 });
                 self.held.retain(|&id| self.checker.has(id));
             }
+            Command::Neighbours(neighbours) => self.checker.set_neighbours(neighbours),
+            Command::Recheck(keys) => keys.into_iter().for_each(|key| self.checker.recheck(now(), key)),
             Command::Overview(sender) => {
                 let targets = self.checker.targets().map(|(key, health)| (key.clone(), health)).collect();
                 let (in_flight, held) = (self.in_flight(), self.held.len());

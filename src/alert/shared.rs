@@ -27,6 +27,8 @@ pub struct Directors {
     pub deadtime: Duration,
     /// Whether this director is out of contact with a majority of the nodes, and so gets no clients.
     pub is_isolated: bool,
+    /// The services whose outages all directors take from the owner of the VIP. The sender need not reach their realservers.
+    pub sampled_by_owners: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +55,8 @@ pub(super) struct SharedMessages {
     /// When each director came online, keyed by its ID and restart count.
     online_since: BTreeMap<(NodeId, u32), Instant>,
     cut_off: CutOff,
+    /// The same without regard to realservers, for [`Directors::sampled_by_owners`].
+    cut_off_from_clients: CutOff,
     /// The outages and other incidents that this director has reported.
     reported: BTreeSet<Incident>,
     waiting: Vec<Waiting>,
@@ -82,10 +86,14 @@ impl SharedMessages {
             if let Entry::Vacant(new) = self.online_since.entry(*director) {
                 new.insert(now);
                 self.cut_off.forget_history();
+                self.cut_off_from_clients.forget_history();
             }
         }
-        let reaches = directors.online().map(|it| (it.id, it.reach)).collect();
+        let mut reaches = directors.online().map(|it| (it.id, it.reach)).collect();
         let cut_off = self.cut_off.update(&reaches, directors.me, directors.is_isolated, now);
+        reaches.values_mut().for_each(|it| it.connectivity.realservers = 0);
+        let from_clients =
+            self.cut_off_from_clients.update(&reaches, directors.me, directors.is_isolated, now);
         let has_settled = |since: &Instant| now.saturating_duration_since(*since) >= SETTLE_TIME;
         let settled = self.online_since.iter().filter(|(_, since)| has_settled(since));
         let settled: Vec<NodeId> = settled.map(|((id, _), _)| *id).collect();
@@ -101,13 +109,20 @@ impl SharedMessages {
             mem::take(&mut self.waiting).into_iter().chain(new)
         {
             let is_of_checks = is_of_checks(delivery.message.occasion);
+            let is_of_owner = matches!(delivery.message.occasion, Occasion::Down | Occasion::Up)
+                && directors.sampled_by_owners.contains(&delivery.message.service);
+            let (cut_off, history) = if is_of_owner {
+                (&from_clients, &self.cut_off_from_clients)
+            } else {
+                (&cut_off, &self.cut_off)
+            };
             let is_excluded = |id: &NodeId| is_of_checks && cut_off.contains(id);
             if is_excluded(&directors.me) {
                 due.extend(follows_own_report.then_some(delivery));
                 continue;
             }
             // Choose no sender while the preferred director has worse connectivity: it may only have noticed a failure first.
-            let can_send = |id: &NodeId| !(is_excluded(id) || is_of_checks && self.cut_off.is_behind(*id));
+            let can_send = |id: &NodeId| !(is_excluded(id) || is_of_checks && history.is_behind(*id));
             let sender =
                 settled.iter().find(|id| !is_excluded(id)).filter(|id| can_send(id)).map(|id| (*id, now));
             // A chosen sender that has gone offline or lost connectivity may not have sent the notification.

@@ -178,7 +178,7 @@ impl ClusterSettings {
             declaration: cluster.declares(&config.vips),
             tie_break: cluster.tie_break.is_some(),
             pings: cluster.ping.is_some() || !cluster.monitors.is_empty(),
-            dampen: cluster.ping.as_ref().map_or(cluster.deadtime, |ping| ping.dampen),
+            dampen: cluster.dampen(),
         };
         let servers = config.services.iter().flat_map(VirtualService::servers);
         let links = |id: NodeId| cluster.nodes.get(id.index()).map(|it| it.links.clone()).unwrap_or_default();

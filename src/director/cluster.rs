@@ -4,12 +4,11 @@ pub(super) mod cib;
 mod commands;
 mod maintenance;
 pub(super) mod overrides;
+mod peers;
 mod recovery;
 mod routes;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use failover::core::{LocalStatus, NodeView, Notice, VipView};
@@ -26,8 +25,6 @@ use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names};
 use crate::config::{Config, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
-use crate::realservers::health::HealthTracker;
-use crate::reconcile::Reconciler;
 use crate::support::events::{Events, Kind, Subkind};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, Watchdog};
@@ -185,27 +182,6 @@ impl ClusterMember {
         }
     }
 
-    /// Tells the peers what only this director can observe, and tells the synchronisation which realservers have lost their connections here.
-    pub(super) fn report_to_peers(&self, config: &Config, health: &HealthTracker, reconciler: &Reconciler) {
-        // Only the checks of a VIP's owner take the same network path as the clients. With a routed VIP, each director has its own path.
-        let is_authoritative = |address: IpAddr| match config
-            .vips
-            .iter()
-            .find(|vip| vip.addresses.iter().any(|net| net.addr() == address))
-        {
-            Some(vip) => self.routes.owned.contains(&VipId::of(vip.name.as_str())),
-            None => config.vip_addresses().all(|routed| routed != address),
-        };
-        let broken_paths =
-            health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
-        let sync = &self.handle.sync;
-        sync.summaries
-            .publish_report(PeerReport { broken_paths, own_servers: reconciler.own_servers().clone() });
-        if sync.expired.borrow().iter().ne(reconciler.expired()) {
-            sync.expired.send_replace(Arc::new(reconciler.expired().copied().collect()));
-        }
-    }
-
     /// Notes that the results of the health checks repeated after rejoining the cluster have been handled.
     pub(super) fn finish_renewal(&mut self) {
         self.recovery.finish_renewal();
@@ -254,7 +230,12 @@ impl ClusterMember {
         // Routed VIPs need no cluster quorum.
         let needs_majority = !config.vips.is_empty() && config.routed_vips.is_empty();
         let is_isolated = needs_majority && !report.view.quorate && report.announced.is_empty();
-        Some(Directors { me: self.me?, states, deadtime: self.deadtime, is_isolated })
+        let services = config.services.iter().filter(|_| report.view.format_level >= peers::FORMAT_LEVEL);
+        let owned = services.filter(|it| {
+            it.endpoints().next().is_some() && config.vips.iter().any(|vip| vip.has_service(it))
+        });
+        let sampled_by_owners = owned.map(|it| it.name.to_string()).collect();
+        Some(Directors { me: self.me?, states, deadtime: self.deadtime, is_isolated, sampled_by_owners })
     }
 
     pub(super) fn on_event(&mut self, event: ClusterEvent) {
@@ -297,6 +278,11 @@ impl ClusterMember {
             ClusterEvent::AddressRestored(_) => Some(Subkind::AddressRestored),
             _ => None,
         };
+        if let ClusterEvent::Notice(Notice::Placed { vip, from: Some(from), to: Some(to), .. }) = event
+            && let Some(warning) = commands::loss(&self.handle.report.borrow().view, names, vip, from, to)
+        {
+            self.events.record(Kind::Warned, Object::Vip(names.vip(vip)), warning, CLUSTER);
+        }
         let (kind, object, text) = match event {
             ClusterEvent::Notice(notice @ Notice::VipFault(vip, fault)) => {
                 let (kind, object, text) = notice_event(names, &self.node, &notice);

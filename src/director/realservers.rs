@@ -4,11 +4,13 @@
 //! the decision to the reconciler, which changes the IPVS table, and then records the events. Within a second, it saves the health for the
 //! next daemon.
 
+mod expiry;
 mod health;
 mod overrides;
 mod paths;
 mod samples;
 
+use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 use healthcheck::HealthChange;
@@ -18,6 +20,7 @@ use crate::config::{Config, Diagnostic};
 use crate::realservers::checks::Checks;
 use crate::realservers::health::{HealthTracker, Key, PathMonitors};
 use crate::realservers::overrides::Overrides;
+use crate::realservers::peers::PeerHealth;
 use crate::reconcile::Reconciler;
 use crate::reconcile::state::{State, Store};
 use crate::support::events::{Cause, Events};
@@ -32,6 +35,7 @@ pub(super) struct Realservers {
     /// The realserver overrides in force, of this director and of its cluster.
     overrides: Overrides,
     checks: Checks,
+    peers: PeerHealth,
     /// The via-VIP monitors last sent to the check thread, kept to detect changes.
     path_monitors: PathMonitors,
     /// The warnings about via-VIP checks for which no firewall mark is left.
@@ -51,6 +55,7 @@ impl Realservers {
             health,
             overrides: Overrides::default(),
             checks,
+            peers: PeerHealth::new(RandomState::new().hash_one(())),
             path_monitors: PathMonitors::new(),
             path_limits: Vec::new(),
             saved_at: Instant::now(),
@@ -69,6 +74,7 @@ impl Realservers {
         cause: Cause,
     ) {
         (self.health, self.overrides) = (health, overrides);
+        self.follow_drains(config, reconciler);
         self.health.retain(config);
         self.report_path_limits(config, reconciler, cause);
         if cause == Cause::Reload {
@@ -83,6 +89,10 @@ impl Realservers {
 
     pub(super) fn overrides(&self) -> &Overrides {
         &self.overrides
+    }
+
+    pub(super) fn peers(&self) -> &PeerHealth {
+        &self.peers
     }
 
     pub(super) fn checks(&self) -> &Checks {

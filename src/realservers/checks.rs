@@ -14,7 +14,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::sync::mpsc;
 
 use self::local_drops::LocalDrops;
-use super::health::{HealthTracker, Key, PathMonitors, targets};
+use super::health::{HealthTracker, Key, PathMonitors, neighbours, targets};
 use crate::config::Config;
 use crate::kernel::KernelState;
 use crate::support::threads;
@@ -123,6 +123,8 @@ impl Checks {
         for (_, target) in &mut targets {
             target.is_local = local.contains(&target.address.ip());
         }
+        let remote = neighbours(config).filter(|(it, _)| !local.contains(&it.ip()) && !it.ip().is_loopback());
+        self.checker.set_neighbours(remote.collect()).await;
         self.checker.watch(targets).await;
     }
 

@@ -4,9 +4,11 @@
 //! for each service that needs decisions. The director passes changes of health to `record`, and then calls `update`, which combines them
 //! with overrides and agent reports into `Decisions`. `paths` decides beforehand which realservers fail open.
 //!
-//! The records also yield this director's `Connectivity`, by which a cluster ranks its directors, and the `SavedHealth` for the next
-//! daemon.
+//! The records also yield this director's `connectivity`, by which a cluster ranks its directors, and the `SavedHealth` for the next
+//! daemon. `draining` keeps records of realservers that have left the configuration.
 
+mod connectivity;
+mod draining;
 mod paths;
 mod targets;
 #[cfg(test)]
@@ -16,10 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Instant;
 
-use failover::{Connectivity, NotReady};
 use healthcheck::{
     AgentReport, Decision, FailureKind, Health, HealthChange, LastCheck, Member, MemberState, Override,
-    PathHealth, Reason, Reply, ServingSet, Status, Substitute, TableEntry,
+    PathHealth, Reason, Recheck, Reply, ServingSet, Status, Substitute, TableEntry,
 };
 use ipvs::{Endpoint, Flags, Forward, Protocol, ServiceId, Table};
 
@@ -27,11 +28,12 @@ use serde::{Deserialize, Serialize};
 
 use super::ServiceState;
 use super::overrides::{InForce, Overrides};
-use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
+use crate::config::{Config, Dependency, Name, Realserver, VirtualService};
 
 use targets::is_checked;
 
-pub use targets::{Key, PathMonitors, monitors, targets};
+pub(super) use connectivity::share;
+pub use targets::{Key, PathMonitors, monitors, neighbours, targets};
 
 /// The health that is saved for the next daemon, by service and realserver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +63,9 @@ pub struct HealthRecord {
     fails_open: bool,
     /// How the realserver has failed and when that was confirmed, if it is dead.
     failure: Option<(FailureKind, Instant)>,
+    /// Whether the realserver has been dead for so long that its connections end, as far as this director's own checks can tell.
+    pub(super) is_expiry_due: bool,
+    pub(super) recheck: Option<Recheck>,
     /// The realserver's address, kept to reset the record when the address changes. `None` until it is first needed.
     endpoint: Option<Endpoint>,
 }
@@ -75,6 +80,8 @@ impl HealthRecord {
             path: None,
             fails_open: false,
             failure: None,
+            is_expiry_due: false,
+            recheck: None,
             endpoint,
         }
     }
@@ -90,11 +97,15 @@ impl HealthRecord {
 #[derive(Clone, Debug, Default)]
 pub struct HealthTracker {
     records: BTreeMap<Key, HealthRecord>,
+    /// The deleted realservers that have a record, by service.
+    draining: BTreeMap<Name, BTreeSet<Endpoint>>,
     serving_sets: BTreeMap<Name, ServingSet<Name>>,
     decisions: Decisions,
     services: BTreeMap<Name, ServiceHealth>,
     /// The realservers whose checks fail here because the owner of a VIP does not reach them through it.
     pub broken_at_owners: BTreeSet<Endpoint>,
+    /// The realservers whose connections end according to the cluster. `None` if this director's own checks decide that.
+    expired: Option<BTreeSet<Key>>,
     /// The addresses of this machine.
     pub own_addresses: BTreeSet<IpAddr>,
 }
@@ -118,21 +129,25 @@ fn requested_state(
     (state, weight)
 }
 
-/// Whether all clients are served while a realserver stays in the IPVS table with weight 0.
-fn can_quiesce(service: &VirtualService, is_down: bool) -> bool {
-    let definition = &service.definition;
-    // Weight 0 would strand some clients: a UDP flow never ends, and a persistent client returns to its realserver.
+/// Whether some clients keep sending to a realserver with weight 0: a UDP flow never ends, and a persistent client returns to its
+/// realserver, which matters once that is down.
+fn strands_clients(service: &VirtualService, is_down: bool) -> bool {
     let is_udp = service.ids.iter().any(|id| match id {
         ServiceId::Address { protocol, .. } => *protocol == Protocol::Udp,
         // A firewall-mark service has no protocol. Operators write `expire_after = "0s"` for UDP.
         ServiceId::Mark { .. } => service.policy.expiry.removed.is_some_and(|time| time.is_zero()),
     });
-    let strands_clients = is_udp || is_down && definition.persistence.is_some();
+    is_udp || is_down && service.definition.persistence.is_some()
+}
+
+/// Whether all clients are served while a realserver stays in the IPVS table with weight 0.
+fn can_quiesce(service: &VirtualService, is_down: bool) -> bool {
+    let definition = &service.definition;
     let refuses_clients = match definition.scheduler.as_str() {
         "sh" | "mh" => !definition.flags.contains(Flags::FALLBACK),
         name => name == "dh",
     };
-    !strands_clients && !refuses_clients
+    !strands_clients(service, is_down) && !refuses_clients
 }
 
 /// The health of a virtual service as a whole.
@@ -273,16 +288,23 @@ impl HealthTracker {
 
     /// Records a change of health. [`Self::update`] then decides what follows from it.
     pub fn record(&mut self, change: &HealthChange<Key>, now: Instant) {
+        if matches!(change.key, Key::Draining(..)) && !self.accepts_for_drain(change) {
+            return;
+        }
         let record =
             self.records.entry(change.key.clone()).or_insert_with(|| HealthRecord::new(change.to, now, None));
         if change.from != change.to {
             (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
         }
         (record.agent_report, record.path) = (change.findings.agent_report, change.findings.path);
+        record.recheck = change.findings.recheck;
         record.fails_open &= record.health == Health::Down && record.path.is_some();
         let failure = change.findings.failure_kind.filter(|_| record.health == Health::Down);
         if failure != record.failure.map(|(known, _)| known) {
             record.failure = failure.map(|failure| (failure, now));
+        }
+        if matches!(change.key, Key::Draining(..)) {
+            record.is_expiry_due = failure == Some(FailureKind::Unreachable);
         }
     }
 
@@ -290,6 +312,30 @@ impl HealthTracker {
     #[must_use]
     pub fn get(&self, key: &Key) -> Option<&HealthRecord> {
         self.records.get(key)
+    }
+
+    /// The records of a service's realservers, including the deleted ones that drain.
+    pub(super) fn records_of<'a>(
+        &'a self,
+        service: &'a VirtualService,
+    ) -> impl Iterator<Item = (&'a Key, Endpoint, &'a HealthRecord)> {
+        let configured = service.realservers.iter().filter_map(|it| {
+            let (key, record) =
+                self.records.get_key_value(&Key::Realserver(service.name.clone(), it.name.clone()))?;
+            Some((key, it.endpoint, record))
+        });
+        configured.chain(self.draining_of(&service.name))
+    }
+
+    /// Sets the realservers whose connections end according to the cluster. Returns the services that need an [`update`](Self::update).
+    pub fn set_expired(&mut self, expired: Option<BTreeSet<Key>>) -> BTreeSet<Name> {
+        match (std::mem::replace(&mut self.expired, expired), &self.expired) {
+            (Some(before), Some(after)) => {
+                before.symmetric_difference(after).filter_map(Key::service).cloned().collect()
+            }
+            (None, None) => BTreeSet::new(),
+            _ => self.decisions.keys().cloned().collect(),
+        }
     }
 
     /// Decides which realservers serve, for all services or only for `services`. Returns the services whose state changed.
@@ -352,6 +398,12 @@ impl HealthTracker {
                 {
                     (member.status, member.reason) = (Status::Held, Reason::NoPathWorks);
                 }
+            }
+            for (realserver, member) in &mut decision.members {
+                let key = Key::Realserver(name.clone(), realserver.clone());
+                let Some(record) = self.records.get_mut(&key) else { continue };
+                record.is_expiry_due = member.is_expired;
+                member.is_expired = self.expired.as_ref().map_or(member.is_expired, |it| it.contains(&key));
             }
             changes.extend(self.update_service(name, ServiceHealth::of(service, &decision, now)));
             self.decisions.insert(name.clone(), decision);
@@ -442,62 +494,6 @@ impl HealthTracker {
     pub fn timed_out(&self, now: Instant) -> BTreeSet<Name> {
         let is_due = |set: &ServingSet<Name>| set.poll_timeout().is_some_and(|timeout| timeout <= now);
         self.serving_sets.iter().filter(|(_, set)| is_due(set)).map(|(name, _)| name.clone()).collect()
-    }
-
-    /// The number of ping hosts that answer and of monitors that do not fail. Without any ping host, a director is cut off, whatever
-    /// its monitors say.
-    fn pings(&self, cluster: &Cluster) -> usize {
-        // Monitors without a result count as passing, so that a restarted director keeps its VIPs.
-        let monitors = cluster.monitors.len().saturating_sub(self.failing_monitors().count());
-        let is_up = |host: &&IpAddr| {
-            self.records.get(&Key::Ping(**host)).is_some_and(|record| record.health == Health::Up)
-        };
-        match &cluster.ping {
-            None => monitors,
-            Some(ping) => match ping.hosts.iter().filter(is_up).count() {
-                0 => 0,
-                hosts => hosts + monitors,
-            },
-        }
-    }
-
-    /// This director's connectivity and readiness. It is not ready until all realservers and cluster monitors have a first result.
-    #[must_use]
-    pub fn connectivity(&self, cluster: Option<&Cluster>) -> (Connectivity, Option<NotReady>) {
-        let (mut all, mut up, mut unknown, mut known_monitors) = (0, 0, false, 0);
-        for (key, HealthRecord { health, path, endpoint, .. }) in &self.records {
-            match key {
-                Key::Realserver(..) => {
-                    all += 1;
-                    // A realserver with a broken forwarding path counts as reachable: perhaps only the VIP's owner sees the fault, and the
-                    // next owner would see it too.
-                    let is_broken =
-                        path.is_some() || endpoint.is_some_and(|it| self.broken_at_owners.contains(&it));
-                    up += usize::from(*health == Health::Up || is_broken);
-                    unknown |= *health == Health::Unknown;
-                }
-                Key::Monitor(..) => known_monitors += usize::from(*health != Health::Unknown),
-                Key::Ping(_) => {}
-            }
-        }
-        unknown |= known_monitors < cluster.map_or(0, |cluster| cluster.monitors.len());
-        let connectivity = Connectivity {
-            pings: cluster.map_or(0, |cluster| self.pings(cluster).try_into().unwrap_or(u8::MAX)),
-            realservers: match up {
-                // A director without checked realservers gets the best connectivity rank.
-                0 if all > 0 => 0,
-                up if 2 * up < all => 1,
-                _ => 2,
-            },
-        };
-        (connectivity, unknown.then_some(NotReady::Checks))
-    }
-
-    /// The monitors of the cluster that fail.
-    pub fn failing_monitors(&self) -> impl Iterator<Item = (&Key, &HealthRecord)> {
-        self.records
-            .iter()
-            .filter(|(key, record)| matches!(key, Key::Monitor(..)) && record.health == Health::Down)
     }
 
     /// Why a failure of this service causes no alert: something that it depends on, directly or not, is down.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use failover::BootTime;
 use ipvs::{Destination, Endpoint, Op, ServiceId, Weight};
 
 use super::desired::{Desired, Failed};
@@ -128,9 +129,28 @@ fn has(observed: &KernelState, (id, endpoint): (ServiceId, Endpoint)) -> bool {
 }
 
 impl Reconciler {
-    /// The deleted IPVS destinations whose connections were ended.
-    pub fn expired(&self) -> impl Iterator<Item = &(ServiceId, Endpoint)> {
-        self.expiry.gone.keys()
+    /// The IPVS destinations that are deleted because they failed, or whose connections were ended.
+    pub fn removed(&self) -> impl Iterator<Item = (ServiceId, Endpoint)> {
+        let suspended =
+            all(&self.expiry.failed).filter(|(_, failed)| *failed != Failed::Expired).map(|(it, _)| it);
+        self.expiry.gone.keys().copied().chain(suspended)
+    }
+
+    /// Ends the drains of deleted realservers that are dead.
+    pub fn end_drains(&mut self, dead: impl Iterator<Item = (ServiceId, Endpoint)>) {
+        let now = BootTime::now();
+        let end = |(id, endpoint): &(_, _)| self.state.services.get(id)?.draining.get(endpoint).copied();
+        let dead: Vec<_> = dead.filter(|it| end(it) > Some(now)).collect();
+        if dead.is_empty() {
+            return;
+        }
+        let mut state = self.state.clone();
+        for (id, endpoint) in &dead {
+            state.services.entry(*id).and_modify(|owned| owned.draining.extend([(*endpoint, now)]));
+        }
+        self.save(state);
+        self.report_deaths(dead.iter());
+        self.converge(Arc::clone(&self.observed), Cause::Check);
     }
 
     /// Expires the connections of dead and deleted realservers, and then restores the IPVS table.
@@ -174,6 +194,10 @@ impl Reconciler {
     /// Records an event for each dead realserver whose connections were expired. Deletions for other reasons have their own events.
     fn report_expiry(&self) {
         let dead = self.expiry.pending.iter().filter(|it| get(&self.expiry.failed, **it).is_some());
+        self.report_deaths(dead);
+    }
+
+    fn report_deaths<'a>(&self, dead: impl Iterator<Item = &'a (ServiceId, Endpoint)>) {
         let describe = |(id, endpoint): &(ServiceId, Endpoint)| {
             (self.service_name(*id), format!("{endpoint} is dead; its connections were ended"))
         };

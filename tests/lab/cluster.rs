@@ -8,6 +8,7 @@ mod cib_editing;
 mod cib_replication;
 mod combined;
 mod connectivity;
+mod coverage;
 mod daemon_crash;
 mod disks;
 mod drill;

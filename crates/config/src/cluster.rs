@@ -104,6 +104,12 @@ pub struct Ping {
 }
 
 impl Cluster {
+    /// How long a loss of connectivity must last before VIPs move because of it.
+    #[must_use]
+    pub fn dampen(&self) -> Duration {
+        self.ping.as_ref().map_or(self.deadtime, |ping| ping.dampen)
+    }
+
     /// Finds a node by its name, ignoring case.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Node> {

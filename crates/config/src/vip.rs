@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use failover::{MAX_VIPS, Role, Score, VipId};
 use ipnet::IpNet;
+use ipvs::{Family, ServiceId};
 use toml::de::DeValue;
 
 use crate::name::{Interface, Name};
@@ -15,6 +16,7 @@ use crate::program::{Program, program};
 use crate::report::{Reported, Span, quoted};
 use crate::routed_vip::{self, RoutedVip, routed_vip};
 use crate::section::{At, Schema, Section, Unique, collect_all, read};
+use crate::service::VirtualService;
 use crate::value::{self, Fault, MAX_DURATION, wrong_type};
 use crate::{Diagnostic, Place};
 
@@ -93,6 +95,15 @@ pub struct VipProgram {
 }
 
 impl Vip {
+    /// Whether clients can reach a service at this VIP. A firewall mark can stand for any address of its family.
+    #[must_use]
+    pub fn has_service(&self, service: &VirtualService) -> bool {
+        let is_at = |id: &ServiceId, address| {
+            id.endpoint().map_or_else(|| id.family() == Family::from(address), |it| it.address() == address)
+        };
+        service.ids.iter().any(|id| self.addresses.iter().any(|net| is_at(id, net.addr())))
+    }
+
     /// The longest time until `on_release` has finished, including the wait for an `on_acquire` that is still running.
     #[must_use]
     pub fn program_timeout(&self) -> Duration {

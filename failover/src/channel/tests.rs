@@ -40,6 +40,7 @@ fn message(term: u64) -> Message {
         leader: None,
         lease: Duration::from_secs(2),
         status: NodeStatus {
+            coverage: Vec::new(),
             leaving: false,
             not_ready: None,
             config_digest: 0,

@@ -9,9 +9,10 @@ use super::settings::Env;
 use super::trust::FlapDamping;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Document};
+use crate::guard::Guard;
 use crate::message::NodeStatus;
 use crate::placement::{Constraints, NodeFacts, Readiness, file_digest, majority_config};
-use crate::types::{Connectivity, NodeId, NodeState, Placement, PlacementReason, Placements, VipId};
+use crate::types::{NodeId, NodeState, Placement, PlacementReason, Placements, VipId};
 
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
@@ -55,10 +56,6 @@ impl Nodes<'_> {
     }
 }
 
-fn connectivity(reports: &[Report<'_>]) -> impl Iterator<Item = Connectivity> {
-    reports.iter().map(|report| report.status.map(|it| it.connectivity).unwrap_or_default())
-}
-
 /// The digests of this node's configuration file and of the majority's.
 fn config_digests(env: &Env, reports: &[Report<'_>]) -> Option<(u64, u64)> {
     let own = reports.iter().find(|report| report.node == env.settings.me)?.status?.config_digest;
@@ -90,7 +87,7 @@ impl Coordinator {
     /// A new cluster leader (DC) starts from the present state, so no VIP moves because of the election.
     pub(super) fn new(env: &Env, reports: &[Report<'_>], has_uncommitted: bool) -> Self {
         let wait_for_document = has_uncommitted.then(|| env.now + env.settings.keepalive);
-        Self { reach: Reach::new(connectivity(reports)), wait_for_document, ..Self::default() }
+        Self { reach: Reach::new(reports), wait_for_document, ..Self::default() }
     }
 
     /// Returns the placement of each VIP, or `None` while the cluster leader (DC) waits for a commit or for nodes to start.
@@ -103,7 +100,7 @@ impl Coordinator {
         has_uncommitted: bool,
     ) -> Option<Vec<Placement>> {
         let Nodes { reports, majority, .. } = *nodes;
-        self.reach.update(env, connectivity(reports));
+        self.reach.update(env, reports);
         for report in reports {
             let has_majority = report.connected().is_none_or(|status| status.peers_heard.len() >= majority);
             self.reach.update_majority(env, report.node, has_majority);
@@ -120,7 +117,8 @@ impl Coordinator {
         let facts = |owner: Option<NodeId>| -> Vec<NodeFacts<'_>> {
             let facts = reports.iter().map(|report| {
                 let status = report.connected();
-                let connectivity = self.reach.get(env, report.node, owner);
+                let reach = self.reach.get(env, report.node, owner);
+                let connectivity = reach.map(|it| it.connectivity).unwrap_or_default();
                 NodeFacts {
                     state: match status {
                         None => NodeState::Dead,
@@ -129,6 +127,7 @@ impl Coordinator {
                     },
                     pings: status.filter(|_| env.settings.pings).map(|_| connectivity.pings.into()),
                     realservers: connectivity.realservers,
+                    coverage: reach.filter(|_| env.guards(Guard::Coverage)).map_or(&[], |it| &it.coverage),
                     is_dc: report.node == env.settings.me,
                     faults: status.map_or(&[], |status| &status.faults),
                     readiness: nodes.readiness(env, &self.reach, report, config, owner),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::settings::Settings;
 use crate::boot_time::BootTime;
 use crate::cib::{Digest, Document, DocumentId, Version};
+use crate::coverage::Coverage;
 use crate::message::{Message, Origin};
 use crate::types::{
     Connectivity, LinkId, NodeId, NotReady, PlacementReason, RoutedVip, Term, VipFault, VipId,
@@ -141,6 +142,7 @@ pub struct LocalStatus {
     pub connectivity: Connectivity,
     pub faults: BTreeMap<VipId, VipFault>,
     pub routed_vips: Vec<RoutedVip>,
+    pub coverage: Vec<Coverage>,
     pub recovery: Recovery,
 }
 
@@ -152,6 +154,7 @@ impl Default for LocalStatus {
             connectivity: Connectivity::default(),
             faults: BTreeMap::new(),
             routed_vips: Vec::new(),
+            coverage: Vec::new(),
             recovery: Recovery::default(),
         }
     }

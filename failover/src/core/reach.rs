@@ -1,15 +1,18 @@
-//! Dampening of the connectivity (ping hosts and realservers reached) by which the DC ranks nodes.
+//! Dampening of the connectivity (ping hosts and realservers reached) and of the coverage of VIPs, by which the DC ranks nodes.
 //!
 //! Nodes notice the same failure at different times. So a VIP's owner is ranked by its best connectivity within the last `dampen`, and the
 //! other nodes by their worst. A failure that all nodes notice within `dampen` moves no VIP, and a node that has just lost connectivity
 //! takes no VIP from an owner that still has connectivity.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::membership::Report;
 use super::settings::Env;
 use crate::boot_time::BootTime;
+use crate::coverage::{Coverage, Deficit};
 use crate::guard::Guard;
+use crate::message::NodeStatus;
 use crate::types::{Connectivity, NodeId};
 
 /// The recent connectivity of each node, indexed by node id.
@@ -18,26 +21,78 @@ pub(super) struct Reach(Vec<NodeReach>);
 
 #[derive(Clone, Debug, Default)]
 struct NodeReach {
-    latest: Connectivity,
-    /// The node's earlier connectivity values within the dampening period, each with the time at which it was replaced.
-    earlier: BTreeMap<Connectivity, BootTime>,
+    latest: Sample,
+    /// The node's earlier reports within the dampening period, each with the time at which it was replaced.
+    earlier: BTreeMap<Sample, BootTime>,
+    /// The best and the worst values in `latest` and `earlier`.
+    best: Sample,
+    worst: Sample,
     /// When the node stopped hearing a majority of the nodes.
     minority_since: Option<BootTime>,
 }
 
-impl Reach {
-    /// A new cluster leader (DC) starts from the present state, so no VIP moves because of the election.
-    pub(super) fn new(latest: impl Iterator<Item = Connectivity>) -> Self {
-        Self(latest.map(|latest| NodeReach { latest, ..NodeReach::default() }).collect())
+/// What a node reaches.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Sample {
+    pub(super) connectivity: Connectivity,
+    pub(super) coverage: Vec<Coverage>,
+}
+
+impl Sample {
+    fn of(report: &Report<'_>) -> Self {
+        let of = |it: &NodeStatus| Self { connectivity: it.connectivity, coverage: it.coverage.clone() };
+        report.status.map(of).unwrap_or_default()
     }
 
-    pub(super) fn update(&mut self, env: &Env, latest: impl Iterator<Item = Connectivity>) {
-        for (node, latest) in self.0.iter_mut().zip(latest) {
-            let before = std::mem::replace(&mut node.latest, latest);
-            if before != latest {
+    /// Combines two samples value by value.
+    fn merge(&self, other: &Self, count: fn(u8, u8) -> u8, deficit: fn(Deficit, Deficit) -> Deficit) -> Self {
+        let vips: BTreeSet<_> = self.coverage.iter().chain(&other.coverage).map(|it| it.vip).collect();
+        let coverage = vips.into_iter().map(|vip| {
+            let [mut merged, other] =
+                [self, other].map(|it| Coverage::find(&it.coverage, vip, it.connectivity.realservers));
+            merged.realservers = count(merged.realservers, other.realservers);
+            merged
+                .deficits
+                .iter_mut()
+                .zip(other.deficits)
+                .for_each(|(own, other)| *own = deficit(*own, other));
+            merged
+        });
+        let connectivity = Connectivity {
+            pings: count(self.connectivity.pings, other.connectivity.pings),
+            realservers: count(self.connectivity.realservers, other.connectivity.realservers),
+        };
+        Self { connectivity, coverage: coverage.collect() }
+    }
+}
+
+impl Reach {
+    /// A new cluster leader (DC) starts from the present state, so no VIP moves because of the election.
+    pub(super) fn new(reports: &[Report<'_>]) -> Self {
+        let node = |latest: Sample| NodeReach {
+            best: latest.clone(),
+            worst: latest.clone(),
+            latest,
+            ..NodeReach::default()
+        };
+        Self(reports.iter().map(Sample::of).map(node).collect())
+    }
+
+    pub(super) fn update(&mut self, env: &Env, reports: &[Report<'_>]) {
+        for (node, report) in self.0.iter_mut().zip(reports) {
+            let before = std::mem::replace(&mut node.latest, Sample::of(report));
+            let is_changed = before != node.latest;
+            if is_changed {
                 node.earlier.insert(before, env.now);
             }
+            let count = node.earlier.len();
             node.earlier.retain(|_, until| *until + dampen(env) > env.now);
+            if is_changed || node.earlier.len() < count {
+                let merged = |count: fn(_, _) -> _, deficit: fn(_, _) -> _| {
+                    node.earlier.keys().fold(node.latest.clone(), |all, it| all.merge(it, count, deficit))
+                };
+                (node.best, node.worst) = (merged(u8::max, Deficit::min), merged(u8::min, Deficit::max));
+            }
         }
     }
 
@@ -58,19 +113,12 @@ impl Reach {
 
     /// The connectivity by which `node` is ranked for the VIPs of `owner`: the owner's best recent value, and any other node's worst.
     /// Without a connected owner, the latest value applies.
-    pub(super) fn get(&self, env: &Env, node: NodeId, owner: Option<NodeId>) -> Connectivity {
-        let Some(NodeReach { latest, earlier, .. }) = self.0.get(node.index()) else {
-            return Connectivity::default();
-        };
-        let choose = match owner {
-            None => return *latest,
-            Some(owner) if owner == node => u8::max,
-            Some(_) if env.guards(Guard::LostConnectivity) => u8::min,
-            Some(_) => u8::max,
-        };
-        earlier.keys().fold(*latest, |one, other| Connectivity {
-            pings: choose(one.pings, other.pings),
-            realservers: choose(one.realservers, other.realservers),
+    pub(super) fn get(&self, env: &Env, node: NodeId, owner: Option<NodeId>) -> Option<&Sample> {
+        let NodeReach { latest, best, worst, .. } = self.0.get(node.index())?;
+        Some(match owner {
+            None => latest,
+            Some(owner) if owner != node && env.guards(Guard::LostConnectivity) => worst,
+            Some(_) => best,
         })
     }
 

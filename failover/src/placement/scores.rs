@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::constraints::Constraints;
 use crate::cib::LocationScore;
+use crate::coverage::Coverage;
 use crate::score::Score;
 use crate::types::{NodeId, NodeState, NotReady, Role, VipFault, VipId};
 
@@ -27,15 +28,15 @@ pub struct NodeFacts<'a> {
     pub pings: Option<u32>,
     /// The share of realservers that the node sees up, as in [`Connectivity::realservers`](crate::types::Connectivity::realservers).
     pub realservers: u8,
+    pub coverage: &'a [Coverage],
     pub is_dc: bool,
     pub faults: &'a [(VipId, VipFault)],
     pub readiness: Readiness,
 }
 
 impl NodeFacts<'_> {
-    /// Whether the node reaches both clients (judged by its ping hosts, if any) and realservers.
-    pub(super) fn reaches_both(&self) -> bool {
-        self.pings != Some(0) && self.realservers > 0
+    pub(super) fn coverage_of(&self, vip: VipId) -> Coverage {
+        Coverage::find(self.coverage, vip, self.realservers)
     }
 }
 

@@ -13,6 +13,7 @@ use crate::types::{NodeState, Role, VipFault};
 use crate::{NodeId, Score, VipId};
 
 const ONLINE: NodeFacts<'static> = NodeFacts {
+    coverage: &[],
     state: NodeState::Online,
     pings: None,
     realservers: 2,

@@ -27,6 +27,7 @@
 //! | `wants_ack`      | 1          | 0 or 1                                                                        |
 //! | `ack`            | 1 or 10+4n | 0 none; 1: sequence (8), n (1), VIPs (4)                                      |
 //! | `routed_vips`    | 0 or 1+10n | n; for each VIP (4), advertised (1), serving (1), selection (4)               |
+//! | `coverage`       | 0 or 1+7n  | n; for each VIP (4), realservers (6 bits), deficits (9 × 2 bits, node 0 last) |
 //!
 //! | document message | bytes   | value                                                                        |
 //! |------------------|---------|------------------------------------------------------------------------------|
@@ -49,7 +50,7 @@
 //! is three numbers of 4 bytes. A chunk has 1 to [`CHUNK_BYTES`] bytes and lies within its document, which has 1 to
 //! [`MAX_BYTES`].
 //!
-//! A heartbeat without routed VIPs ends after `ack`. The first releases refuse a heartbeat with routed VIPs, and any `Other` value.
+//! Empty lists after `ack` are left out at the end. The first releases refuse a heartbeat with routed VIPs, and any `Other` value.
 //! Therefore `Other` is written as the known value with the most similar effect.
 
 use std::time::Duration;
@@ -57,6 +58,7 @@ use std::time::Duration;
 use super::MAX_BODY_BYTES;
 use super::reader::{Reader, Result, WireError};
 use crate::cib::{Digest, DocumentId, MAX_BYTES, Version};
+use crate::coverage::{Coverage, Deficit};
 use crate::message::{
     Ack, CHUNK_BYTES, DocumentMessage, ElectionMessage, FailCount, Heartbeat, NodeStatus, ProposalOutcome,
     ReplicaStatus,
@@ -71,6 +73,7 @@ const NO_NODE: u8 = 15;
 /// The bytes that one VIP can take in a heartbeat: a fault, a placement, a lease request and an acknowledgement.
 const VIP_BYTES: usize = 5 + 6 + 4 + 4;
 const ROUTED_VIP_BYTES: usize = 10;
+const COVERAGE_BYTES: usize = 7;
 pub(super) const MAX_HEARTBEAT_BYTES: usize = 107 + VIP_BYTES * MAX_VIPS;
 // A cluster has at most `MAX_VIPS` VIPs, and a routed one is in no other list. So the longest heartbeat has no routed VIPs.
 const _: () = assert!(ROUTED_VIP_BYTES < VIP_BYTES);
@@ -140,7 +143,7 @@ pub(super) fn write_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
         out.extend(sequence.to_be_bytes());
         write_list(&mut out, vips, write_vip);
     }
-    write_routed_vips(&mut out, &status.routed_vips);
+    write_additions(&mut out, status);
     out
 }
 
@@ -160,6 +163,9 @@ pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
     };
     if !reader.0.is_empty() {
         heartbeat.status.routed_vips = reader.list(read_routed_vip)?;
+    }
+    if !reader.0.is_empty() {
+        heartbeat.status.coverage = reader.list(read_coverage)?;
     }
     Ok(heartbeat)
 }
@@ -199,22 +205,51 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
         },
         faults: reader.list(|reader| Ok((reader.vip()?, fault(reader.u8()?))))?,
         routed_vips: Vec::new(),
+        coverage: Vec::new(),
     })
 }
 
-/// Writes only as many routed VIPs as fit into the datagram. During a rolling reload that replaces VIPs, a heartbeat can list both the old
-/// and the new VIPs.
-fn write_routed_vips(out: &mut Vec<u8>, vips: &[RoutedVip]) {
-    let room = MAX_BODY_BYTES.saturating_sub(out.len() + 1) / ROUTED_VIP_BYTES;
-    let vips = vips.get(..room).unwrap_or(vips);
-    if vips.is_empty() {
-        return;
+/// Writes the lists after `ack`, as far as they fit into the datagram. They fit except for moments: during a rolling reload that replaces
+/// VIPs, a heartbeat can list both the old and the new VIPs.
+fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
+    fn fitting<T>(list: &[T], start: usize, item_bytes: usize) -> &[T] {
+        list.get(..MAX_BODY_BYTES.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
     }
-    write_list(out, vips, |out, RoutedVip { vip, advertised, serving, selection }| {
-        write_vip(out, vip);
-        out.extend([advertised.into(), serving]);
-        out.extend(selection.to_be_bytes());
+    let routed = fitting(&status.routed_vips, out.len(), ROUTED_VIP_BYTES);
+    let coverage = fitting(&status.coverage, out.len() + 1 + routed.len() * ROUTED_VIP_BYTES, COVERAGE_BYTES);
+    if !routed.is_empty() || !coverage.is_empty() {
+        write_list(out, routed, write_routed_vip);
+    }
+    if !coverage.is_empty() {
+        write_list(out, coverage, write_coverage);
+    }
+}
+
+fn write_coverage(out: &mut Vec<u8>, Coverage { vip, realservers, deficits }: Coverage) {
+    write_vip(out, vip);
+    let bits = deficits.into_iter().rfold(u32::from(realservers), |bits, deficit| bits << 2 | deficit as u32);
+    let [_, bytes @ ..] = bits.to_be_bytes();
+    out.extend(bytes);
+}
+
+fn read_coverage(reader: &mut Reader<'_>) -> Result<Coverage> {
+    let vip = reader.vip()?;
+    let mut bits = u32::from(reader.u8()?) << 16 | u32::from(reader.u16()?);
+    let deficits = std::array::from_fn(|_| {
+        let deficit = Deficit::from_repr((bits & 3) as u8).unwrap_or_default();
+        bits >>= 2;
+        deficit
     });
+    match u8::try_from(bits) {
+        Ok(realservers @ 0..=2) => Ok(Coverage { vip, realservers, deficits }),
+        _ => Err(WireError::Malformed),
+    }
+}
+
+fn write_routed_vip(out: &mut Vec<u8>, RoutedVip { vip, advertised, serving, selection }: RoutedVip) {
+    write_vip(out, vip);
+    out.extend([advertised.into(), serving]);
+    out.extend(selection.to_be_bytes());
 }
 
 fn read_routed_vip(reader: &mut Reader<'_>) -> Result<RoutedVip> {

@@ -10,6 +10,7 @@ use crate::types::{
     Connectivity, NotReady, Placement, PlacementReason, PlacementRevision, Placements, RoutedVip, Term,
     VipFault,
 };
+use crate::{Coverage, Deficit};
 use proptest::prelude::*;
 
 use super::{Body, HEADER_BYTES, Header, Hello, MAX_DATAGRAM, Unverified, WireError, body, encode};
@@ -51,6 +52,7 @@ fn small() -> Heartbeat {
         leader: None,
         lease: Duration::from_secs(2),
         status: NodeStatus {
+            coverage: Vec::new(),
             leaving: false,
             not_ready: None,
             config_digest: 0x4142_4344_4546_4748,
@@ -279,4 +281,18 @@ proptest! {
             prop_assert!(is_later || bytes.starts_with(&body::write_heartbeat(&read)));
         }
     }
+}
+
+#[test]
+fn the_coverage_of_all_vips_fits_beside_their_placements_and_leases() {
+    let mut heartbeat = with_vips(64, 0);
+    heartbeat.status.faults.clear();
+    heartbeat.lease_requests.clear();
+    let mut coverage = Coverage::without_deficits(VipId::from_bits(7), 1);
+    coverage.add(node(0), Deficit::Realserver);
+    coverage.add(node(8), Deficit::ConfirmedService);
+    heartbeat.status.coverage = vec![coverage; 64];
+    let body = body::write_heartbeat(&heartbeat);
+    assert!(body.ends_with(&[0, 0, 0, 7, 0b111, 0, 1]));
+    assert_eq!(decode(&malformed::signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
 }

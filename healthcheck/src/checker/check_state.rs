@@ -100,6 +100,27 @@ impl<K> CheckState<K> {
         self.confirmed < self.failure() && !self.is_advisory()
     }
 
+    /// Whether the host has answered the latest probe in any way.
+    pub(super) fn has_answer(&self) -> bool {
+        self.latest.as_ref().is_some_and(|(_, outcome)| outcome.is_answer())
+    }
+
+    /// Whether the latest probe was refused, or got no connection.
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.failure() == Some(FailureKind::Unreachable)
+    }
+
+    /// A monitor that only connects, with this check's source and timeout.
+    pub(super) fn as_tcp(&self) -> Arc<Monitor> {
+        Arc::new(Monitor { check: Check::Tcp, ..Monitor::clone(&self.monitor) })
+    }
+
+    /// The address and monitor with which this check runs once, outside its schedule. An idle check would never end.
+    pub(super) fn single_probe(&self) -> (SocketAddr, Arc<Monitor>) {
+        let is_idle = matches!(self.monitor.check, Check::Idle);
+        (self.address, if is_idle { self.as_tcp() } else { Arc::clone(&self.monitor) })
+    }
+
     /// How the latest check failed, if it did.
     fn failure(&self) -> Option<FailureKind> {
         let (_, outcome) = self.latest.as_ref().filter(|_| self.failures.is_some())?;
@@ -111,7 +132,7 @@ impl<K> CheckState<K> {
     /// The health, confirmed kind of failure and agent report that this check contributes to the hosts that it checks.
     pub(super) fn verdict(&self) -> (Health, Findings) {
         let failure_kind = self.confirmed.filter(|_| self.health() == Health::Down);
-        (self.health(), Findings { failure_kind, agent_report: self.agent_report, path: None })
+        (self.health(), Findings { failure_kind, agent_report: self.agent_report, ..Findings::default() })
     }
 
     /// Records the result of a health check, and returns whether it counts as a pass.
@@ -139,12 +160,20 @@ impl<K> CheckState<K> {
         let latest = now.checked_sub(outcome.took).unwrap_or(now);
         let (former, first) = (self.failure(), self.failures.map_or(latest, |failures| failures.first));
         self.failures = (!passed).then_some(Failures { first, latest });
+        let falls_silent = self.has_answer() && !outcome.is_answer();
         self.latest = Some((now, Arc::new(outcome)));
         // If a faulty realserver becomes unreachable, the cause may be the network of the director.
         if self.failure() > former {
             self.failures = Some(Failures { first: latest, latest });
         }
         self.confirmed = self.confirmed.min(self.failure()).filter(|_| self.health() == Health::Down);
+        if self.has_answer() && self.vip().is_none() {
+            // A refusal or a wrong response has come through the director's network, and needs no cross-check.
+            self.confirmed = self.failure();
+        } else if falls_silent && self.monitor.port.is_some() {
+            // Refusals at a health port have ended no connection so far, and do not confirm the silence that follows them.
+            self.confirmed = self.confirmed.min(Some(FailureKind::BadResponse));
+        }
         passed
     }
 

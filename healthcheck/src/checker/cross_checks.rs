@@ -1,4 +1,4 @@
-//! Tells a dead realserver from a director that is cut off: after a failed check, other realservers are checked at once.
+//! Tells a dead realserver from a director that is cut off: after a failed check, other hosts are checked at once.
 //!
 //! These cross-checks run in addition to the scheduled checks, and change no health. All failures in a group (the realservers of a service)
 //! share one round of cross-checks.
@@ -10,10 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::CheckId;
+use crate::Outcome;
 
 /// How many realservers are probed after another realserver's failure, to test the director's network. One answer is enough, and several
 /// can die at the same time.
 const ROUND: usize = 3;
+/// How many hosts without regular checks are probed in addition. It is not known beforehand which of them answer.
+const UNCHECKED: usize = 8;
 /// The minimum time between the starts of two rounds of extra probes (cross-checks) in one virtual service.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long after a network outage continuing failures are not blamed on a realserver. Hosts do not all become reachable at the same
@@ -28,6 +31,8 @@ pub(super) struct CrossChecks {
     groups: BTreeMap<Arc<str>, Group>,
     /// The address and check of each realserver that can be probed to confirm another's failure, sorted by address.
     by_address: Vec<(IpAddr, CheckId)>,
+    /// The same for hosts without regular checks, such as fallbacks and other directors.
+    unchecked: Vec<(IpAddr, CheckId)>,
     /// The start time and virtual service of each pending round of extra probes that confirm a realserver's failure.
     starts: BTreeSet<(Instant, Arc<str>)>,
     /// The virtual service of each running cross-check: an extra probe that confirms another realserver's failure.
@@ -49,6 +54,17 @@ struct Group {
 struct Round {
     suspects: BTreeSet<CheckId>,
     running: BTreeSet<CheckId>,
+    /// Whether a check through a VIP has failed. Only a pass shows that this path works: the director itself can refuse there.
+    needs_pass: bool,
+}
+
+/// What the latest checks of a realserver have found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Latest {
+    Pass,
+    /// A refusal or a wrong response.
+    Answer,
+    Silence,
 }
 
 /// The latest period in which no realserver answered a cross-check, so that the director may have been cut off.
@@ -101,6 +117,11 @@ impl CrossChecks {
         self.running.retain(|_, name| self.groups.contains_key(name));
     }
 
+    pub(super) fn set_unchecked(&mut self, hosts: impl Iterator<Item = (IpAddr, CheckId)>) {
+        self.unchecked = hosts.collect();
+        self.unchecked.sort_unstable();
+    }
+
     pub(super) fn is_running(&self, id: CheckId) -> bool {
         self.running.contains_key(&id)
     }
@@ -120,29 +141,33 @@ impl CrossChecks {
 
     /// Starts the rounds of extra probes (cross-checks) that are due, and returns each cross-check with the check that it repeats.
     ///
-    /// `passes` tells whether a realserver has passed its latest checks. If no member of the group has, the round uses realservers of other
-    /// groups in the subnet of the failed realserver, whose address `address_of` returns.
+    /// If no member of the group has passed its latest checks, the round uses any hosts in the subnet of the failed realserver, whose
+    /// address `address_of` returns.
     pub(super) fn start(
         &mut self,
         now: Instant,
         next_id: &mut CheckId,
-        passes: impl Fn(CheckId) -> bool,
+        latest: impl Fn(CheckId) -> Latest,
         address_of: impl Fn(CheckId) -> Option<IpAddr>,
     ) -> Vec<(CheckId, CheckId)> {
         let mut started = Vec::new();
         while self.timeout().is_some_and(|start| start <= now) {
             let Some((_, name)) = self.starts.pop_first() else { break };
             let Some(group) = self.groups.get_mut(&name) else { continue };
-            let suspects = mem::take(&mut group.suspects);
-            let mut others: Vec<_> = group.members.iter().copied().filter(|id| passes(*id)).collect();
+            let mut suspects = mem::take(&mut group.suspects);
+            let mut others =
+                spread(group.members.iter().copied().filter(|id| latest(*id) == Latest::Pass), ROUND);
             if others.is_empty()
                 && let Some(address) = suspects.iter().find_map(|id| address_of(*id))
             {
-                others.extend(neighbours(&self.by_address, address).filter(|id| passes(*id)));
+                suspects.retain(|id| address_of(*id).is_some());
+                others = spread(
+                    neighbours(&self.by_address, address).filter(|id| latest(*id) != Latest::Silence),
+                    ROUND,
+                );
+                others.extend(spread(neighbours(&self.unchecked, address), UNCHECKED));
             }
-            // Realservers that are close in the list are more likely to die together.
-            let spread = others.iter().step_by((others.len() / ROUND).max(1)).take(ROUND);
-            let checks: Vec<_> = spread.map(|other| (next_id.take(), *other)).collect();
+            let checks: Vec<_> = others.into_iter().map(|other| (next_id.take(), other)).collect();
             group.last_start = Some(now);
             if checks.is_empty() {
                 group.interrupt(now);
@@ -150,17 +175,20 @@ impl CrossChecks {
             }
             let running: BTreeSet<_> = checks.iter().map(|(id, _)| *id).collect();
             self.running.extend(running.iter().map(|id| (*id, Arc::clone(&name))));
-            group.round = Some(Round { suspects, running });
+            let needs_pass = suspects.iter().any(|id| address_of(*id).is_none());
+            group.round = Some(Round { suspects, running, needs_pass });
             started.extend(checks);
         }
         started
     }
 
-    /// Takes the result of an extra probe that tests the director's network after a failure. Only the first pass of each round returns an
-    /// answer.
-    pub(super) fn finish(&mut self, now: Instant, id: CheckId, passed: bool) -> Option<Answer> {
+    /// Takes the result of an extra probe that tests the director's network after a failure. Only the first answer in each round is
+    /// returned.
+    pub(super) fn finish(&mut self, now: Instant, id: CheckId, outcome: &Outcome) -> Option<Answer> {
         let name = self.running.remove(&id)?;
         let group = self.groups.get_mut(&name)?;
+        let passed =
+            if group.round.as_ref()?.needs_pass { outcome.code.passed() } else { outcome.is_answer() };
         let round =
             group.round.take_if(|round| round.running.remove(&id) && (passed || round.running.is_empty()))?;
         if !group.suspects.is_empty() {
@@ -185,6 +213,12 @@ impl Group {
     fn interrupt(&mut self, now: Instant) {
         self.interruption = Some(Interruption { last_silence: now, first_answer: None });
     }
+}
+
+/// Selects `count` hosts from all over the list, since hosts that are close in the list are more likely to die together.
+fn spread(hosts: impl Iterator<Item = CheckId>, count: usize) -> Vec<CheckId> {
+    let hosts: Vec<_> = hosts.collect();
+    hosts.iter().copied().step_by((hosts.len() / count).max(1)).take(count).collect()
 }
 
 /// The checks in the same /24 or /64 as an address. This director probably reaches their hosts over the same link.

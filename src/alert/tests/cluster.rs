@@ -70,6 +70,7 @@ impl Cluster {
             states: self.states.iter().enumerate().map(state).collect(),
             deadtime: Duration::from_secs(1),
             is_isolated: self.is_isolated,
+            sampled_by_owners: ["owned".to_owned()].into(),
         };
         let now: Moment = self.clock.after(seconds(second));
         let alerts = &mut self.directors[index].0;
@@ -141,6 +142,18 @@ fn a_director_ends_the_outage_that_it_has_reported_before_it_was_cut_off() {
         messages.extend(cluster.observe(0, second, &[sample("http", failing, 1)]));
     }
     assert_eq!(messages, ["down http", "up http"]);
+}
+
+#[test]
+fn an_outage_at_the_owner_is_reported_once_whichever_realservers_the_sender_reaches() {
+    let mut cluster = Cluster::new(&[Occasion::Down, Occasion::Up]);
+    let mut messages = Vec::new();
+    for second in 0..90 {
+        cluster.realservers[0] = if second > 20 { 0 } else { 2 };
+        let failing: &[_] = if (20..60).contains(&second) { &[("web1", "no route")] } else { &[] };
+        messages.extend(cluster.observe_all(second, &[sample("owned", failing, 1)]));
+    }
+    assert_eq!(messages, ["0: down owned", "0: up owned"]);
 }
 
 #[test]

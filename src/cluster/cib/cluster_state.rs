@@ -69,6 +69,7 @@ impl ClusterState {
             state: self.state(id, node),
             pings: self.pings(id, node),
             realservers: node.status.connectivity.realservers,
+            coverage: &node.status.coverage,
             is_dc: self.view().leader == Some(id),
             faults: &node.status.faults,
             readiness: self.readiness(node, config, owner),

@@ -297,6 +297,7 @@ impl Scores<'_> {
 }
 
 const ONLINE: NodeFacts<'static> = NodeFacts {
+    coverage: &[],
     state: NodeState::Online,
     pings: None,
     realservers: 2,

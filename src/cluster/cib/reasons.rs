@@ -131,9 +131,15 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
     if differs_in_reach && it.connectivity == than.connectivity {
         return format!("{name} reaches no ping host");
     }
+    if it.services != than.services && !differs_in_reach {
+        return format!("{best_name} serves a service that {name} does not");
+    }
     if it.connectivity != than.connectivity {
         let [more, less] = [it, than].map(|priority| reached(priority.connectivity));
         return format!("{best_name} reaches {more}, and {name} reaches {less}");
+    }
+    if it.has_realservers != than.has_realservers {
+        return format!("{best_name} reaches a realserver that {name} does not");
     }
     if it.score != than.score {
         return format!("the score of {best_name} is {}, and that of {name} is {}", sum(best), sum(other));

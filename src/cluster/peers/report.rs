@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use serde_with::serde_as;
 
-/// What a director tells its peers for their decisions about traffic, sent as JSON whenever it changes. Earlier releases have the same
+use crate::realservers::peers::HealthReport;
+
+/// What a director tells its peers for their decisions about traffic, sent as JSON whenever it changes. Earlier releases have the first two
 /// fields in the summaries of their status.
+#[serde_as]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PeerReport {
@@ -16,4 +21,8 @@ pub struct PeerReport {
     /// The addresses at which the reporting director is itself a realserver by direct routing.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub own_servers: BTreeSet<IpAddr>,
+    /// The results of the checks, from [format level](failover::wire) 4 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde_as(as = "Option<Arc<_>>")]
+    pub health: Option<Arc<HealthReport>>,
 }

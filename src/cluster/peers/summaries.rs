@@ -19,7 +19,7 @@ use super::{Peer, PeerError, PeerReport, Settings};
 
 /// The time between two attempts to connect to a peer, and the minimum time between two status summaries.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The minimum time between two reports to a peer, which limits the traffic when many via-VIP checks fail one after the other.
+/// The minimum time between two reports to a peer, which limits the traffic when many checks fail one after the other.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The event loop repeats an unchanged peer report after this time. The report of a director that hangs therefore expires at its peers.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
@@ -56,7 +56,7 @@ impl Summaries {
         if self.own_summary.receiver_count() == 0 {
             return;
         }
-        let report = self.own_report.borrow().0.clone();
+        let report = PeerReport { health: None, ..self.own_report.borrow().0.clone() };
         let summary = encode(report);
         if summary.len() > MAX_TEXT && self.own_summary.borrow().len() <= MAX_TEXT {
             tracing::warn!(

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use failover::cib::Cib;
 use failover::core::{LeaseState, View, VipView};
-use failover::{NodeId, NodeState, NotReady, VipId};
+use failover::{Deficit, NodeId, NodeState, NotReady, VipId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -214,6 +214,9 @@ impl PendingCommand {
                     };
                     result = format!("{result}; {vip}{connections}");
                 }
+                if let Some(loss) = owner(vip).and_then(|to| loss(&report.view, names, vip, before, to)) {
+                    result = format!("{result}; warning: {loss}");
+                }
             }
             return Ok(format!("{}: {result}; it took {seconds:.2} s", effect.object(names)));
         }
@@ -221,6 +224,18 @@ impl PendingCommand {
             ClusterState { report: Arc::clone(&report.borrow()), ping_hosts: *ping_hosts, without: None };
         Err(RequestError::Pending { object: effect.object(names), why: effect.obstacle(names, &state, *me) })
     }
+}
+
+/// Describes what clients lose when a VIP leaves a director that is still heard.
+pub(super) fn loss(view: &View, names: &Names, vip: VipId, from: NodeId, to: NodeId) -> Option<String> {
+    view.node(from).filter(|node| node.state.is_heard())?;
+    let (what, verb) = match view.node(to)?.status.coverage_of(vip).deficit(from) {
+        Deficit::None => return None,
+        Deficit::Realserver => ("reach a realserver", "reaches"),
+        Deficit::Service | Deficit::ConfirmedService => ("serve a service", "serves"),
+    };
+    let (vip, from, to) = (names.vip(vip), names.node(from), names.node(to));
+    Some(format!("{to} does not {what} of {vip} that {from} {verb} (see `lvsd status` on {to})"))
 }
 
 /// Describes what happened to the connections of a moved VIP. `None` if this node gets no report, as on a witness or without connection

@@ -90,7 +90,7 @@ impl Realservers {
         let mut counts = BTreeMap::new();
         for change in changes.iter().filter(|change| change.from != change.to) {
             let (kind, effect) = match (&change.key, change.to) {
-                (_, Health::Unknown) => continue,
+                (_, Health::Unknown) | (Key::Draining(..), _) => continue,
                 (Key::Realserver(service, realserver), to) => {
                     let before = before.get(&change.key).and_then(|(state, _)| state.as_ref());
                     let kind = if to == Health::Up { Kind::RealserverUp } else { Kind::RealserverDown };

@@ -1,14 +1,15 @@
-//! Samples the health of the services for the alerts.
+//! Samples the health of the services for the alerts, as the owners of their VIPs see it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use healthcheck::{Code, Health, Status};
+use healthcheck::{Code, Outcome, Status};
 
 use super::Realservers;
 use crate::alert::{Failure, ServiceSample};
-use crate::config::{Config, Name, VirtualService};
-use crate::realservers::health::Key;
+use crate::config::{Config, Realserver, VirtualService};
+use crate::realservers::health::{Key, monitors};
+use crate::realservers::peers::FailureReport;
 
 impl Realservers {
     pub(in crate::director) async fn samples(&self, config: &Config) -> Vec<ServiceSample> {
@@ -19,7 +20,7 @@ impl Realservers {
     /// The number of consecutive failed checks of each failing realserver.
     async fn consecutive_failures(&self) -> BTreeMap<Key, u32> {
         let mut members = self.health.decisions().values().flat_map(|decision| decision.members.values());
-        if !members.any(|member| is_failing(member.status)) {
+        if !members.any(|member| matches!(member.status, Status::Down | Status::Held)) {
             return BTreeMap::new();
         }
         let Some(overview) = self.checks.checker.overview().await else { return BTreeMap::new() };
@@ -36,42 +37,51 @@ impl Realservers {
         service: &VirtualService,
         failures: &BTreeMap<Key, u32>,
     ) -> ServiceSample {
-        let key = |realserver: &Name| Key::Realserver(service.name.clone(), realserver.clone());
-        let failure = |realserver: &Name| {
-            let cause = self.health.get(&key(realserver)).and_then(|record| record.cause.as_ref());
-            match cause {
-                Some(cause) => Failure { code: cause.outcome.code, detail: cause.outcome.detail.clone() },
-                None => Failure { code: Code::L4Connection, detail: "down before the restart".to_owned() },
-            }
+        let report = self.peers.failures_at_owner(config, &self.health, service);
+        let down =
+            || service.realservers.iter().filter_map(|it| Some((it, report.failures.get(&it.endpoint)?)));
+        let failing = || down().filter(|(_, failure)| failure.is_outage);
+        let count = |(realserver, failure): (&Realserver, &FailureReport)| {
+            let own = failures.get(&Key::Realserver(service.name.clone(), realserver.name.clone())).copied();
+            // The owner's count is estimated from the time, since a report that carried it would change with each check.
+            let of_owner = self.peers.arrival(failure).zip(monitors(service, realserver).first()).map(
+                |(arrival, it)| {
+                    let later = arrival.elapsed().as_millis() / it.pace.down_interval.as_millis().max(1);
+                    it.pace.fall.get().saturating_add(later.try_into().unwrap_or(u32::MAX))
+                },
+            );
+            own.max(of_owner).unwrap_or(1)
         };
-        let members = self.health.decisions().get(&service.name).map(|decision| &decision.members);
-        let failing = members.into_iter().flatten().filter(|(_, member)| is_failing(member.status));
-        let failing: BTreeMap<Name, Failure> =
-            failing.map(|(realserver, _)| (realserver.clone(), failure(realserver))).collect();
-        let most_failures = failing.keys().filter_map(|realserver| failures.get(&key(realserver))).max();
-        let is_down = |name: &Name, status| match status {
-            Status::Draining | Status::Disabled => {
-                self.health.get(&key(name)).is_some_and(|it| it.health == Health::Down)
-            }
-            _ => is_failing(status),
-        };
-        let down = members.into_iter().flatten().filter(|(name, member)| is_down(name, member.status));
-        ServiceSample {
-            down: down.map(|(name, _)| name.to_string()).collect(),
+        let mut sample = ServiceSample {
+            down: down().map(|(it, _)| it.name.to_string()).collect(),
             service: service.name.clone(),
             group: service.group.clone(),
             realservers: service.realservers.iter().map(|realserver| realserver.name.clone()).collect(),
-            failures: most_failures.copied().unwrap_or_else(|| u32::from(!failing.is_empty())),
-            failing,
+            failures: failing().map(count).max().unwrap_or_default(),
+            failing: failing().map(|(it, report)| (it.name.clone(), failure(report))).collect(),
             interval: service
                 .monitors
                 .first()
                 .map_or(Duration::from_secs(1), |monitor| monitor.pace.interval),
-            suppressed_by: self.health.suppressed_by(config, service),
+            suppressed_by: report.suppressed_by.clone(),
+        };
+        if report.is_out_of_service {
+            let detail = "taken out of service, and no other realserver serves".to_owned();
+            let failure = Failure { code: Code::L4Connection, detail };
+            sample.failing.extend(sample.realservers.iter().map(|name| (name.clone(), failure.clone())));
+            // No further checks will fail, for which `after` could wait.
+            sample.failures = u32::MAX;
         }
+        sample
     }
 }
 
-fn is_failing(status: Status) -> bool {
-    matches!(status, Status::Down | Status::Held)
+fn failure(report: &FailureReport) -> Failure {
+    match &report.cause {
+        // The text can come from another director, and is sanitised like that of any check.
+        Some((code, detail)) => {
+            Failure { code: *code, detail: Outcome::new(*code, detail, Duration::ZERO).detail }
+        }
+        None => Failure { code: Code::L4Connection, detail: "down before the restart".to_owned() },
+    }
 }

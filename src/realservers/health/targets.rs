@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
+use ipvs::{Endpoint, Protocol, ServiceId};
 
 use super::HealthTracker;
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
@@ -17,6 +18,8 @@ use crate::support::object::Object;
 pub enum Key {
     /// A realserver of a service.
     Realserver(Name, Name),
+    /// A realserver that was deleted from a service, and drains.
+    Draining(Name, Endpoint),
     /// A host that services or the cluster depend on.
     Ping(IpAddr),
     /// A monitor of `[cluster]` by its position, with a description.
@@ -27,9 +30,17 @@ pub enum Key {
 pub type PathMonitors = BTreeMap<Key, Vec<Arc<Monitor>>>;
 
 impl Key {
+    pub(super) const fn service(&self) -> Option<&Name> {
+        match self {
+            Self::Realserver(service, _) | Self::Draining(service, _) => Some(service),
+            Self::Ping(_) | Self::Monitor(..) => None,
+        }
+    }
+
     pub(crate) fn object(&self) -> Object {
         match self {
             Self::Realserver(service, name) => Object::Member(service.to_string(), name.to_string()),
+            Self::Draining(service, endpoint) => Object::Member(service.to_string(), endpoint.to_string()),
             Self::Ping(address) => Object::Named(format!("ping {address}")),
             Self::Monitor(_, description) => Object::Named(description.clone()),
         }
@@ -73,8 +84,30 @@ fn realserver_target(
     let key = Key::Realserver(service.name.clone(), realserver.name.clone());
     let direct = configured.iter().filter(|monitor| monitor.origin.via != Some(Via::Vip));
     let monitors = direct.chain(paths.get(&key).into_iter().flatten()).cloned().collect();
-    let address = SocketAddr::from(realserver.endpoint);
-    Some((key, Target { group: Some(Arc::from(&service.name)), ..Target::new(address, monitors) }))
+    Some((key, service_target(service, realserver.endpoint, monitors)))
+}
+
+fn service_target(service: &VirtualService, endpoint: Endpoint, monitors: Vec<Arc<Monitor>>) -> Target {
+    let address = SocketAddr::from(endpoint);
+    let is_tcp = matches!(service.ids.first(), Some(ServiceId::Address { protocol: Protocol::Tcp, .. }))
+        && address.port() != 0;
+    Target { group: Some(Arc::from(&service.name)), is_tcp, ..Target::new(address, monitors) }
+}
+
+/// A deleted realserver keeps those monitors of its service that can find it unreachable. Without any, it gets connections or pings.
+fn draining_target(service: &VirtualService, endpoint: Endpoint) -> Target {
+    let is_direct = |it: &&Arc<Monitor>| {
+        it.origin.via != Some(Via::Vip)
+            && it.address.is_none()
+            && !matches!(it.check, Check::Exec(_) | Check::Agent(_))
+    };
+    let mut target =
+        service_target(service, endpoint, service.monitors.iter().filter(is_direct).cloned().collect());
+    if target.monitors.is_empty() {
+        let check = if target.is_tcp && !service.checks_via_vip() { Check::Tcp } else { Check::Ping };
+        target.monitors.push(Arc::new(Monitor { check, ..ping() }));
+    }
+    target
 }
 
 /// Everything that a configuration requires to be checked, with the health known so far.
@@ -82,6 +115,10 @@ fn realserver_target(
 pub fn targets(config: &Config, health: &HealthTracker, paths: &PathMonitors) -> Vec<(Key, Target)> {
     let mut targets: Vec<_> =
         config.realservers().filter_map(|(service, it)| realserver_target(service, it, paths)).collect();
+    for service in &config.services {
+        let draining = health.draining_of(&service.name);
+        targets.extend(draining.map(|(key, endpoint, _)| (key.clone(), draining_target(service, endpoint))));
+    }
     let dependencies = config.services.iter().flat_map(|service| &service.depends);
     let dependencies = dependencies.filter_map(|dependency| match dependency {
         Dependency::Ping(address) => Some(*address),
@@ -103,6 +140,21 @@ pub fn targets(config: &Config, health: &HealthTracker, paths: &PathMonitors) ->
         }
     }
     targets
+}
+
+/// The hosts beside the realservers whose answers show that this director's network works: fallbacks, other nodes and ping hosts.
+pub fn neighbours(config: &Config) -> impl Iterator<Item = (SocketAddr, Arc<Monitor>)> {
+    let fallbacks = config.services.iter().filter_map(|it| Some(SocketAddr::from(it.fallback?.endpoint)));
+    // A firewall may let only one of both pass, so a fallback gets a connection and a ping. Port 0 stands for a ping.
+    let mut hosts: BTreeSet<_> = fallbacks.flat_map(|it| [it, SocketAddr::new(it.ip(), 0)]).collect();
+    if let Some(cluster) = &config.cluster {
+        hosts.extend(
+            cluster.nodes.iter().flat_map(|it| &it.links).map(|it| SocketAddr::new(*it, cluster.port)),
+        );
+        hosts.extend(cluster.ping.iter().flat_map(|it| &it.hosts).map(|it| SocketAddr::new(*it, 0)));
+    }
+    let (tcp, ping) = (Arc::new(Monitor { check: Check::Tcp, ..ping() }), Arc::new(ping()));
+    hosts.into_iter().map(move |host| (host, Arc::clone(if host.port() == 0 { &ping } else { &tcp })))
 }
 
 /// The monitor of hosts that services or the cluster depend on.

@@ -3,6 +3,7 @@
 mod checks;
 mod cluster;
 mod local;
+mod owners;
 mod routed_vips;
 
 use std::cmp::Reverse;
@@ -84,6 +85,7 @@ pub(super) fn find(
     list.routed_vips(&status.routed_vips, &context);
     list.services(&status.services);
     list.handshakes(snapshot);
+    list.services_at_owners(status);
     if !findings::doubts_paths(snapshot.config, status, &snapshot.host) {
         status.services.iter().for_each(|service| list.paths(service));
     }

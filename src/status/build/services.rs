@@ -323,7 +323,8 @@ fn realserver_state(
 }
 
 pub(super) fn check_counters(counters: &Counters) -> CheckCounters {
-    let Counters { made, lateness, in_flight, held, durations: _, is_at_limit: _, last_shortage: _ } = counters;
+    let Counters { made, lateness, in_flight, held, durations: _, is_at_limit: _, last_shortage: _ } =
+        counters;
     let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     CheckCounters {
         made: made.iter().map(|(code, made)| (code.name().to_owned(), *made)).collect(),

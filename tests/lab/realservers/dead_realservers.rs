@@ -228,6 +228,7 @@ fn a_quiesced_realserver_keeps_its_connections_until_it_is_silent_for_long() {
 
     drop(first);
     until("it is down", || !times(&director, "realserver_down", "").is_empty());
+    drop_packets(&realservers[0].node, "input", "tcp flags syn");
     throughout(Duration::from_secs(3), "its connection continues", || quiesced.request().is_ok());
     time_of_reset(quiesced).join().unwrap();
     assert_eq!(other.request().unwrap(), "rs2");
@@ -259,6 +260,71 @@ fn connections_end_after_a_drain_and_when_a_realserver_is_disabled() {
     time_of_reset(deleted).join().unwrap();
     moved.join().unwrap();
     assert_eq!(other.request().unwrap(), "rs3");
+}
+
+#[test]
+fn a_failure_at_the_health_port_ends_connections_only_if_the_service_port_fails_too() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 3] = topology.realservers(Forward::Dr);
+    let entries = realservers.each_ref().map(Realserver::toml);
+    let start = || realservers.each_ref().map(|it| Responder::start(&it.node, [endpoint(&it.address, 81)]));
+    let health_ports = start();
+    let keys = |port, checked| {
+        format!("vip = 'web'\nport = {port}\nmonitor = {{ type = 'tcp', port = {checked}, {FAST} }}")
+    };
+    let services =
+        service("web", &keys(80, 81), &entries[..2]) + &service("other", &keys(443, 443), &entries[2..]);
+    let director = topology.start_director(&services);
+    until_up(&director, 3);
+    let [mut alive, dead] = ["rs1", "rs2"].map(|name| connection_to(&topology.client, SERVER, name));
+
+    drop(health_ports);
+    until("both are down", || times(&director, "realserver_down", "").len() == 2);
+    throughout(Duration::from_secs(7), "nothing ends", || {
+        times(&director, "connections_expired", "").is_empty()
+    });
+    realservers[1].node.eth(0).cut();
+    time_of_reset(dead).join().unwrap();
+    let _health_ports = start();
+    until_up(&director, 4);
+    assert_eq!(alive.request().unwrap(), "rs1");
+}
+
+#[test]
+fn the_clients_of_the_only_realserver_move_to_the_fallback() {
+    let topology = Topology::new();
+    let [active, passive] = topology.realservers(Forward::Dr);
+    let services = ["tcp", "udp"].map(|protocol| {
+        let keys = format!("vip = 'web'\nport = 80\nprotocol = '{protocol}'\nforward = 'dr'\nmonitor = {{ type = 'tcp', {FAST} }}");
+        service(protocol, &format!("{keys}\nfallback = '{}'", passive.address), &[active.toml()])
+    });
+    let director = topology.start_director(&services.concat());
+    until_up(&director, 2);
+    let (connection, flow) =
+        (connection_to(&topology.client, SERVER, "rs1"), flow_to(&topology.client, SERVER, "rs1"));
+    active.node.eth(0).cut();
+    time_of_reset(connection).join().unwrap();
+    time_of_move(flow, "rs1").join().unwrap();
+}
+
+#[test]
+fn persistent_clients_leave_a_deleted_realserver_that_is_switched_off() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 2] = topology.realservers(Forward::Dr);
+    let keys = format!("vip = 'web'\nport = 80\npersistent = '5m'\nmonitor = {{ type = 'http', {FAST} }}");
+    let director = topology.start_director(&service("web", &keys, &[realservers[0].toml()]));
+    until_up(&director, 1);
+    assert_eq!(topology.client.request(SERVER).unwrap(), "rs1");
+    director.write(&config(&service("web", &keys, &[realservers[1].toml()])));
+    director.request_reload();
+    until_up(&director, 2);
+    throughout(Duration::from_secs(2), "the client stays", || {
+        topology.client.request(SERVER).unwrap() == "rs1"
+    });
+
+    realservers[0].node.eth(0).cut();
+    until("the drain ends", || !times(&director, "drain_ended", "").is_empty());
+    assert_eq!(topology.client.request(SERVER).unwrap(), "rs2");
 }
 
 /// A client answers at most one unexpected segment in 500 ms.
@@ -308,14 +374,14 @@ fn a_flow_does_not_return_to_a_dead_realserver_after_a_takeover() {
     let flow = flow_to(&cluster.client, SERVER, "rs1");
     let has_expired = |index| cluster.has_event(index, "connections_expired", "192.168.71.220");
     drop_packets(&cluster.nodes[1], "output", "ip daddr 192.168.71.220");
-    until("the second director has given it up", || has_expired(1));
+    until("the second director has given it up", || cluster.has_event(1, "realserver_down", ""));
     // Longer than `net.ipv4.vs.sync_refresh_period`.
     for _ in 0..12 {
         assert_eq!(flow.request().unwrap(), "rs1");
         sleep(Duration::from_secs(1));
     }
     cluster.realservers[0].eth(0).cut();
-    until("the owner has given it up", || has_expired(0));
+    until("the owner has given it up", || has_expired(0) && has_expired(1));
     let next = flow.request().unwrap();
     cluster.run(0, ["vip", "move", "web", "litsha22"]);
     cluster.until_owner(1);

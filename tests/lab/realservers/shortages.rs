@@ -33,7 +33,7 @@ fn programs_that_hang_leave_other_services_a_slot() {
     let director = topology.start_director(&web);
     until_up(&director, 2);
 
-    let silent = monitor("command = ['/bin/sleep', '999'], interval = '100s', timeout = '100s'");
+    let silent = monitor("command = ['/bin/sleep', '999'], interval = '60s', timeout = '60s'");
     director.write(&config(&(web + &service("silent", &format!("port = 81\n{silent}"), &realservers))));
     director.request_reload();
     stay_up(&director, "no free slot for /bin/sleep");

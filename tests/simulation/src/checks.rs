@@ -7,8 +7,8 @@ use failover::cib::{Digest, Document, DocumentId, Version};
 use failover::core::{Notice, ProposalError, Settings, View};
 use failover::message::{ElectionMessage, Heartbeat};
 use failover::{
-    Connectivity, NoQuorumPolicy, NodeId, NodeState, NotReady, PlacementReason, Placements, Role, Score,
-    Term, VipId,
+    Connectivity, Deficit, NoQuorumPolicy, NodeId, NodeState, NotReady, PlacementReason, Placements, Role,
+    Score, Term, VipId,
 };
 
 use crate::node::Node;
@@ -35,7 +35,7 @@ macro_rules! ensure {
 pub(crate) use ensure;
 
 /// Whether the DC must know that a node can own a VIP and is ready for it.
-fn is_ready(view: &View, dc: NodeId, id: NodeId, vip: VipId) -> bool {
+pub(crate) fn is_ready(view: &View, dc: NodeId, id: NodeId, vip: VipId) -> bool {
     let cib = view.document.cib();
     let (Some(node), Some(vip)) =
         (view.nodes.get(id.index()), cib.declaration.vips.iter().find(|known| VipId::of(&known.name) == vip))
@@ -285,15 +285,19 @@ impl Checks {
     }
 
     /// Checks I17: a VIP leaves an owner that works only for a node that serves clients as well.
-    fn moves(&self, id: NodeId, to: NodeId, from: NodeId, view: &View) -> Result<(), Violation> {
+    fn moves(&self, id: NodeId, vip: VipId, to: NodeId, from: NodeId, view: &View) -> Result<(), Violation> {
         let (Some(node), Some(owner)) = (view.nodes.get(to.index()), view.nodes.get(from.index())) else {
             return Ok(());
         };
         let (heard, needed) = (node.status.peers_heard.len(), view.needed);
         ensure!(heard >= needed, "I17", "{id} moves a VIP to {to}, which hears {heard} nodes");
-        let (more, less) = (owner.status.connectivity, node.status.connectivity);
+        let lacks = node.status.coverage_of(vip).deficit(from);
+        ensure!(lacks < Deficit::Service, "I17", "{id} moves a VIP to {to}, which lacks a service of {from}");
+        let gains = owner.status.coverage_of(vip).deficit(to) == Deficit::ConfirmedService;
+        let [more, less] = [&owner.status, &node.status]
+            .map(|it| Connectivity { realservers: it.coverage_of(vip).realservers, ..it.connectivity });
         ensure!(
-            more <= less,
+            more <= less || gains,
             "I17",
             "{id} moves a VIP from {from}, which reaches {more:?}, to {to}: {less:?}"
         );
@@ -338,7 +342,7 @@ impl Checks {
                 && matches!(grant.reason, PlacementReason::Preferred | PlacementReason::Connectivity(_))
                 && !self.unsafe_policy
             {
-                self.moves(id, owner, from, view)?;
+                self.moves(id, vip, owner, from, view)?;
             }
             let was_placed = self.nodes.iter().any(|history| history.table.owner(vip) == Some(owner));
             let requested = self.nodes.get(owner.index()).and_then(|history| history.requests.get(&vip));

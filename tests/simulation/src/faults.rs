@@ -1,6 +1,7 @@
 //! Faults: how they begin and end.
 
 mod network;
+mod services;
 
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ pub(crate) enum Fault {
     NoCarrier(NodeId),
     BrokenInterface(NodeId),
     Connectivity(NodeId),
+    Unserved(NodeId),
     NotReady(NodeId),
     CommonConnectivity,
     Standby,
@@ -56,6 +58,7 @@ impl Fault {
             Self::NoCarrier(_) => "no carrier",
             Self::BrokenInterface(_) => "failed address",
             Self::Connectivity(_) => "connectivity of one",
+            Self::Unserved(_) => "lost service",
             Self::NotReady(_) => "not ready",
             Self::CommonConnectivity => "connectivity of all",
             Self::Standby => "standby",
@@ -117,7 +120,7 @@ fn any_vip_name(world: &mut World) -> String {
 
 fn any_fault(world: &mut World, id: u64) -> Fault {
     let node = any(world);
-    match world.random.below(32) {
+    match world.random.below(34) {
         0 | 1 => {
             world.crash(node, false);
             Fault::Kill(node)
@@ -176,6 +179,11 @@ fn any_fault(world: &mut World, id: u64) -> Fault {
             world.node_mut(node).local_status.connectivity = reach;
             report_status(world, node, Duration::ZERO);
             Fault::Connectivity(node)
+        }
+        32 | 33 => {
+            let unserved = world.random.pick(&[1, 2, 3]);
+            services::set_unserved(world, node, unserved);
+            Fault::Unserved(node)
         }
         21 | 22 => {
             world.node_mut(node).local_status.not_ready = Some(NotReady::Ipvs);
@@ -366,6 +374,7 @@ pub(crate) fn end(world: &mut World, fault: &Fault) -> Result<(), Violation> {
             world.node_mut(node).local_status.connectivity = REACH;
             report_status(world, node, Duration::ZERO);
         }
+        Fault::Unserved(node) => services::set_unserved(world, node, 0),
         Fault::NotReady(node) => {
             world.node_mut(node).local_status.not_ready = world.node(node).not_ready;
             report_status(world, node, Duration::ZERO);
@@ -384,7 +393,7 @@ pub(crate) fn end(world: &mut World, fault: &Fault) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Ends all faults. Operator commands remain in effect, and some nodes stay not ready. All VIPs must get an owner
+/// Ends all faults. Operator commands remain in effect, and some nodes stay not ready or lack services. All VIPs must get an owner
 /// anyway.
 pub(crate) fn end_all(world: &mut World) -> Result<(), Violation> {
     world.faults_ended = true;
@@ -404,6 +413,10 @@ pub(crate) fn end_all(world: &mut World) -> Result<(), Violation> {
         end(world, &Fault::Connectivity(node))?;
         world.node_mut(node).not_ready = world.random.once_in(4).then_some(NotReady::Ipvs);
         end(world, &Fault::NotReady(node))?;
+        let unserved = world.random.pick(&[0, 0, 0, 1, 2, 3]);
+        if !world.checks.frozen {
+            services::set_unserved(world, node, unserved);
+        }
     }
     Ok(())
 }

@@ -25,6 +25,8 @@ pub(crate) struct Node {
     pub(crate) local_status: LocalStatus,
     /// For each other node: the connection for which it copies, or has copied, that node's connections.
     pub(crate) copying: BTreeMap<NodeId, BootTime>,
+    /// The services that it does not serve, one bit for each.
+    pub(crate) unserved: u8,
     /// Its interface accepts no addresses.
     pub(crate) broken: bool,
     /// It had a fault whose effects can last longer than the simulation.

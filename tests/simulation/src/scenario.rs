@@ -5,7 +5,7 @@ use std::time::Duration;
 use failover::cib::Document;
 use failover::{Connectivity, NodeId, NodeState, Term, VipId};
 
-use crate::checks::{Violation, ensure};
+use crate::checks::{Violation, ensure, is_ready};
 use crate::faults::{self, Fault};
 use crate::maintenance;
 use crate::world::{ADD_LIMIT, Occurrence, World};
@@ -175,6 +175,7 @@ impl Scenario {
                 let now = settled(world);
                 ensure!(now.as_ref() == Ok(&before), "I12", "{before:?} became {now:?} without a reason");
                 if until <= world.now {
+                    check_services(world, &before)?;
                     self.finish_phase(world, &before, sent)?;
                 }
             }
@@ -274,6 +275,25 @@ pub(crate) fn settled(world: &World) -> Result<Settled, String> {
         check_owner(world, vip, *owner)?;
     }
     Ok(Settled { leader, term, owners, document })
+}
+
+/// Checks I18: no ready node serves all services of a VIP's owner and one more, unless an operator has moved the VIP.
+fn check_services(world: &World, settled: &Settled) -> Result<(), Violation> {
+    let dc = world.node(settled.leader);
+    let Some(view) = dc.process.as_ref().map(|it| it.core.view(dc.now(world.now))) else { return Ok(()) };
+    for vip in view.vips.iter().filter(|vip| vip.moved_to != vip.owner) {
+        let Some(owner) = vip.owner else { continue };
+        for other in world.ids().filter(|it| is_ready(&view, settled.leader, *it, vip.id)) {
+            let [here, there] = [owner, other].map(|it| world.node(it).unserved);
+            ensure!(
+                here == there || there & !here != 0,
+                "I18",
+                "{:?} stays on {owner}, and {other} serves more",
+                vip.id
+            );
+        }
+    }
+    Ok(())
 }
 
 fn check_owner(world: &World, vip: VipId, owner: Option<NodeId>) -> Result<(), String> {

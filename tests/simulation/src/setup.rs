@@ -118,6 +118,7 @@ fn node(random: &mut Random, id: NodeId, config: &Settings) -> Node {
         incarnation: 0,
         disk: Disk { latency: config.keepalive / 10, ..Disk::default() },
         interface: BTreeMap::new(),
+        unserved: 0,
         local_status: LocalStatus {
             not_ready: None,
             config_digest: 1,

@@ -34,6 +34,7 @@ impl Input {
         let nodes = self.statuses.iter().zip(&self.connectivity).enumerate();
         nodes
             .map(|(node, (status, connectivity))| NodeFacts {
+                coverage: &[],
                 state: match status {
                     None => NodeState::Dead,
                     Some(status) if status.leaving => NodeState::Leaving,
@@ -110,6 +111,7 @@ fn status() -> impl Strategy<Value = Option<NodeStatus>> {
     let not_ready = select(vec![None, None, Some(NotReady::Checks)]);
     let faults = select(vec![vec![], vec![], vec![(VipId::of("1"), VipFault::LinkDown)]]);
     let known = (leaving, not_ready, faults).prop_map(|(leaving, not_ready, faults)| NodeStatus {
+        coverage: Vec::new(),
         leaving,
         not_ready,
         config_digest: 1,

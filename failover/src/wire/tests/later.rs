@@ -15,6 +15,8 @@ fn bytes_after_the_known_end_are_ignored() {
         if heartbeat.status.routed_vips.is_empty() {
             body.push(0);
         }
+        // The empty list `coverage`.
+        body.push(0);
         cases.push((1, body, Body::Message(heartbeat.into())));
     }
     for message in [

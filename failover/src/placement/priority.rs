@@ -1,0 +1,111 @@
+//! Ranks the nodes for a VIP.
+
+use std::cmp::{Ordering, Reverse};
+
+use super::constraints::{Constraints, Vip};
+use super::scores::{AllocationInput, Readiness};
+use crate::coverage::Deficit;
+use crate::score::Score;
+use crate::types::{Connectivity, MAX_NODES, NodeId, NodeSet};
+
+/// A node's rank for a VIP, compared field by field. The eligible node with the greatest priority gets the VIP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a criterion of its own")]
+pub struct Priority {
+    /// The node has its virtual services in IPVS, and reaches clients and realservers.
+    pub serves: bool,
+    /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs or gets no lease, so that it keeps the VIP when it
+    /// reloads its configuration or restarts its checks.
+    pub readiness: Readiness,
+    /// An operator moved the VIP to the node.
+    pub moved: bool,
+    /// The services of the VIP that the node serves, compared with the owner. `Greater` means the same services and more; `Less` means
+    /// that a service is missing, whatever else the node serves.
+    pub services: Ordering,
+    /// The node's connectivity. `pings` is 0 if the VIP's location constraints already count `pingd` in the score.
+    pub connectivity: Connectivity,
+    /// The node reaches all realservers of the VIP that the owner reaches, so that a move breaks no connection.
+    pub has_realservers: bool,
+    /// The node's total score for the VIP; [`Score::NEG_INFINITY`] if the node cannot own the VIP.
+    pub score: Score,
+    pub is_owner: bool,
+    /// How many VIPs this run of the placement has already allocated to the node; fewer is better.
+    pub vips: Reverse<usize>,
+    pub node: Reverse<NodeId>,
+}
+
+impl Priority {
+    #[must_use]
+    pub fn is_eligible(&self) -> bool {
+        self.score > Score::NEG_INFINITY
+    }
+
+    /// The rank as a VIP's owner that the node will have once it is ready and able to serve.
+    #[must_use]
+    pub const fn once_ready(self) -> Self {
+        Self { serves: true, readiness: Readiness::Ready, ..self }
+    }
+}
+
+impl Constraints {
+    /// The priority of each node for `vip`, which has `index` in [`Constraints::vips`]. `counts` are the VIPs that each node has so far.
+    pub(super) fn priorities(
+        &self,
+        index: usize,
+        vip: &Vip,
+        input: AllocationInput<'_>,
+        counts: [usize; MAX_NODES],
+    ) -> impl Iterator<Item = Priority> {
+        let nodes = move || (0..).map_while(NodeId::new).zip(input.nodes);
+        let mut scores = [Score::NEG_INFINITY; MAX_NODES];
+        scores
+            .iter_mut()
+            .zip(nodes())
+            .for_each(|(score, (node, _))| *score = self.score(index, node, &input));
+        let eligible = nodes().zip(scores).filter(|(_, score)| *score > Score::NEG_INFINITY);
+        let eligible: NodeSet = eligible.map(|((node, _), _)| node).collect();
+        let owner = input.owners.get(index).copied().flatten();
+        let eligible_owner = nodes().find(|(node, _)| owner == Some(*node) && eligible.contains(*node));
+        let eligible_owner = eligible_owner.map(|(node, facts)| (node, facts.coverage_of(vip.id)));
+        let uses_pingd = self.uses_pingd(index);
+        nodes().zip(scores).zip(counts).map(move |(((node, facts), score), vips)| {
+            let (is_owner, coverage) = (owner == Some(node), facts.coverage_of(vip.id));
+            let deficit = match eligible_owner {
+                Some((owner, _)) => coverage.deficit(owner),
+                // The VIP needs a new owner in any case, so the candidates are compared with each other.
+                None => eligible.iter().map(|other| coverage.deficit(other)).max().unwrap_or_default(),
+            };
+            let services = match eligible_owner {
+                _ if deficit >= Deficit::Service => Ordering::Less,
+                Some((_, owner)) if owner.deficit(node) == Deficit::ConfirmedService => Ordering::Greater,
+                _ => Ordering::Equal,
+            };
+            let readiness = match facts.readiness {
+                Readiness::Hung if is_owner => Readiness::HungOwner,
+                // A node in a minority gets no lease, so it cannot serve even as the owner.
+                Readiness::Minority => Readiness::Minority,
+                _ if is_owner => Readiness::Ready,
+                Readiness::Checks | Readiness::Distrusted if vip.is_moving_to(node) => Readiness::Ready,
+                // Flap damping lasts up to an hour, which clients without a service must not wait for.
+                Readiness::Distrusted if services.is_gt() => Readiness::Ready,
+                readiness => readiness,
+            };
+            // An operator's move proceeds whatever the node lacks. A later return to this node waits like any other return.
+            let moved = vip.moved_to == Some(node) && (is_owner || vip.is_moving || deficit == Deficit::None);
+            let reaches_realservers = coverage.realservers > 0 || moved && facts.realservers > 0;
+            let pings = facts.pings.filter(|_| !uses_pingd).map_or(0, |it| it.try_into().unwrap_or(u8::MAX));
+            Priority {
+                serves: readiness > Readiness::Ipvs && facts.pings != Some(0) && reaches_realservers,
+                readiness,
+                moved,
+                services,
+                connectivity: Connectivity { pings, realservers: coverage.realservers },
+                has_realservers: deficit == Deficit::None,
+                score,
+                is_owner,
+                vips: Reverse(vips),
+                node: Reverse(node),
+            }
+        })
+    }
+}

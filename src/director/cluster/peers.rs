@@ -1,0 +1,82 @@
+//! What this director and its peers tell each other about realservers.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use failover::core::NodeView;
+use failover::{NodeId, NotReady, Role, Score, VipId};
+
+use super::ClusterMember;
+use crate::cluster::peers::PeerReport;
+use crate::config::{Config, Vip};
+use crate::realservers::health::HealthTracker;
+use crate::realservers::peers::{Directors, Peer, PeerHealth};
+use crate::reconcile::Reconciler;
+
+/// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
+pub(super) const FORMAT_LEVEL: u8 = 4;
+
+impl ClusterMember {
+    /// The directors with which this director compares its checks. `None` if a node has an earlier release.
+    pub(in crate::director) fn peers(&self, config: &Config) -> Option<Directors> {
+        let (report, reports) = (Arc::clone(&self.handle.report.borrow()), self.peer_reports.borrow());
+        let (view, me) = (Some(&report.view).filter(|it| it.format_level >= FORMAT_LEVEL)?, self.me?);
+        let peer = |(id, node): (NodeId, &NodeView)| {
+            let is_alive = node.state.is_heard() && node.status.not_ready != Some(NotReady::Hung);
+            let has_same_config = node.config_digest() == view.node(me).and_then(NodeView::config_digest);
+            let report = reports.get(&id).filter(|_| is_alive).and_then(|it| it.health.clone());
+            (id, Peer { is_alive, has_same_config, report })
+        };
+        // A director that is cut off still has the placements from before, but no longer the addresses.
+        let owner = |vip: &Vip| {
+            let id = VipId::of(vip.name.as_str());
+            if report.announced.iter().any(|(vip, _)| *vip == id) {
+                Some(me)
+            } else {
+                view.vip(id)?.owner.filter(|it| *it != me)
+            }
+        };
+        let colocations = view.document.cib().colocations().filter(|(_, it)| it.score == Score::INFINITY);
+        Some(Directors {
+            me,
+            peers: view
+                .nodes()
+                .filter(|(id, node)| *id != me && node.role == Role::Director)
+                .map(peer)
+                .collect(),
+            owners: config.vips.iter().map(owner).collect(),
+            colocated: colocations.map(|(_, it)| (VipId::of(&it.vip), VipId::of(&it.with))).collect(),
+        })
+    }
+
+    /// Tells the peers what only this director can observe, and tells the synchronisation which realservers are removed here.
+    pub(in crate::director) fn report_to_peers(
+        &self,
+        config: &Config,
+        health: &HealthTracker,
+        peers: &PeerHealth,
+        reconciler: &Reconciler,
+    ) {
+        // Only the checks of a VIP's owner take the same network path as the clients. With a routed VIP, each director has its own path.
+        let is_authoritative = |address: IpAddr| match config
+            .vips
+            .iter()
+            .find(|vip| vip.addresses.iter().any(|net| net.addr() == address))
+        {
+            Some(vip) => self.routes.owned.contains(&VipId::of(vip.name.as_str())),
+            None => config.vip_addresses().all(|routed| routed != address),
+        };
+        let broken_paths =
+            health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
+        let sync = &self.handle.sync;
+        sync.summaries.publish_report(PeerReport {
+            broken_paths,
+            own_servers: reconciler.own_servers().clone(),
+            health: peers.report(),
+        });
+        let removed = Arc::new(reconciler.removed().collect());
+        if *sync.expired.borrow() != removed {
+            sync.expired.send_replace(removed);
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! What this director reaches and can serve, according to its own checks.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use failover::{Connectivity, NotReady};
+use healthcheck::{Health, Reason, Substitute};
+use ipvs::ServiceId;
+
+use super::{HealthRecord, HealthTracker, Key};
+use crate::config::{Cluster, Name, Realserver, VirtualService};
+use crate::realservers::ServiceState;
+
+/// The share of realservers that are up, as in [`Connectivity::realservers`]. Without checked realservers, it is the best.
+pub(in crate::realservers) const fn share(up: usize, all: usize) -> u8 {
+    match up {
+        0 if all > 0 => 0,
+        up if 2 * up < all => 1,
+        _ => 2,
+    }
+}
+
+impl HealthTracker {
+    /// Whether this director reaches a realserver. A broken path through the VIP does not count: perhaps only the VIP's owner sees that
+    /// fault, and the next owner would see it too.
+    pub(in crate::realservers) fn reaches(&self, record: &HealthRecord) -> bool {
+        record.health == Health::Up
+            || record.path.is_some()
+            || record.endpoint.is_some_and(|it| self.broken_at_owners.contains(&it))
+    }
+
+    /// Whether a realserver can get new clients while it is up.
+    pub(in crate::realservers) fn is_enabled(
+        &self,
+        service: &VirtualService,
+        realserver: &Realserver,
+    ) -> bool {
+        self.realserver(&service.name, &realserver.name)
+            .is_none_or(|it| it.full_weight > 0 && it.reason != Reason::Overridden)
+    }
+
+    /// Whether a service has a realserver for its address `id` that is not known to fail. A fallback and held realservers do not count.
+    pub(in crate::realservers) fn serves(&self, service: &VirtualService, id: ServiceId) -> bool {
+        let works = |it: &Realserver| {
+            let record = self.get(&Key::Realserver(service.name.clone(), it.name.clone()));
+            self.is_enabled(service, it)
+                && record.is_none_or(|it| it.health == Health::Unknown || self.reaches(it))
+        };
+        service.realservers_of(id).any(works)
+            || self.decisions.get(&service.name).is_some_and(|it| it.substitute == Some(Substitute::Retiring))
+    }
+
+    /// The services that are not up, or in which a realserver is down.
+    pub(in crate::realservers) fn impaired_services(&self) -> BTreeSet<&Name> {
+        let down = self
+            .records
+            .iter()
+            .filter(|(_, it)| it.health == Health::Down)
+            .filter_map(|(key, _)| key.service());
+        down.chain(self.services.iter().filter(|(_, it)| it.state != ServiceState::Up).map(|(name, _)| name))
+            .collect()
+    }
+
+    /// The number of ping hosts that answer and of monitors that do not fail. Without any ping host, a director is cut off, whatever
+    /// its monitors say.
+    fn pings(&self, cluster: &Cluster) -> usize {
+        // Monitors without a result count as passing, so that a restarted director keeps its VIPs.
+        let monitors = cluster.monitors.len().saturating_sub(self.failing_monitors().count());
+        let is_up = |host: &&IpAddr| {
+            self.records.get(&Key::Ping(**host)).is_some_and(|record| record.health == Health::Up)
+        };
+        match &cluster.ping {
+            None => monitors,
+            Some(ping) => match ping.hosts.iter().filter(is_up).count() {
+                0 => 0,
+                hosts => hosts + monitors,
+            },
+        }
+    }
+
+    /// This director's connectivity and readiness. It is not ready until all realservers and cluster monitors have a first result.
+    #[must_use]
+    pub fn connectivity(&self, cluster: Option<&Cluster>) -> (Connectivity, Option<NotReady>) {
+        let (mut all, mut up, mut unknown, mut known_monitors) = (0, 0, false, 0);
+        for (key, record @ HealthRecord { health, .. }) in &self.records {
+            match key {
+                Key::Realserver(..) => {
+                    all += 1;
+                    up += usize::from(self.reaches(record));
+                    unknown |= *health == Health::Unknown;
+                }
+                Key::Monitor(..) => known_monitors += usize::from(*health != Health::Unknown),
+                Key::Ping(_) | Key::Draining(..) => {}
+            }
+        }
+        unknown |= known_monitors < cluster.map_or(0, |cluster| cluster.monitors.len());
+        let connectivity = Connectivity {
+            pings: cluster.map_or(0, |cluster| self.pings(cluster).try_into().unwrap_or(u8::MAX)),
+            realservers: share(up, all),
+        };
+        (connectivity, unknown.then_some(NotReady::Checks))
+    }
+
+    /// The monitors of the cluster that fail.
+    pub fn failing_monitors(&self) -> impl Iterator<Item = (&Key, &HealthRecord)> {
+        self.records
+            .iter()
+            .filter(|(key, record)| matches!(key, Key::Monitor(..)) && record.health == Health::Down)
+    }
+}

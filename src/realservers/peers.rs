@@ -1,0 +1,264 @@
+//! Compares this director's checks with those of the other directors, to tell a dead realserver from a broken way to it.
+//!
+//! 1. Each director lists the realservers that are down in its `HealthReport`. Each entry is a request for a recheck.
+//! 2. The other directors check that realserver at once (`rechecks`), and put the answer into their own reports.
+//! 3. From the answers, `failure` decides when connections end, and `coverage` derives what the placement of VIPs needs.
+//!
+//! For example, the owner of a VIP loses its route to the realservers of one service. A standby answers that it reaches them. So the owner
+//! keeps their connections, and reports a deficit in its heartbeats. The DC moves the VIP, and the connections continue on the standby.
+//!
+//! `PeerHealth` runs in the director's thread, and does no I/O. Reports carry states, so a lost or repeated report does no harm.
+
+mod coverage;
+mod directors;
+mod failure;
+mod rechecks;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use failover::NodeId;
+use healthcheck::{Health, Status};
+
+use super::health::{HealthRecord, HealthTracker, Key};
+use crate::config::{Config, VirtualService};
+use failure::{Delays, Failure};
+use rechecks::Rechecks;
+use report::{Answer, MAX_FAILURES, RequestId};
+
+pub use directors::{Directors, Peer};
+pub use report::{FailureReport, HealthReport, ServiceReport};
+
+/// How long alerts follow the last report of a director after its stream has ended. A restart of the owner must not begin or end an outage.
+const RECONNECTION: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub struct PeerHealth {
+    /// `None` while this director decides alone: without a cluster, or if a node has an earlier release.
+    directors: Option<Directors>,
+    failures: BTreeMap<Key, Failure>,
+    last_request: RequestId,
+    /// When each open request of another director arrived.
+    arrivals: BTreeMap<RequestId, Instant>,
+    rechecks: Rechecks,
+    report: Arc<HealthReport>,
+    /// The last report of each other director, and when that director was last connected.
+    recent: BTreeMap<NodeId, (Arc<HealthReport>, Instant)>,
+    timeout: Option<Instant>,
+}
+
+/// What the director has to do after an update.
+#[derive(Debug, Default)]
+pub struct Actions {
+    pub rechecks: Vec<Key>,
+    /// The realservers that must have no connections. `None` if this director's own checks decide that.
+    pub expired: Option<BTreeSet<Key>>,
+}
+
+/// The inputs of an update, and what it has built so far.
+struct Update<'a> {
+    now: Instant,
+    config: &'a Config,
+    health: &'a HealthTracker,
+    directors: &'a Directors,
+    failures: BTreeMap<Key, Failure>,
+    arrivals: BTreeMap<RequestId, Instant>,
+    report: HealthReport,
+    expired: BTreeSet<Key>,
+}
+
+impl PeerHealth {
+    /// `random` must differ between directors and between starts.
+    #[must_use]
+    pub fn new(random: u64) -> Self {
+        Self { last_request: random, ..Self::default() }
+    }
+
+    /// Follows the latest checks of this director, and the latest reports of the others.
+    pub fn update(
+        &mut self,
+        now: Instant,
+        config: &Config,
+        health: &HealthTracker,
+        directors: Option<Directors>,
+    ) -> Actions {
+        let Some(directors) = directors else {
+            *self = Self::new(self.last_request);
+            return Actions::default();
+        };
+        self.recent
+            .extend(directors.peers.iter().filter_map(|(id, peer)| Some((*id, (peer.report.clone()?, now)))));
+        self.recent.retain(|_, (_, at)| now < *at + RECONNECTION);
+        let mut update = Update {
+            now,
+            config,
+            health,
+            directors: &directors,
+            failures: BTreeMap::new(),
+            arrivals: BTreeMap::new(),
+            report: HealthReport::default(),
+            expired: BTreeSet::new(),
+        };
+        let impaired = health.impaired_services();
+        for service in &config.services {
+            if impaired.contains(&service.name) {
+                self.report_failures(&mut update, service);
+            }
+            if directors.reports().any(|report| report.services.contains_key(service.name.as_str())) {
+                self.follow_failures(&mut update, service);
+            }
+        }
+        let Update { failures, arrivals, report, expired, .. } = update;
+        self.timeout = failures.values().map(|it| it.keep_until).filter(|until| *until > now).min();
+        (self.directors, self.failures, self.arrivals) = (Some(directors), failures, arrivals);
+        if *self.report != report {
+            self.report = Arc::new(report);
+        }
+        Actions { rechecks: self.rechecks.take_due(), expired: Some(expired) }
+    }
+
+    /// Updates and reports this director's failures in a service.
+    fn report_failures(&mut self, update: &mut Update<'_>, service: &VirtualService) {
+        let Update { now, config, health, directors, .. } = *update;
+        let unserved: Vec<_> = service.ids.iter().filter(|id| !health.serves(service, **id)).collect();
+        // A VIP moves only because of checks that began after the service was lost. Earlier answers may be about a realserver that has
+        // died since.
+        let is_just_lost = unserved.iter().any(|id| !self.report.unserved.contains(id));
+        update.report.unserved.extend(unserved);
+        let forwards = directors.forwarding(config, service).contains(&directors.me);
+        let delays = Delays::of(config, service);
+        let mut report = describe_service(config, health, service);
+        for (key, endpoint, record) in health.records_of(service).filter(|(.., it)| it.health == Health::Down)
+        {
+            let known = self.failures.remove(key).filter(|known| known.since == record.since);
+            let mut failure =
+                known.unwrap_or_else(|| Failure::new(now, record.since, self.next_request(), delays));
+            if is_just_lost {
+                failure.request_again(now, self.next_request());
+            }
+            let alive = directors.peers.iter().filter(|(_, peer)| peer.is_alive);
+            let answer = |peer: &Peer| peer.report.as_ref()?.answer(&service.name, endpoint, failure.request);
+            let answers: Vec<_> = alive.map(|(id, peer)| (*id, answer(peer))).collect();
+            failure.update_answers(now, &answers, delays, |since| {
+                self.rechecks.result(now, key, record, since, false)
+            });
+            failure.update_expiry(now, forwards, record.is_expiry_due, delays);
+            update.expired.extend(failure.is_expired.then(|| key.clone()));
+            if update.failures.len() < MAX_FAILURES {
+                let entry = FailureReport {
+                    request: failure.request,
+                    is_expired: failure.is_expired,
+                    ..describe(health, key, record)
+                };
+                report.failures.insert(endpoint, entry);
+            } else {
+                update.report.is_truncated = true;
+            }
+            update.failures.insert(key.clone(), failure);
+        }
+        update.report.services.insert(service.name.to_string(), report);
+    }
+
+    fn next_request(&mut self) -> RequestId {
+        self.last_request = self.last_request.wrapping_add(1);
+        self.last_request
+    }
+
+    /// Answers the requests of other directors for a service, and ends the copies of the connections that its owner has ended.
+    fn follow_failures(&mut self, update: &mut Update<'_>, service: &VirtualService) {
+        let Update { now, config, health, directors, .. } = *update;
+        let forwarding = directors.forwarding(config, service);
+        for (key, endpoint, record) in health.records_of(service) {
+            for FailureReport { request, .. } in
+                directors.reports().filter_map(|it| it.failure(&service.name, endpoint))
+            {
+                let arrival = self.arrivals.get(request).copied().unwrap_or(now);
+                update.arrivals.insert(*request, arrival);
+                let passed = match record.health {
+                    Health::Down => Some(false),
+                    Health::Up | Health::Unknown => {
+                        self.rechecks.result(now, key, record, arrival.max(record.since), true)
+                    }
+                };
+                let answer = passed
+                    .map_or(Answer::Pending, |passed| if passed { Answer::Passed } else { Answer::Failed });
+                update.report.answers.insert(*request, answer);
+            }
+            let failure = |owner| directors.report(owner)?.failure(&service.name, endpoint);
+            if !forwarding.is_empty()
+                && forwarding.iter().all(|it| failure(*it).is_some_and(|it| it.is_expired))
+            {
+                update.expired.insert(key.clone());
+            }
+        }
+    }
+
+    /// This director's report, unless it decides alone.
+    #[must_use]
+    pub fn report(&self) -> Option<Arc<HealthReport>> {
+        self.directors.as_ref().map(|_| Arc::clone(&self.report))
+    }
+
+    /// The failures of a service as its clients meet them: on the owner of its VIP, or on this director if the owner's are unknown.
+    #[must_use]
+    pub fn failures_at_owner(
+        &self,
+        config: &Config,
+        health: &HealthTracker,
+        service: &VirtualService,
+    ) -> ServiceReport {
+        let of_owner = self.directors.as_ref().and_then(|directors| {
+            let [owner] = directors.forwarding(config, service)[..] else { return None };
+            let peer = directors.peers.get(&owner)?;
+            let report = self.recent.get(&owner).map(|(report, _)| report).filter(|it| !it.is_truncated)?;
+            // An owner with another file may have no failures only because it lacks the service.
+            report
+                .services
+                .get(service.name.as_str())
+                .cloned()
+                .or_else(|| peer.has_same_config.then(ServiceReport::default))
+        });
+        of_owner.unwrap_or_else(|| {
+            let down = health.records_of(service).filter(|(.., it)| it.health == Health::Down);
+            let failures = down.map(|(key, endpoint, record)| (endpoint, describe(health, key, record)));
+            ServiceReport { failures: failures.collect(), ..describe_service(config, health, service) }
+        })
+    }
+
+    /// When this director learnt of a failure on another director. `None` for its own failures.
+    #[must_use]
+    pub fn arrival(&self, failure: &FailureReport) -> Option<Instant> {
+        self.arrivals.get(&failure.request).copied()
+    }
+
+    /// When the wait for other directors next ends.
+    #[must_use]
+    pub const fn next_timeout(&self) -> Option<Instant> {
+        self.timeout
+    }
+}
+
+/// What alerts need to know about a service, beside its failures.
+fn describe_service(config: &Config, health: &HealthTracker, service: &VirtualService) -> ServiceReport {
+    ServiceReport {
+        failures: BTreeMap::new(),
+        is_out_of_service: !service.ids.is_empty()
+            && !service.realservers.iter().any(|it| health.is_enabled(service, it)),
+        suppressed_by: health.suppressed_by(config, service),
+    }
+}
+
+/// What alerts need to know about a failure.
+fn describe(health: &HealthTracker, key: &Key, record: &HealthRecord) -> FailureReport {
+    let member =
+        if let Key::Realserver(service, name) = key { health.realserver(service, name) } else { None };
+    FailureReport {
+        cause: record.cause.as_ref().map(|it| (it.outcome.code, it.outcome.detail.clone())),
+        is_outage: member.is_some_and(|it| matches!(it.status, Status::Down | Status::Held)),
+        ..FailureReport::default()
+    }
+}

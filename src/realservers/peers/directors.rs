@@ -1,0 +1,56 @@
+//! The other directors, and which director forwards a service.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use failover::{NodeId, VipId};
+
+use super::HealthReport;
+use crate::config::{Config, VirtualService};
+
+/// The cluster, as far as decisions about realservers depend on it.
+#[derive(Clone, Debug)]
+pub struct Directors {
+    pub me: NodeId,
+    pub peers: BTreeMap<NodeId, Peer>,
+    /// The owner of each VIP, in the order of the configuration.
+    pub owners: Vec<Option<NodeId>>,
+    /// The pairs of VIPs that a colocation always keeps together.
+    pub colocated: Vec<(VipId, VipId)>,
+}
+
+/// Another director.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    /// Whether the director is heard, and does not hang.
+    pub is_alive: bool,
+    /// Whether the director has the same file and has found the same realservers.
+    pub has_same_config: bool,
+    /// `None` unless the director is alive, and its stream is connected.
+    pub report: Option<Arc<HealthReport>>,
+}
+
+impl Directors {
+    /// The directors that get the packets of a service. A firewall mark can belong to any VIP. A service at a routed VIP, or at an address
+    /// that lvsd does not move, counts as this director's.
+    pub(super) fn forwarding(&self, config: &Config, service: &VirtualService) -> Vec<NodeId> {
+        let mut vips =
+            config.vips.iter().zip(&self.owners).filter(|(vip, _)| vip.has_service(service)).peekable();
+        let may_be_routed = service.endpoints().next().is_none() && !config.routed_vips.is_empty();
+        if vips.peek().is_none() || may_be_routed {
+            return vec![self.me];
+        }
+        let mut owners: Vec<_> = vips.filter_map(|(_, owner)| *owner).collect();
+        owners.sort_unstable();
+        owners.dedup();
+        owners
+    }
+
+    pub(super) fn report(&self, peer: NodeId) -> Option<&HealthReport> {
+        self.peers.get(&peer)?.report.as_deref()
+    }
+
+    pub(super) fn reports(&self) -> impl Iterator<Item = &HealthReport> {
+        self.peers.values().filter_map(|peer| peer.report.as_deref())
+    }
+}

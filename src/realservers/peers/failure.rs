@@ -1,0 +1,117 @@
+//! A realserver that is down on this director, and what the other directors have found out about it.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use failover::{NodeId, NodeSet};
+
+use super::report::{Answer, RequestId};
+use crate::config::{Config, VirtualService};
+
+/// The time that a request and its answer may need between two directors.
+const TRANSIT: Duration = Duration::from_secs(1);
+
+/// How long the connections of a service's failed realservers wait for other directors.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Delays {
+    /// The wait for answers.
+    answer: Duration,
+    /// The wait for the VIP to move. Before that, the other realservers of the service must have failed too, each at its own time.
+    vip_move: Duration,
+}
+
+impl Delays {
+    pub(super) fn of(config: &Config, service: &VirtualService) -> Self {
+        let own = service.realservers.iter().filter_map(|it| it.monitors.as_ref()).flatten();
+        let monitors = service.monitors.iter().chain(own);
+        let answer = monitors.clone().map(|it| it.timeout).max().unwrap_or_default();
+        let interval = monitors.map(|it| it.pace.interval).max().unwrap_or_default();
+        let placement = config.cluster.as_ref().map(|it| it.dampen() + it.deadtime).unwrap_or_default();
+        Self { answer, vip_move: interval + answer + TRANSIT + placement }
+    }
+}
+
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(super) struct Failure {
+    /// When the realserver went down.
+    pub(super) since: Instant,
+    pub(super) request: RequestId,
+    requested: Instant,
+    /// When each director's answer to the request became `Passed`.
+    passes: BTreeMap<NodeId, Instant>,
+    /// The directors that reach the realserver while this director does not.
+    pub(super) reached_by: NodeSet,
+    /// Whether any director has received the request.
+    is_acknowledged: bool,
+    /// Whether all directors that are alive have answered `Failed`.
+    is_unanimous: bool,
+    forwards: bool,
+    /// Until when the connections are kept, unless the failure is unanimous.
+    pub(super) keep_until: Instant,
+    pub(super) is_expired: bool,
+}
+
+impl Failure {
+    pub(super) fn new(now: Instant, since: Instant, request: RequestId, delays: Delays) -> Self {
+        Self {
+            since,
+            request,
+            requested: now,
+            passes: BTreeMap::new(),
+            reached_by: NodeSet::default(),
+            is_acknowledged: false,
+            is_unanimous: false,
+            forwards: false,
+            keep_until: now + delays.answer,
+            is_expired: false,
+        }
+    }
+
+    /// Discards the answers, and asks for new checks.
+    pub(super) fn request_again(&mut self, now: Instant, request: RequestId) {
+        (self.request, self.requested) = (request, now);
+        self.passes.clear();
+    }
+
+    /// Takes the answers of all directors that are alive. `recheck` returns whether a check of this director has passed since a given time.
+    pub(super) fn update_answers(
+        &mut self,
+        now: Instant,
+        answers: &[(NodeId, Option<Answer>)],
+        delays: Delays,
+        mut recheck: impl FnMut(Instant) -> Option<bool>,
+    ) {
+        self.is_acknowledged = answers.iter().any(|(_, answer)| answer.is_some());
+        self.is_unanimous = answers.iter().all(|(_, answer)| *answer == Some(Answer::Failed));
+        let passed = answers.iter().filter(|(_, answer)| *answer == Some(Answer::Passed));
+        self.passes =
+            passed.map(|(peer, _)| (*peer, self.passes.get(peer).copied().unwrap_or(now))).collect();
+        self.keep_until =
+            self.passes.values().fold(self.keep_until, |until, at| until.max(*at + delays.vip_move));
+        // A realserver that returns passes at one director first, so this director must fail again after the other's pass. That can take a
+        // timeout, for which a prompt answer does not wait: the realserver has hardly returned right after its failure.
+        let is_prompt = |at: Instant| at <= self.requested + delays.answer + TRANSIT;
+        let confirmed = self
+            .passes
+            .iter()
+            .filter(|(_, at)| recheck(**at).map_or_else(|| is_prompt(**at), |passed| !passed));
+        self.reached_by = confirmed.map(|(peer, _)| *peer).collect();
+    }
+
+    /// Decides whether the connections end. `is_due` says whether they would end on a director without a cluster.
+    pub(super) fn update_expiry(&mut self, now: Instant, forwards: bool, is_due: bool, delays: Delays) {
+        if forwards && !self.forwards && !self.passes.is_empty() {
+            // A VIP that has just arrived may move on.
+            self.keep_until = self.keep_until.max(now + delays.vip_move);
+        }
+        self.forwards = forwards;
+        self.is_expired =
+            forwards && is_due && (self.is_expired || self.is_unanimous || self.keep_until <= now);
+    }
+
+    /// Whether the fault may lie with this director: another director reaches the realserver, or none can be asked.
+    pub(super) const fn is_local(&self) -> bool {
+        !self.reached_by.is_empty() || !self.is_acknowledged
+    }
+}

@@ -1,0 +1,146 @@
+//! Directors that reach different realservers decide together where a VIP belongs, and when connections end.
+
+use std::time::Duration;
+
+use lvsd::status::Health;
+use nix::sys::signal::Signal;
+
+use crate::alert::webhooks::Webhook;
+use crate::harness::client::Connection;
+use crate::harness::guarantee::guarantee;
+use crate::harness::three_directors::{ThreeDirectors, VIPS, accept_all, drop_packets, with_witness};
+use crate::harness::wait::{throughout, until};
+use crate::realservers::dead_realservers::{FAST, connection_to, service, time_of_reset, times};
+
+const DB: &str = "192.168.71.205:81";
+const HTTP_SERVERS: &str = "192.168.71.220-192.168.71.221";
+const DB_SERVERS: &str = "192.168.71.222-192.168.71.223";
+/// Longer than a move takes after a failure is noticed.
+const SETTLING: Duration = Duration::from_secs(4);
+
+/// Two directors and a witness. `http` has `rs1` and `rs2`, and `db` has `rs3` and `rs4`.
+fn start(pace: &str, rest: &str) -> ThreeDirectors {
+    let services = [("http", 80, [220, 221]), ("db", 81, [222, 223])].map(|(name, port, hosts)| {
+        let keys = format!("vip = 'web'\nport = {port}\nscheduler = 'rr'\nforward = 'nat'\nmonitor = {{ type = 'tcp', {pace} }}");
+        service(name, &keys, &hosts.map(|host| format!("'192.168.71.{host}:80'")))
+    });
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_with(&[&with_witness(), VIPS, &services.concat(), rest].concat());
+    cluster.until_settled();
+    cluster
+}
+
+fn cut(cluster: &ThreeDirectors, director: usize, realservers: &str) {
+    drop_packets(&cluster.nodes[director], "postrouting", &format!("ip daddr {realservers}"));
+}
+
+fn until_down(cluster: &ThreeDirectors, director: usize, service: &str, count: usize) {
+    until("realservers are down", || {
+        times(&cluster.directors[director], "realserver_down", service).len() >= count
+    });
+}
+
+fn open(cluster: &ThreeDirectors) -> [Connection; 10] {
+    [(); 10].map(|()| cluster.client.connect(DB).unwrap())
+}
+
+fn assert_alive(connections: &mut [Connection]) {
+    let lost = connections.iter_mut().position(|it| it.request().is_err());
+    guarantee(lost.is_none(), || format!("connection {lost:?} was lost"));
+}
+
+#[test]
+fn a_vip_moves_with_its_connections_to_a_director_that_serves_more() {
+    let cluster = start(FAST, "");
+    let mut connections = open(&cluster);
+    cut(&cluster, 0, DB_SERVERS);
+    cluster.until_owner(1);
+    assert_alive(&mut connections);
+    let explanation = String::from_utf8(cluster.directors[2].lvsd(["vip", "explain", "web"]).stdout).unwrap();
+    assert!(explanation.contains("litsha22 serves a service that litsha21 does not"), "{explanation}");
+
+    cut(&cluster, 1, HTTP_SERVERS);
+    until_down(&cluster, 1, "http", 2);
+    throughout(SETTLING, "different gaps move nothing", || cluster.has_vip(1));
+    accept_all(&cluster.nodes[0]);
+    cluster.until_owner(0);
+    assert_alive(&mut connections);
+}
+
+#[test]
+fn a_vip_returns_only_to_a_director_that_lacks_nothing() {
+    let mut cluster = start(FAST, "");
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.until_owner(1);
+    let mut connections = open(&cluster);
+    cut(&cluster, 0, DB_SERVERS);
+    cluster.start_again(0);
+    until_down(&cluster, 0, "db", 2);
+    throughout(SETTLING, "a service is missing", || cluster.has_vip(1));
+    cluster.nodes[0].run(["nft", "insert rule inet lab postrouting ip daddr 192.168.71.222 accept"]);
+    until("one realserver is up", || !times(&cluster.directors[0], "realserver_up", "db").is_empty());
+    throughout(SETTLING, "a realserver is missing", || cluster.has_vip(1));
+    accept_all(&cluster.nodes[0]);
+    cluster.until_owner(0);
+    assert_alive(&mut connections);
+}
+
+#[test]
+fn a_standby_keeps_its_copies_while_it_misses_a_realserver() {
+    let cluster = start(FAST, "");
+    let mut connections = open(&cluster);
+    let copies = || cluster.nodes[1].run(["ipvsadm", "-Lcn"]).matches(DB).count();
+    until("the standby has the connections", || copies() == connections.len());
+    cut(&cluster, 1, "192.168.71.222");
+    until_down(&cluster, 1, "db", 1);
+    throughout(2 * SETTLING, "the standby ends nothing", || !cluster.has_event(1, "connections_expired", ""));
+    accept_all(&cluster.nodes[1]);
+    cluster.until_settled();
+    cluster.cut_off(0);
+    cluster.until_owner(1);
+    assert_alive(&mut connections);
+}
+
+/// The owner checks at once after its reload, and the standby not for a minute.
+#[test]
+fn realservers_that_die_for_everybody_move_nothing_and_end_their_connections() {
+    let mut cluster = start("interval = '60s', fast_interval = '200ms', timeout = '1s', fall = 2", "");
+    let reset = time_of_reset(connection_to(&cluster.client, DB, "rs3"));
+    cluster.realservers[1..4].iter().for_each(|it| it.eth(0).cut());
+    let owner = &mut cluster.directors[0];
+    owner.write(&std::fs::read_to_string(owner.config()).unwrap().replace("'60s'", "'1s'"));
+    owner.request_reload();
+    let waited =
+        reset.join().unwrap().duration_since(times(owner, "realserver_down", "db/192.168.71.222")[0]);
+    println!("the reset came {waited:#} after the event");
+    until("the standby follows", || cluster.has_event(1, "connections_expired", "192.168.71.222"));
+    throughout(SETTLING, "the VIP stays", || cluster.has_vip(0));
+}
+
+#[test]
+fn an_outage_is_reported_as_the_owner_sees_it() {
+    let cluster = start(FAST, "[[alert]]\nwebhook = 'http://192.168.71.99:8000/lvsd'\non = ['down', 'up']\n");
+    let webhook = Webhook::start(&cluster.station, 8000, None);
+    cut(&cluster, 1, DB_SERVERS);
+    until_down(&cluster, 1, "db", 2);
+    let output =
+        String::from_utf8(cluster.directors[0].lvsd(["vip", "move", "web", "litsha22"]).stdout).unwrap();
+    cluster.until_owner(1);
+    until("the outage is reported", || !webhook.messages().is_empty());
+    until("the first director shows it", || cluster.status(0).health == Health::Critical);
+    assert!(output.contains("warning: litsha22 does not serve a service of web"), "{output}");
+    assert!(cluster.has_event(0, "warned", "litsha22 does not serve"));
+
+    cluster.run(0, ["vip", "release", "web"]);
+    until("its end is reported", || webhook.messages().len() > 1);
+    until("the first director is well", || cluster.status(0).health == Health::Ok);
+    let messages = webhook.messages();
+    assert!(messages.len() == 2 && messages.iter().all(|it| it["service"] == "db"), "{messages:?}");
+
+    for realserver in ["192.168.71.220", "192.168.71.221"] {
+        cluster.run(0, ["realserver", "drain", realserver]);
+    }
+    until("a service without realservers is an outage", || {
+        webhook.messages().iter().any(|it| it["service"] == "http")
+    });
+}
