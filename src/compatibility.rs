@@ -29,7 +29,7 @@ type List = (&'static str, fn() -> Facts);
 
 /// What a later release had to break, and why. A changed default has the option or the keys that give the former behaviour: restoring the
 /// default would break the users of the later release.
-const BROKEN: [(&str, &str); 13] = [
+const BROKEN: [(&str, &str); 14] = [
     ("get /v1/events [].kind = \"cib_refused\"", FORMER_KIND),
     ("get /v1/events [].kind = \"operator_said\"", FORMER_KIND),
     ("get /v1/events [].kind = \"vip_barred\"", FORMER_KIND),
@@ -43,6 +43,7 @@ const BROKEN: [(&str, &str); 13] = [
     ("c600372: a dead realserver keeps its connections", NO_EXPIRY),
     ("c600372: checks add no IPVS services, and leave `accept_local` alone", NO_PATH_CHECKS),
     ("c600372: a director that is a realserver gets no address, sysctls or rules", NO_PREPARATION),
+    ("4222e03: `sh` and `mh` refuse the clients of a realserver with weight 0", NO_FLAGS),
 ];
 const FORMER_KIND: &str = "a field has one value; `former_kind` has this one";
 const OVERRIDDEN: &str = "what it reported can no longer happen";
@@ -50,6 +51,7 @@ const CHECK_DURATION: &str = "two releases use the name for different metrics, a
 const LOCAL: &str = "--local";
 /// In each `[[service]]`.
 const NO_EXPIRY: &str = "expire_after = 'never'\nexpire_quiesced_after = 'never'";
+const NO_FLAGS: &str = "flags = []";
 /// In a monitor of each realserver.
 const NO_PATH_CHECKS: &str = "via = 'realserver'";
 const NO_PREPARATION: &str = "[host]\nprepare_realserver = false";
@@ -130,11 +132,12 @@ fn each_former_default_can_be_chosen() {
     for check in ["type = 'tcp'", "type = 'ping'", "type = 'exec', command = ['/bin/true']"] {
         let file = format!(
             "[[service]]\nname = 'web'\naddress = '192.0.2.10'\nport = 80\nforward = 'dr'\nrealservers = ['192.0.2.21']\n\
-             monitor = {{ {check}, {NO_PATH_CHECKS} }}\n{NO_EXPIRY}\n{NO_PREPARATION}"
+             monitor = {{ {check}, {NO_PATH_CHECKS} }}\nscheduler = 'sh'\n{NO_FLAGS}\n{NO_EXPIRY}\n{NO_PREPARATION}"
         );
         let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();
         assert_eq!(config.services[0].policy.expiry, Expiry { removed: None, quiesced: None });
         assert!(assign_slots(&config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()).is_empty());
+        assert_eq!(config.services[0].definition.flags, ipvs::Flags::NONE);
         assert_eq!(config.host.prepare_realserver, Some(false));
     }
 }

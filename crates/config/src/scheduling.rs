@@ -8,6 +8,7 @@ use ipvs::{
 };
 use toml::de::DeValue;
 
+use crate::policy::HASH_SCHEDULERS;
 use crate::report::{Reported, listed, quoted};
 use crate::section::{At, Schema, Section, collect_all, read};
 use crate::value::{self, Fault, wrong_type};
@@ -63,8 +64,12 @@ fn flags(
     is_routed: bool,
 ) -> Result<Flags, Reported> {
     if section.get("flags").is_none() {
-        let is_mh = scheduler.as_ref().is_ok_and(|scheduler| scheduler.as_str() == ROUTED_SCHEDULER);
-        return Ok(if is_routed && is_mh { Flags::PORT | Flags::FALLBACK } else { Flags::NONE });
+        // Without the fallback, the kernel refuses the clients whose hash selects a realserver with weight 0.
+        return Ok(match scheduler.as_ref().map(Scheduler::as_str) {
+            Ok(ROUTED_SCHEDULER) if is_routed => Flags::PORT | Flags::FALLBACK,
+            Ok(name) if HASH_SCHEDULERS.contains(&name) => Flags::FALLBACK,
+            _ => Flags::NONE,
+        });
     }
     let problems = section.problems;
     let words = Flags::NAMES.map(|(name, owner, flag)| (name, (owner, flag)));

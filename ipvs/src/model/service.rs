@@ -324,6 +324,12 @@ impl Service {
         self.flags.names(self.scheduler.as_str())
     }
 
+    /// Whether the scheduler knows [`Flags::FALLBACK`].
+    #[must_use]
+    pub fn can_fall_back(&self) -> bool {
+        matches!(self.scheduler.as_str(), "mh" | "sh")
+    }
+
     /// Whether the scheduler is `mh`, whose choice of destination [`Maglev`](crate::Maglev) predicts.
     #[must_use]
     pub fn uses_maglev(&self) -> bool {

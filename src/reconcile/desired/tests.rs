@@ -4,7 +4,7 @@ use super::*;
 
 fn wanted(realservers: &str) -> Desired {
     let file = format!(
-        "[[service]]\nname = 'web'\naddress = '192.0.2.10'\nport = 80\nscheduler = 'mh'\nforward = 'dr'\n\
+        "[[service]]\nname = 'web'\naddress = '192.0.2.10'\nport = 80\nscheduler = 'mh'\nflags = []\nforward = 'dr'\n\
          monitor = 'none'\nrealservers = [{realservers}]\n"
     );
     let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();

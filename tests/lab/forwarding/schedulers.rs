@@ -116,6 +116,27 @@ fn assert_balances(scheduler: &str) {
     assert!(listing.contains(&format!("{SERVER} {scheduler}")), "{listing}");
 }
 
+#[test]
+fn hashing_refuses_no_client_of_a_drained_realserver() {
+    for scheduler in ["sh", "mh"] {
+        let topology = Topology::new();
+        let realservers: [Realserver; 2] = topology.realservers(Forward::Nat);
+        let file = |flags: &str| service(&(web(scheduler) + flags), realservers.iter().map(Realserver::toml));
+        // The table of an earlier release has no flags.
+        let mut director = topology.start_director(&file("\nflags = []"));
+        let mut connection = topology.client.connect(SERVER).unwrap();
+        let first = connection.realserver.clone();
+        director.stop(Signal::SIGTERM);
+        director.write(&config(&file("")));
+        director.start_again();
+        assert_eq!(topology.client.request(SERVER).unwrap(), first, "{scheduler}");
+
+        assert!(director.lvsd(["realserver", "drain", "web", &first]).status.success());
+        assert_ne!(topology.client.request(SERVER).unwrap(), first, "{scheduler}");
+        assert_eq!(connection.request().unwrap(), first, "{scheduler}");
+    }
+}
+
 /// Directors must compute the same hash table. Otherwise clients lose their connections at a failover.
 #[test]
 fn hash_tables_do_not_depend_on_when_a_weight_became_0() {

@@ -7,7 +7,8 @@ use super::{Keys, Value};
 pub(crate) fn scheduling(keys: &mut Keys, settings: &ipvs::Service) {
     keys.set("scheduler", settings.scheduler.as_str());
     let flags = settings.flag_names();
-    if !flags.is_empty() {
+    // Without the key, a hashing scheduler would get the flag for a fallback.
+    if !flags.is_empty() || settings.can_fall_back() {
         keys.set("flags", flags.into_iter().collect::<Value>());
     }
     if let Some(persistence) = &settings.persistence {
