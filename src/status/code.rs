@@ -6,7 +6,9 @@ use strum::{EnumMessage, EnumString, IntoStaticStr, VariantArray};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumMessage, EnumString, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case")]
 pub(crate) enum Code {
-    #[strum(message = "those that get this realserver hang while they connect")]
+    #[strum(
+        message = "those that get this realserver hang while they connect, unless it ignores only this director"
+    )]
     RealserverLacksVip,
     #[strum(message = "those that get this realserver are refused")]
     RealserverRefusesVip,

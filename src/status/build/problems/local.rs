@@ -115,14 +115,17 @@ impl List<'_> {
         }
     }
 
-    /// Reports realservers that get connections although clients do not reach them.
+    /// Reports realservers that get connections although they do not answer this director through the VIP. That proves nothing about
+    /// clients: a route or a filter of the realserver may let its answers pass only to them.
     pub(super) fn paths(&mut self, service: &Service) {
         let is_up = |it: &&Realserver| matches!(it.state, RealserverState::Up | RealserverState::Failing);
         for it in service.realservers.iter().filter(is_up) {
             let Some(Path { check, .. }) = it.broken_path() else { continue };
             let object = Object::realserver(&service.name, &it.name);
-            let what =
-                format!("its checks pass, but its clients get no answer: {} {}", check.code, check.detail);
+            let what = format!(
+                "its checks pass, but it does not answer this director through the vip, and perhaps no client either: {} {}",
+                check.code, check.detail
+            );
             self.degraded(Kind::BrokenPath, object, what, setup(service, it));
         }
     }

@@ -72,6 +72,19 @@ fn without_via_a_realserver_that_lacks_the_vip_is_only_reported() {
 }
 
 #[test]
+fn a_realserver_that_answers_only_clients_is_not_said_to_fail_them() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 1] = topology.realservers(Forward::Dr);
+    drop_packets(realservers[0].node(), "output", &format!("ip saddr {VIP} ip daddr 192.168.71.0/24"));
+    let director =
+        topology.start_director(&monitored_service("web", 80, "", "type = 'http'", &entries(&realservers)));
+    until("there is a problem", || status(&director).problems.iter().any(|it| it.what.ends_with(SERVICE)));
+    assert_eq!(topology.client.request(SERVICE).unwrap(), "rs1");
+    let problems = status(&director).problems;
+    assert!(problems[0].what.contains("does not answer this director"), "{problems:?}");
+}
+
+#[test]
 fn a_firewall_of_the_director_removes_no_realserver() {
     let topology = Topology::new();
     let realservers: [Realserver; 3] = topology.realservers(Forward::Dr);
