@@ -215,6 +215,10 @@ pub struct Vip {
     pub conflicts: Vec<Conflict>,
     /// Changes of the owner since the daemon started.
     pub moves_total: u64,
+    /// The last planned move since the daemon started. Null without synchronisation, and while a node runs a release that only estimates
+    /// the connections.
+    #[serde(default)]
+    pub last_move: Option<cluster::PlannedMove>,
     /// How often other hosts have announced the VIP's addresses since the daemon started.
     pub conflicts_total: u64,
     /// The VIP's source NAT rules. Null if no configured rule uses the VIP as a source address.

@@ -23,6 +23,7 @@
 //! | addresses                           | 4 or 16, 3 times  | client, virtual, destination                               |
 //! | options                             | 2+n each          | kind, n, value                                             |
 
+use std::hash::Hash;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::num::NonZeroU32;
 
@@ -166,13 +167,37 @@ impl<'a> Record<'a> {
     /// The service and the realserver of a UDP flow. `None` for other protocols.
     #[must_use]
     pub fn flow(self) -> Option<(ServiceId, Endpoint)> {
-        let protocol = Protocol::from_number(self.protocol().into()).filter(|it| *it == Protocol::Udp)?;
+        self.destination().filter(|_| self.is_udp())
+    }
+
+    /// The service and the realserver of a connection. `None` for the template of a service with a firewall mark.
+    #[must_use]
+    pub fn destination(self) -> Option<(ServiceId, Endpoint)> {
+        let protocol = Protocol::from_number(self.protocol().into())?;
         let endpoint = Endpoint::new(self.virtual_address(), self.virtual_port()).ok()?;
         let service = match NonZeroU32::new(self.mark()) {
             Some(mark) => ServiceId::Mark { mark, family: endpoint.family() },
             None => ServiceId::Address { protocol, endpoint },
         };
         Some((service, Endpoint::new(self.address(2), self.u16(14)).ok()?))
+    }
+
+    /// The fields by which the kernel finds the connection or template. Its state and its realserver are not among them.
+    #[must_use]
+    pub fn key(self) -> impl Hash + use<'a> {
+        let engine = self.0.get(FIXED + 3 * self.address_size()..).filter(|_| self.u32(4) & TEMPLATE != 0);
+        (self.protocol(), self.address(0), self.u16(10), self.virtual_address(), self.virtual_port(), engine)
+    }
+
+    /// Whether the record is an active connection or a UDP flow.
+    #[must_use]
+    pub fn is_open(self) -> bool {
+        let flags = self.u32(4);
+        flags & TEMPLATE == 0 && (flags & INACTIVE == 0 || self.is_udp())
+    }
+
+    fn is_udp(self) -> bool {
+        Protocol::from_number(self.protocol().into()) == Some(Protocol::Udp)
     }
 
     fn address(self, index: usize) -> IpAddr {

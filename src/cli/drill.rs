@@ -11,6 +11,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use failover::cib::Cib;
 use ipnet::IpNet;
+use jiff::Timestamp;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -58,6 +59,9 @@ struct Move {
     to: String,
     #[serde(flatten)]
     losses: Losses,
+    /// The connections of all clients, as the directors have counted them. `None` if they have not reported in time.
+    all: Option<u64>,
+    all_lost: Option<u64>,
 }
 
 pub(super) fn drill(socket: &Path, options: &Options) -> anyhow::Result<ExitCode> {
@@ -88,10 +92,9 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
     let mut drill = Drill::start(&target).await.with_context(|| format!("vip {name} was not moved"))?;
 
     let moves = async {
-        let (other, away) = move_vip(daemon, &mut drill, name, options.node.as_deref()).await?;
-        let (_, back) = move_vip(daemon, &mut drill, name, Some(home)).await?;
-        let away = Move { from: home.to_owned(), to: other.clone(), losses: away };
-        anyhow::Ok([away, Move { from: other, to: home.to_owned(), losses: back }])
+        let away = move_vip(daemon, &mut drill, name, home, options.node.as_deref()).await?;
+        let back = move_vip(daemon, &mut drill, name, &away.to, Some(home)).await?;
+        anyhow::Ok([away, back])
     };
     let moves = moves.await;
     if moves.is_err() {
@@ -185,7 +188,7 @@ async fn predict_loss(
             .node
             .as_ref()
             .map_or_else(|| node.state.is_heard(), |it| it.eq_ignore_ascii_case(&node.name));
-        node.role == "director" && node.name != status.node && (is_next || owner == Some(&node.name))
+        node.role == "director" && (is_next || owner == Some(&node.name))
     };
     let is_synced = |node: &Node| {
         node.sync
@@ -193,7 +196,14 @@ async fn predict_loss(
             .is_some_and(|sync| [sync.sent.state, sync.received.state] == [SyncState::Complete; 2])
     };
     let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
-    if let Some(node) = nodes.filter(is_involved).find(|node| !is_synced(node)) {
+    let nodes: Vec<_> = nodes.filter(is_involved).collect();
+    if let Some(node) = nodes.iter().find(|node| node.missing_connections > 0) {
+        return Ok(Some(format!(
+            "{} lacks {} connections of clients or their realservers",
+            node.name, node.missing_connections
+        )));
+    }
+    if let Some(node) = nodes.iter().find(|node| node.name != status.node && !is_synced(node)) {
         return Ok(Some(format!("connections are not synchronised with {}, so they would break", node.name)));
     }
     let document: Committed = daemon.get("/v1/cib", &FormQuery { form: Form::Toml }).await?;
@@ -201,21 +211,28 @@ async fn predict_loss(
     Ok(forecast::obstacle(&config, &Cib::read(document.text.as_bytes())?, &options.vip))
 }
 
-/// Moves the VIP, and returns the new owner and the measured losses.
+/// Moves the VIP, and measures the losses.
 async fn move_vip(
     daemon: &Daemon,
     drill: &mut Drill,
     vip: &str,
+    from: &str,
     node: Option<&str>,
-) -> anyhow::Result<(String, Losses)> {
+) -> anyhow::Result<Move> {
+    let start = Timestamp::now();
     let query = MoveQuery { vip: vip.to_owned(), node: node.map(str::to_owned) };
     let moved = async {
         command(daemon, "/v1/vip/move", &query).await?;
         let status = within(TIMEOUT, daemon.get("/v1/status", &())).await?;
-        find(&status, vip)?.moved_to.clone().context("another command has released the vip")
+        let to = find(&status, vip)?.moved_to.clone().context("another command has released the vip")?;
+        anyhow::Ok((to, status))
     };
-    let (owner, losses) = drill.measure(moved).await?;
-    Ok((owner?, losses))
+    let (moved, losses) = drill.measure(moved).await?;
+    let (to, status) = moved?;
+    let counted = find(&status, vip)?.last_move.as_ref().filter(|it| it.to == to && it.at >= start);
+    let (all, all_lost) =
+        counted.map(|it| (it.connections_total, it.connections_total.saturating_sub(it.connections))).unzip();
+    Ok(Move { from: from.to_owned(), to, losses, all, all_lost })
 }
 
 async fn command(daemon: &Daemon, path: &str, query: &impl Serialize) -> anyhow::Result<()> {
@@ -225,7 +242,7 @@ async fn command(daemon: &Daemon, path: &str, query: &impl Serialize) -> anyhow:
 
 impl Report {
     fn is_lossless(&self) -> bool {
-        !self.moves.iter().any(|it| it.losses.is_any())
+        !self.moves.iter().any(|it| it.losses.is_any() || it.all_lost.is_some_and(|lost| lost > 0))
     }
 }
 
@@ -233,7 +250,8 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = if self.is_lossless() { "no connection was lost" } else { "connections were LOST" };
         writeln!(f, "vip {} at {}: {verdict}", self.vip, self.server)?;
-        for Move { from, to, losses: Losses { gap_seconds, open, open_lost, new, new_lost } } in &self.moves {
+        for Move { from, to, losses, all, all_lost } in &self.moves {
+            let Losses { gap_seconds, open, open_lost, new, new_lost } = losses;
             writeln!(
                 f,
                 "  {} to {}: gap of {:.0} ms; lost {open_lost} of {open} open and {new_lost} of {new} new connections",
@@ -241,6 +259,10 @@ impl fmt::Display for Report {
                 printable(to),
                 gap_seconds * 1000.0
             )?;
+            match all_lost.zip(*all) {
+                Some((lost, all)) => writeln!(f, "    all clients: lost {lost} of {all} connections")?,
+                None => writeln!(f, "    all clients: not counted")?,
+            }
         }
         if self.moves.iter().any(|it| it.losses.open == 0 && it.losses.new > it.losses.new_lost) {
             writeln!(

@@ -335,7 +335,10 @@ impl Driver {
     /// Handles a VIP that this node has stopped serving: starts the handover if the VIP has a successor, and otherwise releases it.
     fn on_stopped(&mut self, vip: VipId) {
         match self.core.successor(vip) {
-            Some(to) => self.handovers.begin(vip, to, now(), self.settings.core.deadtime),
+            Some(to) => {
+                let level = self.report.borrow().view.format_level;
+                self.handovers.begin(vip, to, level, now(), self.settings.core.deadtime)
+            }
             None => self.release(vip),
         }
     }

@@ -5,6 +5,7 @@
 //! 3. `sync::sender` sends the last messages of the kernel's master daemon. The next owner's `sync::receiver` delivers them to its kernel
 //!    and acknowledges them.
 //! 4. The former owner's heartbeats stop requesting the VIP, and the next owner gets the lease.
+//! 5. While the next owner serves the VIP, `sync::inventory` adds any connections that it still lacks.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -46,14 +47,21 @@ impl Handovers {
     }
 
     /// Transfers the connections of a VIP that this node does not serve any more, unless the transfer is already in progress.
-    pub(super) fn begin(&mut self, vip: VipId, to: NodeId, now: BootTime, deadtime: Duration) {
+    pub(super) fn begin(
+        &mut self,
+        vip: VipId,
+        to: NodeId,
+        format_level: u8,
+        now: BootTime,
+        deadtime: Duration,
+    ) {
         if self.pending.contains_key(&vip) {
             return;
         }
         self.count += 1;
         let (number, sender, waker) = (self.count, self.sender.clone(), self.waker.clone());
         self.pending.insert(vip, (number, now + (deadtime / 2).min(MAX_TIMEOUT)));
-        self.vips.hand_over(vip, to, move || {
+        self.vips.hand_over(vip, to, format_level, move || {
             let _ = sender.send((vip, number));
             waker.wake();
         });
@@ -89,9 +97,9 @@ mod tests {
         let mut handovers = Handovers::new(vips, Waker::new().unwrap());
         let (web, mail, to) = (VipId::of("web"), VipId::of("mail"), NodeId::new(1).unwrap());
         let start = BootTime::from_origin(Duration::from_secs(1));
-        handovers.begin(web, to, start, DEADTIME);
-        handovers.begin(web, to, start + DEADTIME, DEADTIME);
-        handovers.begin(mail, to, start, DEADTIME);
+        handovers.begin(web, to, 0, start, DEADTIME);
+        handovers.begin(web, to, 0, start + DEADTIME, DEADTIME);
+        handovers.begin(mail, to, 0, start, DEADTIME);
         let [first, late] = [(); 2].map(|()| requests.try_recv().unwrap());
         assert!(requests.try_recv().is_err(), "it begins only once");
         assert_eq!(handovers.finish(start), []);
@@ -101,7 +109,7 @@ mod tests {
         let end = handovers.poll_timeout().unwrap();
         assert_eq!(end, start + DEADTIME / 2);
         assert_eq!(handovers.finish(end), [(mail, false)]);
-        handovers.begin(mail, to, end, DEADTIME);
+        handovers.begin(mail, to, 0, end, DEADTIME);
         drop(late);
         assert_eq!(handovers.finish(end), [], "this was the previous move");
     }

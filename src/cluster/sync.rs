@@ -10,21 +10,25 @@
 //! ```
 //!
 //! The kernel's daemons use a dummy interface. Each director requests the connections of its peers. It first gets a copy of the whole
-//! table, and from then on the messages of the master daemon. If any are lost, the table is copied again.
+//! table, and from then on the messages of the master daemon. If any are lost, the table is copied again (see `shortfall`).
 //!
 //! When a VIP moves as planned, its owner stops serving it and flushes the master daemon's buffer. As soon as the next owner has these
 //! records, it serves the VIP. The master daemon omits connections whose handshake has not finished. These follow a little later, and until
 //! then the new owner does not refuse their packets (see [`Lease::drop_resets`](crate::kernel::lease_filter::Lease)).
+//! So do any other connections that the new owner lacks (see `inventory`).
 //!
 //! `SyncThread` controls the `sync` thread, which runs a `sender` and a `receiver` task for each peer and publishes a `Report`. The cluster
 //! thread passes changes of ownership and handovers through `Vips`.
 
 mod connections;
 mod daemons;
+mod inventory;
 mod receiver;
 mod report;
+mod scan;
 mod schedule;
 mod sender;
+mod shortfall;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -47,6 +51,7 @@ use crate::support::threads;
 
 pub use daemons::{Error as DaemonError, remove};
 pub use report::{Direction, Moved, PeerProgress, Report, State};
+pub use sender::COMPARE_LEVEL;
 
 use connections::{Listings, OwnConnections};
 use daemons::{BackupSocket, Daemons, MasterSocket};
@@ -66,6 +71,8 @@ const MAX_UPDATES: usize = 1024;
 pub struct Handover {
     vip: VipId,
     to: NodeId,
+    /// The [format level](failover::wire) of the cluster.
+    format_level: u8,
     done: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -109,8 +116,8 @@ impl Vips {
 
     /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as soon as
     /// that turns out to be impossible. If the sync thread hangs, `done` is called late or never.
-    pub fn hand_over(&self, vip: VipId, to: NodeId, done: impl FnOnce() + Send + 'static) {
-        drop(self.0.send(Request::HandOver(Handover { vip, to, done: Some(Box::new(done)) })));
+    pub fn hand_over(&self, vip: VipId, to: NodeId, format_level: u8, done: impl FnOnce() + Send + 'static) {
+        drop(self.0.send(Request::HandOver(Handover { vip, to, format_level, done: Some(Box::new(done)) })));
     }
 }
 
@@ -240,7 +247,7 @@ struct Context {
 #[derive(Clone)]
 struct Stream {
     handovers: mpsc::Sender<Handover>,
-    /// Whether the peer has a copy of the whole IPVS connection table.
+    /// Whether one pass over the whole IPVS connection table was sent to the peer.
     is_complete: bool,
     last_message: Instant,
 }
@@ -458,6 +465,11 @@ impl Context {
     /// Returns a filter that matches the IPVS connections of the given VIPs.
     fn own_connections(&self, vips: &BTreeSet<VipId>) -> OwnConnections {
         OwnConnections { addresses: self.settings.addresses(vips) }
+    }
+
+    /// Starts to read the connections of these VIPs from the kernel's table.
+    fn scan(&self, vips: &BTreeSet<VipId>, selection: scan::Selection) -> scan::Scan {
+        scan::start(self.own_connections(vips), self.listings.latest(), selection)
     }
 
     fn owned(&self) -> BTreeSet<VipId> {

@@ -253,7 +253,9 @@ impl ClusterMember {
         let limit = begin + self.deadtime + HANDOVER;
         let earliest = if hear_others { begin + self.deadtime } else { begin };
         self.handle.send(Command::Leave);
-        while Instant::now() < earliest || (!self.handle.report.borrow().left && Instant::now() < limit) {
+        let has_left =
+            |handle: &Handle| handle.report.borrow().left && !handle.sync.report.borrow().is_handing_over();
+        while Instant::now() < earliest || (!has_left(&self.handle) && Instant::now() < limit) {
             watchdog.report(Component::Director);
             tokio::time::sleep(HANDOVER_CHECK).await;
         }

@@ -59,14 +59,17 @@ impl StatusPublisher {
             && counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
     }
 
-    /// Whether the last status is recent and has the current CIB: `lvsd cib replace` takes effect at once.
+    /// Whether the last status is recent and has the current CIB and the latest move: commands read it right after these change.
     fn is_recent(&self, cluster: Option<&ClusterMember>, now: Timestamp) -> bool {
         let last = self.status.borrow();
         let age = now.duration_since(last.generated_at);
         let published = last.cluster.as_ref().map(|cluster| cluster.cib.digest.as_str());
         let current = cluster.map(|it| it.handle.report.borrow().view.document.digest());
         let same = published == current.map(|digest| digest.to_string()).as_deref();
-        last.snapshot > 0 && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE && same
+        let moved =
+            cluster.and_then(|it| it.handle.sync.report.borrow().moved.values().map(|moved| moved.at).max());
+        let has_move = moved.is_none_or(|at| at.elapsed() > age.unsigned_abs());
+        last.snapshot > 0 && has_move && age >= SignedDuration::ZERO && age.unsigned_abs() < MIN_AGE && same
     }
 
     #[cfg(test)]
@@ -90,8 +93,11 @@ impl Director {
         let (status, starts) =
             build::build(&self.snapshot(&counters, now).await, &self.status.problem_starts);
         if let Some(member) = &self.cluster {
-            let encode =
-                |report| serde_json::to_vec(&Summary { report, ..Summary::of(&status) }).unwrap_or_default();
+            let missing_connections = member.handle.sync.report.borrow().missing();
+            let encode = |report| {
+                serde_json::to_vec(&Summary { missing_connections, report, ..Summary::of(&status) })
+                    .unwrap_or_default()
+            };
             member.handle.sync.summaries.publish_summary(encode);
         }
         let publisher = &mut self.status;

@@ -92,6 +92,9 @@ pub struct Node {
     /// Connection synchronisation with the node. Null for the local node and for witnesses, and if synchronisation is off.
     #[serde(default)]
     pub sync: Option<Sync>,
+    /// How many connections of the other directors the node lacks, although they were sent again.
+    #[serde(default)]
+    pub missing_connections: u64,
     /// The traffic of all services at the node.
     #[serde(default)]
     pub traffic: Traffic,
@@ -146,6 +149,19 @@ pub enum SyncState {
     /// The receiver has all connections, and gets every change.
     Complete,
     Failed,
+}
+
+/// What happened to the connections of a VIP in a planned move.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedMove {
+    /// When the connections were counted.
+    pub at: Timestamp,
+    /// The director that got the VIP.
+    pub to: String,
+    /// The connections that continued.
+    pub connections: u64,
+    /// The connections that were open.
+    pub connections_total: u64,
 }
 
 /// A version of the cluster document.

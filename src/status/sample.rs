@@ -131,6 +131,7 @@ fn node(name: &str, role: &str, state: NodeState, silence: Option<f64>, links: &
         problems: Vec::new(),
         version: None,
         clock_offset_seconds: None,
+        missing_connections: 0,
     }
 }
 
@@ -213,6 +214,7 @@ fn vips() -> Vec<Vip> {
         announced: None,
         conflicts: Vec::new(),
         moves_total: 2,
+        last_move: None,
         conflicts_total: 0,
         snat: None,
     };

@@ -68,6 +68,9 @@ pub struct Summary {
     pub not_ready: Option<String>,
     /// The remaining seconds of flap damping that the sending director applies to each node, by node name.
     pub distrusts: BTreeMap<String, u64>,
+    /// How many connections of the sending director its peers lack in spite of a repair, by node name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub missing_connections: BTreeMap<String, u64>,
     /// Services with traffic or connections, by name.
     pub services: BTreeMap<String, ServiceSummary>,
     /// A copy of the director's report to its peers, for earlier releases, which do not get it as a separate message.
@@ -115,6 +118,7 @@ impl Summary {
             problems: status.problems.iter().take(MAX_PROBLEMS).map(problem).collect(),
             not_ready: own.and_then(|node| node.not_ready.as_ref()).map(|why| truncated(why, MAX_TEXT)),
             distrusts: distrusts.collect(),
+            missing_connections: BTreeMap::new(),
             services: services.filter(|(_, summary)| *summary != ServiceSummary::default()).collect(),
             report: PeerReport::default(),
         }

@@ -21,6 +21,8 @@
 //! | 13   | `Call`         |                                                               |
 //! | 14   | `SubscribeReports` |                                                           |
 //! | 15   | `ReportPart`   | whether it is the last part (1), part                         |
+//! | 16   | `Inventory`    | records                                                       |
+//! | 17   | `Compare`      | VIPs (4 each)                                                 |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -35,7 +37,7 @@ const FLOW_BYTES: usize = 1 + 4 * (16 + 2) + 4;
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 16;
+const KINDS: u8 = 18;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / FLOW_BYTES;
 
@@ -60,6 +62,10 @@ pub(in crate::cluster) enum Message {
     /// Connections that the master sync daemon had not sent when the sending director stopped serving their VIP. The receiver may own the
     /// VIP already.
     Remaining(Vec<u8>),
+    /// A part of all connections of VIPs that were handed over. Needs format level 4.
+    Inventory(Vec<u8>),
+    /// Ends the inventory of these VIPs. The receiver adds the connections that it lacks, and answers with a `Moved` for each VIP.
+    Compare(Vec<VipId>),
     /// The conntrack entries of services with `source_nat`. They belong to a VIP that the sending director does not serve any more.
     Flows(Vec<ServiceFlow>),
     /// Requests summaries of the other director's status instead of its IPVS connections.
@@ -83,6 +89,8 @@ impl Message {
             Self::Subscribe => vec![0],
             Self::Records(records) => [&[1], &records[..]].concat(),
             Self::Remaining(records) => [&[9], &records[..]].concat(),
+            Self::Inventory(records) => [&[16], &records[..]].concat(),
+            Self::Compare(vips) => [vec![17], vips.iter().flat_map(vip).collect()].concat(),
             Self::Flows(flows) => [vec![10], flows.iter().flat_map(encode_flow).collect()].concat(),
             Self::SubscribeSummaries => vec![11],
             Self::Call => vec![13],
@@ -118,18 +126,11 @@ impl Message {
         let mut reader = Reader(fields);
         let message = match kind {
             0 => Self::Subscribe,
-            1 | 9 => {
-                let message = if *kind == 1 { Self::Records } else { Self::Remaining };
-                body.remove(0);
-                return Some(message(body));
-            }
+            1 => return Some(Self::Records(body.split_off(1))),
+            9 => return Some(Self::Remaining(body.split_off(1))),
+            16 => return Some(Self::Inventory(body.split_off(1))),
             2 => Self::CopyComplete,
-            3 => {
-                let total = reader.u64()?;
-                let count = reader.0.len() / size_of::<u32>();
-                let vips = (0..count.min(MAX_VIPS)).map(|_| reader.vip()).collect::<Option<_>>()?;
-                Self::Owned { total, vips }
-            }
+            3 => Self::Owned { total: reader.u64()?, vips: reader.vips()? },
             4 => Self::Synced(reader.u64()?),
             5 => Self::HandOver(reader.vip()?),
             6 => Self::HandedOver(reader.vip()?),
@@ -156,9 +157,10 @@ impl Message {
             }
             13 => Self::Call,
             14 => Self::SubscribeReports,
+            17 => Self::Compare(reader.vips()?),
             _ => return None,
         };
-        let is_list = matches!(message, Self::Owned { .. } | Self::Flows(_));
+        let is_list = matches!(message, Self::Owned { .. } | Self::Flows(_) | Self::Compare(_));
         (reader.0.is_empty() || !is_list).then_some(message)
     }
 }
@@ -207,6 +209,11 @@ impl Reader<'_> {
         Some(SocketAddr::new(ip, self.array().map(u16::from_be_bytes)?))
     }
 
+    fn vips(&mut self) -> Option<Vec<VipId>> {
+        let count = self.0.len() / size_of::<u32>();
+        (0..count.min(MAX_VIPS)).map(|_| self.vip()).collect()
+    }
+
     fn vip(&mut self) -> Option<VipId> {
         self.array().map(u32::from_be_bytes).map(VipId::from_bits)
     }
@@ -234,6 +241,8 @@ mod tests {
             Message::Records(vec![1, 2, 3]),
             Message::Records(Vec::new()),
             Message::Remaining(vec![1, 2, 3]),
+            Message::Inventory(vec![1, 2, 3]),
+            Message::Compare(vec![vip]),
             Message::CopyComplete,
             Message::Owned { total: 1204, vips: vec![vip, VipId::of("mail")] },
             Message::Owned { total: 0, vips: Vec::new() },
@@ -256,11 +265,13 @@ mod tests {
                 message,
                 Message::Records(_)
                     | Message::Remaining(_)
+                    | Message::Inventory(_)
                     | Message::Part { .. }
                     | Message::ReportPart { .. }
             );
             if !is_open {
-                let is_list = matches!(message, Message::Owned { .. } | Message::Flows(_));
+                let is_list =
+                    matches!(message, Message::Owned { .. } | Message::Flows(_) | Message::Compare(_));
                 assert_eq!(
                     Message::decode([&body[..], &[0]].concat()),
                     Some(message.clone()).filter(|_| !is_list),

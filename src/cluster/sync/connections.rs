@@ -1,29 +1,23 @@
-//! Selects, counts and copies the connections of VIPs.
+//! Selects and counts the connections of VIPs.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Instant;
 
 use failover::stream::MAX_BODY;
-use healthcheck::{NAT_SOURCES, ProbeMark};
-use ipvs::sync::{append, message_records, records};
+use healthcheck::ProbeMark;
+use ipvs::sync::{Record, append, message_records, records};
 use ipvs::{Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId, ServiceListing};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use super::daemons::FLUSH_ADDRESSES;
-use super::{Context, RETRY, schedule};
+use super::{Context, schedule};
 use crate::kernel::is_path_check;
 use crate::support::threads;
 
-const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// The size in bytes at which a batch of sync records is sent. A message still has room for the record that crosses this limit.
-const MAX_RECORDS: usize = MAX_BODY / 2;
-/// How many messages of a connection table copy may be queued for sending.
-const MAX_WAITING: usize = 4;
+pub(super) const MAX_RECORDS: usize = MAX_BODY / 2;
 
 /// The IPVS table is listed every second, but less often if listing would take more than 1/100 of the time.
 const INTERVAL_DIVISOR: u32 = 100;
@@ -77,7 +71,7 @@ pub(super) struct OwnConnections {
 impl OwnConnections {
     /// Whether a connection or persistence template belongs to the VIPs. The template of a fwmark service names no VIP, so it counts for
     /// all.
-    fn contains(&self, address: IpAddr, is_mark_template: bool) -> bool {
+    pub(super) fn contains(&self, address: IpAddr, is_mark_template: bool) -> bool {
         self.addresses.contains(&address) || is_mark_template && !self.addresses.is_empty()
     }
 
@@ -116,80 +110,17 @@ impl OwnConnections {
         };
         listing.services.iter().map(count).sum()
     }
-
-    /// Streams the VIPs' connections from the kernel's table as sync records, optionally only half-open ones. The channel closes once the
-    /// copy is complete.
-    pub(super) fn copy(self, listing: Arc<Listing>, only_half_open: bool) -> mpsc::Receiver<Vec<u8>> {
-        let (sender, receiver) = mpsc::channel(MAX_WAITING);
-        tokio::task::spawn_blocking(move || {
-            let services = Services::new(&listing);
-            while !sender.is_closed() {
-                match self.read_all(&services, only_half_open, &sender) {
-                    Ok(true) => return,
-                    Ok(false) => {}
-                    Err(error) => {
-                        tracing::warn!(error = format!("{error:#}"), "cannot read {CONNECTIONS}");
-                        thread::sleep(RETRY);
-                    }
-                }
-            }
-        });
-        receiver
-    }
-
-    /// Reads the connection table once. Returns `false` if connections can be missing: since Linux 7.1, the listing has gaps while the
-    /// kernel moves them to a table of another size (`conn_resize_work_handler` in its `ip_vs_conn.c`).
-    fn read_all(
-        &self,
-        services: &Services,
-        only_half_open: bool,
-        sender: &mpsc::Sender<Vec<u8>>,
-    ) -> anyhow::Result<bool> {
-        let mut ipvs = Connection::open()?;
-        let size = ipvs.info()?.connection_table_size;
-        self.read(BufReader::new(File::open(CONNECTIONS)?), services, only_half_open, sender)?;
-        Ok(ipvs.info()?.connection_table_size == size)
-    }
-
-    fn read(
-        &self,
-        mut lines: impl BufRead,
-        services: &Services,
-        only_half_open: bool,
-        sender: &mpsc::Sender<Vec<u8>>,
-    ) -> io::Result<()> {
-        let (mut line, mut records) = (Vec::new(), Vec::new());
-        while lines.read_until(b'\n', &mut line)? > 0 {
-            // The first line of `/proc/net/ip_vs_conn` has the column titles, and is not parsed as a connection.
-            if let Some(entry) = ConnectionEntry::parse_bytes(&line)
-                && self.contains(entry.virtual_endpoint().address(), entry.protocol().is_none())
-                && !NAT_SOURCES.contains(&entry.source.address())
-                && (!only_half_open || entry.is_half_open())
-            {
-                let (forward, mark) = services.forward_and_mark(&entry);
-                entry.append_record(forward, mark, &mut records);
-            }
-            line.clear();
-            if records.len() >= MAX_RECORDS && sender.blocking_send(std::mem::take(&mut records)).is_err() {
-                return Ok(());
-            }
-        }
-        if !records.is_empty() {
-            drop(sender.blocking_send(records));
-        }
-        Ok(())
-    }
 }
 
 /// What `/proc/net/ip_vs_conn` does not show: forwarding methods and firewall marks.
-struct Services {
+pub(super) struct Services {
     addresses: HashMap<(Protocol, Endpoint), HashMap<Endpoint, Forward>>,
     /// The forwarding method and mark of each destination of a fwmark service. If services share a destination, an arbitrary service wins.
     marks: HashMap<Endpoint, (Forward, u32)>,
 }
 
 impl Services {
-    fn new(listing: &Listing) -> Self {
+    pub(super) fn new(listing: &Listing) -> Self {
         let mut services = Self { addresses: HashMap::new(), marks: HashMap::new() };
         for service in listing.services.iter().filter(|service| !is_path_check(service.id)) {
             let destinations = service.destinations.iter().map(|it| (it.endpoint, it.destination.forward));
@@ -206,14 +137,26 @@ impl Services {
         services
     }
 
+    /// Whether the table has the realserver of a connection. `None` if no service matches, as for the data connections of FTP.
+    pub(super) fn has_realserver(&self, record: Record<'_>) -> Option<bool> {
+        let (service, realserver) = record.destination()?;
+        let realservers = [realserver, realserver.any_port()];
+        let ServiceId::Address { protocol, endpoint } = service else {
+            return Some(realservers.iter().any(|it| self.marks.contains_key(it)));
+        };
+        let destinations = self.by_address(protocol, endpoint)?;
+        Some(realservers.iter().any(|it| destinations.contains_key(it)))
+    }
+
+    fn by_address(&self, protocol: Protocol, endpoint: Endpoint) -> Option<&HashMap<Endpoint, Forward>> {
+        [endpoint, endpoint.any_port()].into_iter().find_map(|it| self.addresses.get(&(protocol, it)))
+    }
+
     /// The forwarding method and firewall mark of a connection. Assumes NAT for a destination that the table does not have any more. The
     /// other director uses its own table if it can.
-    fn forward_and_mark(&self, entry: &ConnectionEntry<'_>) -> (Forward, u32) {
+    pub(super) fn forward_and_mark(&self, entry: &ConnectionEntry<'_>) -> (Forward, u32) {
         let (virtual_, destination) = (entry.virtual_endpoint(), entry.destination());
-        let by_address = entry.protocol().and_then(|protocol| {
-            let service = |endpoint| self.addresses.get(&(protocol, endpoint));
-            service(virtual_).or_else(|| service(virtual_.any_port()))
-        });
+        let by_address = entry.protocol().and_then(|protocol| self.by_address(protocol, virtual_));
         if let Some(destinations) = by_address {
             let forward =
                 destinations.get(&destination).or_else(|| destinations.get(&destination.any_port()));
@@ -317,15 +260,6 @@ mod tests {
         let mark = ("0.0.0.7".parse().unwrap(), true);
         assert_eq!(selected(&["192.0.2.2"]), [("192.0.2.2".parse().unwrap(), false), mark]);
         assert_eq!(selected(&[]), []);
-    }
-
-    #[test]
-    fn the_data_of_clients_does_not_end_a_copy() {
-        let sip = b"UDP C6336401 0000 C0000201 13C4 C000020A 13C4 NONE 57 sip caf\xe9@host.example.org\n";
-        let lines = [&sip[..], ENTRIES[0].as_bytes()].concat();
-        let (sender, mut receiver) = mpsc::channel(MAX_WAITING);
-        own(&["192.0.2.1"]).read(&lines[..], &Services::new(&listing()), false, &sender).unwrap();
-        assert_eq!(records(&receiver.try_recv().unwrap()).count(), 2);
     }
 
     #[test]

@@ -10,9 +10,11 @@ use std::time::{Duration, Instant};
 use failover::VipId;
 use ipvs::ServiceId;
 use ipvs::sync::{Record, records};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::Context;
+use super::inventory::{Comparison, compare};
 use super::report::{Moved, State};
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
@@ -61,15 +63,26 @@ fn reason(context: &Context, error: &PeerError) -> String {
 }
 
 async fn receive(
-    context: &Context,
+    context: &Arc<Context>,
     peer: &Peer,
     mut reader: Reader,
     mut writer: Writer,
 ) -> Result<Infallible, PeerError> {
     writer.send(&Message::Subscribe).await?;
     let mut is_accepted = false;
+    let (mut inventory, mut comparisons) = (Vec::new(), JoinSet::new());
     loop {
-        let message = timeout(SILENCE_TIMEOUT, reader.receive()).await;
+        let message = tokio::select! {
+            message = timeout(SILENCE_TIMEOUT, reader.receive()) => message,
+            Some(Ok(Comparison { missing, answers })) = comparisons.join_next() => {
+                deliver(context, &missing, &BTreeSet::new()).await?;
+                drain(context).await?;
+                for answer in &answers {
+                    writer.send(answer).await?;
+                }
+                continue;
+            }
+        };
         let message = message.map_err(|_| PeerError::Silent(SILENCE_TIMEOUT))??;
         if !is_accepted {
             context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
@@ -82,6 +95,11 @@ async fn receive(
             }
             Message::Flows(flows) => context.add_service_flows(flows).await?,
             Message::Remaining(records) => deliver(context, &records, &BTreeSet::new()).await?,
+            Message::Inventory(records) => inventory.extend(records),
+            Message::Compare(vips) => {
+                let (context, inventory) = (Arc::clone(context), std::mem::take(&mut inventory));
+                comparisons.spawn_blocking(move || compare(&context, &vips, &inventory));
+            }
             Message::CopyComplete => {
                 drain(context).await?;
                 context.reporter.receiving(peer.id, |direction| direction.set_state(State::Complete));

@@ -1,6 +1,6 @@
 //! The progress of connection synchronisation with each peer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,6 +30,21 @@ pub struct Report {
     pub moved: BTreeMap<VipId, Moved>,
 }
 
+impl Report {
+    /// Whether the next owner of a VIP may still need connections from this director.
+    #[must_use]
+    pub fn is_handing_over(&self) -> bool {
+        self.peers.values().any(|peer| !peer.sending.uncompared.is_empty())
+    }
+
+    /// How many connections of this director each peer lacks in spite of a repair, by node name. Leaves out peers that have all.
+    #[must_use]
+    pub fn missing(&self) -> BTreeMap<String, u64> {
+        let peers = self.peers.values().filter(|peer| peer.sending.missing > 0);
+        peers.map(|peer| (peer.name.clone(), peer.sending.missing)).collect()
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct PeerProgress {
     name: String,
@@ -54,6 +69,10 @@ pub struct Direction {
     last_punctual: Option<Instant>,
     /// The number of connection updates that were lost. After each loss, all connections are sent again.
     pub lost: u64,
+    /// How many connections the receiving director lacks although they were sent again. Only the sending director knows this.
+    pub missing: u64,
+    /// The VIPs that this director has handed over, and whose connections the peer has not compared with its own yet.
+    pub(super) uncompared: BTreeSet<VipId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,6 +115,8 @@ impl Direction {
             last_message: None,
             last_punctual: None,
             lost: 0,
+            missing: 0,
+            uncompared: BTreeSet::new(),
         }
     }
 
@@ -172,7 +193,7 @@ impl Reporter {
         self.modify(|report| report.error = None);
     }
 
-    /// Updates the progress of sending connections to a peer. Wakes no subscriber, since only the status shows this direction.
+    /// Updates the progress of sending connections to a peer. Wakes no subscriber, since the readers of this direction poll it.
     pub(super) fn sending(&self, peer: NodeId, change: impl FnOnce(&mut Direction)) {
         self.report.send_if_modified(|report| {
             if let Some(peer) = Arc::make_mut(report).peers.get_mut(&peer) {

@@ -3,28 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use failover::{NodeId, VipId};
+use ipvs::Listing;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::sleep;
 
 use super::report::{Moved, State};
+use super::scan::{Scan, Scanned, Selection};
+use super::shortfall::{Copied, Counts, Shortfall};
 use super::{Context, Handover, Stream, Update, schedule};
 use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::{MAX_FLOWS, Message};
 use crate::cluster::peers::stream::{Reader, Writer};
+use crate::kernel::is_path_check;
 
 /// The silence after which a sync stream counts as dead. The receiving director answers every second, but only after processing all earlier
 /// messages.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The minimum time between two copies of the connection table. Reading it takes a long time on kernels before 6.14.
+/// The minimum time between two copies after lost updates. Reading the connection table takes a long time on kernels before 6.14.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
-/// The receiving director may lack this many connections, or 1 % if that is more, because some begin and end all the time.
-const TOLERANCE: u64 = 64;
-/// The connection table is copied again after this many consecutive reports in which the peer lacks more connections than tolerated.
-const MAX_INCOMPLETE: u32 = 5;
+/// The lowest [format level](failover::wire) at which the next owner of a VIP answers the message `Compare`.
+pub const COMPARE_LEVEL: u8 = 4;
 
 /// Sends the connections of this director to another one, until the stream ends.
 pub(super) async fn serve(context: &Context, peer: NodeId, reader: Reader, writer: Writer) {
@@ -42,19 +45,27 @@ pub(super) async fn serve(context: &Context, peer: NodeId, reader: Reader, write
         pending: BTreeMap::new(),
         copy: None,
         remaining: None,
-        last_copy: now,
+        inventory: None,
+        moved: BTreeSet::new(),
+        can_compare: false,
+        last_copy: Copied { start: now, end: now, long_lived: 0, is_repair: false },
         last_message: now,
         needs_copy: false,
-        missing: Missing::default(),
+        shortfall: Shortfall::default(),
+        compared: Weak::new(),
     };
     let Err(error) = sender.run(reader, requests).await;
     for vip in sender.pending.keys() {
         context.reporter.unconfirmed(&context.settings, *vip, peer, &error.to_string());
     }
     tracing::debug!(%error, %peer, "a director has disconnected");
+    context.reporter.sending(peer, |direction| direction.uncompared.clear());
     let is_current = sender.deregister();
     if is_current {
-        context.reporter.sending(peer, |direction| direction.set_state(State::Connecting));
+        context.reporter.sending(peer, |direction| {
+            direction.set_state(State::Connecting);
+            direction.missing = 0;
+        });
     }
 }
 
@@ -67,43 +78,24 @@ struct Sender<'a> {
     handovers: mpsc::Sender<Handover>,
     /// The VIP handovers that the peer has not acknowledged yet.
     pending: BTreeMap<VipId, Handover>,
-    /// Yields the sync records while a full copy of the connection table is in progress.
-    copy: Option<mpsc::Receiver<Vec<u8>>>,
+    /// A running copy of the connection table.
+    copy: Option<Scan>,
     /// A running table scan for those connections of moved VIPs that the master daemon has not sent.
-    remaining: Option<mpsc::Receiver<Vec<u8>>>,
-    /// When the last full copy of the connection table began.
-    last_copy: Instant,
+    remaining: Option<Scan>,
+    /// A running table scan for all connections of the VIPs in `moved`, which follows `remaining`.
+    inventory: Option<Scan>,
+    /// The VIPs that were handed over, and whose scans have not ended.
+    moved: BTreeSet<VipId>,
+    /// Whether the peer compares the connections of moved VIPs with its own table.
+    can_compare: bool,
+    /// The running or last copy of the connection table.
+    last_copy: Copied,
     last_message: Instant,
     /// Whether the peer needs another full copy of the connection table, because it has missed updates.
     needs_copy: bool,
-    missing: Missing,
-}
-
-/// Decides whether the peer lacks so many connections that a copy of the table can help.
-#[derive(Default)]
-struct Missing {
-    /// How many times in a row the peer's connection count was too low.
-    reports: u32,
-    /// The shortfall that copying does not fix: the connections missing before the last copy, lowered once their number has halved. For
-    /// example, the kernel counts half-open connections as active, but does not synchronise them.
-    persistent: u64,
-}
-
-impl Missing {
-    /// Records the peer's connection count. Returns whether to copy the table again.
-    fn report(&mut self, synced: u64, total: u64) -> bool {
-        let missing = total.saturating_sub(synced);
-        if missing < self.persistent / 2 {
-            self.persistent = missing;
-        }
-        let is_complete = missing <= 2 * self.persistent + TOLERANCE.max(total / 100);
-        self.reports = if is_complete { 0 } else { self.reports + 1 };
-        let needs_copy = self.reports >= MAX_INCOMPLETE;
-        if needs_copy {
-            *self = Self { reports: 0, persistent: missing };
-        }
-        needs_copy
-    }
+    shortfall: Shortfall,
+    /// The listing of the last comparison of counts. A large IPVS table is listed less often than the peer reports.
+    compared: Weak<Listing>,
 }
 
 impl Sender<'_> {
@@ -113,7 +105,7 @@ impl Sender<'_> {
         mut requests: mpsc::Receiver<Handover>,
     ) -> Result<Infallible, PeerError> {
         let mut report = pin!(sleep(Duration::ZERO));
-        self.begin_copy();
+        self.begin_copy(false);
         loop {
             tokio::select! {
                 biased;
@@ -123,33 +115,84 @@ impl Sender<'_> {
                     report.as_mut().reset(schedule::next_report());
                     self.report().await?;
                 }
-                records = next_records(&mut self.remaining) => match records {
-                    Some(records) => self.writer.send(&Message::Remaining(records)).await?,
-                    None => self.remaining = None,
-                },
-                records = next_records(&mut self.copy) => self.on_copied(records).await?,
+                scanned = next(&mut self.remaining) => self.on_remaining(scanned).await?,
+                scanned = next(&mut self.inventory) => self.on_inventory(scanned).await?,
+                scanned = next(&mut self.copy) => self.on_copied(scanned).await?,
                 update = self.updates.recv() => self.on_update(update).await?,
             }
         }
     }
 
-    fn begin_copy(&mut self) {
-        let owned = self.context.own_connections(&self.context.owned());
-        self.copy = Some(owned.copy(self.context.listings.latest(), false));
-        (self.last_copy, self.needs_copy) = (Instant::now(), false);
-        self.context.reporter.sending(self.peer, |direction| direction.set_state(State::Copying));
+    /// Begins to copy the connection table. A repair is routine on a busy director, so the state of the stream stays complete.
+    fn begin_copy(&mut self, is_repair: bool) {
+        let selection = if is_repair { Selection::Synchronised } else { Selection::All };
+        self.copy = Some(self.context.scan(&self.context.owned(), selection));
+        self.last_copy = Copied { start: Instant::now(), is_repair, ..self.last_copy };
+        if !is_repair {
+            self.needs_copy = false;
+            self.context.reporter.sending(self.peer, |direction| direction.set_state(State::Copying));
+        }
     }
 
-    /// Sends the next records of a connection table copy, or completes the copy if `records` is `None`.
-    async fn on_copied(&mut self, records: Option<Vec<u8>>) -> Result<(), PeerError> {
-        if let Some(records) = records {
-            return self.writer.send(&Message::Records(records)).await;
+    async fn on_copied(&mut self, scanned: Option<Scanned>) -> Result<(), PeerError> {
+        match scanned {
+            Some(Scanned::Records(records)) => self.writer.send(&Message::Records(records)).await?,
+            Some(Scanned::Pass(long_lived)) => {
+                self.last_copy.long_lived = long_lived;
+                self.update_stream(|stream| stream.is_complete = true);
+            }
+            None => {
+                (self.copy, self.last_copy.end) = (None, Instant::now());
+                self.shortfall.on_copied(self.last_copy);
+                self.writer.send(&Message::CopyComplete).await?;
+                self.context.reporter.sending(self.peer, |direction| direction.set_state(State::Complete));
+            }
         }
-        self.copy = None;
-        self.writer.send(&Message::CopyComplete).await?;
-        self.context.reporter.sending(self.peer, |direction| direction.set_state(State::Complete));
-        self.update_stream(|stream| stream.is_complete = true);
         Ok(())
+    }
+
+    async fn on_remaining(&mut self, scanned: Option<Scanned>) -> Result<(), PeerError> {
+        match scanned {
+            Some(Scanned::Records(records)) => self.writer.send(&Message::Remaining(records)).await?,
+            Some(Scanned::Pass(_)) => {}
+            None => {
+                self.remaining = None;
+                if self.can_compare {
+                    // If the services cannot be listed, the scan uses the last listing.
+                    drop(self.context.listings.read().await);
+                    self.inventory = Some(self.context.scan(&self.moved, Selection::Synchronised));
+                } else {
+                    self.moved.clear();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn on_inventory(&mut self, scanned: Option<Scanned>) -> Result<(), PeerError> {
+        match scanned {
+            Some(Scanned::Records(records)) => self.writer.send(&Message::Inventory(records)).await,
+            Some(Scanned::Pass(_)) => Ok(()),
+            None => {
+                self.inventory = None;
+                let vips = std::mem::take(&mut self.moved).into_iter().collect();
+                self.writer.send(&Message::Compare(vips)).await
+            }
+        }
+    }
+
+    fn on_synced(&mut self, synced: u64, now: Instant) {
+        let (listing, total) = (self.context.listings.latest(), self.total());
+        self.context.reporter.sending(self.peer, |direction| direction.set_counts(synced, total, now));
+        // The peer's connection count is meaningless while a table copy is in progress.
+        if self.copy.is_some() || self.compared.as_ptr() == Arc::as_ptr(&listing) {
+            return;
+        }
+        self.compared = Arc::downgrade(&listing);
+        let services = listing.services.iter().filter(|service| !is_path_check(service.id));
+        let scheduled = services.map(|service| service.statistics.connections).sum();
+        let missing = self.shortfall.compare(Counts { synced, total, scheduled });
+        self.context.reporter.sending(self.peer, |direction| direction.missing = missing);
     }
 
     /// Changes what other tasks know of this sync stream, unless a later one to the same peer has replaced it.
@@ -196,16 +239,15 @@ impl Sender<'_> {
         self.last_message = now;
         self.update_stream(|stream| stream.last_message = now);
         match message {
-            Message::Synced(synced) => {
-                let total = self.total();
+            Message::Synced(synced) => self.on_synced(synced, now),
+            Message::HandedOver(vip) => drop(self.pending.remove(&vip)),
+            Message::Moved { vip, synced, total, .. } => {
+                self.context.report_moved(Moved { vip, to: self.peer, at: Instant::now(), synced, total });
                 self.context
                     .reporter
-                    .sending(self.peer, |direction| direction.set_counts(synced, total, now));
-                // The peer's connection count is meaningless while a full table copy is in progress.
-                self.needs_copy |= self.copy.is_none() && self.missing.report(synced, total);
+                    .sending(self.peer, |direction| direction.uncompared.retain(|it| *it != vip));
             }
-            Message::HandedOver(vip) => drop(self.pending.remove(&vip)),
-            Message::Received { vip, connections: synced } => {
+            Message::Received { vip, connections: synced } if !self.can_compare => {
                 // This node does not serve the VIP, so its connection count has not changed since the move.
                 let listing =
                     self.context.listings.read().await.unwrap_or_else(|_| self.context.listings.latest());
@@ -227,8 +269,13 @@ impl Sender<'_> {
         if self.last_message.elapsed() > SILENCE_TIMEOUT {
             return Err(PeerError::Silent(SILENCE_TIMEOUT));
         }
-        if self.needs_copy && self.copy.is_none() && self.last_copy.elapsed() >= COPY_INTERVAL {
-            self.begin_copy();
+        let is_due = if self.needs_copy {
+            self.last_copy.start.elapsed() >= COPY_INTERVAL
+        } else {
+            self.shortfall.needs_repair(Instant::now())
+        };
+        if is_due && self.copy.is_none() {
+            self.begin_copy(!self.needs_copy);
         }
         let vips = self.context.owned().into_iter().collect();
         self.writer.send(&Message::Owned { total: self.total(), vips }).await
@@ -240,6 +287,7 @@ impl Sender<'_> {
         first: Handover,
         requests: &mut mpsc::Receiver<Handover>,
     ) -> Result<(), PeerError> {
+        self.can_compare = first.format_level >= COMPARE_LEVEL;
         let mut handovers = vec![first];
         while let Ok(handover) = requests.try_recv() {
             handovers.push(handover);
@@ -263,36 +311,20 @@ impl Sender<'_> {
         }
         // The master daemon has not sent half-open connections, and may have left out more if the flush timed out. Send them after the
         // handover, since scanning the table can take longer than the VIP may go unserved.
-        let connections = self.context.own_connections(&vips);
-        self.remaining = Some(connections.copy(self.context.listings.latest(), is_flushed));
+        let selection = if is_flushed { Selection::HalfOpen } else { Selection::All };
+        self.moved.extend(&vips);
+        (self.remaining, self.inventory) = (Some(self.context.scan(&self.moved, selection)), None);
+        if self.can_compare {
+            self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(vips));
+        }
         Ok(())
     }
 }
 
-/// Returns the next records of a connection table copy. Never completes if no copy is in progress.
-async fn next_records(copy: &mut Option<mpsc::Receiver<Vec<u8>>>) -> Option<Vec<u8>> {
-    match copy {
-        Some(copy) => copy.recv().await,
+/// Returns the next result of a table scan, or `None` at its end. Never completes if no scan is in progress.
+async fn next(scan: &mut Option<Scan>) -> Option<Scanned> {
+    match scan {
+        Some(scan) => scan.recv().await,
         None => std::future::pending().await,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The number of copies while the peer lacks so many of 10,000 connections, each for ten reports.
-    fn copies(missing: &[u64]) -> usize {
-        let mut state = Missing::default();
-        let reports = missing.iter().flat_map(|missing| [10_000 - missing; 10]);
-        reports.filter(|synced| state.report(*synced, 10_000)).count()
-    }
-
-    #[test]
-    fn a_copy_is_repeated_only_if_it_can_help() {
-        assert_eq!(copies(&[0, 100, 50]), 0, "some connections begin and end all the time");
-        assert_eq!(copies(&[500, 0, 500, 0]), 2, "each copy helped");
-        assert_eq!(copies(&[500, 550, 450, 500, 550]), 1, "half-open connections remain");
-        assert_eq!(copies(&[500, 500, 5000, 5000]), 2, "many more are missing");
     }
 }

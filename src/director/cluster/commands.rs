@@ -10,7 +10,7 @@ use failover::cib::Cib;
 use failover::core::{LeaseState, View, VipView};
 use failover::{Deficit, NodeId, NodeState, NotReady, VipId};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
@@ -21,7 +21,7 @@ use crate::support::object::Object;
 /// How long an operator's node or VIP command waits to take effect.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits, after a VIP has moved, for the number of transferred connections.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RESET: &str = "its fail count is reset, and the node is trusted again";
 
@@ -204,9 +204,10 @@ impl PendingCommand {
             let mut result = effect.result(names, &report.view);
             let seconds = start.elapsed().as_secs_f64();
             let owner = |id| report.view.vip(id)?.owner;
+            let deadline = Instant::now() + SYNC_TIMEOUT;
             for (vip, before) in moving {
                 if owner(vip) != Some(before)
-                    && let Some(connections) = moved_connections(sync, vip, start).await
+                    && let Some(connections) = moved_connections(sync, vip, start, deadline).await
                 {
                     let vip = match effect {
                         ExpectedEffect::Standby { .. } => format!("{}: ", names.vip(vip)),
@@ -244,6 +245,7 @@ async fn moved_connections(
     sync: &mut watch::Receiver<Arc<sync::Report>>,
     vip: VipId,
     start: Instant,
+    deadline: Instant,
 ) -> Option<String> {
     let find = |report: &sync::Report| {
         report.moved.get(&vip).filter(|moved| moved.at >= start.into_std()).map(sync::Moved::text)
@@ -251,7 +253,7 @@ async fn moved_connections(
     if sync.borrow().peers.is_empty() {
         return None;
     }
-    let report = timeout(SYNC_TIMEOUT, sync.wait_for(|report| find(report).is_some())).await.ok()?.ok()?;
+    let report = timeout_at(deadline, sync.wait_for(|report| find(report).is_some())).await.ok()?.ok()?;
     find(&report)
 }
 

@@ -16,7 +16,7 @@ use crate::cluster::history::{History, Subject};
 use crate::cluster::{self as thread, Names, Report, sync};
 use crate::config;
 use crate::status::cluster::{
-    Announced, Cib, Cluster, LeaseState, Link, LinkState, Node, Sync, SyncDirection, SyncState,
+    Announced, Cib, Cluster, LeaseState, Link, LinkState, Node, PlannedMove, Sync, SyncDirection, SyncState,
 };
 use crate::status::summary::{Summary, Traffic};
 use crate::status::{Awaited, Vip};
@@ -101,8 +101,27 @@ impl ClusterSnapshot<'_> {
             awaits: self.awaits(vip),
             announced: announced.map(|(_, announced)| self::announced(announced)),
             moves_total: self.history.changes(Subject::Vip(id)),
+            last_move: self.last_move(id),
             ..Vip::default()
         }
+    }
+
+    fn last_move(&self, vip: VipId) -> Option<PlannedMove> {
+        let moved =
+            self.sync.moved.get(&vip).filter(|_| self.report.view.format_level >= sync::COMPARE_LEVEL)?;
+        Some(PlannedMove {
+            at: self.ago(moved.at.elapsed()),
+            to: self.names.node(moved.to),
+            connections: moved.synced,
+            connections_total: moved.total,
+        })
+    }
+
+    /// How many connections a node lacks, according to the directors that forward them.
+    fn missing_connections(&self, node: &str) -> u64 {
+        let own = self.sync.missing();
+        let all = self.summaries.values().map(|summary| &summary.missing_connections).chain([&own]);
+        all.filter_map(|missing| missing.get(node).copied()).fold(0, u64::saturating_add)
     }
 
     /// The node that will own a VIP when it is ready, or when `preempt_delay` has passed.
@@ -226,6 +245,7 @@ impl ClusterSnapshot<'_> {
                 sent: self.sync_direction(&peer.sending),
                 received: self.sync_direction(&peer.receiving),
             }),
+            missing_connections: self.missing_connections(node.name.as_str()),
             traffic: match summary {
                 _ if id == self.me => own_traffic,
                 summary => summary.map(|summary| summary.traffic()).unwrap_or_default(),

@@ -26,7 +26,7 @@ fn guarantee_lossless((status, moves): (i32, [Value; 2]), nodes: [usize; 2]) {
     guarantee(status == 0, || format!("{moves:?}"));
     for (it, [from, to]) in moves.iter().zip([nodes, [nodes[1], nodes[0]]]) {
         assert_eq!([&it["from"], &it["to"]], [NAMES[from], NAMES[to]]);
-        assert!(it["open"] == 8 && it["new"].as_u64() > Some(0), "{it}");
+        assert!(it["open"] == 8 && it["all_lost"] == 0 && it["new"].as_u64() > Some(0), "{it}");
     }
 }
 
@@ -108,4 +108,26 @@ fn a_drill_that_would_hurt_moves_nothing() {
 
     cluster.realservers[0].run(["ip", "route", "replace", "default", "via", "192.168.71.1"]);
     assert_refused(&cluster, "web", "nat_bypass");
+}
+
+#[test]
+fn a_drill_predicts_and_counts_the_losses_of_other_clients() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    let _clients = [(); 12].map(|()| cluster.client.connect("192.168.71.205:80").unwrap());
+    // The drill's own client does not get the realserver that the next owner lacks.
+    cluster.run(0, ["realserver", "drain", "192.168.71.220"]);
+    cluster.run(1, ["realserver", "disable", "--local", "192.168.71.220"]);
+    let has_problem =
+        |index| cluster.status(index).problems.iter().any(|it| it.what.contains("lacks 2 connections"));
+    until("the owner and a third director report the difference", || has_problem(0) && has_problem(2));
+    assert_refused(&cluster, "web litsha22", "litsha22 lacks 2 connections");
+
+    let (status, [away, _]) = drill(&cluster, 0, "litsha22 --force");
+    assert_eq!(
+        (status, away["open_lost"].as_u64(), away["all_lost"].as_u64()),
+        (2, Some(0), Some(2)),
+        "{away}"
+    );
 }

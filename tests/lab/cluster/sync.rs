@@ -1,7 +1,7 @@
 //! Connections continue when a VIP moves.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use failover::NodeId;
@@ -17,7 +17,9 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::harness::client::Connection;
 use crate::harness::realserver::Forward;
 use crate::harness::responder::Responder;
-use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets};
+use crate::harness::three_directors::{
+    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config, drop_packets, with_witness,
+};
 use crate::harness::wait::{throughout, until};
 use crate::repetitions;
 
@@ -152,6 +154,54 @@ fn connections_survive_the_failure_of_their_owner() {
             connections.assert_alive(COUNT - 1, fault);
         }
     }
+}
+
+/// The lines of a director's connection table with established connections.
+fn established(cluster: &ThreeDirectors, index: usize) -> Vec<String> {
+    let table =
+        cluster.nodes[index].enter(|| std::fs::read_to_string("/proc/thread-self/net/ip_vs_conn")).unwrap();
+    table.lines().filter(|line| line.contains("ESTABLISHED")).map(str::to_owned).collect()
+}
+
+/// Makes three of a standby's `count` copies expire, by a message to its backup daemon.
+fn lose_copies(cluster: &ThreeDirectors, index: usize, count: usize) {
+    until("the standby has all copies", || established(cluster, index).len() == count);
+    let mut records = Vec::new();
+    for line in &established(cluster, index)[..3] {
+        let entry = ConnectionEntry { expires: 1, ..ConnectionEntry::parse(line).unwrap() };
+        assert!(entry.append_record(ipvs::Forward::Masquerade, 0, &mut records));
+    }
+    let message = messages(1, ipvs::sync::records(&records).map(Result::unwrap)).remove(0);
+    cluster.nodes[index].enter(|| {
+        let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
+        socket.set_multicast_if_v4(&Ipv4Addr::new(169, 254, 7, 1)).unwrap();
+        socket.set_multicast_ttl_v4(0).unwrap();
+        socket.send_to(&message, &SocketAddr::from(([224, 0, 0, 81], 8848)).into()).unwrap();
+    });
+    until("the copies have expired", || established(cluster, index).len() == count - 3);
+}
+
+#[test]
+fn lost_copies_are_repaired_without_a_move() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    let _idle = [(); 12].map(|()| cluster.client.connect(&format!("{VIP}:80")).unwrap());
+    lose_copies(&cluster, 1, 12);
+    until("the standby has all copies again", || established(&cluster, 1).len() == 12);
+}
+
+#[test]
+fn lost_copies_are_repaired_when_the_owner_stops() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_with(&config(&with_witness(), VIPS));
+    cluster.until_settled();
+    let mut idle = [(); 12].map(|()| cluster.client.connect(&format!("{VIP}:80")).unwrap());
+    lose_copies(&cluster, 1, 12);
+    cluster.directors[0].signal(Signal::SIGTERM);
+    cluster.until_owner(1);
+    assert_eq!(idle.iter_mut().filter_map(|it| it.request().ok()).count(), 12);
+    until("the move is reported", || cluster.has_event(1, "connections_moved", "12 of 12"));
 }
 
 const VIP6: &str = "fd00:71::205";

@@ -102,6 +102,12 @@ impl List<'_> {
         if let Some(why) = node.sync.as_ref().and_then(|sync| sync.received.reason.as_ref()) {
             let what = format!("connections are not synchronised with it, and break when a vip moves: {why}");
             self.degraded(Kind::Sync, object(), what, show_daemon(&node.name));
+        } else if node.missing_connections > 0 {
+            let what = format!(
+                "lacks {} connections or their realservers even after a repair; they can break when a vip moves there",
+                node.missing_connections
+            );
+            self.degraded(Kind::Sync, object(), what, format!("ssh {} lvsd status", node.name));
         }
         if node.role == "director" && matches!(node.state, NodeState::Online | NodeState::Suspect) {
             self.abilities(node);

@@ -1,0 +1,180 @@
+//! Reads the connections of VIPs from the kernel's table.
+//!
+//! One pass over `/proc/net/ip_vs_conn` is not enough. Each `read` continues at a position in the table, so it skips entries if earlier
+//! ones have expired meanwhile. A scan therefore makes further passes, until one finds nothing new.
+
+use std::collections::HashSet;
+use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, BufRead, BufReader};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use healthcheck::NAT_SOURCES;
+use ipvs::sync::{append, records};
+use ipvs::{Connection, ConnectionEntry, Listing};
+use tokio::sync::mpsc;
+
+use super::RETRY;
+use super::connections::{MAX_RECORDS, OwnConnections, Services};
+
+const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
+/// How many batches of records may be queued for sending.
+const MAX_WAITING: usize = 4;
+/// The bytes that one `read` requests, for each pass. They differ, so that the gaps of two passes are at different entries.
+const READ_SIZES: [usize; 5] = [8192, 3700, 3300, 3500, 3100];
+/// No further pass begins after this time. Before Linux 6.14, the time of a pass grows with the square of the connections.
+const MAX_TIME: Duration = Duration::from_secs(10);
+/// The remaining seconds that make a connection long-lived. Its copy then outlasts the comparison of counts that follows a scan.
+const LONG_LIVED: u32 = 15;
+
+/// Which connections a scan returns.
+#[derive(Clone, Copy)]
+pub(super) enum Selection {
+    All,
+    HalfOpen,
+    /// The connections that a peer should have: the handshake is complete, and the realserver was not removed.
+    Synchronised,
+}
+
+pub(super) enum Scanned {
+    Records(Vec<u8>),
+    /// A pass has ended. It has seen this many open, long-lived connections to realservers of the IPVS table.
+    Pass(u64),
+}
+
+/// The results of a running scan. The channel closes at the end, and dropping it cancels the scan.
+pub(super) type Scan = mpsc::Receiver<Scanned>;
+
+pub(super) fn start(own: OwnConnections, listing: Arc<Listing>, selection: Selection) -> Scan {
+    let (sender, scan) = mpsc::channel(MAX_WAITING);
+    tokio::task::spawn_blocking(move || Scanner::new(own, &listing, selection, sender).run());
+    scan
+}
+
+struct Scanner {
+    own: OwnConnections,
+    services: Services,
+    selection: Selection,
+    sender: mpsc::Sender<Scanned>,
+    hasher: RandomState,
+    /// The hashes of the connections that were returned, each with its state.
+    seen: HashSet<u64>,
+}
+
+impl Scanner {
+    fn new(
+        own: OwnConnections,
+        listing: &Listing,
+        selection: Selection,
+        sender: mpsc::Sender<Scanned>,
+    ) -> Self {
+        let services = Services::new(listing);
+        Self { own, services, selection, sender, hasher: RandomState::new(), seen: HashSet::new() }
+    }
+
+    fn run(mut self) {
+        let start = Instant::now();
+        for size in READ_SIZES {
+            let known = self.seen.len();
+            while !self.sender.is_closed() {
+                match self.pass(size) {
+                    Ok(true) => break,
+                    Ok(false) => {}
+                    Err(error) => {
+                        tracing::warn!(error = format!("{error:#}"), "cannot read {CONNECTIONS}");
+                        thread::sleep(RETRY);
+                    }
+                }
+            }
+            if self.seen.len() == known || start.elapsed() >= MAX_TIME {
+                return;
+            }
+        }
+    }
+
+    /// Reads the connection table once. Returns `false` if the pass does not count: since Linux 7.1, the listing has large gaps while the
+    /// kernel moves connections to a table of another size (`conn_resize_work_handler` in its `ip_vs_conn.c`).
+    fn pass(&mut self, read_size: usize) -> anyhow::Result<bool> {
+        let mut ipvs = Connection::open()?;
+        let size = ipvs.info()?.connection_table_size;
+        let long_lived = self.read(BufReader::with_capacity(read_size, File::open(CONNECTIONS)?))?;
+        let is_valid = ipvs.info()?.connection_table_size == size;
+        if is_valid {
+            drop(self.sender.blocking_send(Scanned::Pass(long_lived)));
+        }
+        Ok(is_valid)
+    }
+
+    /// Sends the selected connections that are new or have another state. Returns the number for [`Scanned::Pass`].
+    fn read(&mut self, lines: impl BufRead) -> io::Result<u64> {
+        let (mut bytes, mut batch, mut long_lived) = (Vec::new(), Vec::new(), 0);
+        for line in lines.split(b'\n').take_while(|_| !self.sender.is_closed()) {
+            let line = line?;
+            // The first line has the column titles, and is not parsed as a connection.
+            let Some(entry) = ConnectionEntry::parse_bytes(&line).filter(|it| self.is_own(it)) else {
+                continue;
+            };
+            let (forward, mark) = self.services.forward_and_mark(&entry);
+            bytes.clear();
+            entry.append_record(forward, mark, &mut bytes);
+            let Some(Ok(record)) = records(&bytes).next() else { continue };
+            let has_realserver = self.services.has_realserver(record);
+            long_lived +=
+                u64::from(record.is_open() && has_realserver == Some(true) && entry.expires >= LONG_LIVED);
+            let is_selected = match self.selection {
+                Selection::All => true,
+                Selection::HalfOpen => entry.is_half_open(),
+                Selection::Synchronised => !entry.is_half_open() && has_realserver != Some(false),
+            };
+            if is_selected && self.seen.insert(self.hasher.hash_one((record.key(), entry.state))) {
+                append(&mut batch, record);
+            }
+            if batch.len() >= MAX_RECORDS {
+                drop(self.sender.blocking_send(Scanned::Records(std::mem::take(&mut batch))));
+            }
+        }
+        if !batch.is_empty() {
+            drop(self.sender.blocking_send(Scanned::Records(batch)));
+        }
+        Ok(long_lived)
+    }
+
+    fn is_own(&self, entry: &ConnectionEntry<'_>) -> bool {
+        self.own.contains(entry.virtual_endpoint().address(), entry.protocol().is_none())
+            && !NAT_SOURCES.contains(&entry.source.address())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIRST: &[u8] = b"TCP C6336401 03E8 C0000201 0050 C000020A 1F90 ESTABLISHED 900\n";
+
+    /// The number of records that each pass over these lines returns.
+    fn counts<const N: usize>(passes: [&[&[u8]]; N]) -> [usize; N] {
+        let (sender, mut scan) = mpsc::channel(MAX_WAITING);
+        let own = OwnConnections { addresses: ["192.0.2.1".parse().unwrap()].into() };
+        let mut scanner = Scanner::new(own, &Listing::default(), Selection::All, sender);
+        passes.map(|lines| {
+            scanner.read(&lines.concat()[..]).unwrap();
+            let Ok(Scanned::Records(batch)) = scan.try_recv() else { return 0 };
+            records(&batch).count()
+        })
+    }
+
+    #[test]
+    fn the_data_of_clients_does_not_end_a_scan() {
+        let sip = b"UDP C6336401 0000 C0000201 13C4 C000020A 13C4 NONE 57 sip caf\xe9@host.example.org\n";
+        assert_eq!(counts([&[sip, FIRST]]), [2]);
+    }
+
+    #[test]
+    fn a_further_pass_returns_only_what_was_skipped_or_has_changed() {
+        let skipped = b"TCP C6336401 03E9 C0000201 0050 C000020A 1F90 ESTABLISHED 900\n";
+        let closed = b"TCP C6336401 03E9 C0000201 0050 C000020A 1F90 FIN_WAIT 120\n";
+        assert_eq!(counts([&[FIRST], &[FIRST, skipped], &[FIRST, closed], &[FIRST, closed]]), [1, 1, 1, 0]);
+    }
+}

@@ -1,0 +1,117 @@
+//! Decides when the connections are copied again for a peer that lacks some, and how many it lacks in spite of that.
+//!
+//! The kernels' counters are cheap to compare, but differ on busy directors even if nothing is lost: they are read at different moments,
+//! and include half-open connections. So any steady difference causes a repair, at a bounded cost. Only a difference that outlasts a
+//! repair, and that such effects do not explain, is reported.
+
+use std::time::{Duration, Instant};
+
+/// The number of comparisons in a row that must show a difference. The master daemon delays a connection for up to two seconds.
+const WINDOW: u32 = 4;
+/// The minimum time from the end of a copy to a repair.
+const MIN_PAUSE: Duration = Duration::from_secs(10);
+/// The pause before a repair is this many times as long as the last copy, so that repairs take at most 1 % of the time.
+const PAUSE_FACTOR: u32 = 100;
+/// The longest pause before the repair of a difference that is large or reported.
+const URGENT_PAUSE: Duration = Duration::from_secs(30);
+/// A difference is large above this many connections, or 1 % if that is more.
+const LARGE: u64 = 64;
+
+/// The counters of both directors at about the same moment.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counts {
+    /// The connections that the peer has.
+    pub(super) synced: u64,
+    pub(super) total: u64,
+    /// How many connections this director has ever scheduled.
+    pub(super) scheduled: u64,
+}
+
+/// A finished copy of the connection table.
+#[derive(Clone, Copy)]
+pub(super) struct Copied {
+    pub(super) start: Instant,
+    pub(super) end: Instant,
+    /// The open connections that were not about to expire.
+    pub(super) long_lived: u64,
+    pub(super) is_repair: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Shortfall {
+    copied: Option<Copied>,
+    last: Counts,
+    /// The number of comparisons since the last copy.
+    comparisons: u32,
+    /// How many counted connections the last copy did not find to be open and long-lived.
+    transient: u64,
+    /// The smallest unexplained difference since the last copy.
+    smallest: u64,
+    /// How many comparisons in a row have shown any difference.
+    unequal: u32,
+    /// How many comparisons in a row have shown a large difference.
+    large: u32,
+    lasting: u64,
+}
+
+impl Shortfall {
+    pub(super) fn on_copied(&mut self, copied: Copied) {
+        let Self { last, lasting, .. } = *self;
+        *self = Self { copied: Some(copied), last, lasting, smallest: u64::MAX, ..Self::default() };
+    }
+
+    /// Records the counters. Returns how many connections the peer lacks although they were sent again.
+    pub(super) fn compare(&mut self, counts: Counts) -> u64 {
+        let last = std::mem::replace(&mut self.last, counts);
+        let Some(copied) = self.copied else { return 0 };
+        if self.comparisons == 0 {
+            self.transient = counts.total.saturating_sub(copied.long_lived);
+        }
+        self.comparisons = self.comparisons.saturating_add(1);
+        let missing = counts.total.saturating_sub(counts.synced);
+        let is_large = missing > self.transient + LARGE.max(counts.total / 100);
+        self.unequal = if missing > 0 { self.unequal + 1 } else { 0 };
+        self.large = if is_large { self.large + 1 } else { 0 };
+
+        let turnover = counts.scheduled.saturating_sub(last.scheduled) + counts.total.abs_diff(last.total);
+        self.smallest = self.smallest.min(missing.saturating_sub(self.transient + turnover));
+        let is_decided = copied.is_repair && self.comparisons >= WINDOW;
+        self.lasting = if is_decided { self.smallest } else { self.lasting.min(self.smallest) };
+        self.lasting
+    }
+
+    pub(super) fn needs_repair(&self, now: Instant) -> bool {
+        let Some(Copied { start, end, .. }) = self.copied else { return false };
+        let longest = if self.large >= WINDOW || self.lasting > 0 { URGENT_PAUSE } else { Duration::MAX };
+        self.unequal >= WINDOW && now >= end + ((end - start) * PAUSE_FACTOR).clamp(MIN_PAUSE, longest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_steady_difference_is_repaired_and_an_unexplained_one_is_reported() {
+        // Of 1000 connections: those at the peer, the long-lived ones, and new ones in each second. The repair has taken a second.
+        let table = [
+            ("equal", 1000, 1000, 0, (0, None)),
+            ("one is missing", 999, 1000, 0, (1, Some(30))),
+            ("half-open connections", 500, 500, 0, (0, Some(100))),
+            ("connections on their way", 990, 1000, 50, (0, Some(100))),
+            ("many are missing on a busy director", 500, 980, 50, (430, Some(30))),
+        ];
+        for (name, synced, long_lived, rate, expected) in table {
+            let (mut shortfall, start) = (Shortfall::default(), Instant::now());
+            let end = start + Duration::from_secs(1);
+            let counts = |second| Counts { synced, total: 1000, scheduled: rate * second };
+            let mut lasting = shortfall.compare(counts(0));
+            shortfall.on_copied(Copied { start, end, long_lived, is_repair: true });
+            let repair = (1..200).find(|second| {
+                lasting = shortfall.compare(counts(*second));
+                shortfall.needs_repair(end + Duration::from_secs(*second))
+            });
+            assert_eq!((lasting, repair), expected, "{name}");
+        }
+    }
+}
