@@ -56,6 +56,7 @@ use crate::kernel::{
 };
 use crate::realservers::health::{Decisions, PathMonitors};
 use crate::realservers::overrides::Overrides;
+use crate::realservers::overrides::bindings::Binding;
 use crate::support::events::{Cause, Events, Kind};
 use crate::support::watchdog::Watchdog;
 use state::{Found, State, Store, StoreError};
@@ -300,9 +301,9 @@ impl Reconciler {
         self.save(State { standby, ..self.state.clone() });
     }
 
-    /// Saves the realserver overrides that only this director has.
-    pub fn set_overrides(&mut self, overrides: Overrides) {
-        self.save(State { overrides, ..self.state.clone() });
+    /// Saves the realserver overrides that only this director has, and the realservers to which any override applies.
+    pub fn set_overrides(&mut self, overrides: Overrides, override_bindings: Vec<Binding>) {
+        self.save(State { overrides, override_bindings, ..self.state.clone() });
     }
 
     /// Saves the version of the cluster's wire format in the state file, see [`State::cluster_format_level`].

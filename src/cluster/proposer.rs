@@ -39,7 +39,7 @@ impl Proposer {
     /// The latest version of the CIB that this node knows to be committed.
     #[must_use]
     pub fn committed(&self) -> Document {
-        self.report.borrow().view.document.clone()
+        self.report.borrow().view.latest_document().clone()
     }
 
     /// Proposes a CIB that replaces version `base`, and waits for the result.
@@ -76,7 +76,7 @@ impl Proposer {
                 Err(ProposalError::Conflict(_)) if attempts > 1 => attempts -= 1,
                 result => return Ok(result?),
             }
-            let newer = self.report.wait_for(|report| report.view.document.version() != base);
+            let newer = self.report.wait_for(|report| report.view.latest_document().version() != base);
             let _ = tokio::time::timeout(DOCUMENT_TIMEOUT, newer).await;
         }
     }

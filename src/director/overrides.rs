@@ -7,13 +7,16 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::cluster::ClusterMember;
-use super::cluster::overrides::{Accepted, SharedCommand, Unshared};
+use super::cluster::overrides::{Accepted, Confirmation, SharedCommand, Unshared};
 use super::error::Reply;
 use super::{Director, RequestError};
 use crate::config::Config;
+use crate::realservers::overrides::bindings::Change;
 use crate::realservers::overrides::{Action, Override, Overrides};
 use crate::reconcile::Reconciler;
-use crate::support::events::{Cause, Kind};
+use crate::status::findings::Code;
+use crate::support::events::{Cause, Kind, MAX_EVENTS};
+use crate::support::object::Object;
 
 /// An operator's command that overrides the state of a realserver.
 #[derive(Clone, Debug)]
@@ -52,8 +55,7 @@ impl Director {
     pub(super) fn finish_override(&mut self, SharedCommand { accepted, result }: SharedCommand) {
         let Accepted { new, effect, reply } = accepted;
         let scope = match &result {
-            Ok(late) if late.is_empty() => "on all directors".to_owned(),
-            Ok(late) => format!("on all directors; not yet confirmed by {}", late.join(", ")),
+            Ok(confirmation) => scope(confirmation),
             Err(Unshared::Full) => return drop(reply.send(Err(RequestError::TooManyOverrides))),
             Err(why) => {
                 set_locally(&self.config, &mut self.reconciler, &new);
@@ -64,11 +66,26 @@ impl Director {
             new.service.as_ref().map(|service| format!("{service}/")).unwrap_or_default() + &new.realserver;
         let what = format!("{effect}; {scope}");
         let message = format!("{object}: {what}");
-        self.events.record(Kind::OperatorCommand, object, what, Cause::Operator);
+        self.events.record(Kind::OperatorCommand, object.clone(), what, Cause::Operator);
         self.update_overrides(true);
         match result {
-            Ok(_) => drop(reply.send(Ok(message))),
+            Ok(confirmation) if confirmation.late.is_empty() => drop(reply.send(Ok(message))),
+            Ok(_) | Err(Unshared::Unchanged(_)) => {
+                drop(reply.send(Err(RequestError::Pending { object: object.into(), why: scope })))
+            }
             Err(_) => self.storage.reply_when_saved(reply, message),
+        }
+    }
+
+    /// Records an event for each override that a new configuration has carried over or ended. The status shows those that have ended.
+    pub(super) fn report_override_changes(&mut self, changes: &[Change], cause: Cause) {
+        let describe = |it: &Change| {
+            (Object::Member(it.before.service.clone(), it.before.realserver.clone()), it.to_string())
+        };
+        self.events.record_all(Kind::OverrideChanged, changes, describe, "not listed", cause);
+        for ended in changes.iter().filter(|it| it.carried_to.is_none()).take(MAX_EVENTS) {
+            let object = Object::realserver(&ended.before.service, &ended.before.realserver);
+            self.status.add_finding(Code::OverrideEnded.finding(object, ended.to_string(), "lvsd events"));
         }
     }
 
@@ -78,6 +95,7 @@ impl Director {
         if let Some(member) = &mut self.cluster {
             has_changed |= member.read_overrides();
             member.tidy_overrides(&self.config);
+            member.share_carried(self.reconciler.state());
             if let Some(level) = member.format_level() {
                 self.reconciler.set_cluster_format_level(level);
             }
@@ -90,6 +108,20 @@ impl Director {
             );
         }
     }
+}
+
+/// Says on which directors a committed override applies.
+fn scope(Confirmation { late, absent, other_file }: &Confirmation) -> String {
+    let exceptions = [
+        ("NOT in force on", late),
+        ("not yet confirmed by", absent),
+        ("it needs the same names in the different file of", other_file),
+    ];
+    let exceptions = exceptions.into_iter().filter(|(_, nodes)| !nodes.is_empty());
+    let mut parts =
+        vec![if late.is_empty() { "on all directors" } else { "the cluster has stored it" }.to_owned()];
+    parts.extend(exceptions.map(|(text, nodes)| format!("{text} {}", nodes.join(", "))));
+    parts.join("; ")
 }
 
 /// The realserver overrides in the cluster's committed CIB.
@@ -108,5 +140,5 @@ fn set_locally(config: &Config, reconciler: &mut Reconciler, new: &Override) {
     for (service, realserver) in members.chain(omitted).collect::<BTreeSet<_>>() {
         local.set(Override { service: Some(service), realserver, is_local: true, ..new.clone() });
     }
-    reconciler.set_overrides(local);
+    reconciler.set_overrides(local, reconciler.state().override_bindings.clone());
 }

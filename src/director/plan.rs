@@ -13,7 +13,7 @@ use crate::config::{Config, Realserver, Vip};
 use crate::kernel::nat::{self, RuleSet, nft};
 use crate::kernel::{InterfaceAddress, KernelState, missing_interface};
 use crate::realservers::health::{HealthTracker, ServiceChange};
-use crate::realservers::overrides::Overrides;
+use crate::realservers::overrides::{Overrides, bindings};
 use crate::reconcile::desired::{Desired, desired};
 use crate::reconcile::path_checks::assign_slots;
 use crate::reconcile::routed_vips::RoutedVips;
@@ -35,6 +35,7 @@ pub struct Current<'a> {
 /// The changes that a new configuration requires, and the director's state after them.
 pub struct ReloadPlan {
     pub(super) overrides: Overrides,
+    pub(super) override_changes: Vec<bindings::Change>,
     pub(super) health: HealthTracker,
     pub(super) service_changes: Vec<ServiceChange>,
     pub(super) routed_vips: RoutedVips,
@@ -48,7 +49,7 @@ pub struct Preview {
     pub changes: Vec<String>,
     /// How many changes of each kind the reload would make.
     pub summary: String,
-    /// The effects of the changes on the host and on other services.
+    /// The effects of the changes on overrides, on the host and on other services.
     pub notes: Vec<String>,
 }
 
@@ -67,7 +68,12 @@ impl ReloadPlan {
         Preview {
             changes: text.iter().flat_map(|text| text.lines()).map(str::to_owned).collect(),
             summary: summaries.join(", "),
-            notes: self.kernel.side_effects(),
+            notes: self
+                .override_changes
+                .iter()
+                .map(ToString::to_string)
+                .chain(self.kernel.side_effects())
+                .collect(),
         }
     }
 }
@@ -80,8 +86,18 @@ pub fn plan(
     cut: bool,
 ) -> Result<ReloadPlan, RequestError> {
     let (mut health, mut state) = (current.health.clone(), current.state.clone());
+    let before = state.overrides.with(current.overrides, Timestamp::now());
+    bindings::discard_outdated(&mut state.override_bindings, &before, config, state.cluster_format_level);
+    let override_changes = bindings::carry_over(
+        &mut state.override_bindings,
+        &mut state.overrides,
+        current.overrides,
+        config,
+        Timestamp::now(),
+    );
     state.overrides.tidy(current.overrides, config, Timestamp::now());
     let overrides = state.overrides.with(current.overrides, Timestamp::now());
+    state.override_bindings = bindings::bind(&overrides, config, &state.override_bindings);
     let now = Instant::now();
     let retiring = if cut {
         BTreeSet::new()
@@ -110,7 +126,7 @@ pub fn plan(
     let waiting = waiting_realservers(config, &health, &state);
     let mut kernel = reconcile::Plan::new(desired, observed, state, rules, cut);
     kernel.later.splice(0..0, waiting);
-    Ok(ReloadPlan { overrides, health, service_changes, routed_vips, kernel })
+    Ok(ReloadPlan { overrides, override_changes, health, service_changes, routed_vips, kernel })
 }
 
 /// The new realservers that are added after their first successful check.

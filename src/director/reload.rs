@@ -89,7 +89,7 @@ impl Director {
     }
 
     /// Applies a configuration to the kernel first, and to everything else only after that has succeeded. Returns which clients get other
-    /// realservers, and a summary.
+    /// realservers, which overrides change, and a summary.
     pub(super) async fn replace_config(
         &mut self,
         config: Config,
@@ -99,12 +99,14 @@ impl Director {
     ) -> Result<String, RequestError> {
         let (mut attempt, is_reload) = (1, self.reconciler.is_configured());
         let (summary, mut message, overrides, health, service_changes, routed_vips) = loop {
-            let ReloadPlan { overrides, health, service_changes, routed_vips, kernel } =
+            let ReloadPlan { overrides, override_changes, health, service_changes, routed_vips, kernel } =
                 self.plan(&config, BTreeSet::new(), cut)?;
-            let moved_clients = kernel.moved_clients();
+            let mut message = kernel.moved_clients();
             match self.reconciler.apply(kernel, cause).await {
                 Ok(summary) => {
-                    break (summary, moved_clients, overrides, health, service_changes, routed_vips);
+                    message.extend(override_changes.iter().map(ToString::to_string));
+                    self.report_override_changes(&override_changes, cause);
+                    break (summary, message, overrides, health, service_changes, routed_vips);
                 }
                 Err(error) if error.is_raced() && attempt < ATTEMPTS => attempt += 1,
                 Err(error) => return Err(error.into()),

@@ -16,16 +16,20 @@ use crate::reconcile::Reconciler;
 use crate::status::build::{self, ClusterSnapshot, ProblemStarts, Snapshot};
 use crate::status::handshakes::Handshakes;
 use crate::status::summary::Summary;
-use crate::status::{ActiveConfig, Status};
+use crate::status::{ActiveConfig, Finding, Status};
 
 /// A status is published again only when the previous status is older than this.
 const MIN_AGE: Duration = Duration::from_millis(500);
+/// How long the status shows a finding about a past event.
+const FINDING_TIME: Duration = Duration::from_secs(3600);
 
 /// Holds the latest status for the API, which serves it also while the director is busy.
 pub(super) struct StatusPublisher {
     status: watch::Sender<Arc<Status>>,
     problem_starts: ProblemStarts,
     handshakes: Handshakes,
+    /// The findings about past events, each with the time when it leaves the status.
+    past_findings: Vec<(Instant, Finding)>,
     /// The kernel state and counters that the latest status was built from.
     shown: (Weak<KernelState>, Weak<Counters>),
 }
@@ -37,12 +41,18 @@ impl StatusPublisher {
             status: watch::Sender::new(Arc::new(unknown)),
             problem_starts: ProblemStarts::default(),
             handshakes: Handshakes::default(),
+            past_findings: Vec::new(),
             shown: Default::default(),
         }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<Arc<Status>> {
         self.status.subscribe()
+    }
+
+    /// Shows a finding about a past event for a limited time.
+    pub(super) fn add_finding(&mut self, finding: Finding) {
+        self.past_findings.push((Instant::now() + FINDING_TIME, finding));
     }
 
     pub(super) fn latest(&self) -> Arc<Status> {
@@ -90,7 +100,7 @@ impl Director {
         self.status
             .handshakes
             .update(Instant::now(), services, &counters, || self.reconciler.sample_connections());
-        let (status, starts) =
+        let (mut status, starts) =
             build::build(&self.snapshot(&counters, now).await, &self.status.problem_starts);
         if let Some(member) = &self.cluster {
             let missing_connections = member.handle.sync.report.borrow().missing();
@@ -101,6 +111,8 @@ impl Director {
             member.handle.sync.summaries.publish_summary(encode);
         }
         let publisher = &mut self.status;
+        publisher.past_findings.retain(|(end, _)| Instant::now() < *end);
+        status.findings.extend(publisher.past_findings.iter().map(|(_, finding)| finding.clone()));
         publisher.problem_starts = starts;
         publisher.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&counters));
         publisher.status.send_replace(Arc::new(status));

@@ -6,6 +6,7 @@
 //! For each realserver, the latest override wins. An `enable` is therefore an override too, for as long as it cancels an earlier override
 //! that is stored elsewhere.
 
+pub mod bindings;
 pub mod document;
 pub mod state_file;
 #[cfg(test)]
@@ -59,7 +60,8 @@ pub struct Override {
     /// The user who set the override.
     pub by: Option<String>,
     pub node: Option<String>,
-    /// Whether the override is only in this director's state file, rather than in the cluster's replicated document.
+    /// Whether the override is only for this director. Any other override in the state file still has to be added to the cluster's
+    /// replicated document, see [`bindings`].
     pub is_local: bool,
 }
 
@@ -152,7 +154,7 @@ impl FromIterator<Override> for Overrides {
     fn from_iter<I: IntoIterator<Item = Override>>(all: I) -> Self {
         let mut overrides = Self::default();
         for it in all {
-            overrides.0.entry(it.realserver.clone()).or_default().insert(it);
+            overrides.insert(it);
         }
         overrides
     }
@@ -209,6 +211,24 @@ impl Overrides {
         overrides.insert(new);
     }
 
+    fn insert(&mut self, new: Override) {
+        self.0.entry(new.realserver.clone()).or_default().insert(new);
+    }
+
+    fn remove(&mut self, old: &Override) {
+        if self.0.get_mut(&old.realserver).is_some_and(|all| all.remove(old) && all.is_empty()) {
+            self.0.remove(&old.realserver);
+        }
+    }
+
+    /// Whether the same command as `other`, or a later one that replaces it, applies to its realserver, which has this `address`.
+    fn covers(&self, other: &Override, address: Option<IpAddr>) -> bool {
+        let by_address = address.and_then(|address| self.0.get(&address.to_string()));
+        let by_address = by_address.into_iter().flatten().filter(|it| it.service.is_none());
+        let by_name = self.0.get(&other.realserver).into_iter().flatten();
+        by_name.chain(by_address).any(|it| it.at >= other.at && it.replaces(other))
+    }
+
     pub fn retain(&mut self, mut keep: impl FnMut(&Override) -> bool) {
         self.0.retain(|_, overrides| {
             overrides.retain(&mut keep);
@@ -254,6 +274,7 @@ impl Overrides {
 
     /// Removes the local overrides that are not needed, given the cluster's overrides in `shared`.
     pub fn tidy(&mut self, shared: &Self, config: &Config, now: Timestamp) {
+        self.retain(|it| it.is_local || !shared.covers(it, None));
         // Two passes, since an `enable` is needed until the override that it cancels is gone.
         for _ in 0..2 {
             let all = self.with(shared, now);

@@ -19,9 +19,10 @@ use std::time::Duration;
 use failover::BootTime;
 use ipvs::{Endpoint, ServiceId};
 use serde::{Deserialize, Serialize};
-use serde_with::{DisplayFromStr, MapSkipError, serde_as};
+use serde_with::{DisplayFromStr, MapSkipError, VecSkipError, serde_as};
 
 use crate::kernel::{InterfaceAddress, Sysctl, sysctl};
+use crate::realservers::overrides::bindings::Binding;
 use crate::realservers::overrides::{self, Overrides};
 
 pub(crate) use file::write_atomically;
@@ -71,6 +72,10 @@ pub struct State {
     /// The realserver overrides that only this director has. They also survive a reboot.
     #[serde(flatten, with = "overrides::state_file")]
     pub overrides: Overrides,
+    /// The realservers to which the overrides of this director and of its cluster apply. They also survive a reboot.
+    #[serde_as(as = "VecSkipError<_>")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub override_bindings: Vec<Binding>,
     /// Whether an operator has put this director into standby. Directors of a cluster have this in their replicated document instead. Also
     /// survives a restart of the machine.
     #[serde(default)]

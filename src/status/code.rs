@@ -92,6 +92,8 @@ pub(crate) enum Code {
     HeartbeatMtu,
     #[strum(message = "they are served by the former file, until the next reload or restart")]
     FileNotLoaded,
+    #[strum(message = "they get this machine again if the file has it under another name or address")]
+    OverrideEnded,
     #[strum(message = "see `lvsd status`")]
     StatusProblem,
 }

@@ -29,6 +29,8 @@ pub(super) struct Replica {
     /// The CIB document that is being written to disk, and is not accepted yet.
     writing: Option<Document>,
     committed: Document,
+    /// The last CIB document that a majority had committed before this node had it on disk.
+    unstored: Option<Document>,
     download: Option<Download>,
     pub(super) proposals: Proposals,
     /// On the cluster leader (DC): the author and digest of the proposed CIB change being replicated, kept to send the outcome.
@@ -44,6 +46,7 @@ impl Replica {
             accepted: stored.accepted.unwrap_or_else(|| committed.clone()),
             writing: None,
             committed,
+            unstored: None,
             download: None,
             proposals: Proposals::default(),
             proposer: None,
@@ -53,6 +56,11 @@ impl Replica {
 
     pub(super) const fn committed(&self) -> &Document {
         &self.committed
+    }
+
+    /// A committed CIB document that is later than [`Self::committed`], but not on this node's disk.
+    pub(super) fn unstored(&self) -> Option<&Document> {
+        self.unstored.as_ref().filter(|it| it.id() > self.committed.id())
     }
 
     pub(super) const fn accepted(&self) -> DocumentId {
@@ -143,6 +151,11 @@ impl Replica {
         let accepted = &self.accepted;
         let is_same = (other.id, other.digest) == (accepted.id(), accepted.digest());
         let has_committed = other.committed && is_same && self.commit(out);
+        let is_writing =
+            self.writing.as_ref().is_some_and(|it| (other.id, other.digest) == (it.id(), it.digest()));
+        if other.committed && is_writing {
+            self.unstored.clone_from(&self.writing);
+        }
 
         let is_from_dc = heartbeat.leader == Some(from) && heartbeat.term == leadership.term;
         let is_replicated = is_from_dc && !leadership.is_dc && is_current(env, other.id, leadership.term);

@@ -21,8 +21,10 @@ pub struct View {
     pub term: Term,
     /// The number of nodes needed for quorum.
     pub needed: usize,
-    /// The latest CIB document that is known here to be committed.
+    /// The latest CIB document on this node's disk that is known to be committed.
     pub document: Document,
+    /// A later committed CIB document, which this node has only in memory because its disk is slow or fails.
+    pub unstored: Option<Document>,
     /// When this node started or last rejoined the cluster after a fault or partition. `None` while it has lost the majority, unless the
     /// no-quorum policy is `ignore`.
     pub returned: Option<BootTime>,
@@ -37,6 +39,12 @@ pub struct View {
 }
 
 impl View {
+    /// The latest CIB document that is known here to be committed, whether or not it is on disk.
+    #[must_use]
+    pub fn latest_document(&self) -> &Document {
+        self.unstored.as_ref().unwrap_or(&self.document)
+    }
+
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeView)> {
         (0..).map_while(NodeId::new).zip(&self.nodes)
     }
@@ -133,6 +141,7 @@ impl Core {
             term: leadership.term,
             needed: self.quorum().acquire,
             document: self.replica.committed().clone(),
+            unstored: self.replica.unstored().cloned(),
             returned: self.membership.returned(&self.env),
             missing: self.missing(),
             format_level: self.membership.format_level(&self.env),

@@ -54,6 +54,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         term: Term(7),
         needed: 2,
         document: Document::read(Term(7), text.as_bytes()).unwrap(),
+        unstored: None,
         returned: None,
         missing: Missing::default(),
         format_level: 2,

@@ -9,12 +9,15 @@ use serde_with::serde_as;
 
 use crate::realservers::peers::HealthReport;
 
-/// What a director tells its peers for their decisions about traffic, sent as JSON whenever it changes. Earlier releases have the first two
-/// fields in the summaries of their status.
+/// What a director tells its peers for their decisions about traffic, sent as JSON whenever it changes. Earlier releases have
+/// `broken_paths` and `own_servers` in the summaries of their status.
 #[serde_as]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PeerReport {
+    /// The version of the CIB whose realserver overrides are in force. Heartbeats tell only the version on disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overrides_version: Option<String>,
     /// Addresses of the reporting director's VIPs, each with a realserver that does not answer there.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub broken_paths: BTreeSet<(SocketAddr, SocketAddr)>,

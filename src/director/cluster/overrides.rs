@@ -1,22 +1,25 @@
 //! Keeps the overrides of realservers in the CIB, the cluster's replicated document.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use failover::cib::{Cib, Digest, Version};
 use failover::core::{NodeView, View};
+use failover::placement::file_digest;
 use failover::{NodeId, Role};
 use jiff::{SignedDuration, Timestamp};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::ClusterMember;
-use crate::cluster::{EditError, Proposer, Report};
+use crate::cluster::peers::PeerReport;
+use crate::cluster::{EditError, Proposer};
 use crate::config::Config;
 use crate::director::error::Reply;
 use crate::realservers::overrides::{Action, Override, Overrides, document};
+use crate::reconcile::state::State;
 
 /// The lowest protocol version ([format level](failover::wire)) at which nodes apply realserver overrides from the CIB.
 const FORMAT_LEVEL: u8 = 2;
@@ -58,16 +61,54 @@ pub(in crate::director) struct Accepted {
     pub(in crate::director) reply: Reply,
 }
 
-/// A realserver override command with its result: the directors that have not confirmed it, or why the cluster did not store it.
+/// A realserver override command with its result: where it is in force, or why the cluster did not store it.
 pub(in crate::director) struct SharedCommand {
     pub(in crate::director) accepted: Accepted,
-    pub(in crate::director) result: Result<Vec<String>, Unshared>,
+    pub(in crate::director) result: Result<Confirmation, Unshared>,
+}
+
+/// The directors on which a committed realserver override is not known to be in force.
+#[derive(Default)]
+pub(in crate::director) struct Confirmation {
+    /// The directors that run with an earlier CIB.
+    pub(in crate::director) late: Vec<String>,
+    /// The directors that are not heard. They get the CIB when they return.
+    pub(in crate::director) absent: Vec<String>,
+    /// The directors with another configuration file, in which the realserver may have another name.
+    pub(in crate::director) other_file: Vec<String>,
+}
+
+impl Confirmation {
+    fn new(view: &View, peers: &BTreeMap<NodeId, PeerReport>, me: Option<NodeId>, version: Version) -> Self {
+        let file = |node: &NodeView| node.config_digest().map(file_digest);
+        let own_file = me.and_then(|me| file(view.node(me)?));
+        let mut confirmation = Self::default();
+        for (id, node) in directors(view) {
+            let in_memory = if Some(id) == me {
+                Some(view.latest_document().version())
+            } else {
+                peers.get(&id).and_then(|report| report.overrides_version.as_ref()?.parse().ok())
+            };
+            let list = match (in_memory >= Some(version) || has_stored(node, version), node.state.is_heard())
+            {
+                (false, true) => &mut confirmation.late,
+                (false, false) => &mut confirmation.absent,
+                (true, _) if file(node) != own_file => &mut confirmation.other_file,
+                (true, _) => continue,
+            };
+            list.push(node.name.clone());
+        }
+        confirmation
+    }
 }
 
 pub(in crate::director) struct SharedOverrides {
     pub(in crate::director) committed: Overrides,
     /// The digest of the CIB that the committed realserver overrides come from.
     pub(super) digest: Option<Digest>,
+    pub(super) version: Version,
+    /// The earliest time for the next attempt to add carried overrides to the CIB.
+    next_share: Instant,
     /// When this director next looks for obsolete realserver overrides, and the digest of the CIB at the last look.
     next_tidy: (Instant, Option<Digest>),
     pub(super) commands: JoinSet<SharedCommand>,
@@ -78,6 +119,8 @@ impl Default for SharedOverrides {
         Self {
             committed: Overrides::default(),
             digest: None,
+            version: Version::default(),
+            next_share: Instant::now(),
             next_tidy: (Instant::now(), None),
             commands: JoinSet::new(),
         }
@@ -87,10 +130,11 @@ impl Default for SharedOverrides {
 impl ClusterMember {
     /// Reads the committed CIB. Returns whether its realserver overrides have changed.
     pub(in crate::director) fn read_overrides(&mut self) -> bool {
-        let committed = self.handle.report.borrow().view.document.clone();
+        let committed = self.handle.report.borrow().view.latest_document().clone();
         if self.overrides.digest.replace(committed.digest()) == Some(committed.digest()) {
             return false;
         }
+        self.overrides.version = committed.version();
         let before = std::mem::replace(&mut self.overrides.committed, document::read(committed.cib()));
         before != self.overrides.committed
     }
@@ -126,19 +170,46 @@ impl ClusterMember {
             .cloned()
             .collect();
         let (mut proposer, mut report, me) = (self.handle.proposer(), self.handle.report.clone(), self.me);
+        let mut peers = self.peer_reports.clone();
         self.overrides.commands.spawn(async move {
             let version = match store(&mut proposer, &accepted.new, &dispensable).await {
                 Ok(version) => version,
                 Err(why) => return SharedCommand { accepted, result: Err(why) },
             };
-            let is_done = |report: &Arc<Report>| {
-                report.view.document.version() >= version
-                    && lagging(&report.view, me, version).all(|it| !it.state.is_heard())
-            };
-            drop(timeout(CONFIRMATION, report.wait_for(is_done)).await);
-            let late = lagging(&report.borrow().view, me, version).map(|node| node.name.clone()).collect();
-            SharedCommand { accepted, result: Ok(late) }
+            let deadline = Instant::now() + CONFIRMATION;
+            loop {
+                let latest = Arc::clone(&report.borrow());
+                let confirmation = Confirmation::new(&latest.view, &peers.borrow(), me, version);
+                if confirmation.late.is_empty() || Instant::now() >= deadline {
+                    return SharedCommand { accepted, result: Ok(confirmation) };
+                }
+                tokio::select! {
+                    Ok(()) = report.changed() => {}
+                    Ok(()) = peers.changed() => {}
+                    () = sleep_until(deadline) => {}
+                }
+            }
         });
+    }
+
+    /// Adds the overrides to the CIB that this director has carried over for the cluster. They stay in `state` until the CIB has them.
+    pub(in crate::director) fn share_carried(&mut self, state: &State) {
+        let carried: Overrides = state.overrides.iter().filter(|it| !it.is_local).cloned().collect();
+        if carried.is_empty()
+            || Instant::now() < self.overrides.next_share
+            || self.sharing_obstacle(state.cluster_format_level).is_some()
+        {
+            return;
+        }
+        self.overrides.next_share = Instant::now() + CONFIRMATION;
+        let add = move |all: &mut Overrides| {
+            let both = all.with(&carried, Timestamp::now());
+            if document::size(&both) <= document::MAX_BYTES - RESERVE {
+                *all = both;
+            }
+        };
+        let mut proposer = self.handle.proposer();
+        tokio::spawn(async move { proposer.edit(|cib| edit(cib, &add)).await });
     }
 
     /// Removes obsolete realserver overrides from the CIB. Only the first live director does this.
@@ -154,7 +225,7 @@ impl ClusterMember {
         let Some((_, own)) = first.filter(|(id, _)| Some(*id) == self.me && view.quorate) else { return };
         // All directors have had time to apply this version of the CIB, and have the same realservers.
         let is_settled = last_digest == *digest
-            && lagging(view, self.me, view.document.version()).next().is_none()
+            && directors(view).all(|(_, node)| has_stored(node, view.latest_document().version()))
             && directors(view)
                 .all(|(_, node)| node.state.is_heard() && node.config_digest() == own.config_digest());
         let now = Timestamp::now();
@@ -211,10 +282,9 @@ fn directors(view: &View) -> impl Iterator<Item = (NodeId, &NodeView)> {
     view.nodes().filter(|(_, node)| node.role != Role::Witness)
 }
 
-/// The other directors that are not known to use this version of the CIB.
-fn lagging(view: &View, me: Option<NodeId>, version: Version) -> impl Iterator<Item = &NodeView> {
-    let others = directors(view).filter(move |(id, _)| Some(*id) != me).map(|(_, node)| node);
-    others.filter(move |node| node.document.is_none_or(|it| !it.committed || it.id.version < version))
+/// Whether a node has this version of the CIB or a later one on disk, and knows that it is committed.
+fn has_stored(node: &NodeView, version: Version) -> bool {
+    node.document.is_some_and(|it| it.committed && it.id.version >= version)
 }
 
 fn unheard(view: &View, me: Option<NodeId>) -> Option<&NodeView> {

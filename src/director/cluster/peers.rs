@@ -73,6 +73,7 @@ impl ClusterMember {
             broken_paths,
             own_servers: reconciler.own_servers().clone(),
             health: peers.report(),
+            overrides_version: Some(self.overrides.version.to_string()),
         });
         let removed = Arc::new(reconciler.removed().collect());
         if *sync.expired.borrow() != removed {

@@ -27,7 +27,7 @@ pub(in crate::director) struct ClusterRoutes {
 impl ClusterRoutes {
     pub(in crate::director) fn new(report: &Report, me: Option<NodeId>) -> Self {
         let owned = report.announced.iter().map(|(vip, _)| *vip).collect();
-        let document = &report.view.document;
+        let document = report.view.latest_document();
         let heard = || report.view.nodes.iter().filter(|node| node.state.is_heard());
         let is_latest = heard().count() >= report.view.needed
             && heard().filter_map(|node| node.document).all(|it| it.id.version <= document.version());

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::Realservers;
 use crate::config::{Config, Realserver, VirtualService};
 use crate::director::{OverrideCommand, RequestError};
-use crate::realservers::overrides::{Action, InForce, Override, Overrides};
+use crate::realservers::overrides::{Action, InForce, Override, Overrides, bindings};
 use crate::reconcile::Reconciler;
 use crate::support::events::{Cause, Kind};
 use crate::support::format::instant;
@@ -80,7 +80,8 @@ impl Realservers {
         let mut local = reconciler.state().overrides.clone();
         local.tidy(shared, config, now);
         let before = std::mem::replace(&mut self.overrides, local.with(shared, now));
-        reconciler.set_overrides(local);
+        let bindings = bindings::bind(&self.overrides, config, &reconciler.state().override_bindings);
+        reconciler.set_overrides(local, bindings);
         let effect = |it: InForce<'_>| (it.state(), it.weight());
         let changes =
             config.realservers().map(|(service, it)| (service, it, self.overrides.get(service, it)));

@@ -111,3 +111,35 @@ async fn a_command_says_why_it_applies_only_to_this_director() {
         assert!(weights(&machine).contains(&0));
     }
 }
+
+#[tokio::test]
+async fn an_override_follows_its_realserver_across_a_restart() {
+    let text = |entry: &str| file(&[(1, &[1])]).replace("\"10.0.0.1\"", entry) + "drain_timeout = '0s'";
+    let table = [
+        ("{ name = 'b', address = '10.0.0.1' }", vec![7], false),
+        ("{ name = 'a', address = '10.0.0.2' }", vec![7], false),
+        ("{ name = 'b', address = '10.0.0.2' }", vec![1], true),
+        ("{ name = 'b', address = '10.0.0.1' }, { name = 'a', address = '10.0.0.2' }", vec![1, 7], true),
+    ];
+    for (entries, expected, has_ended) in table {
+        let machine = Machine::new();
+        let mut director = machine.start_with(&text("{ name = 'a', address = '10.0.0.1' }")).await.unwrap();
+        director.set("s1", "a", Action::Weight(7)).await.unwrap();
+        drop(director);
+        let director = machine.start_with(&text(entries)).await.unwrap();
+        let is_reported = director.status.latest().findings.iter().any(|it| it.code == "override_ended");
+        assert_eq!((weights(&machine), is_reported), (expected, has_ended), "{entries}");
+    }
+}
+
+#[tokio::test]
+async fn an_override_that_an_earlier_release_has_ended_does_not_return() {
+    let machine = Machine::new();
+    let mut director = machine.start(&[(1, &[1])]).await.unwrap();
+    director.set("s1", "10.0.0.1", Action::Weight(7)).await.unwrap();
+    let bindings = director.reconciler.state().override_bindings.clone();
+    director.reconciler.set_overrides(std::iter::empty().collect(), bindings);
+    drop(director);
+    let _director = machine.start(&[(1, &[1])]).await.unwrap();
+    assert_eq!(weights(&machine), [1]);
+}

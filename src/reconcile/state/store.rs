@@ -219,8 +219,12 @@ pub fn peek(directory: &Path) -> Result<Found, StoreError> {
     };
     match serde_json::from_slice::<Document>(&text) {
         Ok(document) if document.boot == boot_id()? => Ok(Found::State(document.state)),
-        Ok(Document { state: State { overrides, standby, cluster_format_level, .. }, .. }) => {
-            let state = State { overrides, standby, cluster_format_level, ..State::default() };
+        Ok(Document {
+            state: State { overrides, override_bindings, standby, cluster_format_level, .. },
+            ..
+        }) => {
+            let state =
+                State { overrides, override_bindings, standby, cluster_format_level, ..State::default() };
             Ok(if state == State::default() { Found::Nothing } else { Found::State(state) })
         }
         Err(_) => Ok(Found::Damaged(directory.join("state.json.damaged"))),

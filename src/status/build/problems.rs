@@ -31,6 +31,7 @@ pub(crate) const SHOW_LOG: &str = "journalctl -u lvsd";
 enum Kind {
     Hung,
     Storage,
+    UnsharedOverrides,
     Sync,
     Enforcement,
     OtherFile,

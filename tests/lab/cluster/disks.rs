@@ -110,6 +110,27 @@ fn a_majority_with_full_disks_accepts_no_changes() {
 }
 
 #[test]
+fn overrides_apply_on_a_director_with_a_full_disk() {
+    const REALSERVER: &str = "192.168.71.220";
+    let mut cluster = ThreeDirectors::new();
+    let disks = start(&mut cluster);
+    let dc = cluster.until_dc(&[0, 1, 2]);
+    let full = (dc + 1) % NAMES.len();
+    cluster.run(dc, ["vip", "move", "web", NAMES[full]]);
+    disks[full].fill();
+    for (index, action) in [(full, "disable"), (full, "enable"), (dc, "disable")] {
+        let output = cluster.directors[index].lvsd(["realserver", action, "http", REALSERVER]);
+        assert!(output.stdout.ends_with(b"on all directors\n"), "{output:?}");
+        let answers = cluster.client.requests(&format!("{VIP}:80"), 6);
+        assert_eq!(answers.contains(&"rs1".to_owned()), action == "enable", "{action}: {answers:?}");
+    }
+
+    disks[dc].fill();
+    let message = error_message(&cluster.directors[dc].lvsd(["realserver", "enable", "http", REALSERVER]));
+    assert!(message.contains("ONLY on this director"), "{message}");
+}
+
+#[test]
 fn a_node_with_a_read_only_disk_starts_and_casts_no_vote() {
     let mut cluster = ThreeDirectors::new();
     let disk = Disk::new(&cluster.nodes[2]);

@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal;
 
-use crate::harness::three_directors::{NAMES, ThreeDirectors, VIP};
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, config};
 use crate::harness::wait::until;
 
 /// `rs1`.
@@ -98,4 +98,60 @@ fn the_latest_command_counts_and_ends_by_itself() {
         !String::from_utf8(cluster.directors[0].lvsd(["cib", "query"]).stdout).unwrap().contains("extensions")
     });
     until_weights(&cluster, [Some(1); 3]);
+}
+
+#[test]
+fn an_override_is_carried_into_a_cluster_and_out_of_it() {
+    let mut cluster = ThreeDirectors::new();
+    let alone = config("", &VIPS.replace("prefer", "# prefer"));
+    cluster.start_first(1, &alone);
+    realserver(&cluster, 0, "weight http rs1 7");
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.start();
+    cluster.until_settled();
+    until_weights(&cluster, [Some(7); 3]);
+
+    realserver(&cluster, 1, "drain rs1");
+    until_weights(&cluster, [Some(0); 3]);
+    for index in [2, 1, 0] {
+        cluster.stop(index, Signal::SIGKILL);
+    }
+    cluster.directors[0].write(&alone);
+    cluster.start_again(0);
+    assert_drained(&cluster);
+    assert!(cluster.has_event(0, "override_changed", "is carried over"));
+    realserver(&cluster, 0, "enable rs1");
+    cluster.stop(0, Signal::SIGTERM);
+    cluster.start_again(0);
+    until_weights(&cluster, [Some(1), Some(0), Some(0)]);
+}
+
+#[test]
+fn an_override_is_carried_to_new_names_or_its_end_is_reported() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    // This director learns of the override only under the new names.
+    cluster.stop(2, Signal::SIGTERM);
+    cluster.until_dc(&[0, 1]);
+    realserver(&cluster, 0, "drain http rs1");
+    let file = |entry: &str| {
+        config(CLUSTER, VIPS).replace("\"http\"", "'www'").replace(&format!("\"{REALSERVER}\""), entry)
+    };
+    let renamed = file(&format!("{{ name = 'first', address = '{REALSERVER}' }}"));
+    let message = String::from_utf8(cluster.directors[0].reload(&renamed).stdout).unwrap();
+    assert_drained(&cluster);
+    assert!(message.contains("is carried over to www/first"), "{message}");
+    assert!(cluster.directors[1].reload(&renamed).status.success());
+    cluster.directors[2].write(&renamed);
+    cluster.start_again(2);
+    until_weights(&cluster, [Some(0); 3]);
+    until("no problem is left", || cluster.status(0).problems.is_empty());
+
+    let message = String::from_utf8(cluster.directors[0].reload(&file("'192.168.71.230'")).stdout).unwrap();
+    let ended = format!("no longer applies to {REALSERVER}:80");
+    assert!(message.contains(&ended) && cluster.has_event(0, "override_changed", &ended), "{message}");
+    until("the status has a finding", || {
+        cluster.status(0).findings.iter().any(|it| it.code == "override_ended")
+    });
 }

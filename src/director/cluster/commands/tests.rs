@@ -65,6 +65,7 @@ fn view(owner: Option<usize>, moved_to: Option<usize>, lease: LeaseState) -> Vie
         term: Term(1),
         needed: 2,
         document: Document::read(Term(1), TEXT.as_bytes()).unwrap(),
+        unstored: None,
         returned: None,
         missing: Missing::default(),
         format_level: 1,

@@ -117,6 +117,7 @@ fn report() -> Report {
             term: Term(7),
             needed: 2,
             document: Document::read(Term(7), DOCUMENT.as_bytes()).unwrap(),
+            unstored: None,
             returned: None,
             missing: Missing::default(),
             format_level: 1,

@@ -138,6 +138,10 @@ impl List<'_> {
             let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
             self.add(Health::Degraded, "state".into(), what, SHOW_LOG, *since);
         }
+        if snapshot.cluster.is_some() && snapshot.owned.overrides.iter().any(|it| !it.is_local) {
+            let what = "some that were carried over are not in the cluster's document yet, so a failover can end them";
+            self.degraded(Kind::UnsharedOverrides, "overrides".into(), what, "lvsd events");
+        }
         if let Some((since, error)) = &snapshot.nat_error {
             let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
             let what = format!("packets may {effect}leave with a wrong source: {error}");
