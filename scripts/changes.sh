@@ -14,8 +14,9 @@ note_changes() {
 # coverage_of FILE: prints the words of the first line of the table that matches, one in each line.
 coverage_of() {
     local module
-    # A file with packet tests covers itself. If it also has functions for other files, the table adds their users.
-    if [[ $1 = tests/lab/*.rs ]] && grep -qsF '#[test]' "$1"; then
+    # A file with packet tests covers itself. If it also has functions for other files, the table adds their users. All seeds of the
+    # campaign would take too long.
+    if [[ $1 = tests/lab/*.rs && $1 != tests/lab/campaign.rs ]] && grep -qsF '#[test]' "$1"; then
         module=${1#tests/lab/}
         module=${module%.rs}
         echo "${module//\//::}::"

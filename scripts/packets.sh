@@ -7,6 +7,10 @@
 CONCURRENT='test(/^cluster::lease::(an_owner_that_restarts|filters_of_others|two_directors_never)/)
     + test(/^cluster::sync::(connections|every_connection|new_connections|udp)_/) + test(/(^kernel::tests|::tests::kernel)::/) + binary(kernel)'
 
+# The seeds of the campaign of random faults have stages of their own.
+# shellcheck disable=SC2034 # for scripts/test
+CAMPAIGN='test(/^campaign::/)'
+
 core_names() { grep '^[a-z]' tests/lab/core.txt | sort -u; }
 
 # shellcheck disable=SC2034 # for scripts/test

@@ -7,6 +7,7 @@
 mod harness;
 
 mod alert;
+mod campaign;
 mod cli;
 mod cluster;
 mod director;

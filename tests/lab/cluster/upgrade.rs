@@ -11,7 +11,7 @@ use super::sync::raise_file_limit;
 use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
 use crate::harness::constant_rate::ConstantRateClient;
-use crate::harness::director::LVSD;
+use crate::harness::director::{LVSD, release_program};
 use crate::harness::guarantee::guarantee;
 use crate::harness::held::{Connections, Server};
 use crate::harness::three_directors::{
@@ -35,7 +35,7 @@ struct Release {
 
 impl Release {
     fn program(&self) -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("target/lab/releases").join(self.commit)
+        release_program(self.commit)
     }
 }
 

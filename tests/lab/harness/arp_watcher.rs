@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd, AsRawFd};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -41,7 +42,10 @@ fn request(mac: [u8; 6]) -> Option<usize> {
     }
 }
 
-pub(crate) struct ArpWatcher(BackgroundThread<Replies>);
+pub(crate) struct ArpWatcher {
+    thread: BackgroundThread<Replies>,
+    has_seen_two: Arc<AtomicBool>,
+}
 
 pub(crate) struct Replies(Vec<Request>);
 
@@ -65,11 +69,21 @@ impl ArpWatcher {
         let (own, vip): (IpAddr, IpAddr) =
             (own.parse().expect("an address"), vip.parse().expect("an address"));
         let station = station.clone();
-        Self(BackgroundThread::start(move |stopped| station.enter(|| watch(own, vip, interval, stopped))))
+        let has_seen_two = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&has_seen_two);
+        let thread = BackgroundThread::start(move |stopped| {
+            station.enter(|| watch(own, vip, interval, stopped, &flag))
+        });
+        Self { thread, has_seen_two }
+    }
+
+    /// Whether two hosts have answered a request since the last call.
+    pub(crate) fn take_two_owners(&self) -> bool {
+        self.has_seen_two.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn stop(self) -> Replies {
-        self.0.stop()
+        self.thread.stop()
     }
 }
 
@@ -97,7 +111,13 @@ impl fmt::Debug for Replies {
     }
 }
 
-fn watch(own: IpAddr, vip: IpAddr, interval: Duration, end: &AtomicBool) -> Replies {
+fn watch(
+    own: IpAddr,
+    vip: IpAddr,
+    interval: Duration,
+    end: &AtomicBool,
+    has_seen_two: &AtomicBool,
+) -> Replies {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let receiver =
         socket(AddressFamily::Packet, SockType::Raw, flags, SockProtocol::EthAll).expect("a packet socket");
@@ -112,7 +132,10 @@ fn watch(own: IpAddr, vip: IpAddr, interval: Duration, end: &AtomicBool) -> Repl
             match sighting(&frame[..length.min(frame.len())], vip) {
                 // A reply to an earlier watcher can have a higher number.
                 Some((by, Sighting::Answer(number))) => {
-                    requests.get_mut(number).map(|request| request.by.insert(by));
+                    if let Some(request) = requests.get_mut(number) {
+                        request.by.insert(by);
+                        has_seen_two.fetch_or(request.by.len() > 1, Ordering::Relaxed);
+                    }
                     // If the last announcer takes the address back, it is a new owner again.
                     last_announcer.take_if(|announcer| *announcer != by);
                 }

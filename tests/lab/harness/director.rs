@@ -21,6 +21,11 @@ use super::wait::until;
 
 pub(crate) const LVSD: &str = env!("CARGO_BIN_EXE_lvsd");
 
+/// The program of a release, which `build_releases` in scripts/build.sh provides.
+pub(crate) fn release_program(commit: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("target/lab/releases").join(commit)
+}
+
 /// lvsd on a node. Dropping it sends SIGKILL.
 pub(crate) struct Director {
     node: Node,

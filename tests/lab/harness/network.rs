@@ -84,6 +84,15 @@ impl Lab {
         self.nodes.lock().expect("the lock is not poisoned").push(node.clone());
         node
     }
+
+    /// Returns a node with the same name and files in a new namespace, as after a reboot. Cut the links of the former node first.
+    pub(crate) fn replace(&self, former: &Node) -> Node {
+        let node = Node::new(former.name(), former.directory());
+        let mut nodes = self.nodes.lock().expect("the lock is not poisoned");
+        nodes.retain(|it| it.name() != former.name());
+        nodes.push(node.clone());
+        node
+    }
 }
 
 impl Switch {

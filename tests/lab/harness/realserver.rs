@@ -102,6 +102,12 @@ impl Realserver {
     }
 }
 
+/// Prepares a node to receive packets for an IPv6 VIP through a tunnel that ends at its address `local`.
+pub(crate) fn tunnel6(node: &Node, local: &str, vip: &str) {
+    node.run(["ip", "link", "add", "tunl6", "up", "type", "ip6tnl", "mode", "ip6ip6", "local", local]);
+    own(node, "tunl6", &[vip]);
+}
+
 fn tunnel(node: &Node, name: &str, kind: InfoKind, vips: &[&str]) {
     node.namespace().rtnl.add(name, kind);
     // Packets from the tunnel have the client's source address, whose route is via eth0.

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use socket2::{Domain, Socket, Type};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net,
@@ -47,10 +48,19 @@ impl Drop for Responder {
 }
 
 fn listen(endpoint: SocketAddr) -> io::Result<(TcpListener, UdpSocket)> {
-    let (tcp, udp) = (TcpListener::bind(endpoint)?, UdpSocket::bind(endpoint)?);
-    tcp.set_nonblocking(true)?;
-    udp.set_nonblocking(true)?;
-    Ok((tcp, udp))
+    let (tcp, udp) = (bind(endpoint, Type::STREAM)?, bind(endpoint, Type::DGRAM)?);
+    tcp.listen(i32::MAX)?;
+    Ok((tcp.into(), udp.into()))
+}
+
+/// Opens a non-blocking socket at an address that no interface needs to have yet, such as a VIP on a director.
+pub(crate) fn bind(endpoint: SocketAddr, kind: Type) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(endpoint), kind.nonblocking(), None)?;
+    socket.set_reuse_address(kind == Type::STREAM)?;
+    // Linux applies this option to both families.
+    socket.set_freebind_v4(true)?;
+    socket.bind(&endpoint.into())?;
+    Ok(socket)
 }
 
 async fn serve_connections(listener: net::TcpListener, name: Arc<str>) {

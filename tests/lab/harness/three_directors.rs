@@ -20,7 +20,7 @@ use nix::sys::signal::Signal;
 use super::arp_watcher::{ArpWatcher, INTERVAL};
 use super::clock::ClockStep;
 use super::director::Director;
-use super::network::{Lab, Node};
+use super::network::{Lab, Node, Switch};
 use super::probe_client::ProbeClient;
 use super::responder::Responder;
 use super::wait::until;
@@ -43,11 +43,17 @@ pub(crate) struct ThreeDirectors {
     pub(crate) directors: Vec<Director>,
     clock: Option<ClockStep>,
     _responders: Vec<Responder>,
-    _lab: Lab,
+    service: Switch,
+    heartbeat: Switch,
+    lab: Lab,
 }
 
 impl ThreeDirectors {
     pub(crate) fn new() -> Self {
+        Self::with_realservers(6)
+    }
+
+    pub(crate) fn with_realservers(count: usize) -> Self {
         let lab = Lab::new();
         let [outside, service, heartbeat] = [(); 3].map(|()| lab.switch());
         let client = lab
@@ -68,19 +74,13 @@ impl ThreeDirectors {
         let mut number = 0;
         let nodes = NAMES.map(|name| {
             number += 1;
-            let node = lab
-                .node(name)
-                .link(&service, &format!("192.168.71.{}/24", 20 + number))
-                .link(&heartbeat, &format!("192.168.68.{}/24", 200 + number))
-                .address("eth0", &format!("fd00:71::{}/64", 20 + number))
-                .gateway("192.168.71.1")
-                .gateway("fd00:71::1");
+            let node = connect_director(lab.node(name), number, &service, &heartbeat);
             let keys = node.directory().join("authkeys");
             fs::write(&keys, "auth 1\n1 sha256 the laboratory's own secret\n").expect("a file");
             fs::set_permissions(&keys, fs::Permissions::from_mode(0o600)).expect("a mode");
             node
         });
-        let realservers: Vec<Node> = (1..=6)
+        let realservers: Vec<Node> = (1..=count)
             .map(|number| {
                 let address = format!("192.168.71.{}/24", 219 + number);
                 lab.node(&format!("rs{number}")).link(&service, &address).gateway(VIP)
@@ -99,8 +99,22 @@ impl ThreeDirectors {
             directors: Vec::new(),
             clock: None,
             _responders: responders,
-            _lab: lab,
+            service,
+            heartbeat,
+            lab,
         }
+    }
+
+    /// Adds a machine without a gateway to the service network. Its addresses end with `number`.
+    pub(crate) fn add_host(&self, name: &str, number: usize) -> Node {
+        let node = self.lab.node(name).link(&self.service, &format!("192.168.71.{number}/24"));
+        node.address("eth0", &format!("fd00:71::{number}/64"))
+    }
+
+    /// Gives a director that is cut off an empty kernel and new links, as a reboot does. Its [`Director`] must be replaced, too.
+    pub(crate) fn replace_node(&mut self, index: usize) {
+        let node = self.lab.replace(&self.nodes[index]);
+        self.nodes[index] = connect_director(node, index + 1, &self.service, &self.heartbeat);
     }
 
     /// Starts all directors with the default file.
@@ -278,6 +292,14 @@ impl ThreeDirectors {
             ProbeClient::with_idle_pause(&self.client, &server, SLOW_PROBE_PAUSE)
         }
     }
+}
+
+fn connect_director(node: Node, number: usize, service: &Switch, heartbeat: &Switch) -> Node {
+    node.link(service, &format!("192.168.71.{}/24", 20 + number))
+        .link(heartbeat, &format!("192.168.68.{}/24", 200 + number))
+        .address("eth0", &format!("fd00:71::{}/64", 20 + number))
+        .gateway("192.168.71.1")
+        .gateway("fd00:71::1")
 }
 
 /// Drops matching packets on a node.

@@ -65,6 +65,12 @@ impl Rtnl {
         self.set_flags(name, LinkFlags::empty());
     }
 
+    pub(crate) fn set_mac(&self, name: &str, mac: [u8; 6]) {
+        let mut link = named(name);
+        link.attributes.push(LinkAttribute::Address(mac.to_vec()));
+        self.must(&format!("set the MAC address of {name}"), 0, Message::SetLink(link));
+    }
+
     fn set_flags(&self, name: &str, flags: LinkFlags) {
         let mut link = named(name);
         link.header.flags = flags;

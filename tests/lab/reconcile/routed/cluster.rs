@@ -14,7 +14,7 @@ use crate::harness::constant_rate::ConstantRateClient;
 use crate::harness::director::Director;
 use crate::harness::held::{Connections, Server};
 use crate::harness::network::Node;
-use crate::harness::realserver::{Forward, endpoint};
+use crate::harness::realserver::{Forward, endpoint, tunnel6};
 use crate::harness::responder::Responder;
 use crate::harness::wait::until;
 
@@ -50,10 +50,7 @@ impl RoutedCluster {
                 Forward::Dr.prepare(node, &[VIP, VIP6]);
             } else {
                 Forward::Ipip.prepare(node, &[VIP]);
-                let local = format!("fd00:2::{}", 101 + index);
-                node.run(["ip", "link", "add", "tunl6", "type", "ip6tnl", "mode", "ip6ip6", "local", &local]);
-                node.run(["ip", "link", "set", "tunl6", "up"]);
-                node.add_address("tunl6", &format!("{VIP6}/128"));
+                tunnel6(node, &format!("fd00:2::{}", 101 + index), VIP6);
             }
             let port = if index < 3 { 1080 } else { 1081 };
             servers.push(Server::start(node, &[VIP, VIP6].map(|vip| endpoint(vip, port))));

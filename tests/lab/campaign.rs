@@ -1,0 +1,117 @@
+//! A campaign of random faults, judged by clients. CONTRIBUTING.md says how to run and to extend it.
+//!
+//! A seed chooses a [`scenario`] and a [`schedule`] of steps. For each step, [`run`] applies its [`action`]s to the real daemons of the
+//! [`testbed`] and to the [`model`]. The [`oracle`] then compares what the [`clients`] have seen with what the manual promises.
+
+mod action;
+mod clients;
+mod config;
+mod forwarders;
+mod model;
+mod network;
+mod oracle;
+#[path = "../simulation/src/random.rs"]
+#[expect(dead_code, reason = "the simulation uses the other functions")]
+mod random;
+mod run;
+mod scenario;
+mod schedule;
+mod sessions;
+mod testbed;
+
+use std::env;
+use std::fmt::Write as _;
+
+use crate::harness::director::{LVSD, release_program};
+use crate::harness::guarantee::guarantee;
+use action::Step;
+use model::Model;
+use random::Random;
+use run::Run;
+use scenario::Scenario;
+
+/// Defines a test for each name, which ends with its seed.
+macro_rules! seeds {
+    ($($name:ident)*) => {$(
+        #[test]
+        fn $name() {
+            super::run_seed(stringify!($name).trim_start_matches("seed_").parse().unwrap());
+        }
+    )*};
+}
+
+mod extended {
+    seeds!(seed_01 seed_02 seed_03 seed_04 seed_05 seed_06);
+}
+
+mod long {
+    seeds!(seed_07 seed_08 seed_09 seed_10 seed_11 seed_12 seed_13 seed_14 seed_15 seed_16 seed_17 seed_18 seed_19 seed_20);
+    seeds!(seed_21 seed_22 seed_23 seed_24 seed_25 seed_26 seed_27 seed_28 seed_29 seed_30 seed_31 seed_32 seed_33 seed_34);
+    seeds!(seed_35 seed_36 seed_37 seed_38 seed_39 seed_40 seed_41 seed_42 seed_43 seed_44 seed_45 seed_46 seed_47 seed_48);
+}
+
+#[test]
+fn chosen_seed() {
+    if let Some(seed) = variable("SEED") {
+        run_seed(seed.parse().expect("LVSD_CAMPAIGN_SEED is a number"));
+    }
+}
+
+fn run_seed(seed: u64) {
+    // Consecutive seeds would otherwise get the same numbers, shifted by one.
+    let mut random = Random::new(Random::new(seed).number());
+    let model = Model::new(Scenario::choose(&mut random));
+    let mut steps: Vec<(usize, Step)> = (1..).zip(schedule::choose(&model, &mut random)).collect();
+    if let Some(selection) = variable("STEPS") {
+        steps.retain(|(number, _)| is_selected(&selection, *number));
+    }
+    let release = variable("RELEASE");
+    let prefix =
+        release.as_ref().map(|commit| format!("LVSD_CAMPAIGN_RELEASE={commit} ")).unwrap_or_default();
+    println!("seed {seed}\n{}", config::file(&model));
+    println!("repeat it with: {prefix}LVSD_CAMPAIGN_SEED={seed} ./scripts/test campaign::chosen_seed");
+
+    let mut run = Run::start(model, release.map_or_else(|| LVSD.into(), |commit| release_program(&commit)));
+    let (mut report, mut numbers, mut violations) = (String::new(), Vec::new(), 0);
+    let last = steps.last().map_or(0, |(number, _)| *number);
+    for (number, step) in [(0, Step::default())].into_iter().chain(steps) {
+        if !run.allows(&step) {
+            writeln!(report, "{number:3}. left out, since it needs an earlier step: {step}").unwrap();
+            continue;
+        }
+        println!("==== step {number}: {step}");
+        let found = run.step(&step, number == last);
+        writeln!(report, "{number:3}. {step} [{}]", run.placement()).unwrap();
+        for violation in &found {
+            writeln!(report, "       VIOLATION of {violation}").unwrap();
+        }
+        numbers.push(number.to_string());
+        violations += found.len();
+        if violations > 0 && variable("CONTINUE").is_none() {
+            break;
+        }
+    }
+    // During a panic, the lab would print the state of each node, and all logs again.
+    drop(run);
+    println!("==== the steps of seed {seed}\n{report}");
+    guarantee(violations == 0, || {
+        format!(
+            "seed {seed} has {violations} violations; repeat it, also with fewer steps: \
+             {prefix}LVSD_CAMPAIGN_SEED={seed} LVSD_CAMPAIGN_STEPS={} ./scripts/test campaign::chosen_seed",
+            numbers.join(",")
+        )
+    });
+}
+
+fn variable(name: &str) -> Option<String> {
+    env::var(format!("LVSD_CAMPAIGN_{name}")).ok().filter(|value| !value.is_empty())
+}
+
+/// Whether a list such as `1-4,9` has the number.
+fn is_selected(selection: &str, number: usize) -> bool {
+    let parse = |text: &str| text.parse::<usize>().expect("LVSD_CAMPAIGN_STEPS is a list such as 1-4,9");
+    selection.split(',').any(|range| {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        (parse(first)..=parse(last)).contains(&number)
+    })
+}

@@ -1,0 +1,181 @@
+//! What operators do, and what fails. Numbers are indices of the scenario; texts use the names from before any renaming.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::scenario::host_name;
+use crate::harness::three_directors::NAMES;
+
+/// Actions that follow each other without waiting for the cluster to settle. The start of a run is a step without actions.
+#[derive(Default)]
+pub(super) struct Step(pub(super) Vec<Action>);
+
+#[derive(Clone, Copy)]
+pub(super) enum Action {
+    /// Begins a fault. The next action waits for this time.
+    Begin(Fault, Duration),
+    End(Fault),
+    /// Gives a command to a director.
+    Command(usize, Command),
+    /// Changes the file, and reloads one node after the other.
+    Reload(Edit),
+    /// The other nodes lose power, and this director restarts without `[cluster]`, as docs/runbooks/no-quorum.md says.
+    LoseMajority(usize),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    Node(usize, Outage),
+    FullDisk(usize),
+    /// A host that is not a node answers nothing.
+    Host(usize),
+    /// The programs end, so that their hosts refuse clients and checks.
+    Server(Target),
+    /// Only the programs at the health port end.
+    HealthPort(Target),
+    /// The hosts drop the packets of one director.
+    Path(usize, Target),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Target {
+    Realserver(usize),
+    /// All realservers of a service.
+    Pool(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outage {
+    /// SIGTERM, the only voluntary outage.
+    Stopped,
+    Killed,
+    Frozen,
+    /// The node returns with an empty kernel.
+    PoweredOff,
+    /// No link has a carrier.
+    Disconnected,
+    /// The link to clients and realservers has no carrier.
+    WithoutUplink,
+    /// Only the packets at the port of the cluster are lost.
+    Partitioned,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Command {
+    Move { vip: usize, node: usize },
+    Release(usize),
+    Unmanage(usize),
+    Manage(usize),
+    Standby(usize),
+    Online(usize),
+    Override(usize, Override),
+    Enable(usize),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Override {
+    Drain,
+    Disable,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Edit {
+    DeleteRealserver(usize),
+    AddRealserver(usize),
+    RenameRealserver(usize),
+    Weight(usize, usize),
+    DeleteService(usize),
+    AddService(usize),
+    RenameService(usize),
+    Scheduler(usize, &'static str),
+}
+
+impl Outage {
+    pub(super) const fn has_uplink(self) -> bool {
+        !matches!(self, Self::PoweredOff | Self::Disconnected | Self::WithoutUplink)
+    }
+
+    pub(super) const fn has_daemon(self) -> bool {
+        matches!(self, Self::Disconnected | Self::WithoutUplink | Self::Partitioned)
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let actions: Vec<_> = self.0.iter().map(Action::to_string).collect();
+        if actions.is_empty() { f.write_str("start") } else { f.write_str(&actions.join("; ")) }
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Begin(fault, Duration::ZERO) => write!(f, "begin: {fault}"),
+            Self::Begin(fault, time) => write!(f, "begin: {fault}; wait {time:?}"),
+            Self::End(fault) => write!(f, "end: {fault}"),
+            Self::Command(node, command) => write!(f, "on {}: {command}", NAMES[node]),
+            Self::Reload(edit) => write!(f, "reload: {edit}"),
+            Self::LoseMajority(node) => {
+                write!(f, "only {} is left, and restarts without [cluster]", NAMES[node])
+            }
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Node(node, outage) => write!(f, "{} is {outage:?}", NAMES[node]),
+            Self::FullDisk(node) => write!(f, "the disk of {} is full", NAMES[node]),
+            Self::Host(host) => write!(f, "{} is silent", host_name(host)),
+            Self::Server(target) => write!(f, "{target} refuses"),
+            Self::HealthPort(target) => write!(f, "the health port of {target} refuses"),
+            Self::Path(node, target) => write!(f, "{} does not reach {target}", NAMES[node]),
+        }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Realserver(realserver) => write!(f, "rs{realserver}"),
+            Self::Pool(service) => write!(f, "the pool of service{service}"),
+        }
+    }
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Move { vip, node } => write!(f, "vip move vip{vip} {}", NAMES[node]),
+            Self::Release(vip) => write!(f, "vip release vip{vip}"),
+            Self::Unmanage(vip) => write!(f, "vip unmanage vip{vip}"),
+            Self::Manage(vip) => write!(f, "vip manage vip{vip}"),
+            Self::Standby(node) => write!(f, "node standby {}", NAMES[node]),
+            Self::Online(node) => write!(f, "node online {}", NAMES[node]),
+            Self::Override(realserver, kind) => write!(f, "realserver {kind} rs{realserver}"),
+            Self::Enable(realserver) => write!(f, "realserver enable rs{realserver}"),
+        }
+    }
+}
+
+impl fmt::Display for Override {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::Drain { "drain" } else { "disable" })
+    }
+}
+
+impl fmt::Display for Edit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::DeleteRealserver(realserver) => write!(f, "delete rs{realserver}"),
+            Self::AddRealserver(realserver) => write!(f, "add rs{realserver}"),
+            Self::RenameRealserver(realserver) => write!(f, "rename rs{realserver}"),
+            Self::Weight(realserver, weight) => write!(f, "weight {weight} for rs{realserver}"),
+            Self::DeleteService(service) => write!(f, "delete service{service}"),
+            Self::AddService(service) => write!(f, "add service{service}"),
+            Self::RenameService(service) => write!(f, "rename service{service}"),
+            Self::Scheduler(service, scheduler) => write!(f, "scheduler {scheduler} for service{service}"),
+        }
+    }
+}

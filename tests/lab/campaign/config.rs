@@ -1,0 +1,121 @@
+//! Writes `lvsd.toml` for the current state of a scenario.
+
+use std::time::Duration;
+
+use super::model::Model;
+use super::scenario::{NODES, Scenario};
+use crate::harness::shared_host::Way;
+use crate::harness::three_directors::NAMES;
+
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const FALL: u32 = 2;
+/// Also the value of `dampen`. The default would need more heartbeats, which are expensive in an emulated guest.
+pub(super) const DEADTIME: Duration = Duration::from_secs(2);
+pub(super) const WEBHOOK_PORT: u16 = 8080;
+
+pub(super) fn file(model: &Model) -> String {
+    let scenario = &model.scenario;
+    let mut lines = if model.is_standalone { Vec::new() } else { cluster(scenario) };
+    lines.extend(host(scenario));
+    lines.push(format!(
+        "[[alert]]\non = ['down', 'up']\nwebhook = 'http://192.168.4.100:{WEBHOOK_PORT}/lvsd'"
+    ));
+    lines.extend((0..scenario.vips.len()).flat_map(|index| vip(model, index)));
+    lines.extend(model.services().flat_map(|index| service(scenario, index)));
+    lines.join("\n") + "\n"
+}
+
+fn cluster(scenario: &Scenario) -> Vec<String> {
+    let node = |index: usize| {
+        let second =
+            if scenario.has_two_links { format!(", '192.168.68.{}'", 201 + index) } else { String::new() };
+        let role = if index < scenario.directors { "director" } else { "witness" };
+        format!(
+            "  {{ name = '{}', links = ['192.168.71.{}'{second}], role = '{role}' }},",
+            NAMES[index],
+            21 + index
+        )
+    };
+    let mut lines = vec![format!(
+        "[cluster]\nname = 'campaign'\nkeepalive = '{:?}'\ndeadtime = '{DEADTIME:?}'",
+        DEADTIME / 4
+    )];
+    lines.push(format!("nodes = [\n{}\n]", (0..NODES).map(node).collect::<Vec<_>>().join("\n")));
+    if scenario.has_ping_host {
+        lines.push(format!("ping = {{ hosts = ['192.168.71.1'], dampen = '{DEADTIME:?}' }}"));
+    }
+    lines
+}
+
+fn host(scenario: &Scenario) -> Vec<String> {
+    let Scenario { has_firewall, has_masquerade, .. } = *scenario;
+    // Idle clients must outlast a run.
+    let mut lines = vec!["[host]\ntcp_timeout = '1h'\nudp_timeout = '1h'".to_owned()];
+    if has_firewall || has_masquerade {
+        lines.push(format!("# stateful firewall: {has_firewall}; masquerade rule: {has_masquerade}"));
+        // docs/firewalls.md asks for these keys.
+        let has_nat = scenario.services.iter().any(|it| it.way == Way::Nat);
+        lines.push(if has_nat { "conntrack = true" } else { "notrack = true" }.to_owned());
+    }
+    lines
+}
+
+fn vip(model: &Model, index: usize) -> Vec<String> {
+    let (vip, addresses) = (&model.scenario.vips[index], model.scenario.vip_addresses(index));
+    let mut lines = vec![format!("[[vip]]\nname = 'vip{index}'")];
+    if vip.is_routed {
+        lines.push(format!("addresses = {addresses:?}\nrouted = true\nwithdraw_delay = '2s'"));
+        return lines;
+    }
+    let prefixes: Vec<_> =
+        addresses.iter().map(|it| format!("{it}/{}", if it.contains(':') { 64 } else { 24 })).collect();
+    lines.push(format!("addresses = {prefixes:?}\ninterface = 'eth0'"));
+    if !model.is_standalone {
+        lines.extend(vip.preferred.map(|node| format!("prefer = {{ {} = 200 }}", NAMES[node])));
+        lines.extend(vip.is_sticky.then(|| "stickiness = 1000".to_owned()));
+    }
+    lines
+}
+
+fn service(scenario: &Scenario, index: usize) -> Vec<String> {
+    let service = &scenario.services[index];
+    let mut lines = vec![format!("[[service]]\nname = '{}'", service.name)];
+    lines.push(match scenario.vip_addresses(service.vip).len() {
+        1 => format!("vip = 'vip{}'", service.vip),
+        _ => format!("address = '{}'", scenario.service_address(service)),
+    });
+    lines.push(format!("port = {}\nscheduler = '{}'", service.port, service.scheduler));
+    let keys = [
+        (service.way == Way::Dr, "forward = 'dr'"),
+        (service.way == Way::Tunnel, "forward = 'tun'"),
+        (service.way == Way::Nat, "forward = 'nat'"),
+        (service.way == Way::SourceNat, "forward = 'nat'\nsource_nat = true"),
+        (service.is_udp, "protocol = 'udp'"),
+        (service.is_persistent, "persistent = '1h'"),
+        (service.quiesces, "on_failure = 'quiesce'"),
+        (service.drains, "drain_timeout = '1h'"),
+        (!service.drains, "drain_timeout = '0s'"),
+    ];
+    lines.extend(keys.iter().filter(|(applies, _)| *applies).map(|(_, key)| (*key).to_owned()));
+    lines.extend(
+        scenario.fallback(index).map(|it| format!("fallback = '{}'", scenario.realserver_address(it))),
+    );
+
+    let times = format!("interval = '{INTERVAL:?}', timeout = '{TIMEOUT:?}', fall = {FALL}");
+    let check = if service.is_udp { "type = 'udp', send = '?', matches = '.'" } else { "type = 'tcp'" };
+    let direct =
+        service.health_port.map_or_else(|| check.to_owned(), |port| format!("type = 'tcp', port = {port}"));
+    lines.push(format!("monitor = [\n  {{ {direct}, {times} }},"));
+    lines.extend(service.is_checked_via_vip.then(|| format!("  {{ {check}, via = 'vip', {times} }},")));
+    lines.push("]\nrealservers = [".to_owned());
+    for index in scenario.pool(index).filter(|it| scenario.realservers[*it].is_in_file) {
+        let (realserver, address) = (&scenario.realservers[index], scenario.realserver_address(index));
+        lines.push(format!(
+            "  {{ name = '{}', address = '{address}', weight = {} }},",
+            realserver.name, realserver.weight
+        ));
+    }
+    lines.push("]".to_owned());
+    lines
+}

@@ -1,0 +1,167 @@
+//! The true state of a run: the file, the faults and the operators' decisions. It knows nothing that lvsd reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::action::{Action, Command, Edit, Fault, Outage, Override, Target};
+use super::scenario::{NODES, Scenario};
+
+#[derive(Clone)]
+pub(super) struct Model {
+    pub(super) scenario: Scenario,
+    pub(super) faults: Vec<Fault>,
+    pub(super) standby: BTreeSet<usize>,
+    /// The node of each VIP that an operator has moved.
+    pub(super) moved: BTreeMap<usize, usize>,
+    /// By realserver.
+    pub(super) overrides: BTreeMap<usize, Override>,
+    pub(super) is_standalone: bool,
+}
+
+impl Model {
+    pub(super) const fn new(scenario: Scenario) -> Self {
+        Self {
+            scenario,
+            faults: Vec::new(),
+            standby: BTreeSet::new(),
+            moved: BTreeMap::new(),
+            overrides: BTreeMap::new(),
+            is_standalone: false,
+        }
+    }
+
+    pub(super) fn apply(&mut self, action: Action) {
+        match action {
+            Action::Begin(fault, _) => self.faults.push(fault),
+            Action::End(fault) => self.faults.retain(|it| *it != fault),
+            Action::Command(_, command) => match command {
+                Command::Move { vip, node } => _ = self.moved.insert(vip, node),
+                Command::Release(vip) => _ = self.moved.remove(&vip),
+                // A VIP is unmanaged only within a step.
+                Command::Unmanage(_) | Command::Manage(_) => {}
+                Command::Standby(node) => _ = self.standby.insert(node),
+                Command::Online(node) => _ = self.standby.remove(&node),
+                Command::Override(realserver, kind) => _ = self.overrides.insert(realserver, kind),
+                Command::Enable(realserver) => _ = self.overrides.remove(&realserver),
+            },
+            Action::Reload(edit) => self.edit(edit),
+            Action::LoseMajority(node) => {
+                self.is_standalone = true;
+                self.faults.extend(
+                    (0..NODES).filter(|it| *it != node).map(|it| Fault::Node(it, Outage::PoweredOff)),
+                );
+            }
+        }
+    }
+
+    fn edit(&mut self, edit: Edit) {
+        let Scenario { services, realservers, .. } = &mut self.scenario;
+        match edit {
+            Edit::DeleteRealserver(index) => realservers[index].is_in_file = false,
+            Edit::AddRealserver(index) => realservers[index].is_in_file = true,
+            Edit::RenameRealserver(index) => realservers[index].name.push('x'),
+            Edit::Weight(index, weight) => realservers[index].weight = weight,
+            Edit::DeleteService(index) => services[index].is_in_file = false,
+            Edit::AddService(index) => services[index].is_in_file = true,
+            Edit::RenameService(index) => services[index].name.push('x'),
+            Edit::Scheduler(index, scheduler) => services[index].scheduler = scheduler,
+        }
+    }
+
+    pub(super) fn outage(&self, node: usize) -> Option<Outage> {
+        self.faults.iter().find_map(|fault| match *fault {
+            Fault::Node(it, outage) if it == node => Some(outage),
+            _ => None,
+        })
+    }
+
+    pub(super) fn full_disk(&self) -> Option<usize> {
+        (0..NODES).find(|node| self.faults.contains(&Fault::FullDisk(*node)))
+    }
+
+    /// The directors that run and hear the majority.
+    pub(super) fn connected(&self) -> impl Iterator<Item = usize> {
+        (0..self.scenario.directors).filter(|node| self.outage(*node).is_none())
+    }
+
+    /// The directors that can own VIPs.
+    pub(super) fn eligible(&self) -> BTreeSet<usize> {
+        self.connected().filter(|node| !self.standby.contains(node)).collect()
+    }
+
+    /// The services in the file.
+    pub(super) fn services(&self) -> impl Iterator<Item = usize> {
+        (0..self.scenario.services.len()).filter(|it| self.scenario.services[*it].is_in_file)
+    }
+
+    pub(super) fn is_in_file(&self, realserver: usize) -> bool {
+        self.scenario.realservers[realserver].is_in_file && self.scenario.service_of(realserver).is_in_file
+    }
+
+    pub(super) fn members(&self, target: Target) -> Vec<usize> {
+        match target {
+            Target::Realserver(realserver) => vec![realserver],
+            Target::Pool(service) => self.scenario.pool(service).collect(),
+        }
+    }
+
+    fn has_fault(&self, realserver: usize, fault: impl Fn(Target) -> Fault) -> bool {
+        let entry = &self.scenario.realservers[realserver];
+        let targets = [Target::Realserver(realserver), Target::Pool(entry.service)];
+        !entry.is_fallback && targets.into_iter().any(|target| self.faults.contains(&fault(target)))
+    }
+
+    pub(super) fn server_runs(&self, realserver: usize) -> bool {
+        let host = self.scenario.realservers[realserver].host;
+        !self.has_fault(realserver, Fault::Server) && self.outage(host) != Some(Outage::PoweredOff)
+    }
+
+    pub(super) fn is_checked_port_open(&self, realserver: usize) -> bool {
+        self.server_runs(realserver) && !self.has_fault(realserver, Fault::HealthPort)
+    }
+
+    /// Whether the realserver answers no client, whichever director forwards the packets.
+    pub(super) fn is_dead(&self, realserver: usize) -> bool {
+        let host = self.scenario.realservers[realserver].host;
+        !self.server_runs(realserver)
+            || self.faults.contains(&Fault::Host(host))
+            || !self.outage(host).is_none_or(Outage::has_uplink)
+    }
+
+    /// Whether the realserver's host accepts the director's packets.
+    pub(super) fn has_path(&self, director: usize, realserver: usize) -> bool {
+        let all = &self.scenario.realservers;
+        let mut on_host = (0..all.len()).filter(|it| all[*it].host == all[realserver].host);
+        !on_host.any(|it| self.has_fault(it, |target| Fault::Path(director, target)))
+    }
+
+    /// Whether the director's checks of the realserver pass, provided that the director itself works.
+    pub(super) fn passes(&self, director: usize, realserver: usize) -> bool {
+        !self.is_dead(realserver)
+            && self.is_checked_port_open(realserver)
+            && self.has_path(director, realserver)
+    }
+
+    /// The realservers to which the director should send new clients, without the fallback.
+    pub(super) fn serving(&self, director: usize, service: usize) -> Vec<usize> {
+        let serves = |it: &usize| {
+            self.is_in_file(*it) && !self.overrides.contains_key(it) && self.passes(director, *it)
+        };
+        self.scenario.pool(service).filter(serves).collect()
+    }
+
+    /// The serving realservers, or else the fallback.
+    pub(super) fn answering(&self, director: usize, service: usize) -> Vec<usize> {
+        let mut servers = self.serving(director, service);
+        if servers.is_empty() {
+            servers.extend(self.scenario.fallback(service).filter(|it| self.is_in_file(*it)));
+        }
+        servers
+    }
+
+    /// The services of the VIP for which the director has a serving realserver.
+    pub(super) fn served(&self, director: usize, vip: usize) -> BTreeSet<usize> {
+        let is_served =
+            |it: &usize| self.scenario.services[*it].vip == vip && !self.serving(director, *it).is_empty();
+        self.services().filter(is_served).collect()
+    }
+}

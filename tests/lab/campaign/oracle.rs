@@ -1,0 +1,203 @@
+//! The rules, written from the manual and without lvsd's code. Each exemption names the section that allows it.
+
+pub(super) mod connections;
+pub(super) mod placement;
+pub(super) mod reports;
+pub(super) mod requests;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use super::action::{Action, Command, Edit, Fault, Outage};
+use super::config::{DEADTIME, FALL, INTERVAL, TIMEOUT};
+use super::forwarders::Forwarders;
+use super::model::Model;
+
+/// The time in which checks notice a change (docs/health.md, "Rise and fall").
+const DETECTION: Duration = INTERVAL.saturating_mul(FALL).saturating_add(TIMEOUT);
+/// The time in which a VIP then moves: `dampen`, and two seconds for the other directors' checks and the handover.
+const REACTION: Duration = DETECTION.saturating_add(DEADTIME).saturating_add(Duration::from_secs(2));
+/// docs/directors.md, "The return of a director": a VIP waits for a minute at most.
+const RETURN: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rule {
+    OneOwner,
+    Connections,
+    Isolation,
+    Placement,
+    Overrides,
+    Reports,
+    Availability,
+    Commands,
+}
+
+#[derive(Clone)]
+pub(super) struct Violation {
+    pub(super) rule: Rule,
+    pub(super) what: String,
+    /// For so long after the last action of the step, lvsd may still correct it.
+    pub(super) grace: Duration,
+}
+
+/// The time from the beginning of one action to the next one, or to the present.
+pub(super) struct Phase {
+    pub(super) action: Option<Action>,
+    pub(super) began: Instant,
+    /// When the action was complete.
+    pub(super) applied: Instant,
+    pub(super) model: Model,
+    /// By VIP.
+    pub(super) forwarders: Vec<Forwarders>,
+}
+
+/// What has happened in a step so far.
+pub(super) struct History {
+    pub(super) before: Model,
+    pub(super) phases: Vec<Phase>,
+}
+
+impl Rule {
+    pub(super) const fn violated(self, what: String) -> Violation {
+        self.violated_after(Duration::ZERO, what)
+    }
+
+    const fn violated_after(self, grace: Duration, what: String) -> Violation {
+        Violation { rule: self, what, grace }
+    }
+}
+
+impl History {
+    pub(super) fn now(&self) -> &Phase {
+        self.phases.last().unwrap()
+    }
+
+    fn actions(&self) -> impl Iterator<Item = Action> {
+        self.phases.iter().filter_map(|phase| phase.action)
+    }
+
+    fn models(&self) -> impl Iterator<Item = &Model> {
+        [&self.before].into_iter().chain(self.phases.iter().map(|phase| &phase.model))
+    }
+
+    fn forwarders_seen(&self, vip: usize) -> BTreeSet<usize> {
+        self.phases.iter().flat_map(|phase| &phase.forwarders[vip].seen).copied().collect()
+    }
+
+    fn has_moved(&self, vip: usize) -> bool {
+        self.phases.iter().any(|phase| phase.forwarders[vip].changed.is_some())
+    }
+
+    /// Whether a director has failed while it forwarded the VIP's packets.
+    fn has_lost_forwarder(&self, vip: usize) -> bool {
+        self.phases.iter().any(|phase| match phase.action {
+            Some(Action::Begin(Fault::Node(node, outage), _)) => {
+                outage != Outage::Stopped && phase.forwarders[vip].first.contains(&node)
+            }
+            Some(Action::LoseMajority(_)) | None => true,
+            _ => false,
+        })
+    }
+
+    /// Whether a node has started or returned.
+    fn has_return(&self) -> bool {
+        self.phases.iter().any(|it| {
+            matches!(it.action, None | Some(Action::End(Fault::Node(..)) | Action::LoseMajority(_)))
+        })
+    }
+
+    /// The time after the last action in which VIPs and tables must be right.
+    pub(super) fn grace(&self) -> Duration {
+        if self.has_return() { RETURN } else { REACTION }
+    }
+
+    /// The time after the last action in which lvsd can still begin to react, so that it is too early to accept the step.
+    pub(super) fn shortest_wait(&self) -> Duration {
+        match self.now().action {
+            Some(Action::Begin(Fault::FullDisk(_), _)) => INTERVAL,
+            Some(Action::Command(..) | Action::Reload(_) | Action::End(Fault::FullDisk(_))) => DETECTION,
+            _ => DETECTION + DEADTIME,
+        }
+    }
+
+    /// The services that the step concerns, or `None` if it concerns nodes or VIPs.
+    fn scope(&self) -> Option<BTreeSet<usize>> {
+        let all = &self.before.scenario.realservers;
+        let on_host = |host| all.iter().filter(move |it| it.host == host).map(|it| it.service);
+        Some(match self.actions().next()? {
+            Action::Begin(fault, _) | Action::End(fault) => match fault {
+                Fault::Node(..) | Fault::FullDisk(_) => return None,
+                Fault::Host(host) => on_host(host).collect(),
+                Fault::Server(target) | Fault::HealthPort(target) => {
+                    [all[self.before.members(target)[0]].service].into()
+                }
+                Fault::Path(_, target) => {
+                    self.before.members(target).iter().flat_map(|it| on_host(all[*it].host)).collect()
+                }
+            },
+            Action::Command(_, Command::Override(it, _) | Command::Enable(it))
+            | Action::Reload(
+                Edit::DeleteRealserver(it)
+                | Edit::AddRealserver(it)
+                | Edit::RenameRealserver(it)
+                | Edit::Weight(it, _),
+            ) => [all[it].service].into(),
+            Action::Reload(
+                Edit::DeleteService(it)
+                | Edit::AddService(it)
+                | Edit::RenameService(it)
+                | Edit::Scheduler(it, _),
+            ) => [it].into(),
+            Action::Command(..) | Action::LoseMajority(_) => return None,
+        })
+    }
+
+    /// The rule that the step violates if it harms a client of this service.
+    fn rule_for_harm(&self, service: usize) -> Rule {
+        if self.scope().is_some_and(|scope| !scope.contains(&service)) {
+            Rule::Isolation
+        } else {
+            Rule::Connections
+        }
+    }
+}
+
+impl Phase {
+    pub(super) fn forwarders_of(&self, service: usize) -> &Forwarders {
+        &self.forwarders[self.model.scenario.services[service].vip]
+    }
+
+    /// Whether each director that now gets clients of the service has a server for them.
+    pub(super) fn has_answer(&self, service: usize) -> bool {
+        self.forwarders_of(service).last.iter().all(|it| !self.model.answering(*it, service).is_empty())
+    }
+
+    /// Whether a director has advertised the service's routed VIP without learning of changes. Its kernel continues to forward
+    /// (docs/routed-vips.md, "Maintenance and failures"), and without a majority it uses the last document (docs/directors.md).
+    fn has_outdated_forwarder(&self, service: usize) -> bool {
+        let scenario = &self.model.scenario;
+        let is_outdated = |node: &usize| {
+            matches!(self.model.outage(*node), Some(Outage::Killed | Outage::Frozen | Outage::Partitioned))
+        };
+        scenario.vips[scenario.services[service].vip].is_routed
+            && self.forwarders_of(service).seen.iter().any(is_outdated)
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rule = match self.rule {
+            Rule::OneOwner => "1 (one owner)",
+            Rule::Connections => "2 (connections)",
+            Rule::Isolation => "3 (other services)",
+            Rule::Placement => "4 (placement)",
+            Rule::Overrides => "5 (overrides)",
+            Rule::Reports => "6 (status and alerts)",
+            Rule::Availability => "7 (answers)",
+            Rule::Commands => "8 (commands)",
+        };
+        write!(f, "rule {rule}: {}", self.what)?;
+        if self.grace.is_zero() { Ok(()) } else { write!(f, ", after {:?}", self.grace) }
+    }
+}

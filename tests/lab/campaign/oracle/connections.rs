@@ -1,0 +1,197 @@
+//! Rules 2, 3 and 7 for open connections, UDP flows and persistent clients.
+//!
+//! The sources are "Connections of a dead realserver" in docs/health.md, and "Connections after a move" in docs/directors.md.
+
+use std::time::{Duration, Instant};
+
+use super::{History, Phase, Rule, Violation};
+use crate::campaign::action::Override;
+use crate::campaign::model::Model;
+use crate::campaign::sessions::{Kind, Session};
+use crate::harness::shared_host::Way;
+
+/// The defaults of `expire_after` for TCP, and of `expire_quiesced_after`.
+const EXPIRE_AFTER: Duration = Duration::from_secs(30);
+const EXPIRE_QUIESCED_AFTER: Duration = Duration::from_secs(300);
+/// Younger connections break when their director fails.
+const SYNC_DELAY: Duration = Duration::from_secs(2);
+/// The time in which a client of a dead realserver learns of it: the checks, up to 5 s more, and the client's next retransmission.
+const RESET: Duration = Duration::from_secs(16);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Expectation {
+    Continues,
+    /// It may get no answer now, but must continue when its realserver returns.
+    Stalls,
+    MayEnd,
+    Ends,
+}
+
+/// A session, with what the oracle remembers about it from earlier steps.
+pub(crate) struct Tracked {
+    pub(crate) session: Session,
+    /// Since when the realserver's health port has refused.
+    failing_since: Option<Instant>,
+    /// Whether directors have had other realservers or weights than the one that assigned the client.
+    has_other_assignment: bool,
+}
+
+impl Tracked {
+    pub(crate) const fn new(session: Session) -> Self {
+        Self { session, failing_since: None, has_other_assignment: false }
+    }
+
+    /// Whether the session must send a request after this step.
+    pub(crate) fn is_due(&self, history: &History, is_last_step: bool) -> bool {
+        let vip = history.before.scenario.service_of(self.session.realserver).vip;
+        match self.expectation(history) {
+            Expectation::Continues => {
+                self.session.kind != Kind::Idle || is_last_step || history.has_moved(vip)
+            }
+            Expectation::Stalls | Expectation::MayEnd => false,
+            Expectation::Ends => true,
+        }
+    }
+
+    /// Judges the session. `asked` is the time of its request, if that was due.
+    pub(crate) fn judge(&self, history: &History, asked: Option<Instant>) -> Option<Violation> {
+        let session = &self.session;
+        let rule = history.rule_for_harm(history.before.scenario.realservers[session.realserver].service);
+        match (self.expectation(history), session.end()) {
+            (Expectation::Continues | Expectation::Stalls, Some(end)) => {
+                Some(rule.violated(format!("{session} is broken: {end}")))
+            }
+            // After a stall, TCP can wait as long again until its next retransmission.
+            (Expectation::Continues, None) if !session.is_answered_since(asked?) => {
+                Some(rule.violated_after(EXPIRE_AFTER, format!("{session} gets no answer")))
+            }
+            (Expectation::Ends, None) => {
+                Some(Rule::Availability.violated_after(RESET, format!("{session} is still bound to it")))
+            }
+            _ => None,
+        }
+    }
+
+    /// Remembers a finished step, and returns whether later steps can judge the session.
+    pub(crate) fn finish_step(&mut self, history: &History) -> bool {
+        let continues = matches!(self.expectation(history), Expectation::Continues | Expectation::Stalls);
+        let fails = !history.now().model.is_checked_port_open(self.session.realserver);
+        self.failing_since = self.failing_since(history).filter(|_| fails);
+        self.has_other_assignment = self.has_other_assignment(history);
+        continues
+    }
+
+    fn expectation(&self, history: &History) -> Expectation {
+        let (now, realserver) = (history.now(), self.session.realserver);
+        if self.must_end(now) {
+            return Expectation::Ends;
+        }
+        if history.phases.iter().any(|phase| self.may_end(phase)) || self.may_break_in_move(history) {
+            return Expectation::MayEnd;
+        }
+        let Some(since) = self.failing_since(history) else { return Expectation::Continues };
+        // Only the health port fails. IPVS gives a persistent client another realserver as soon as its own is removed.
+        let service = now.model.scenario.service_of(realserver);
+        let limit = match self.session.kind {
+            _ if service.quiesces => EXPIRE_QUIESCED_AFTER,
+            _ if service.is_udp => Duration::ZERO,
+            Kind::Persistent => Duration::ZERO,
+            _ => EXPIRE_AFTER,
+        };
+        let has_returned = now.model.is_checked_port_open(realserver);
+        let until = if has_returned { now.applied + super::DETECTION } else { Instant::now() };
+        if until - since >= limit {
+            Expectation::MayEnd
+        } else if has_returned || service.quiesces {
+            Expectation::Continues
+        } else {
+            Expectation::Stalls
+        }
+    }
+
+    fn failing_since(&self, history: &History) -> Option<Instant> {
+        let failing =
+            history.phases.iter().find(|it| !it.model.is_checked_port_open(self.session.realserver));
+        self.failing_since.or_else(|| failing.map(|phase| phase.began))
+    }
+
+    /// Clients do not wait for a realserver that is disabled, or dead and removed.
+    fn must_end(&self, now: &Phase) -> bool {
+        let (model, realserver) = (&now.model, self.session.realserver);
+        let (index, service) =
+            (model.scenario.realservers[realserver].service, model.scenario.service_of(realserver));
+        let is_persistent = self.session.kind == Kind::Persistent;
+        let is_removed = match model.overrides.get(&realserver) {
+            Some(kind) => *kind == Override::Disable,
+            None => {
+                model.is_dead(realserver)
+                    && !service.quiesces
+                    && (model.is_in_file(realserver) || is_persistent)
+            }
+        };
+        // Without a TCP connection, only the answer of another server shows the end. A stalled connection retransmits too rarely.
+        let is_visible = if service.is_udp || is_persistent {
+            now.has_answer(index)
+        } else {
+            self.failing_since.is_none()
+        };
+        is_removed && is_visible && !model.is_standalone && !now.has_outdated_forwarder(index)
+    }
+
+    fn may_end(&self, phase: &Phase) -> bool {
+        let (model, realserver) = (&phase.model, self.session.realserver);
+        let (entry, service) =
+            (&model.scenario.realservers[realserver], model.scenario.service_of(realserver));
+        let forwarders = phase.forwarders_of(entry.service);
+        // An owner that alone misses the realserver must keep its connections until the VIP has moved.
+        let has_handed_over = |it: &usize| {
+            !model.scenario.vips[service.vip].is_routed
+                && forwarders.first.contains(it)
+                && !forwarders.last.contains(it)
+        };
+        model.is_dead(realserver)
+            || model.is_standalone
+            || model.overrides.get(&realserver) == Some(&Override::Disable)
+            || (!model.is_in_file(realserver) && !service.drains)
+            || (entry.is_fallback
+                && forwarders.seen.iter().any(|it| !model.serving(*it, entry.service).is_empty()))
+            || forwarders.seen.iter().any(|it| {
+                !model.has_path(*it, realserver)
+                    && (self.session.kind == Kind::Persistent || !has_handed_over(it))
+            })
+    }
+
+    fn may_break_in_move(&self, history: &History) -> bool {
+        let scenario = &history.before.scenario;
+        let service = scenario.service_of(self.session.realserver);
+        if scenario.vips[service.vip].is_routed {
+            // docs/reference/status.md, "Different realservers".
+            return history.has_moved(service.vip) && self.has_other_assignment(history);
+        }
+        let is_young = history.phases[0].began - self.session.opened < SYNC_DELAY;
+        // With source NAT, a connection breaks if the realserver sends first, as it does when its answer was lost.
+        let may_send_first = service.way == Way::SourceNat && self.session.kind == Kind::Busy;
+        history.has_lost_forwarder(service.vip) && (is_young || may_send_first)
+    }
+
+    fn has_other_assignment(&self, history: &History) -> bool {
+        let scenario = &history.before.scenario;
+        let service = scenario.realservers[self.session.realserver].service;
+        let table = |model: &Model, director| -> Vec<_> {
+            model
+                .answering(director, service)
+                .into_iter()
+                .map(|it| (it, model.scenario.realservers[it].weight))
+                .collect()
+        };
+        let first = table(&history.before, 0);
+        let has_changed =
+            history.models().any(|model| (0..scenario.directors).any(|it| table(model, it) != first));
+        let was_outdated = history.phases[0]
+            .forwarders_of(service)
+            .first
+            .iter()
+            .any(|it| history.before.outage(*it).is_some());
+        self.has_other_assignment || has_changed || was_outdated
+    }
+}

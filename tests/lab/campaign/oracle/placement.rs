@@ -1,0 +1,66 @@
+//! Rules 3 and 4: where VIPs are, and when they may move (docs/directors.md, "Placement").
+
+use std::time::Duration;
+
+use super::{History, Rule, Violation};
+use crate::campaign::model::Model;
+use crate::harness::three_directors::NAMES;
+
+/// docs/routed-vips.md: a director that lacks a service withdraws the VIP after this time.
+const WITHDRAWAL: Duration = Duration::from_secs(5);
+
+/// Each VIP is at an eligible director, and no other one serves the same services and more.
+pub(crate) fn owners(history: &History) -> Vec<Violation> {
+    let (model, mut violations) = (&history.now().model, Vec::new());
+    let eligible = model.eligible();
+    for (vip, forwarders) in history.now().forwarders.iter().enumerate() {
+        let grace =
+            history.grace() + if model.scenario.vips[vip].is_routed { WITHDRAWAL } else { Duration::ZERO };
+        let mut report = |what| violations.push(Rule::Placement.violated_after(grace, what));
+        if forwarders.last.is_disjoint(&eligible) {
+            report(format!("no eligible director has vip{vip}"));
+        }
+        for &owner in forwarders.last.intersection(&eligible).filter(|it| model.moved.get(&vip) != Some(it)) {
+            let served = model.served(owner, vip);
+            for &other in &eligible {
+                let more = model.served(other, vip);
+                if more.is_superset(&served) && more != served {
+                    report(format!(
+                        "vip{vip} is on {} with the services {served:?}, but {} has {more:?}",
+                        NAMES[owner], NAMES[other]
+                    ));
+                }
+            }
+        }
+    }
+    violations
+}
+
+/// A VIP leaves an eligible owner only for a reason, and takes no service away from clients.
+pub(crate) fn moves(history: &History) -> Vec<Violation> {
+    let (now, mut violations) = (&history.now().model, Vec::new());
+    for (vip, settings) in now.scenario.vips.iter().enumerate().filter(|(_, it)| !it.is_routed) {
+        let Some(&owner) = history.phases[0].forwarders[vip].first.first() else { continue };
+        if !history.models().all(|model| model.eligible().contains(&owner)) {
+            continue;
+        }
+        let successors = history.forwarders_seen(vip).into_iter();
+        for next in successors.filter(|it| *it != owner && now.moved.get(&vip) != Some(it)) {
+            let what = format!("vip{vip} has moved from {} to {}", NAMES[owner], NAMES[next]);
+            let loses = |model: &Model| !model.served(next, vip).is_superset(&model.served(owner, vip));
+            // The criterion "Connectivity" counts the realservers of all VIPs.
+            let reaches_more = |model: &Model| {
+                (0..model.scenario.realservers.len())
+                    .any(|it| model.passes(next, it) && !model.passes(owner, it))
+            };
+            let is_return = settings.preferred == Some(next) && !settings.is_sticky;
+            if history.phases.iter().all(|phase| loses(&phase.model)) {
+                violations.push(Rule::Placement.violated(format!("{what}, which lacks one of its services")));
+            } else if history.scope().is_some() && !is_return && !history.models().any(reaches_more) {
+                violations
+                    .push(Rule::Isolation.violated(format!("{what}, which reaches no further realserver")));
+            }
+        }
+    }
+    violations
+}

@@ -1,0 +1,90 @@
+//! Rule 6: the status and the alerts say what clients see.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{History, Phase, Rule, Violation};
+use crate::campaign::action::{Action, Fault};
+use crate::harness::three_directors::NAMES;
+
+/// docs/reference/status.md, "Other directors": the longest time between two summaries.
+const SUMMARY: Duration = Duration::from_secs(10);
+/// docs/health.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
+const ALERT: Duration = Duration::from_secs(11);
+
+/// The services for which no director with their VIP has a realserver.
+fn unserved(now: &Phase) -> impl Iterator<Item = usize> {
+    now.model.services().filter(|service| {
+        now.forwarders_of(*service).last.iter().all(|it| now.model.serving(*it, *service).is_empty())
+    })
+}
+
+pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<Violation> {
+    let (now, node, health) = (history.now(), NAMES[director], &status["health"]);
+    let problems = status["problems"].as_array().unwrap();
+    let mut wrong = Vec::new();
+    for service in unserved(now) {
+        let name = &now.model.scenario.services[service].name;
+        let is_named = problems
+            .iter()
+            .any(|it| ["object", "what"].iter().any(|key| it[key].as_str().unwrap().contains(name)));
+        if health == "ok" || !is_named {
+            wrong.push(format!("{name} has no realserver, but the status of {node} does not say so"));
+        }
+    }
+    if now.model.faults.is_empty() && unserved(now).next().is_none() && health != "ok" {
+        println!("{node} has the problems {}", status["problems"]);
+        let objects: Vec<_> = problems.iter().filter_map(|it| it["object"].as_str()).collect();
+        wrong.push(format!("all is well, but the status of {node} is {health} because of {objects:?}"));
+    }
+    wrong.into_iter().map(|what| Rule::Reports.violated_after(history.grace() + SUMMARY, what)).collect()
+}
+
+/// What the recipient of the alerts knows.
+#[derive(Default)]
+pub(crate) struct Alerts {
+    received: usize,
+    /// The last message about each service, and whether it may be repeated.
+    latest: BTreeMap<usize, (Value, bool)>,
+}
+
+impl Alerts {
+    /// Takes all messages since the start. An outage needs one alert, and a further one only if other realservers fail.
+    pub(crate) fn judge(&mut self, history: &History, messages: &[Value]) -> Vec<Violation> {
+        let (now, mut violations) = (history.now(), Vec::new());
+        // An outage is reported again after a restart, and a message can arrive twice if its director fails or is separated.
+        let may_repeat = history.has_return()
+            || history.actions().any(|it| matches!(it, Action::Begin(Fault::Node(..), _)));
+        self.latest.values_mut().for_each(|(_, flag)| *flag |= may_repeat);
+        for message in &messages[self.received..] {
+            println!(
+                "alert of {}: {} {} {}",
+                message["node"], message["service"], message["occasion"], message["summary"]
+            );
+            let services = &now.model.scenario.services;
+            let Some(service) = services.iter().position(|it| message["service"] == *it.name) else {
+                continue;
+            };
+            if let Some((former, false)) = self.latest.insert(service, (message.clone(), may_repeat))
+                && ["service", "occasion", "summary"].iter().all(|key| former[key] == message[key])
+                && unserved(now).any(|it| it == service)
+            {
+                let (first, second) = (&former["node"], &message["node"]);
+                violations.push(Rule::Reports.violated(format!(
+                    "{first} and {second} have sent the same alert about service{service}"
+                )));
+            }
+        }
+        self.received = messages.len();
+        self.latest.retain(|service, _| now.model.scenario.services[*service].is_in_file);
+        for service in unserved(now) {
+            if self.latest.get(&service).is_none_or(|(message, _)| message["occasion"] != "down") {
+                let what = format!("service{service} has no realserver, but no alert says so");
+                violations.push(Rule::Reports.violated_after(history.grace() + ALERT, what));
+            }
+        }
+        violations
+    }
+}

@@ -1,0 +1,200 @@
+//! Runs one step after the other, observes the cluster until it has settled, and asks the oracle.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::action::{Action, Step};
+use super::clients::{self, Clients, Traffic};
+use super::config::WEBHOOK_PORT;
+use super::forwarders::ForwarderWatcher;
+use super::model::Model;
+use super::oracle::connections::Tracked;
+use super::oracle::reports::{self, Alerts};
+use super::oracle::{History, Phase, Rule, Violation, placement, requests};
+use super::scenario::address;
+use super::schedule;
+use super::sessions::{Kind, Session};
+use super::testbed::Testbed;
+use crate::alert::webhooks::Webhook;
+use crate::harness::arp_watcher::ArpWatcher;
+use crate::harness::three_directors::NAMES;
+
+/// The watcher asks much more often after a new owner has announced the address.
+const ARP_INTERVAL: Duration = Duration::from_millis(500);
+/// The new clients of each service in one observation.
+const BURST: usize = 6;
+/// The shortest pause between two observations. A step ends only if no VIP has moved for this time.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The time that an observation leaves sessions for their answers.
+const ROUND_TRIP: Duration = Duration::from_millis(50);
+
+pub(super) struct Run {
+    model: Model,
+    /// By service.
+    clients: Vec<Clients>,
+    sessions: Vec<Tracked>,
+    forwarders: ForwarderWatcher,
+    arp_watchers: Vec<(String, ArpWatcher)>,
+    webhook: Webhook,
+    alerts: Alerts,
+    /// The violations of the previous step. Those that continue are neither waited for nor reported again.
+    known: BTreeSet<String>,
+    testbed: Testbed,
+}
+
+impl Run {
+    pub(super) fn start(model: Model, program: PathBuf) -> Self {
+        let testbed = Testbed::start(&model, program);
+        let (scenario, cluster) = (&model.scenario, &testbed.cluster);
+        let owned = (0..scenario.vips.len()).filter(|vip| !scenario.vips[*vip].is_routed);
+        let watch = |vip: String| {
+            let watcher =
+                ArpWatcher::start(&cluster.station, &address(99, vip.contains(':')), &vip, ARP_INTERVAL);
+            (vip, watcher)
+        };
+        Self {
+            clients: (0..scenario.services.len())
+                .map(|it| Clients::new(&cluster.client, scenario, it))
+                .collect(),
+            sessions: Vec::new(),
+            forwarders: ForwarderWatcher::start(&model, cluster),
+            arp_watchers: owned.flat_map(|vip| scenario.vip_addresses(vip)).map(watch).collect(),
+            webhook: Webhook::start(&cluster.client, WEBHOOK_PORT, None),
+            alerts: Alerts::default(),
+            known: BTreeSet::new(),
+            testbed,
+            model,
+        }
+    }
+
+    pub(super) fn allows(&self, step: &Step) -> bool {
+        schedule::after(&self.model, step).is_some()
+    }
+
+    /// Describes which directors have the VIPs.
+    pub(super) fn placement(&self) -> String {
+        let names = |nodes: &BTreeSet<usize>| nodes.iter().map(|it| NAMES[*it]).collect::<Vec<_>>().join("+");
+        self.forwarders.current().iter().map(|it| names(&it.last)).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(super) fn step(&mut self, step: &Step, is_last: bool) -> Vec<Violation> {
+        let traffic = Traffic::start(self.clients.clone());
+        let mut violations = Vec::new();
+        let mut history = self.apply(step, &mut violations);
+        sleep(history.shortest_wait());
+        while !self.observe(&mut history, is_last, &mut violations) {
+            sleep(PAUSE.max(history.now().applied.elapsed() / 6));
+        }
+        let requests = traffic.stop();
+        history.phases.last_mut().unwrap().forwarders = self.forwarders.take();
+        violations.extend(requests.iter().filter_map(|it| requests::during_step(&history, it)));
+        violations.extend(placement::moves(&history));
+        for (vip, _) in self.arp_watchers.iter().filter(|(_, watcher)| watcher.take_two_owners()) {
+            violations.push(Rule::OneOwner.violated(format!("two hosts have answered for {vip}")));
+        }
+        self.sessions.retain_mut(|it| it.finish_step(&history));
+        self.open_sessions(history.now());
+        self.testbed.print_logs();
+        println!("the step took {:.1?}", history.phases[0].began.elapsed());
+
+        let distinct: BTreeMap<_, _> = violations.into_iter().map(|it| (it.what.clone(), it)).collect();
+        let known = std::mem::replace(&mut self.known, distinct.keys().cloned().collect());
+        distinct.into_values().filter(|it| !known.contains(&it.what)).collect()
+    }
+
+    fn apply(&mut self, step: &Step, violations: &mut Vec<Violation>) -> History {
+        let mut history = History { before: self.model.clone(), phases: Vec::new() };
+        let phase = |action, began, model: &Model| Phase {
+            action,
+            began,
+            applied: Instant::now(),
+            model: model.clone(),
+            forwarders: Vec::new(),
+        };
+        for &action in &step.0 {
+            if let Some(previous) = history.phases.last_mut() {
+                previous.forwarders = self.forwarders.take();
+            }
+            println!("{:.3} {action}", jiff::Timestamp::now());
+            let began = Instant::now();
+            self.model.apply(action);
+            if let Err(answer) = self.testbed.apply(&self.model, action) {
+                violations.push(Rule::Commands.violated(format!("lvsd has answered {answer}")));
+            }
+            self.forwarders.update(&self.model, &self.testbed.cluster);
+            history.phases.push(phase(Some(action), began, &self.model));
+            if let Action::Begin(_, time) = action {
+                sleep(time);
+            }
+        }
+        if history.phases.is_empty() {
+            history.phases.push(phase(None, Instant::now(), &self.model));
+        }
+        history
+    }
+
+    /// Adds the violations whose grace has ended, and returns whether nothing is left to wait for.
+    fn observe(&mut self, history: &mut History, is_last: bool, violations: &mut Vec<Violation>) -> bool {
+        let (began, age) = (Instant::now(), history.now().applied.elapsed());
+        history.phases.last_mut().unwrap().forwarders = self.forwarders.current();
+        let ask =
+            |it: &Tracked| it.is_due(history, is_last).then(|| it.session.send_request()).map(|()| began);
+        let mut asked = self.sessions.iter().map(ask).collect::<Vec<_>>().into_iter();
+        let mut found = placement::owners(history);
+        let requests = clients::burst(self.clients.iter(), BURST);
+        sleep(ROUND_TRIP);
+        found.extend(requests.iter().filter_map(|it| requests::after_step(history, it)));
+
+        history.phases.last_mut().unwrap().forwarders = self.forwarders.current();
+        found.extend(requests.iter().filter_map(|it| requests::during_step(history, it)));
+        self.sessions.retain(|session| {
+            let violation = session.judge(history, asked.next().unwrap());
+            found.extend(violation.clone());
+            violation.is_none_or(|it| age < it.grace)
+        });
+        let mut is_changing =
+            history.now().forwarders.iter().any(|it| it.changed.is_some_and(|at| at + PAUSE > began));
+        for director in self.model.connected() {
+            let status = self.testbed.status(director);
+            found.extend(reports::status(history, director, &status));
+            self.testbed.end_distrust(director, &status);
+            is_changing |= self.has_unready_director(&status);
+        }
+        found.extend(self.alerts.judge(history, &self.webhook.messages()));
+
+        let (due, pending): (Vec<_>, Vec<_>) =
+            found.into_iter().partition(|it| age >= it.grace || self.known.contains(&it.what));
+        violations.extend(due);
+        if let Some(first) = pending.first() {
+            println!("after {age:.1?}, waiting because {}", first.what);
+        }
+        pending.is_empty() && (!is_changing || age > history.grace() + 2 * PAUSE)
+    }
+
+    /// Whether a director is still returning. The times of the next step would not apply to it.
+    fn has_unready_director(&self, status: &Value) -> bool {
+        let mut directors = self.model.connected().filter(|it| self.model.full_disk() != Some(*it));
+        directors.any(|it| !status["cluster"]["nodes"][it]["not_ready"].is_null())
+    }
+
+    /// Gives each server that gets new clients a session of each kind.
+    fn open_sessions(&mut self, now: &Phase) {
+        for service in self.model.services().filter(|it| now.has_answer(*it)) {
+            let mut kinds = vec![Kind::Idle, Kind::Busy, Kind::Occasional];
+            kinds.extend(self.model.scenario.services[service].is_persistent.then_some(Kind::Persistent));
+            let directors = now.forwarders_of(service).last.iter();
+            let servers: BTreeSet<usize> =
+                directors.flat_map(|it| self.model.answering(*it, service)).collect();
+            let wanted = servers.iter().flat_map(|server| kinds.iter().map(|kind| (*server, *kind)));
+            let missing = wanted.filter(|pair| {
+                !self.sessions.iter().any(|it| (it.session.realserver, it.session.kind) == *pair)
+            });
+            let opened = Session::open_all(&self.clients[service], missing.collect());
+            self.sessions.extend(opened.into_iter().map(Tracked::new));
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! The cluster, VIPs, services and realservers that a seed chooses. They refer to each other by their indices.
+
+use super::random::Random;
+use crate::harness::shared_host::Way;
+use crate::harness::three_directors::NAMES;
+
+/// The first hosts are the nodes of the cluster. The others only run servers.
+pub(super) const NODES: usize = NAMES.len();
+pub(super) const SCHEDULERS: [&str; 8] = ["rr", "wrr", "lc", "wlc", "sed", "nq", "sh", "mh"];
+
+#[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the choices are independent")]
+pub(super) struct Scenario {
+    /// With two directors, the third node is a witness.
+    pub(super) directors: usize,
+    pub(super) hosts: usize,
+    pub(super) has_two_links: bool,
+    pub(super) has_ping_host: bool,
+    pub(super) has_firewall: bool,
+    pub(super) has_masquerade: bool,
+    pub(super) vips: Vec<Vip>,
+    pub(super) services: Vec<Service>,
+    pub(super) realservers: Vec<Realserver>,
+}
+
+#[derive(Clone)]
+pub(super) struct Vip {
+    pub(super) is_routed: bool,
+    pub(super) preferred: Option<usize>,
+    pub(super) is_sticky: bool,
+}
+
+#[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the choices are independent")]
+pub(super) struct Service {
+    pub(super) name: String,
+    pub(super) is_in_file: bool,
+    pub(super) vip: usize,
+    pub(super) port: u16,
+    pub(super) health_port: Option<u16>,
+    pub(super) way: Way,
+    pub(super) scheduler: &'static str,
+    pub(super) is_ipv6: bool,
+    pub(super) is_udp: bool,
+    pub(super) is_persistent: bool,
+    pub(super) is_checked_via_vip: bool,
+    pub(super) quiesces: bool,
+    /// Whether deleted realservers drain for longer than a run lasts. Otherwise `drain_timeout` is 0.
+    pub(super) drains: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct Realserver {
+    pub(super) name: String,
+    pub(super) is_in_file: bool,
+    pub(super) service: usize,
+    pub(super) host: usize,
+    pub(super) weight: usize,
+    pub(super) is_fallback: bool,
+}
+
+impl Scenario {
+    pub(super) fn choose(random: &mut Random) -> Self {
+        let mut scenario = Self {
+            directors: 2 + random.below(2),
+            hosts: NODES,
+            has_two_links: random.once_in(2),
+            has_ping_host: random.once_in(2),
+            has_firewall: random.once_in(3),
+            has_masquerade: random.once_in(3),
+            vips: Vec::new(),
+            services: Vec::new(),
+            realservers: Vec::new(),
+        };
+        let vips = random.pick(&[1, 2, 2, 3]);
+        for vip in 0..vips {
+            scenario.vips.push(Vip {
+                is_routed: vip > 0 && random.once_in(3),
+                preferred: (!random.once_in(4)).then(|| random.below(scenario.directors)),
+                is_sticky: random.once_in(4),
+            });
+            scenario.add_service(vip, random);
+        }
+        for _ in vips..(3 + random.below(2)).max(vips + 1) {
+            scenario.add_service(random.below(vips), random);
+        }
+        scenario
+    }
+
+    fn add_service(&mut self, vip: usize, random: &mut Random) {
+        let (index, is_routed) = (self.services.len(), self.vips[vip].is_routed);
+        let ways = [Way::Dr, Way::Tunnel, Way::Dr, Way::Nat, Way::SourceNat];
+        let way = ways[random.below(if is_routed { 2 } else { ways.len() })];
+        let port = 8000 + u16::try_from(index).unwrap();
+        let (is_ipv6, is_udp) = (random.once_in(3), random.once_in(4));
+        let is_on_directors = way == Way::Dr && !is_routed && random.once_in(3);
+        // A host is prepared for one address and one way of forwarding.
+        let similar = self.services.iter().position(|it| (it.vip, it.way, it.is_ipv6) == (vip, way, is_ipv6));
+        let hosts: Vec<usize> = match similar {
+            _ if is_on_directors => (0..2).chain(self.add_hosts(random.below(2))).collect(),
+            Some(other) if random.once_in(2) => {
+                self.pool(other).map(|it| self.realservers[it].host).collect()
+            }
+            _ => self.add_hosts(random.pick(&[1, 2, 2, 3])).collect(),
+        };
+        self.services.push(Service {
+            name: format!("service{index}"),
+            is_in_file: true,
+            vip,
+            port,
+            health_port: (random.once_in(3)).then_some(port + 1000),
+            way,
+            scheduler: if is_routed { "mh" } else { random.pick(&SCHEDULERS) },
+            is_ipv6,
+            is_udp,
+            is_persistent: !is_routed && random.once_in(4),
+            // docs/directors.md, "Directors as realservers", asks for this monitor.
+            is_checked_via_vip: hosts[0] < NODES || random.once_in(4),
+            quiesces: !is_udp && (is_routed || random.once_in(4)),
+            drains: !random.once_in(4),
+        });
+        let fallback = self.add_hosts(usize::from(random.once_in(3)));
+        for host in hosts.into_iter().chain(fallback.clone()) {
+            self.realservers.push(Realserver {
+                name: format!("rs{}", self.realservers.len()),
+                is_in_file: true,
+                service: index,
+                host,
+                weight: 1 + random.below(2),
+                is_fallback: fallback.contains(&host),
+            });
+        }
+    }
+
+    fn add_hosts(&mut self, count: usize) -> std::ops::Range<usize> {
+        self.hosts += count;
+        self.hosts - count..self.hosts
+    }
+
+    /// The realservers of a service, with its fallback and those that have left the file.
+    pub(super) fn servers(&self, service: usize) -> impl Iterator<Item = usize> {
+        (0..self.realservers.len()).filter(move |it| self.realservers[*it].service == service)
+    }
+
+    /// The realservers of a service, without its fallback.
+    pub(super) fn pool(&self, service: usize) -> impl Iterator<Item = usize> {
+        self.servers(service).filter(|it| !self.realservers[*it].is_fallback)
+    }
+
+    pub(super) fn fallback(&self, service: usize) -> Option<usize> {
+        self.servers(service).find(|it| self.realservers[*it].is_fallback)
+    }
+
+    pub(super) fn service_of(&self, realserver: usize) -> &Service {
+        &self.services[self.realservers[realserver].service]
+    }
+
+    pub(super) fn realserver_address(&self, realserver: usize) -> String {
+        address(host_number(self.realservers[realserver].host), self.service_of(realserver).is_ipv6)
+    }
+
+    pub(super) fn service_address(&self, service: &Service) -> String {
+        match (self.vips[service.vip].is_routed, service.is_ipv6) {
+            (false, is_ipv6) => address(205 + service.vip, is_ipv6),
+            (true, false) => format!("192.0.2.{}", service.vip),
+            (true, true) => format!("2001:db8::{}", service.vip),
+        }
+    }
+
+    /// A VIP has an address of each family that its services use.
+    pub(super) fn vip_addresses(&self, vip: usize) -> Vec<String> {
+        let first = |is_ipv6| self.services.iter().find(|it| it.vip == vip && it.is_ipv6 == is_ipv6);
+        [false, true].into_iter().filter_map(first).map(|it| self.service_address(it)).collect()
+    }
+}
+
+pub(super) fn host_name(host: usize) -> String {
+    NAMES.get(host).map_or_else(|| format!("host{host}"), |name| (*name).to_owned())
+}
+
+/// The last part of a host's addresses.
+pub(super) const fn host_number(host: usize) -> usize {
+    host + if host < NODES { 21 } else { 100 }
+}
+
+/// An address in the service network.
+pub(super) fn address(number: usize, is_ipv6: bool) -> String {
+    if is_ipv6 { format!("fd00:71::{number}") } else { format!("192.168.71.{number}") }
+}

@@ -1,0 +1,236 @@
+//! The daemons, servers and disks of a run. Carries out actions on them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+use super::action::{Action, Command, Fault, Outage};
+use super::model::Model;
+use super::scenario::NODES;
+use super::{config, network};
+use crate::harness::director::Director;
+use crate::harness::disk::Disk;
+use crate::harness::network::Node;
+use crate::harness::realserver::endpoint;
+use crate::harness::responder::Responder;
+use crate::harness::three_directors::{BOTH_WAYS, NAMES, ThreeDirectors, accept_all, drop_packets};
+
+pub(super) struct Testbed {
+    program: PathBuf,
+    /// By realserver and port.
+    servers: BTreeMap<(usize, u16), Responder>,
+    disks: [Disk; NODES],
+    runtime_disks: [Disk; NODES],
+    /// The number of bytes of each log that have been printed.
+    printed: [usize; NODES],
+    pub(super) cluster: ThreeDirectors,
+}
+
+impl Testbed {
+    pub(super) fn start(model: &Model, program: PathBuf) -> Self {
+        let cluster = network::build(&model.scenario);
+        let (disks, runtime_disks) =
+            (cluster.nodes.each_ref().map(Disk::new), cluster.nodes.each_ref().map(Disk::runtime));
+        let mut testbed =
+            Self { program, servers: BTreeMap::new(), disks, runtime_disks, printed: [0; NODES], cluster };
+        testbed.cluster.directors = (0..NODES).map(|node| testbed.install(model, node)).collect();
+        testbed.update_servers(model);
+        testbed.cluster.launch();
+        testbed
+    }
+
+    fn install(&self, model: &Model, node: usize) -> Director {
+        network::prepare_node(&model.scenario, node, &self.cluster.nodes[node]);
+        let mut director = Director::new(&self.cluster.nodes[node], &config::file(model));
+        director.install(&self.program);
+        director.set_env("RUNTIME_DIRECTORY", &self.runtime_disks[node].path);
+        self.disks[node].give_to(&mut director);
+        director
+    }
+
+    /// Carries out an action that the model already has. The error is the answer to a request that lvsd has refused.
+    pub(super) fn apply(&mut self, model: &Model, action: Action) -> Result<(), String> {
+        match action {
+            Action::Begin(Fault::Node(node, outage), _) => self.begin_outage(node, outage),
+            Action::End(Fault::Node(node, outage)) => self.end_outage(model, node, outage),
+            Action::Begin(Fault::FullDisk(node), _) => self.disks[node].fill(),
+            Action::End(Fault::FullDisk(node)) => self.disks[node].make_space(),
+            Action::Begin(Fault::Host(host), _) => self.host(host).eth(0).cut(),
+            Action::End(Fault::Host(host)) => self.host(host).eth(0).restore(),
+            Action::Begin(Fault::Path(_, target), _) | Action::End(Fault::Path(_, target)) => {
+                for realserver in model.members(target) {
+                    network::update_paths(
+                        model,
+                        realserver,
+                        self.host(model.scenario.realservers[realserver].host),
+                    );
+                }
+            }
+            Action::Begin(Fault::Server(_) | Fault::HealthPort(_), _)
+            | Action::End(Fault::Server(_) | Fault::HealthPort(_)) => {}
+            Action::Command(node, command) => self.command(model, node, command)?,
+            Action::Reload(_) => {
+                for (node, director) in self.cluster.directors.iter().enumerate() {
+                    director.write(&config::file(model));
+                    if model.outage(node).is_none_or(Outage::has_daemon) {
+                        self.post(node, "/v1/reload")?;
+                    }
+                }
+            }
+            Action::LoseMajority(node) => {
+                (0..NODES).filter(|it| *it != node).for_each(|it| self.begin_outage(it, Outage::PoweredOff));
+                self.cluster.directors[node].write(&config::file(model));
+                self.cluster.stop(node, Signal::SIGTERM);
+                self.cluster.start_again(node);
+            }
+        }
+        self.update_servers(model);
+        Ok(())
+    }
+
+    fn begin_outage(&mut self, node: usize, outage: Outage) {
+        let cluster = &mut self.cluster;
+        match outage {
+            Outage::Stopped => cluster.stop(node, Signal::SIGTERM),
+            Outage::Killed => cluster.stop(node, Signal::SIGKILL),
+            Outage::Frozen => cluster.directors[node].signal(Signal::SIGSTOP),
+            Outage::PoweredOff => {
+                cluster.directors[node].signal(Signal::SIGSTOP);
+                cluster.cut_off(node);
+                cluster.stop(node, Signal::SIGKILL);
+            }
+            Outage::Disconnected => cluster.cut_off(node),
+            Outage::WithoutUplink => cluster.nodes[node].eth(0).cut(),
+            Outage::Partitioned => {
+                for hook in BOTH_WAYS {
+                    drop_packets(&cluster.nodes[node], hook, "meta l4proto { tcp, udp } th dport 694");
+                }
+            }
+        }
+    }
+
+    fn end_outage(&mut self, model: &Model, node: usize, outage: Outage) {
+        match outage {
+            Outage::Stopped | Outage::Killed => self.cluster.start_again(node),
+            Outage::Frozen => self.cluster.directors[node].signal(Signal::SIGCONT),
+            Outage::PoweredOff => {
+                self.forget_boot(node);
+                self.cluster.replace_node(node);
+                self.cluster.directors[node] = self.install(model, node);
+                self.update_servers(model);
+                self.cluster.start_again(node);
+            }
+            Outage::Disconnected | Outage::WithoutUplink => self.cluster.reconnect(node),
+            Outage::Partitioned => accept_all(&self.cluster.nodes[node]),
+        }
+    }
+
+    /// Makes the files of a node those of an earlier boot. All namespaces have the boot ID of the guest.
+    fn forget_boot(&self, node: usize) {
+        let files = |disk: &Disk| fs::read_dir(&disk.path).unwrap().map(|entry| entry.unwrap().path());
+        files(&self.runtime_disks[node]).for_each(|file| fs::remove_file(file).unwrap());
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
+        for file in files(&self.disks[node]) {
+            let text = fs::read_to_string(&file).unwrap_or_default();
+            if text.contains(boot.trim()) {
+                // Overwriting needs no space on a full disk.
+                let text = text.replace(boot.trim(), "00000000-0000-0000-0000-000000000000");
+                fs::File::options().write(true).open(file).unwrap().write_all(text.as_bytes()).unwrap();
+            }
+        }
+    }
+
+    fn host(&self, host: usize) -> &Node {
+        self.cluster.nodes.get(host).unwrap_or_else(|| &self.cluster.realservers[host - NODES])
+    }
+
+    fn update_servers(&mut self, model: &Model) {
+        let scenario = &model.scenario;
+        for (index, realserver) in scenario.realservers.iter().enumerate() {
+            let (service, host) = (scenario.service_of(index), self.host(realserver.host).clone());
+            let addresses = [scenario.realserver_address(index), scenario.service_address(service)];
+            let health = service.health_port.map(|port| (port, model.is_checked_port_open(index)));
+            for (port, is_open) in health.into_iter().chain([(service.port, model.server_runs(index))]) {
+                if is_open {
+                    let start = || Responder::start(&host, addresses.iter().map(|it| endpoint(it, port)));
+                    self.servers.entry((index, port)).or_insert_with(start);
+                } else {
+                    self.servers.remove(&(index, port));
+                }
+            }
+        }
+    }
+
+    fn command(&self, model: &Model, node: usize, command: Command) -> Result<(), String> {
+        let realserver = |index: usize| {
+            let (service, realserver) =
+                (model.scenario.service_of(index), &model.scenario.realservers[index]);
+            format!("/v1/realserver?service={}&realserver={}", service.name, realserver.name)
+        };
+        let path = match command {
+            Command::Move { vip, node } => format!("/v1/vip/move?vip=vip{vip}&node={}", NAMES[node]),
+            Command::Release(vip) => format!("/v1/vip/release?vip=vip{vip}"),
+            Command::Unmanage(vip) => format!("/v1/vip/unmanage?vip=vip{vip}"),
+            Command::Manage(vip) => format!("/v1/vip/manage?vip=vip{vip}"),
+            Command::Standby(node) => format!("/v1/node?node={}&standby=true", NAMES[node]),
+            Command::Online(node) => format!("/v1/node?node={}&standby=false", NAMES[node]),
+            Command::Override(index, kind) => format!("{}&override={kind}", realserver(index)),
+            Command::Enable(index) => realserver(index),
+        };
+        self.post(node, &path).or_else(|refusal| {
+            // docs/directors.md, "The document": changes can wait for space. An operator who is told so makes some, and tries again.
+            let disk = &self.disks[model.full_disk().ok_or(refusal)?];
+            disk.make_space();
+            std::thread::sleep(config::DEADTIME);
+            let result = self.post(node, &path);
+            disk.fill();
+            result
+        })
+    }
+
+    fn post(&self, node: usize, path: &str) -> Result<(), String> {
+        let (status, answer) =
+            self.cluster.directors[node].request("POST", path).map_err(|error| format!("{path}: {error}"))?;
+        println!("{} {path}: {status} {answer}", NAMES[node]);
+        let is_done =
+            status == 200 && serde_json::from_str::<Value>(&answer).is_ok_and(|it| it["done"] == true);
+        if is_done { Ok(()) } else { Err(answer) }
+    }
+
+    /// Returns the status as plain JSON, so that the oracle depends only on documented keys, and can read all releases.
+    pub(super) fn status(&self, node: usize) -> Value {
+        let (_, text) = self.cluster.directors[node].request("GET", "/v1/status").expect("lvsd answers");
+        serde_json::from_str(&text).expect("a snapshot")
+    }
+
+    /// Runs `lvsd vip cleanup` for the nodes that a status distrusts after repeated failures. VIPs would avoid them for up to an hour.
+    pub(super) fn end_distrust(&self, node: usize, status: &Value) {
+        let nodes = status["cluster"]["nodes"].as_array().into_iter().flatten();
+        for distrusted in nodes.filter(|it| {
+            !it["distrusted_until"].is_null() && (it["state"] == "online" || it["state"] == "standby")
+        }) {
+            drop(self.post(
+                node,
+                &format!("/v1/vip/cleanup?vip=vip0&node={}", distrusted["name"].as_str().unwrap()),
+            ));
+        }
+    }
+
+    /// Prints the new lines of all logs, in the order of the times with which they begin.
+    pub(super) fn print_logs(&mut self) {
+        let logs: Vec<String> = self.cluster.directors.iter().map(Director::log).collect();
+        let mut lines = Vec::new();
+        for ((log, printed), name) in logs.iter().zip(&mut self.printed).zip(NAMES) {
+            lines.extend(log[*printed..].lines().map(|line| (line, name)));
+            *printed = log.len();
+        }
+        lines.sort_by_key(|(line, _)| line.split(' ').next());
+        for (line, name) in lines {
+            println!("{name} {line}");
+        }
+    }
+}
