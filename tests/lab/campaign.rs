@@ -60,12 +60,16 @@ fn chosen_seed() {
 fn run_seed(seed: u64) {
     // Consecutive seeds would otherwise get the same numbers, shifted by one.
     let mut random = Random::new(Random::new(seed).number());
-    let model = Model::new(Scenario::choose(&mut random));
+    let (mut scenario, release) = (Scenario::choose(&mut random), variable("RELEASE"));
+    if release.as_deref() == Some("4222e03") {
+        // This release lacks the keys of `[host]` that such hosts need.
+        (scenario.has_firewall, scenario.has_masquerade) = (false, false);
+    }
+    let model = Model::new(scenario);
     let mut steps: Vec<(usize, Step)> = (1..).zip(schedule::choose(&model, &mut random)).collect();
     if let Some(selection) = variable("STEPS") {
         steps.retain(|(number, _)| is_selected(&selection, *number));
     }
-    let release = variable("RELEASE");
     let prefix =
         release.as_ref().map(|commit| format!("LVSD_CAMPAIGN_RELEASE={commit} ")).unwrap_or_default();
     println!("seed {seed}\n{}", config::file(&model));

@@ -126,7 +126,7 @@ impl Tracked {
             None => {
                 model.is_dead(realserver)
                     && !service.quiesces
-                    && (model.is_in_file(realserver) || is_persistent)
+                    && (model.is_in_file(realserver) || is_persistent || service.is_udp)
             }
         };
         // Without a TCP connection, only the answer of another server shows the end. A stalled connection retransmits too rarely.
@@ -135,7 +135,9 @@ impl Tracked {
         } else {
             self.failing_since.is_none()
         };
-        is_removed && is_visible && !model.is_standalone && !now.has_outdated_forwarder(index)
+        // With the `sloppy_tcp` of routed VIPs, the reset comes from the next server.
+        let lacks_reset = model.scenario.vips.iter().any(|it| it.is_routed) && !now.has_answer(index);
+        is_removed && is_visible && !lacks_reset && !model.is_standalone && !now.has_outdated_forwarder(index)
     }
 
     fn may_end(&self, phase: &Phase) -> bool {
