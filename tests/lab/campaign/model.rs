@@ -158,10 +158,11 @@ impl Model {
         servers
     }
 
-    /// The services of the VIP for which the director has a serving realserver.
-    pub(super) fn served(&self, director: usize, vip: usize) -> BTreeSet<usize> {
-        let is_served =
-            |it: &usize| self.scenario.services[*it].vip == vip && !self.serving(director, *it).is_empty();
+    /// The services of these VIPs for which the director has a serving realserver.
+    pub(super) fn served(&self, director: usize, vips: &[usize]) -> BTreeSet<usize> {
+        let is_served = |it: &usize| {
+            vips.contains(&self.scenario.services[*it].vip) && !self.serving(director, *it).is_empty()
+        };
         self.services().filter(is_served).collect()
     }
 }

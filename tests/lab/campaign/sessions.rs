@@ -28,7 +28,7 @@ pub(super) struct Session {
     pub(super) kind: Kind,
     pub(super) realserver: usize,
     pub(super) opened: Instant,
-    address: IpAddr,
+    pub(super) address: IpAddr,
     shared: Arc<Shared>,
     task: JoinHandle<()>,
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use nix::sys::signal::Signal;
@@ -217,6 +218,19 @@ impl Testbed {
                 node,
                 &format!("/v1/vip/cleanup?vip=vip0&node={}", distrusted["name"].as_str().unwrap()),
             ));
+        }
+    }
+
+    /// Prints the entries of a client in the connection tables of all nodes.
+    pub(super) fn print_connections(&self, client: IpAddr) {
+        let key = match client {
+            IpAddr::V4(it) => format!("{:08X}", it.to_bits()),
+            IpAddr::V6(it) => it.segments().map(|segment| format!("{segment:04x}")).join(":"),
+        };
+        for node in &self.cluster.nodes {
+            let table = node.enter(|| fs::read_to_string("/proc/thread-self/net/ip_vs_conn_sync")).unwrap();
+            let entries: Vec<_> = table.lines().filter(|line| line.contains(&key)).collect();
+            println!("entries of {client} on {}: {entries:?}", node.name());
         }
     }
 

@@ -123,10 +123,10 @@ impl Tracked {
         let is_persistent = self.session.kind == Kind::Persistent;
         let is_removed = match model.overrides.get(&realserver) {
             Some(kind) => *kind == Override::Disable,
+            None if model.is_in_file(realserver) => model.is_dead(realserver) && !service.quiesces,
+            // docs/concepts.md, "Draining".
             None => {
-                model.is_dead(realserver)
-                    && !service.quiesces
-                    && (model.is_in_file(realserver) || is_persistent || service.is_udp)
+                model.is_dead(realserver) && (service.is_persistent || service.is_udp) && service.is_in_file
             }
         };
         // Without a TCP connection, only the answer of another server shows the end. A stalled connection retransmits too rarely.

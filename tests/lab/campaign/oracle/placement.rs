@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{History, Rule, Violation};
 use crate::campaign::model::Model;
+use crate::harness::shared_host::Way;
 use crate::harness::three_directors::NAMES;
 
 /// docs/routed-vips.md: a director that lacks a service withdraws the VIP after this time.
@@ -21,9 +22,10 @@ pub(crate) fn owners(history: &History) -> Vec<Violation> {
             report(format!("no eligible director has vip{vip}"));
         }
         for &owner in forwarders.last.intersection(&eligible).filter(|it| model.moved.get(&vip) != Some(it)) {
-            let served = model.served(owner, vip);
+            let group = group(model, vip, |it| history.now().forwarders[it].last.contains(&owner));
+            let served = model.served(owner, &group);
             for &other in &eligible {
-                let more = model.served(other, vip);
+                let more = model.served(other, &group);
                 if more.is_superset(&served) && more != served {
                     report(format!(
                         "vip{vip} is on {} with the services {served:?}, but {} has {more:?}",
@@ -44,13 +46,17 @@ pub(crate) fn moves(history: &History) -> Vec<Violation> {
         if !history.models().all(|model| model.eligible().contains(&owner)) {
             continue;
         }
+        let group = group(now, vip, |it| history.forwarders_seen(it).contains(&owner));
+        let is_in_group = |it: &usize| group.contains(&now.scenario.service_of(*it).vip);
+        // A VIP without services follows the share of all realservers.
+        let is_empty = now.services().all(|it| now.scenario.services[it].vip != vip);
         let successors = history.forwarders_seen(vip).into_iter();
         for next in successors.filter(|it| *it != owner && now.moved.get(&vip) != Some(it)) {
             let what = format!("vip{vip} has moved from {} to {}", NAMES[owner], NAMES[next]);
-            let loses = |model: &Model| !model.served(next, vip).is_superset(&model.served(owner, vip));
-            // The criterion "Connectivity" counts the realservers of all VIPs.
+            let loses = |model: &Model| !model.served(next, &[vip]).is_superset(&model.served(owner, &[vip]));
             let reaches_more = |model: &Model| {
                 (0..model.scenario.realservers.len())
+                    .filter(|it| is_empty || is_in_group(it))
                     .any(|it| model.passes(next, it) && !model.passes(owner, it))
             };
             let is_return = settings.preferred == Some(next) && !settings.is_sticky;
@@ -63,4 +69,17 @@ pub(crate) fn moves(history: &History) -> Vec<Violation> {
         }
     }
     violations
+}
+
+/// The VIPs that are compared together with this one: a VIP with NAT, and the other VIPs of its owner in the network of its realservers
+/// ("What a director can serve").
+fn group(model: &Model, vip: usize, has_same_owner: impl Fn(usize) -> bool) -> Vec<usize> {
+    let scenario = &model.scenario;
+    let owned = || (0..scenario.vips.len()).filter(|it| !scenario.vips[*it].is_routed && has_same_owner(*it));
+    let services = || model.services().map(|it| &scenario.services[it]);
+    let has_nat =
+        |is_ipv6| services().any(|it| it.way == Way::Nat && it.is_ipv6 == is_ipv6 && has_same_owner(it.vip));
+    let is_gateway = |vip: &usize| scenario.services.iter().any(|it| it.vip == *vip && has_nat(it.is_ipv6));
+    let gateways: Vec<usize> = owned().filter(is_gateway).collect();
+    if gateways.contains(&vip) { gateways } else { vec![vip] }
 }
