@@ -162,6 +162,7 @@ impl Run {
         });
         let mut is_changing =
             history.now().forwarders.iter().any(|it| it.changed.is_some_and(|at| at + PAUSE > began));
+        is_changing |= placement::may_still_return(history);
         for director in self.model.connected() {
             let status = self.testbed.status(director);
             found.extend(reports::status(history, director, &status));

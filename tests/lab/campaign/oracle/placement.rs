@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::{History, Rule, Violation};
+use super::{History, REACTION, Rule, Violation};
 use crate::campaign::model::Model;
+use crate::campaign::scenario::Vip;
 use crate::harness::shared_host::Way;
 use crate::harness::three_directors::NAMES;
 
@@ -69,6 +70,21 @@ pub(crate) fn moves(history: &History) -> Vec<Violation> {
         }
     }
     violations
+}
+
+/// Whether a VIP can be about to go to the director that the operator or the file has chosen. That move would fall into the next step.
+pub(crate) fn may_still_return(history: &History) -> bool {
+    let (now, model) = (history.now(), &history.now().model);
+    let may_return = |(vip, settings): (usize, &Vip)| {
+        let chosen =
+            model.moved.get(&vip).copied().or_else(|| settings.preferred.filter(|_| !settings.is_sticky));
+        chosen
+            .filter(|it| model.eligible().contains(it))
+            .is_some_and(|it| !now.forwarders[vip].last.contains(&it))
+    };
+    history.has_return()
+        && now.applied.elapsed() < 2 * REACTION
+        && model.scenario.vips.iter().enumerate().any(may_return)
 }
 
 /// The VIPs that are compared together with this one: a VIP with NAT, and the other VIPs of its owner in the network of its realservers

@@ -21,6 +21,19 @@ fn unserved(now: &Phase) -> impl Iterator<Item = usize> {
     })
 }
 
+/// Whether the step concerns other services, and the owner has had all realservers of this one. A failure that only a standby sees is no
+/// outage, except for routed VIPs (docs/health.md, "Alerts of a cluster").
+fn is_unaffected(history: &History, service: usize) -> bool {
+    let (model, vip) = (&history.before, history.before.scenario.services[service].vip);
+    let has_all = |owner| {
+        model.scenario.pool(service).all(|it| model.passes(owner, it))
+            && !model.serving(owner, service).is_empty()
+    };
+    history.rule_for_harm(service) == Rule::Isolation
+        && !model.scenario.vips[vip].is_routed
+        && history.forwarders_seen(vip).into_iter().all(has_all)
+}
+
 pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<Violation> {
     let (now, node, health) = (history.now(), NAMES[director], &status["health"]);
     let problems = status["problems"].as_array().unwrap();
@@ -67,6 +80,12 @@ impl Alerts {
             let Some(service) = services.iter().position(|it| message["service"] == *it.name) else {
                 continue;
             };
+            if message["occasion"] == "down" && is_unaffected(history, service) {
+                violations.push(
+                    Rule::Isolation
+                        .violated(format!("an alert reports service{service}, whose owner misses nothing")),
+                );
+            }
             if let Some((former, false)) = self.latest.insert(service, (message.clone(), may_repeat))
                 && ["service", "occasion", "summary"].iter().all(|key| former[key] == message[key])
                 && unserved(now).any(|it| it == service)
