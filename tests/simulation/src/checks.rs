@@ -75,6 +75,8 @@ pub(crate) struct Checks {
     pub(crate) answers: BTreeMap<&'static str, u64>,
     nodes: Vec<NodeHistory>,
     accepted: BTreeSet<usize>,
+    /// The VIPs that have ever been on an interface. Only these can have connections.
+    served: BTreeSet<VipId>,
     /// The time at which each VIP was last removed from an interface, and the node.
     removed: BTreeMap<VipId, (NodeId, Duration)>,
     /// VIPs must not move at the moment.
@@ -149,6 +151,7 @@ impl Checks {
             answers: BTreeMap::new(),
             nodes: vec![history; count],
             accepted: BTreeSet::new(),
+            served: BTreeSet::new(),
             removed: BTreeMap::new(),
             frozen: false,
             gap_limit: None,
@@ -201,6 +204,7 @@ impl Checks {
             nodes.iter().filter(|node| node.answers(vip, now)).map(|node| node.settings.me).collect();
         ensure!(answering.len() < 2 || self.unsafe_policy, "I1", "{vip:?} is at {answering:?}");
         ensure!(!self.frozen, "I13", "{id} moves {vip:?}");
+        self.served.insert(vip);
         if answering.is_empty() {
             self.removed.entry(vip).or_insert((id, now));
         } else if let Some((from, since)) = self.removed.remove(&vip)
@@ -309,7 +313,7 @@ impl Checks {
         // The DC may still have a message from before the return.
         let is_known = id == to || here.heard.get(to.index()).copied().flatten() > Some(returned);
         ensure!(
-            copied >= returned || !is_known,
+            copied >= returned || !is_known || !self.served.contains(&vip),
             "I17",
             "{id} moves a VIP from {from} to {to}, which hears {from} since {returned:?} and has its connections of {copied:?}"
         );
