@@ -34,7 +34,7 @@ use self::check_state::{CheckState, path_health};
 use self::cross_checks::{CrossChecks, Latest};
 use self::rechecks::{Purpose, Rechecks};
 use self::schedule::Schedule;
-use self::target_state::{Checks, TargetState};
+use self::target_state::{Checks, ServicePort, TargetState};
 use crate::{AgentReport, Health, Monitor, Outcome, PathHealth, Streak};
 
 pub use self::rechecks::Recheck;
@@ -105,6 +105,8 @@ pub struct Findings {
     pub agent_report: AgentReport,
     /// The health of the path through the VIP. `None` if no check takes that path, or if the results are inconclusive.
     pub path: Option<PathHealth>,
+    /// Whether an unreachable host refuses connections, rather than being silent.
+    pub refuses: bool,
     /// The result of the latest recheck.
     pub recheck: Option<Recheck>,
 }
@@ -251,7 +253,9 @@ impl<K: Ord + Clone> Checker<K> {
                 }
                 (state.address, state.checks, state.group) = (target.address, checks, target.group);
                 (state.is_local, state.is_tcp) = (target.is_local, target.is_tcp);
-                state.is_port_closed &= !has_moved;
+                if has_moved {
+                    state.port = ServicePort::Unknown;
+                }
             } else {
                 let Target { address, group, is_local, is_tcp, initial: health, agent_report, .. } = target;
                 let findings = Findings { agent_report, ..Findings::default() };
@@ -261,7 +265,7 @@ impl<K: Ord + Clone> Checker<K> {
                     group,
                     is_local,
                     is_tcp,
-                    is_port_closed: false,
+                    port: ServicePort::Unknown,
                     health,
                     findings,
                     since: now,
@@ -397,7 +401,7 @@ impl<K: Ord + Clone> Checker<K> {
         }
     }
 
-    /// Tests the port of the service after each failure at a separate health port, until the target is known to be unreachable. The tests
+    /// Tests the port of the service after each failure at a separate health port, until the target is known to be silent. The tests
     /// begin with the first failure, so that the result is usually there when the target goes down.
     fn test_service_ports(&mut self, now: Instant, id: CheckId) {
         let Some(check) = self.checks.get(&id) else { return };
@@ -408,8 +412,8 @@ impl<K: Ord + Clone> Checker<K> {
                 continue;
             };
             if !check.is_unreachable() {
-                target.is_port_closed = false;
-            } else if target.findings.failure_kind != Some(FailureKind::Unreachable) {
+                target.port = ServicePort::Unknown;
+            } else if check.has_answer() || target.findings.failure_kind != Some(FailureKind::Unreachable) {
                 untested.push(key.clone());
             }
         }
@@ -442,8 +446,9 @@ impl<K: Ord + Clone> Checker<K> {
                 Some(target.health)
             }
             Purpose::ServicePort => {
-                target.is_port_closed = result.passed == Some(false)
-                    && target.deciding(&self.checks).any(CheckState::is_unreachable);
+                if target.deciding(&self.checks).any(CheckState::is_unreachable) {
+                    target.port = target.port.after(result.passed);
+                }
                 target.update(now, &self.checks)
             }
         };

@@ -49,8 +49,8 @@ impl Prober {
 
     /// Creates a prober that has forgotten earlier runs of monitor programs, but keeps the CA certificates that this prober has read.
     #[must_use]
-    pub fn with_same_authorities(&self, max_programs: usize) -> Self {
-        Self { tls_configs: Arc::clone(&self.tls_configs), ..Self::new(max_programs) }
+    pub fn with_same_authorities(&self) -> Self {
+        Self { tls_configs: Arc::clone(&self.tls_configs), programs: self.programs.with_same_slots() }
     }
 
     /// Runs a check once. It ends within the monitor's timeout, whatever the server does. Programs and UDP checks can take a second longer.

@@ -117,7 +117,7 @@ impl Checks {
         kernel: &KernelState,
         paths: &PathMonitors,
     ) {
-        self.replace_prober(|former| former.with_same_authorities(MAX_PROGRAMS));
+        self.replace_prober(Prober::with_same_authorities);
         let local = kernel.own_addresses();
         let mut targets = targets(config, health, paths);
         for (_, target) in &mut targets {

@@ -65,6 +65,8 @@ pub struct HealthRecord {
     failure: Option<(FailureKind, Instant)>,
     /// Whether the realserver has been dead for so long that its connections end, as far as this director's own checks can tell.
     pub(super) is_expiry_due: bool,
+    /// Whether the realserver is dead because it refuses connections.
+    refuses: bool,
     pub(super) recheck: Option<Recheck>,
     /// The realserver's address, kept to reset the record when the address changes. `None` until it is first needed.
     endpoint: Option<Endpoint>,
@@ -81,6 +83,7 @@ impl HealthRecord {
             fails_open: false,
             failure: None,
             is_expiry_due: false,
+            refuses: false,
             recheck: None,
             endpoint,
         }
@@ -297,7 +300,7 @@ impl HealthTracker {
             (record.health, record.since, record.cause) = (change.to, now, change.cause.clone());
         }
         (record.agent_report, record.path) = (change.findings.agent_report, change.findings.path);
-        record.recheck = change.findings.recheck;
+        (record.refuses, record.recheck) = (change.findings.refuses, change.findings.recheck);
         record.fails_open &= record.health == Health::Down && record.path.is_some();
         let failure = change.findings.failure_kind.filter(|_| record.health == Health::Down);
         if failure != record.failure.map(|(known, _)| known) {

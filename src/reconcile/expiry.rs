@@ -136,11 +136,15 @@ impl Reconciler {
         self.expiry.gone.keys().copied().chain(suspended)
     }
 
-    /// Ends the drains of deleted realservers that are dead.
-    pub fn end_drains(&mut self, dead: impl Iterator<Item = (ServiceId, Endpoint)>) {
+    /// Ends the drains of deleted realservers that are dead. A realserver that only refuses new connections may be finishing its open
+    /// ones, and drains until it has none.
+    pub fn end_drains(&mut self, dead: impl Iterator<Item = ((ServiceId, Endpoint), bool)>) {
         let now = BootTime::now();
         let end = |(id, endpoint): &(_, _)| self.state.services.get(id)?.draining.get(endpoint).copied();
-        let dead: Vec<_> = dead.filter(|it| end(it) > Some(now)).collect();
+        let active =
+            |(id, endpoint): &(_, _)| Some(self.counters().get(id)?.destinations.get(endpoint)?.active);
+        let dead = dead.filter(|(it, refuses)| end(it) > Some(now) && !(*refuses && active(it) > Some(0)));
+        let dead: Vec<_> = dead.map(|(it, _)| it).collect();
         if dead.is_empty() {
             return;
         }

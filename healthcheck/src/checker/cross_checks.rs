@@ -48,6 +48,8 @@ struct Group {
     round: Option<Round>,
     last_start: Option<Instant>,
     interruption: Option<Interruption>,
+    /// The same for checks through a VIP. It also continues while no realserver of the service passes, whatever other hosts answer.
+    path_interruption: Option<Interruption>,
 }
 
 #[derive(Debug)]
@@ -160,6 +162,7 @@ impl CrossChecks {
             if others.is_empty()
                 && let Some(address) = suspects.iter().find_map(|id| address_of(*id))
             {
+                group.interrupt_paths(now);
                 suspects.retain(|id| address_of(*id).is_some());
                 others = spread(
                     neighbours(&self.by_address, address).filter(|id| latest(*id) != Latest::Silence),
@@ -169,13 +172,17 @@ impl CrossChecks {
             }
             let checks: Vec<_> = others.into_iter().map(|other| (next_id.take(), other)).collect();
             group.last_start = Some(now);
+            let needs_pass = suspects.iter().any(|id| address_of(*id).is_none());
             if checks.is_empty() {
-                group.interrupt(now);
+                if needs_pass {
+                    group.interrupt_paths(now)
+                } else {
+                    group.interrupt(now)
+                }
                 continue;
             }
             let running: BTreeSet<_> = checks.iter().map(|(id, _)| *id).collect();
             self.running.extend(running.iter().map(|id| (*id, Arc::clone(&name))));
-            let needs_pass = suspects.iter().any(|id| address_of(*id).is_none());
             group.round = Some(Round { suspects, running, needs_pass });
             started.extend(checks);
         }
@@ -198,10 +205,11 @@ impl CrossChecks {
             group.interrupt(now);
             return None;
         }
-        if let Some(interruption) = &mut group.interruption {
+        let latest = if round.needs_pass { &mut group.path_interruption } else { &mut group.interruption };
+        if let Some(interruption) = latest {
             interruption.first_answer.get_or_insert(now);
         }
-        Some(Answer { suspects: round.suspects, interruption: group.interruption })
+        Some(Answer { suspects: round.suspects, interruption: *latest })
     }
 }
 
@@ -211,7 +219,12 @@ impl Group {
     }
 
     fn interrupt(&mut self, now: Instant) {
-        self.interruption = Some(Interruption { last_silence: now, first_answer: None });
+        self.interrupt_paths(now);
+        self.interruption = self.path_interruption;
+    }
+
+    fn interrupt_paths(&mut self, now: Instant) {
+        self.path_interruption = Some(Interruption { last_silence: now, first_answer: None });
     }
 }
 

@@ -18,11 +18,30 @@ pub(super) struct TargetState {
     pub(super) group: Option<Arc<str>>,
     pub(super) is_local: bool,
     pub(super) is_tcp: bool,
-    /// Whether the port of the service has failed its latest test, after a failure at a separate health port.
-    pub(super) is_port_closed: bool,
+    pub(super) port: ServicePort,
     pub(super) health: Health,
     pub(super) findings: Findings,
     pub(super) since: Instant,
+}
+
+/// What the tests of the service's port have found since a separate health port began to fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ServicePort {
+    Unknown,
+    Open,
+    Closed,
+}
+
+impl ServicePort {
+    /// A port that was open must fail twice, so that one lost packet ends no connection.
+    pub(super) const fn after(self, passed: Option<bool>) -> Self {
+        match (self, passed) {
+            (_, None) => self,
+            (_, Some(true)) => Self::Open,
+            (Self::Open, Some(false)) => Self::Unknown,
+            (Self::Unknown | Self::Closed, Some(false)) => Self::Closed,
+        }
+    }
 }
 
 pub(super) type Checks<K> = BTreeMap<CheckId, Box<CheckState<K>>>;
@@ -69,10 +88,11 @@ impl TargetState {
         for check in self.deciding(checks) {
             let (its_health, mut found) = check.verdict();
             // Only a TCP port can be tested. Otherwise, a host that refuses the health port may still serve, and a silent host does not.
-            let may_serve = if self.is_tcp { !self.is_port_closed } else { check.has_answer() };
+            let may_serve = if self.is_tcp { self.port != ServicePort::Closed } else { check.has_answer() };
             if may_serve && self.is_separate(check) {
                 found.failure_kind = found.failure_kind.min(Some(FailureKind::BadResponse));
             }
+            findings.refuses |= found.failure_kind == Some(FailureKind::Unreachable) && check.has_answer();
             health = health.min(its_health);
             findings.failure_kind = findings.failure_kind.max(found.failure_kind);
             findings.agent_report = findings.agent_report.and(found.agent_report);

@@ -22,7 +22,7 @@ const MAX_SILENT_WAIT: Duration = Duration::from_secs(10);
 /// The state shared by all `exec` checks.
 #[derive(Debug)]
 pub(super) struct Programs {
-    slots: Slots,
+    slots: Arc<Slots>,
     /// The last run of each program that checks several hosts at once.
     groups: Mutex<HashMap<Exec, Arc<tokio::sync::Mutex<GroupRun>>>>,
 }
@@ -37,7 +37,12 @@ struct GroupRun {
 
 impl Programs {
     pub(super) fn new(max: usize) -> Self {
-        Self { slots: Slots::new(max), groups: Mutex::default() }
+        Self { slots: Arc::new(Slots::new(max)), groups: Mutex::default() }
+    }
+
+    /// Forgets the earlier runs. Programs that run or wait still count towards the limit.
+    pub(super) fn with_same_slots(&self) -> Self {
+        Self { slots: Arc::clone(&self.slots), groups: Mutex::default() }
     }
 
     /// Checks a host with a monitor program. The result's detail is how the program ended and the first line of its output, which mon calls

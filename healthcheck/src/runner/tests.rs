@@ -228,6 +228,7 @@ async fn a_check_that_panics_fails_and_runs_again() {
     });
     handle.watch(tcp([1])).await;
     assert_eq!(changes(&mut receiver).await, [(1, Health::Unknown, Health::Down)]);
+    assert_eq!(changes(&mut receiver).await, [(1, Health::Down, Health::Down)], "a pass ends its death");
     assert_eq!(changes(&mut receiver).await, [(1, Health::Down, Health::Up)]);
 }
 

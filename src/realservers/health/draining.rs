@@ -1,6 +1,4 @@
 //! Checks realservers that were deleted from the configuration while they drain, since persistent clients and UDP flows still go there.
-//!
-//! Other TCP services are left out: a server that closes its port in order to finish its connections would lose them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -77,13 +75,13 @@ impl HealthTracker {
             .is_some_and(|it| it.health != Health::Unknown || change.to == Health::Up)
     }
 
-    /// The deleted realservers of a service that are dead, so that their drains end.
-    pub fn dead_drains<'a>(&'a self, service: &'a Name) -> impl Iterator<Item = Endpoint> {
+    /// The deleted realservers of a service that are dead, each with whether it only refuses new connections.
+    pub fn dead_drains<'a>(&'a self, service: &'a Name) -> impl Iterator<Item = (Endpoint, bool)> {
         let is_expired = |key, record: &HealthRecord| {
             self.expired.as_ref().map_or(record.is_expiry_due, |it| it.contains(key))
         };
         self.draining_of(service)
             .filter(move |(key, _, record)| is_expired(*key, record))
-            .map(|(_, endpoint, _)| endpoint)
+            .map(|(_, endpoint, record)| (endpoint, record.refuses))
     }
 }
