@@ -23,8 +23,8 @@ pub enum Deficit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Coverage {
     pub vip: VipId,
-    /// Replaces [`Connectivity::realservers`](crate::Connectivity::realservers) for this VIP. A realserver that no director reaches counts
-    /// as up.
+    /// Replaces [`Connectivity::realservers`](crate::Connectivity::realservers) for this VIP. A realserver that no director reaches does
+    /// not count.
     pub realservers: u8,
     /// What the director lacks compared with each node, indexed by node id.
     pub deficits: [Deficit; MAX_NODES],

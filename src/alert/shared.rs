@@ -91,7 +91,9 @@ impl SharedMessages {
         }
         let mut reaches = directors.online().map(|it| (it.id, it.reach)).collect();
         let cut_off = self.cut_off.update(&reaches, directors.me, directors.is_isolated, now);
-        reaches.values_mut().for_each(|it| it.connectivity.realservers = 0);
+        for reach in reaches.values_mut() {
+            reach.connectivity.realservers = 0;
+        }
         let from_clients =
             self.cut_off_from_clients.update(&reaches, directors.me, directors.is_isolated, now);
         let has_settled = |since: &Instant| now.saturating_duration_since(*since) >= SETTLE_TIME;

@@ -7,7 +7,7 @@
 //! For example, the owner of a VIP loses its route to the realservers of one service. A standby answers that it reaches them. So the owner
 //! keeps their connections, and reports a deficit in its heartbeats. The DC moves the VIP, and the connections continue on the standby.
 //!
-//! `PeerHealth` runs in the director's thread, and does no I/O. Reports carry states, so a lost or repeated report does no harm.
+//! `PeerHealth` runs in the director's thread, and does no I/O. Reports carry states, so each report replaces all earlier ones.
 
 mod coverage;
 mod directors;
@@ -213,14 +213,9 @@ impl PeerHealth {
     ) -> ServiceReport {
         let of_owner = self.directors.as_ref().and_then(|directors| {
             let [owner] = directors.forwarding(config, service)[..] else { return None };
-            let peer = directors.peers.get(&owner)?;
+
             let report = self.recent.get(&owner).map(|(report, _)| report).filter(|it| !it.is_truncated)?;
-            // An owner with another file may have no failures only because it lacks the service.
-            report
-                .services
-                .get(service.name.as_str())
-                .cloned()
-                .or_else(|| peer.has_same_config.then(ServiceReport::default))
+            Some(report.services.get(service.name.as_str()).cloned().unwrap_or_default())
         });
         of_owner.unwrap_or_else(|| {
             let down = health.records_of(service).filter(|(.., it)| it.health == Health::Down);

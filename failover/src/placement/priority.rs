@@ -90,7 +90,7 @@ impl Constraints {
                 Readiness::Distrusted if services.is_gt() => Readiness::Ready,
                 readiness => readiness,
             };
-            // An operator's move proceeds whatever the node lacks. A later return to this node waits like any other return.
+            // An operator's move proceeds if the node reaches any realserver. A later return waits like any other return.
             let moved = vip.moved_to == Some(node) && (is_owner || vip.is_moving || deficit == Deficit::None);
             let reaches_realservers = coverage.realservers > 0 || moved && facts.realservers > 0;
             let pings = facts.pings.filter(|_| !uses_pingd).map_or(0, |it| it.try_into().unwrap_or(u8::MAX));

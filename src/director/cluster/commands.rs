@@ -184,7 +184,7 @@ impl PendingCommand {
     pub(in crate::director) async fn run(mut self) -> Result<String, RequestError> {
         let start = Instant::now();
         let moving = self.effect.moving(&self.report.borrow().view);
-        if let ExpectedEffect::Move { to: Some(node), .. } = self.effect
+        if let ExpectedEffect::Move { to: Some(node), ref vip } = self.effect
             && !moving.is_empty()
         {
             // Clients lose less if the next owner has synchronised the connections. That may never finish, so limit the wait.
@@ -193,6 +193,18 @@ impl PendingCommand {
                 node.is_none_or(|node| node.status.not_ready != Some(NotReady::Checks))
             };
             drop(timeout(self.timeout, self.report.wait_for(is_ready)).await);
+            // After a failover, the document still has the earlier move, and the VIP waits like any that returns.
+            let is_repeated = self
+                .report
+                .borrow()
+                .view
+                .vip(VipId::of(vip))
+                .is_some_and(|it| it.moved_to == Some(node) && it.owner != Some(node));
+            if is_repeated {
+                let vip = vip.clone();
+                let undo: Change = Box::new(move |cib| drop(cib.moves.remove(&vip)));
+                self.proposer.edit(&undo).await?;
+            }
         }
         self.proposer.edit(&self.change).await?;
         let Self { effect, names, me, report, sync, ping_hosts, timeout: limit, .. } = &mut self;
@@ -229,7 +241,7 @@ impl PendingCommand {
 
 /// Describes what clients lose when a VIP leaves a director that is still heard.
 pub(super) fn loss(view: &View, names: &Names, vip: VipId, from: NodeId, to: NodeId) -> Option<String> {
-    view.node(from).filter(|node| node.state.is_heard())?;
+    view.node(from).filter(|node| node.state.is_heard() && node.status.not_ready != Some(NotReady::Hung))?;
     let (what, verb) = match view.node(to)?.status.coverage_of(vip).deficit(from) {
         Deficit::None => return None,
         Deficit::Realserver => ("reach a realserver", "reaches"),

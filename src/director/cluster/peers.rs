@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use failover::core::NodeView;
+use failover::core::{NodeView, VipView};
 use failover::{NodeId, NotReady, Role, Score, VipId};
 
 use super::ClusterMember;
@@ -23,9 +23,9 @@ impl ClusterMember {
         let (view, me) = (Some(&report.view).filter(|it| it.format_level >= FORMAT_LEVEL)?, self.me?);
         let peer = |(id, node): (NodeId, &NodeView)| {
             let is_alive = node.state.is_heard() && node.status.not_ready != Some(NotReady::Hung);
-            let has_same_config = node.config_digest() == view.node(me).and_then(NodeView::config_digest);
+
             let report = reports.get(&id).filter(|_| is_alive).and_then(|it| it.health.clone());
-            (id, Peer { is_alive, has_same_config, report })
+            (id, Peer { is_alive, report })
         };
         // A director that is cut off still has the placements from before, but no longer the addresses.
         let owner = |vip: &Vip| {
@@ -36,6 +36,8 @@ impl ClusterMember {
                 view.vip(id)?.owner.filter(|it| *it != me)
             }
         };
+        let is_pinned =
+            |vip: &VipView| vip.owner.is_some() && [vip.moved_to, vip.reserved_for].contains(&vip.owner);
         let colocations = view.document.cib().colocations().filter(|(_, it)| it.score == Score::INFINITY);
         Some(Directors {
             me,
@@ -45,6 +47,11 @@ impl ClusterMember {
                 .map(peer)
                 .collect(),
             owners: config.vips.iter().map(owner).collect(),
+            pinned: config
+                .vips
+                .iter()
+                .map(|vip| view.vip(VipId::of(vip.name.as_str())).is_some_and(is_pinned))
+                .collect(),
             colocated: colocations.map(|(_, it)| (VipId::of(&it.vip), VipId::of(&it.with))).collect(),
         })
     }

@@ -1,17 +1,17 @@
 //! Compares what this director can serve of each VIP with what the other directors can serve.
 
 use failover::{Coverage, Deficit, NodeId, VipId};
-use healthcheck::Status;
+use healthcheck::{Health, Status};
 use ipvs::Forward;
 
 use super::failure::Failure;
 use super::{Directors, PeerHealth};
 use crate::config::{Config, Realserver, Vip, VirtualService};
-use crate::realservers::health::{HealthTracker, Key, monitors, share};
+use crate::realservers::health::{HealthTracker, Key, share};
 
 /// How one service on this director compares with the same service on the others.
 struct Comparison {
-    checked: usize,
+    reached: usize,
     /// The realservers that are down for a reason that may lie with this director.
     lost: usize,
     deficits: Vec<(NodeId, Deficit)>,
@@ -23,31 +23,40 @@ impl PeerHealth {
     pub fn coverage(&self, config: &Config, health: &HealthTracker) -> Vec<Coverage> {
         let has_faults = !self.failures.is_empty() || !self.report.unserved.is_empty();
         let Some(directors) = self.directors.as_ref().filter(|_| has_faults) else { return Vec::new() };
-        let groups = groups(config, directors);
+        let me = Some(directors.me);
+        let present = groups(config, directors, |one, other| one == other);
+        // A VIP that comes here joins the VIPs of this director. If their deficits did not keep it away, they would drive it off again.
+        let after_move = groups(config, directors, |one, other| one == other || one == me || other == me);
         let services: Vec<_> = config
             .services
             .iter()
             .map(|service| {
-                let vips = config.vips.iter().zip(&groups).filter(|(vip, _)| vip.has_service(service));
-                (vips.map(|(_, group)| *group).collect::<Vec<_>>(), self.compare(service, health, directors))
+                let vips = config.vips.iter().enumerate().filter(|(_, vip)| vip.has_service(service));
+                (vips.map(|(index, _)| index).collect::<Vec<_>>(), self.compare(service, health, directors))
             })
             .collect();
-        let coverage = |(vip, group): (&Vip, &usize)| {
+        let is_pinned = |index: usize| directors.pinned.get(index) == Some(&true);
+        let coverage = |(index, (vip, owner)): (usize, (&Vip, &Option<NodeId>))| {
+            let groups = if *owner == me { &present } else { &after_move };
+            // The failures of a VIP that cannot move must not separate the other VIPs from it.
+            let counts = |other: &usize| {
+                *other == index || groups.get(*other) == groups.get(index) && !is_pinned(*other)
+            };
             // A VIP without services, such as the address of another program, follows the share of all realservers.
-            let has_services = services.iter().any(|(groups, _)| groups.contains(group));
+            let has_services = services.iter().any(|(vips, _)| vips.iter().any(counts));
             let own = services
                 .iter()
-                .filter(|(groups, _)| !has_services || groups.contains(group))
+                .filter(|(vips, _)| !has_services || vips.iter().any(counts))
                 .map(|(_, it)| it);
-            let (checked, lost) = own.clone().fold((0, 0), |sum, it| (sum.0 + it.checked, sum.1 + it.lost));
+            let (reached, lost) = own.clone().fold((0, 0), |sum, it| (sum.0 + it.reached, sum.1 + it.lost));
             let mut coverage =
-                Coverage::without_deficits(VipId::of(vip.name.as_str()), share(checked - lost, checked));
+                Coverage::without_deficits(VipId::of(vip.name.as_str()), share(reached, reached + lost));
             for (peer, deficit) in own.filter(|_| has_services).flat_map(|it| &it.deficits) {
                 coverage.add(*peer, *deficit);
             }
             coverage
         };
-        config.vips.iter().zip(&groups).map(coverage).collect()
+        config.vips.iter().zip(&directors.owners).enumerate().map(coverage).collect()
     }
 
     fn compare(&self, service: &VirtualService, health: &HealthTracker, directors: &Directors) -> Comparison {
@@ -76,9 +85,20 @@ impl PeerHealth {
                 .max()
                 .or_else(|| unreached.iter().any(|(it, _)| is_up_there(it)).then_some(Deficit::Realserver))
         };
+        let is_reached = |it: &Realserver| {
+            let record = health.get(&Key::Realserver(service.name.clone(), it.name.clone()));
+            record.is_some_and(|it| it.health == Health::Unknown || health.reaches(it))
+        };
         Comparison {
-            checked: service.realservers.iter().filter(|it| !monitors(service, it).is_empty()).count(),
-            lost: unreached.iter().filter(|(_, failure)| failure.is_local()).count(),
+            reached: service
+                .realservers
+                .iter()
+                .filter(|it| health.is_enabled(service, it) && is_reached(it))
+                .count(),
+            lost: unreached
+                .iter()
+                .filter(|(it, failure)| health.is_enabled(service, it) && failure.is_local())
+                .count(),
             deficits: directors.peers.keys().filter_map(|peer| Some((*peer, deficit(*peer)?))).collect(),
         }
     }
@@ -86,8 +106,13 @@ impl PeerHealth {
 
 /// A number for each VIP of the configuration. VIPs with the same number get the same coverage, so that a failure does not separate them.
 ///
-/// These are VIPs with a colocation, and a VIP with NAT and the VIPs on the same director that can be the gateway of its realservers.
-fn groups(config: &Config, directors: &Directors) -> Vec<usize> {
+/// These are VIPs with a colocation, and a VIP with NAT and the VIPs that can be the gateway of its realservers, if their owners
+/// fulfil `are_together`.
+fn groups(
+    config: &Config,
+    directors: &Directors,
+    are_together: impl Fn(Option<NodeId>, Option<NodeId>) -> bool,
+) -> Vec<usize> {
     let mut groups: Vec<usize> = (0..config.vips.len()).collect();
     let mut join = |one: usize, other: usize| {
         if let (Some(&one), Some(&other)) = (groups.get(one), groups.get(other)) {
@@ -117,7 +142,9 @@ fn groups(config: &Config, directors: &Directors) -> Vec<usize> {
                     .iter()
                     .any(|net| net.contains(to) || net.prefix_len() == net.max_prefix_len())
             };
-            if its_owner == owner && by_nat.iter().any(|realserver| *is_unused || is_near(realserver)) {
+            if are_together(*owner, *its_owner)
+                && by_nat.iter().any(|realserver| *is_unused || is_near(realserver))
+            {
                 join(index, other);
             }
         }

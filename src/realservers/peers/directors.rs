@@ -15,6 +15,8 @@ pub struct Directors {
     pub peers: BTreeMap<NodeId, Peer>,
     /// The owner of each VIP, in the order of the configuration.
     pub owners: Vec<Option<NodeId>>,
+    /// For each VIP, whether an operator has moved it to its owner or reserved it there.
+    pub pinned: Vec<bool>,
     /// The pairs of VIPs that a colocation always keeps together.
     pub colocated: Vec<(VipId, VipId)>,
 }
@@ -24,8 +26,6 @@ pub struct Directors {
 pub struct Peer {
     /// Whether the director is heard, and does not hang.
     pub is_alive: bool,
-    /// Whether the director has the same file and has found the same realservers.
-    pub has_same_config: bool,
     /// `None` unless the director is alive, and its stream is connected.
     pub report: Option<Arc<HealthReport>>,
 }

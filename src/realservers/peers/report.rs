@@ -9,7 +9,7 @@ use serde_with::{DefaultOnError, DisplayFromStr, MapSkipError, serde_as};
 
 use crate::config::Name;
 
-/// How many failures a report lists at most, which keeps it below the 8 MiB of a stream's text. A director decides alone about the rest.
+/// How many failures a report lists at most, which keeps it below the 8 MiB of a stream's text. Nobody rechecks the rest.
 pub(super) const MAX_FAILURES: usize = 10_000;
 
 /// Identifies a request for a recheck, among those of all directors and of their earlier daemons.

@@ -19,6 +19,8 @@ struct Pair {
     broken: BTreeSet<(usize, Key)>,
     expired: [BTreeSet<Key>; 2],
     has_streams: bool,
+    owners: [usize; 3],
+    pinned: [bool; 3],
 }
 
 fn node(index: usize) -> NodeId {
@@ -54,6 +56,8 @@ impl Pair {
             broken: BTreeSet::new(),
             expired: Default::default(),
             has_streams: true,
+            owners: [0; 3],
+            pinned: [false; 3],
         };
         for name in ["a", "b", "c"] {
             (0..2).for_each(|index| pair.record(index, key(name), Health::Up, None));
@@ -83,9 +87,14 @@ impl Pair {
             let report = self.directors[1 - index].1.report().filter(|_| self.has_streams);
             let report = report
                 .map(|it| Arc::new(serde_json::from_slice(&serde_json::to_vec(&*it).unwrap()).unwrap()));
-            let peers = [(node(1 - index), Peer { is_alive: true, has_same_config: true, report })].into();
-            let directors =
-                Directors { me: node(index), peers, owners: vec![Some(node(0)); 3], colocated: Vec::new() };
+            let peers = [(node(1 - index), Peer { is_alive: true, report })].into();
+            let directors = Directors {
+                me: node(index),
+                peers,
+                owners: self.owners.map(|it| Some(node(it))).into(),
+                pinned: self.pinned.into(),
+                colocated: Vec::new(),
+            };
             let (health, peers) = &mut self.directors[index];
             let actions = peers.update(self.now, &self.config, health, Some(directors));
             self.expired[index] = actions.expired.unwrap();
@@ -173,4 +182,23 @@ fn vips_with_nat_and_their_gateway_have_the_same_coverage() {
     let mut pair = Pair::new("nat");
     pair.fail(0, "c");
     assert_eq!(pair.coverage(0), [(2, Deficit::ConfirmedService); 3]);
+    pair.owners = [1, 0, 1];
+    pair.run(1);
+    assert_eq!(
+        pair.coverage(0)[2],
+        (2, Deficit::ConfirmedService),
+        "a gateway that has left does not return"
+    );
+    (pair.owners, pair.pinned) = ([0; 3], [false, true, false]);
+    pair.run(1);
+    assert_eq!(pair.coverage(0)[2], (2, Deficit::None), "the gateway stays with a vip that cannot move");
+}
+
+#[test]
+fn a_dead_realserver_does_not_hide_that_the_owner_is_cut_off() {
+    let mut pair = Pair::new("dr");
+    pair.fail(1, "a");
+    pair.fail(0, "a");
+    pair.fail(0, "b");
+    assert_eq!(pair.coverage(0)[0], (0, Deficit::ConfirmedService));
 }
