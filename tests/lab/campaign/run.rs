@@ -154,11 +154,11 @@ impl Run {
         self.sessions.retain(|session| {
             let violation = session.judge(history, asked.next().unwrap());
             found.extend(violation.clone());
-            let is_lost = violation.is_some_and(|it| age >= it.grace);
-            if is_lost {
+            let is_broken = violation.is_some_and(|it| age >= it.grace);
+            if is_broken {
                 self.testbed.print_connections(session.session.address);
             }
-            !is_lost
+            !is_broken
         });
         let mut is_changing =
             history.now().forwarders.iter().any(|it| it.changed.is_some_and(|at| at + PAUSE > began));
