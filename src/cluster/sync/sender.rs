@@ -47,6 +47,7 @@ pub(super) async fn serve(context: &Context, peer: NodeId, reader: Reader, write
         remaining: None,
         inventory: None,
         moved: BTreeSet::new(),
+        unsent: BTreeSet::new(),
         can_compare: false,
         last_copy: Copied { start: now, end: now, long_lived: 0, is_repair: false },
         last_message: now,
@@ -86,6 +87,8 @@ struct Sender<'a> {
     inventory: Option<Scan>,
     /// The VIPs that were handed over, and whose scans have not ended.
     moved: BTreeSet<VipId>,
+    /// The VIPs that `remaining` scans. Records of VIPs that moved earlier would overwrite newer states on the next owner.
+    unsent: BTreeSet<VipId>,
     /// Whether the peer compares the connections of moved VIPs with its own table.
     can_compare: bool,
     /// The running or last copy of the connection table.
@@ -157,6 +160,7 @@ impl Sender<'_> {
             Some(Scanned::Pass(_)) => {}
             None => {
                 self.remaining = None;
+                self.unsent.clear();
                 if self.can_compare {
                     // If the services cannot be listed, the scan uses the last listing.
                     drop(self.context.listings.read().await);
@@ -313,7 +317,8 @@ impl Sender<'_> {
         // handover, since scanning the table can take longer than the VIP may go unserved.
         let selection = if is_flushed { Selection::HalfOpen } else { Selection::All };
         self.moved.extend(&vips);
-        (self.remaining, self.inventory) = (Some(self.context.scan(&self.moved, selection)), None);
+        self.unsent.extend(&vips);
+        (self.remaining, self.inventory) = (Some(self.context.scan(&self.unsent, selection)), None);
         if self.can_compare {
             self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(vips));
         }

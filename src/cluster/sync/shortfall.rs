@@ -12,7 +12,7 @@ const WINDOW: u32 = 4;
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 /// The pause before a repair is this many times as long as the last copy, so that repairs take at most 1 % of the time.
 const PAUSE_FACTOR: u32 = 100;
-/// The longest pause before the repair of a difference that is large or reported.
+/// The longest pause before the repair of a difference that is large or reported. It doubles with each repair that does not help.
 const URGENT_PAUSE: Duration = Duration::from_secs(30);
 /// A difference is large above this many connections, or 1 % if that is more.
 const LARGE: u64 = 64;
@@ -52,24 +52,30 @@ pub(super) struct Shortfall {
     /// How many comparisons in a row have shown a large difference.
     large: u32,
     lasting: u64,
+    /// The difference just after the last copy.
+    initial: u64,
+    /// How many repairs in a row have left a lasting difference.
+    futile: u32,
 }
 
 impl Shortfall {
     pub(super) fn on_copied(&mut self, copied: Copied) {
         let Self { last, lasting, .. } = *self;
-        *self = Self { copied: Some(copied), last, lasting, smallest: u64::MAX, ..Self::default() };
+        let futile = if lasting > 0 { self.futile + 1 } else { 0 };
+        *self = Self { copied: Some(copied), last, lasting, futile, smallest: u64::MAX, ..Self::default() };
     }
 
     /// Records the counters. Returns how many connections the peer lacks although they were sent again.
     pub(super) fn compare(&mut self, counts: Counts) -> u64 {
         let last = std::mem::replace(&mut self.last, counts);
         let Some(copied) = self.copied else { return 0 };
+        let missing = counts.total.saturating_sub(counts.synced);
         if self.comparisons == 0 {
+            self.initial = missing;
             self.transient = counts.total.saturating_sub(copied.long_lived);
         }
         self.comparisons = self.comparisons.saturating_add(1);
-        let missing = counts.total.saturating_sub(counts.synced);
-        let is_large = missing > self.transient + LARGE.max(counts.total / 100);
+        let is_large = missing > self.transient.min(self.initial) + LARGE.max(counts.total / 100);
         self.unequal = if missing > 0 { self.unequal + 1 } else { 0 };
         self.large = if is_large { self.large + 1 } else { 0 };
 
@@ -82,7 +88,8 @@ impl Shortfall {
 
     pub(super) fn needs_repair(&self, now: Instant) -> bool {
         let Some(Copied { start, end, .. }) = self.copied else { return false };
-        let longest = if self.large >= WINDOW || self.lasting > 0 { URGENT_PAUSE } else { Duration::MAX };
+        let urgent = URGENT_PAUSE * 2u32.saturating_pow(self.futile);
+        let longest = if self.large >= WINDOW || self.lasting > 0 { urgent } else { Duration::MAX };
         self.unequal >= WINDOW && now >= end + ((end - start) * PAUSE_FACTOR).clamp(MIN_PAUSE, longest)
     }
 }
