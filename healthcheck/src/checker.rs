@@ -376,7 +376,7 @@ impl<K: Ord + Clone> Checker<K> {
         }
     }
 
-    /// Takes a result of a check that continues: a [`Check::Idle`] whose connection is still open.
+    /// Takes a result of a check that continues: an idle check whose connection is still open.
     pub fn report(&mut self, now: Instant, id: CheckId, outcome: Outcome) {
         if outcome.is_inconclusive {
             return;
