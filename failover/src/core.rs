@@ -165,6 +165,9 @@ impl Core {
 
     pub fn handle(&mut self, now: BootTime, event: Event) {
         self.env.now = self.env.now.max(now);
+        if self.timeout.is_some_and(|due| due + self.env.settings.deadtime / 2 <= self.env.now) {
+            self.membership.resumed(self.env.now);
+        }
         // End expired VIP leases and expired leadership first, so that they cannot influence how the event is handled.
         self.expire();
         match event {

@@ -20,6 +20,8 @@ pub(super) struct Membership {
     connected_since: BootTime,
     /// Whether a majority of the nodes is connected; `None` until the first time that a majority is.
     has_majority: Option<bool>,
+    /// When this node last continued after a pause, see [`Self::resumed`].
+    resumed: Option<BootTime>,
 }
 
 /// What this node knows about a peer from its heartbeats: its state, its links, and when it was last heard.
@@ -107,7 +109,12 @@ pub(super) enum Arrival {
 impl Membership {
     pub(super) fn new(env: &Env) -> Self {
         let peer = Peer { links: vec![Link::default(); env.settings.links], ..Peer::default() };
-        Self { peers: vec![peer; env.settings.count()], connected_since: env.now, has_majority: None }
+        Self {
+            peers: vec![peer; env.settings.count()],
+            connected_since: env.now,
+            has_majority: None,
+            resumed: None,
+        }
     }
 
     /// Registers that a heartbeat came in. [`record`](Self::record) stores its content once it was processed.
@@ -198,6 +205,19 @@ impl Membership {
     /// Records that this node has just recovered from a fault or partition.
     pub(super) const fn reconnected(&mut self, now: BootTime) {
         self.connected_since = now;
+    }
+
+    /// Records that this node has not run for so long that its peers may have declared it dead, for example after SIGSTOP.
+    pub(super) const fn resumed(&mut self, now: BootTime) {
+        if self.has_majority.is_some() {
+            self.resumed = Some(now);
+            self.reconnected(now);
+        }
+    }
+
+    /// Whether this node may still be reading the heartbeats that were queued during a pause. They name the owners from before the pause.
+    pub(super) fn may_be_outdated(&self, env: &Env) -> bool {
+        self.resumed.is_some_and(|at| env.now < at + env.settings.deadtime)
     }
 
     /// Reports nodes and links that are heard again or have become silent. Returns the nodes whose silence has exceeded

@@ -1,4 +1,4 @@
-//! Keeps a restarted or reconnected node from taking VIPs from working owners until it has caught up.
+//! Keeps a restarted, resumed or reconnected node from taking VIPs from working owners until it has caught up.
 //!
 //! `membership` records when this node regained each peer and the majority. The daemon then synchronises the IPVS connections, repeats all
 //! health checks, probes interfaces that have regained their carrier, and reports its progress as `Recovery`. While anything is `Missing`,
@@ -29,8 +29,14 @@ pub struct Missing {
 impl Missing {
     /// Determines what a rejoining node has to catch up on. `owners` are the other nodes that own VIPs and are heard.
     pub(super) fn new(env: &Env, recovery: &Recovery, membership: &Membership, owners: NodeSet) -> Self {
-        if owners.is_empty() || !env.guards(Guard::Recovery) {
+        if !env.guards(Guard::Recovery) {
             return Self::default();
+        }
+        if owners.is_empty() {
+            return Self {
+                checks: recovery.checked.is_some() && membership.may_be_outdated(env),
+                ..Self::default()
+            };
         }
         // Synchronised connections or check results from before the reconnection at `since` do not count. `since` is `None` until then: a
         // peer that is heard may not hear this node yet.

@@ -34,7 +34,14 @@ impl<I: Interfaces> VipAddresses<I> {
     ) {
         let added = std::mem::take(&mut self.just_added);
         for claim in claims.filter(|claim| !added.contains(&claim.address)) {
-            self.events.extend(self.watch.on_claim(now, claim).map(ClusterEvent::AddressConflict));
+            // A daemon that continues after a pause still has the addresses of expired leases, and reads the next owner's announcements.
+            if self
+                .held
+                .iter()
+                .any(|(held, vip)| held.net.addr() == claim.address && self.valid_lease(*vip).is_some())
+            {
+                self.events.extend(self.watch.on_claim(now, claim).map(ClusterEvent::AddressConflict));
+            }
         }
     }
 
