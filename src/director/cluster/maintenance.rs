@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use failover::cib::{Cib, Reservation, Version};
 use failover::core::{LeaseState, View, VipView};
-use failover::{NodeId, VipId};
+use failover::{NodeId, NodeState, VipId};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -38,6 +38,7 @@ pub(in crate::director) struct Maintenance {
 
 impl Maintenance {
     pub(in crate::director) async fn unmanage(mut self) -> Result<String, RequestError> {
+        self.wait_for_cluster().await;
         let (owner, before) = (self.owner(), self.reservation());
         let owner = owner.ok_or_else(|| self.refuse("it has no owner"))?;
         if self.is_unenforced() {
@@ -61,6 +62,7 @@ impl Maintenance {
 
     /// Returns an unmanaged VIP to the cluster's control. `force` confirms that the owner's host is down, and skips waiting for it.
     pub(in crate::director) async fn manage(mut self, force: bool) -> Result<String, RequestError> {
+        self.wait_for_cluster().await;
         let Some(mut before) = self.reservation() else {
             return Ok(format!("vip {}: the cluster places it", self.vip));
         };
@@ -80,6 +82,14 @@ impl Maintenance {
         }
         self.replace(Some(before), None).await?;
         Ok(format!("vip {}: the cluster places it again", self.vip))
+    }
+
+    /// Waits for the first heartbeats of all nodes, for `deadtime` at most. A daemon that has just started knows no owner yet.
+    async fn wait_for_cluster(&mut self) {
+        let is_known = |it: &Arc<Report>| {
+            it.view.quorate && it.view.nodes().all(|(_, node)| node.state != NodeState::Unknown)
+        };
+        drop(timeout(self.deadtime, self.report.wait_for(is_known)).await);
     }
 
     fn reservation(&self) -> Option<Reservation> {

@@ -42,3 +42,18 @@ async fn a_vip_cannot_be_unmanaged_without_enforced_leases() {
     let error = maintenance.unmanage().await.unwrap_err().to_string();
     assert!(error.contains("the kernel here does not enforce its lease"), "{error}");
 }
+
+#[tokio::test]
+async fn a_daemon_that_has_just_started_waits_for_the_owner() {
+    let state = cluster_state(TEXT, |view| {
+        view.vips[0].lease = LeaseState::Held { since: BootTime::default(), until: BootTime::MAX }
+    });
+    let (reports, report) = watch::channel(cluster_state(TEXT, |view| view.quorate = false).report);
+    let (proposer, _commands) = proposer(report.clone(), |_, _| panic!("there must be no proposal"));
+    let maintenance =
+        Maintenance { vip: "web".into(), proposer, report, names: Names::default(), deadtime: TIMEOUT };
+    let (result, _) =
+        tokio::join!(biased; maintenance.unmanage(), async { reports.send_replace(state.report) });
+    let error = result.unwrap_err().to_string();
+    assert!(error.contains("does not enforce its lease"), "the command must find the owner: {error}");
+}
