@@ -176,6 +176,7 @@ impl Director {
             self.watchdog.report(Component::Director);
             let wakeup = self.wait(&mut requests).await;
             self.watchdog.report(Component::Director);
+            self.expire_routes();
             match wakeup {
                 Wakeup::Request(request) => {
                     if let ControlFlow::Break(result) = Box::pin(self.on_request(request)).await {
@@ -276,7 +277,10 @@ impl Director {
         }
         if self.alerts.next_timeout().is_some_and(|due| due <= now) {
             let samples = self.realservers.samples(&self.config).await;
-            let directors = self.cluster.as_ref().and_then(|member| member.directors(&self.config));
+            let directors = self
+                .cluster
+                .as_ref()
+                .and_then(|member| member.directors(&self.config, self.realservers.peers()));
             self.alerts.observe(&Moment { instant: now, wall: Zoned::now() }, &samples, directors.as_ref());
         }
         Box::pin(self.clean_up_examination()).await;

@@ -19,6 +19,7 @@
 //! - `neighbours` announces and defends the addresses of a standalone director.
 //! - `paths` looks up the routes to realservers, and `path_checks` sets up checks through VIPs.
 //! - `routed_vips` decides which routed VIPs this director advertises.
+//! - `sources` keeps the source NAT of draining services.
 //! - `release` removes everything that lvsd owns.
 
 mod apply;
@@ -34,6 +35,7 @@ pub mod paths;
 mod plan;
 mod release;
 pub mod routed_vips;
+mod sources;
 pub mod state;
 
 use std::collections::BTreeSet;
@@ -71,6 +73,7 @@ pub use apply::ApplyError;
 pub use describe::summary;
 pub use plan::{Plan, conflicts, services_with_retiring};
 pub use release::ReleaseError;
+pub use sources::plan_rules;
 
 /// How often the connections of draining realservers are counted.
 pub(crate) const DRAIN_CHECK: Duration = Duration::from_millis(500);
@@ -410,6 +413,7 @@ impl Reconciler {
         self.paths = Paths { accept_ra, local_node: self.paths.local_node.next(config, &observed), ..paths };
         let routes = std::mem::take(&mut self.desired.routes);
         self.desired = desired(config, &self.paths, &self.state.path_slots, decisions, routes);
+        sources::track_connections(&mut self.desired, &self.state);
         self.kernel.lock().observe(&self.sysctls(&self.desired))
     }
 
@@ -435,6 +439,9 @@ impl Reconciler {
                 Ok(observed) => self.converge(observed, Cause::Drain),
                 Err(error) => self.on_read_error(&error, Cause::Drain),
             }
+            if self.has_drained_sources() {
+                self.remove_drained_sources(config);
+            }
         }
         if self.expiry.timeout().is_some_and(|due| due <= now) {
             self.expire();
@@ -447,6 +454,13 @@ impl Reconciler {
         if self.next_retry.take_if(|due| *due <= now).is_some() {
             self.repair(config, decisions, Cause::Retry);
         }
+    }
+
+    /// Whether the advertised addresses have not been renewed within their lifetime.
+    #[must_use]
+    pub fn have_routes_expired(&self, now: Instant) -> bool {
+        self.next_renewal
+            .is_some_and(|due| due + Duration::from_secs(ADVERTISED_LIFETIME.into()) <= now + RENEWAL)
     }
 
     /// Extends the lifetimes of advertised addresses. If this director hangs, the kernel removes them.
@@ -535,13 +549,12 @@ impl Reconciler {
         self.report_foreign(&observed, cause);
         self.report_interfaces(&observed, cause);
         self.expiry.update(&self.desired, &observed);
-        if let Some(rules) = &mut self.rules {
-            let is_changed = rules.observe(self.state.services.keys().copied(), &observed);
-            if rules.set_local_node(plan::local_node(&self.desired, &self.state, &observed).as_ref())
-                || is_changed
-            {
-                self.request_rules();
-            }
+        if self
+            .rules
+            .as_mut()
+            .is_some_and(|rules| plan::adapt_rules(rules, &self.desired, &self.state, &observed))
+        {
+            self.request_rules();
         }
         self.has_moved |= observed.addresses != self.observed.addresses;
         if std::mem::replace(&mut self.observed, observed).links != self.observed.links {
@@ -550,7 +563,7 @@ impl Reconciler {
         let is_advertising = !self.desired.routes.advertised.is_empty();
         // The first renewal is immediate: after a restart, the advertised addresses may be about to expire.
         self.next_renewal = is_advertising.then(|| self.next_renewal.unwrap_or_else(Instant::now));
-        let is_draining = self.draining_services().next().is_some();
+        let is_draining = self.draining_services().next().is_some() || self.has_drained_sources();
         self.next_drain_check = is_draining.then(|| Instant::now() + DRAIN_CHECK);
     }
 

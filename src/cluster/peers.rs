@@ -42,8 +42,6 @@ pub struct Settings {
     pub vips: Vec<Vip>,
     /// Whether connections are synchronised. Otherwise the directors exchange only summaries of their status.
     pub connections: bool,
-    /// Whether a service has `source_nat`. Its connections need their conntrack entries.
-    pub has_source_nat: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

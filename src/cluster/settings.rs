@@ -222,7 +222,6 @@ impl ClusterSettings {
             peers: directors.map(peer).collect(),
             vips: self.vips.iter().map(vip).collect(),
             connections: config.syncs_connections(),
-            has_source_nat: config.services.iter().any(|service| service.source_nat),
         }
     }
 

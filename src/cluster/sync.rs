@@ -33,6 +33,7 @@ mod shortfall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -123,6 +124,8 @@ impl Vips {
 
 /// A handle that ends the sync thread when dropped. The kernel's sync daemons keep running for the next lvsd process.
 pub struct SyncThread {
+    /// Whether a service has source NAT. Its connections need their conntrack entries.
+    pub has_source_nat: Arc<AtomicBool>,
     /// Sends new settings to the sync thread. `None` only during `drop`.
     settings: Option<watch::Sender<Mode>>,
     pub vips: Vips,
@@ -145,7 +148,9 @@ impl SyncThread {
         let calls = Calls::default();
         let (expired, worker_expired) = watch::channel(Arc::default());
 
+        let has_source_nat = Arc::default();
         let worker = Worker {
+            has_source_nat: Arc::clone(&has_source_nat),
             settings: current_settings,
             requests: inbox,
             owned: watch::Sender::default(),
@@ -157,6 +162,7 @@ impl SyncThread {
         };
         let thread = Some(threads::spawn_runtime("sync", threads::runtime()?, worker.run())?);
         Ok(Self {
+            has_source_nat,
             settings: Some(settings),
             vips: Vips(requests),
             report,
@@ -217,6 +223,7 @@ enum Mode {
 }
 
 struct Worker {
+    has_source_nat: Arc<AtomicBool>,
     settings: watch::Receiver<Mode>,
     requests: mpsc::UnboundedReceiver<Request>,
     owned: watch::Sender<BTreeSet<VipId>>,
@@ -230,6 +237,7 @@ struct Worker {
 
 /// The state that the connection sync tasks of all peers share.
 struct Context {
+    has_source_nat: Arc<AtomicBool>,
     settings: Arc<Settings>,
     owned: watch::Receiver<BTreeSet<VipId>>,
     expired: watch::Receiver<Arc<Destinations>>,
@@ -348,6 +356,7 @@ impl Worker {
     async fn synchronise(&mut self, settings: Arc<Settings>) -> anyhow::Result<()> {
         let daemons = tokio::task::spawn_blocking(Daemons::start).await??;
         let context = Arc::new(Context {
+            has_source_nat: Arc::clone(&self.has_source_nat),
             owned: self.owned.subscribe(),
             expired: self.expired.clone(),
             updates: broadcast::Sender::new(MAX_UPDATES),
@@ -438,7 +447,7 @@ impl Context {
 
     /// Lists the conntrack entries of services with `source_nat` at these VIPs.
     async fn service_flows(&self, vips: &BTreeSet<VipId>) -> Vec<ServiceFlow> {
-        if !self.settings.has_source_nat {
+        if !self.has_source_nat.load(Ordering::Relaxed) {
             return Vec::new();
         }
         let addresses = self.settings.addresses(vips);

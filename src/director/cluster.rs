@@ -25,6 +25,7 @@ use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names};
 use crate::config::{Config, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
+use crate::realservers::peers::PeerHealth;
 use crate::support::events::{Events, Kind, Subkind};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, Watchdog};
@@ -210,7 +211,7 @@ impl ClusterMember {
     }
 
     /// The directors that can send alerts: neither witnesses nor directors that hang.
-    pub(super) fn directors(&self, config: &Config) -> Option<Directors> {
+    pub(super) fn directors(&self, config: &Config, peers: &PeerHealth) -> Option<Directors> {
         let report = self.handle.report.borrow();
         let nodes = report.view.nodes().filter(|(id, node)| {
             node.role != Role::Witness
@@ -230,18 +231,19 @@ impl ClusterMember {
         // Routed VIPs need no cluster quorum.
         let needs_majority = !config.vips.is_empty() && config.routed_vips.is_empty();
         let is_isolated = needs_majority && !report.view.quorate && report.announced.is_empty();
-        let services = config.services.iter().filter(|_| report.view.format_level >= peers::FORMAT_LEVEL);
-        let owned = services.filter(|it| {
-            it.endpoints().next().is_some() && config.vips.iter().any(|vip| vip.has_service(it))
-        });
+        let owned = config.services.iter().filter(|it| peers.has_one_owner(config, it));
         let sampled_by_owners = owned.map(|it| it.name.to_string()).collect();
         Some(Directors { me: self.me?, states, deadtime: self.deadtime, is_isolated, sampled_by_owners })
     }
 
     pub(super) fn on_event(&mut self, event: ClusterEvent) {
         self.history.record(&event, Timestamp::now());
-        if let ClusterEvent::Notice(Notice::NodeRestarted(id)) = event {
-            *self.restarts.entry(id).or_default() += 1;
+        match event {
+            ClusterEvent::Notice(Notice::NodeRestarted(id)) => *self.restarts.entry(id).or_default() += 1,
+            ClusterEvent::Notice(Notice::LinkDown(id, link)) => {
+                self.handle.sync.summaries.on_link_down(id, link)
+            }
+            _ => {}
         }
         self.record_event(event);
     }

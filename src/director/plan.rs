@@ -10,7 +10,7 @@ use jiff::Timestamp;
 
 use super::RequestError;
 use crate::config::{Config, Realserver, Vip};
-use crate::kernel::nat::{self, RuleSet, nft};
+use crate::kernel::nat::{self, nft};
 use crate::kernel::{InterfaceAddress, KernelState, missing_interface};
 use crate::realservers::health::{HealthTracker, ServiceChange};
 use crate::realservers::overrides::{Overrides, bindings};
@@ -111,7 +111,7 @@ pub fn plan(
     routed_vips.configure(config, &observed.kernel.routes().advertised, state.standby, now);
     state.path_slots =
         Arc::new(assign_slots(config, &observed.paths.examined, &state.path_slots, BootTime::now()));
-    let desired =
+    let mut desired =
         desired(config, &observed.paths, &state.path_slots, health.decisions(), routed_vips.routes());
 
     if current.adopt {
@@ -119,7 +119,7 @@ pub fn plan(
     } else {
         check_conflicts(&desired, &state, &observed.kernel)?;
     }
-    let rules = RuleSet::new(config);
+    let rules = reconcile::plan_rules(config, &mut desired, &mut state, &observed.kernel, cut);
     if !rules.is_empty() && !nft::is_installed() {
         return Err(RequestError::NoNft);
     }

@@ -22,6 +22,7 @@ impl Director {
         Routing {
             config: &self.config,
             health: self.realservers.health(),
+            peers: self.realservers.peers(),
             reconciler: &self.reconciler,
             cluster: self.cluster.as_ref(),
         }
@@ -39,6 +40,15 @@ impl Director {
         let route_inputs = self.routing().all_inputs();
         let changes = self.routed_vips.update(Instant::now(), |vip| inputs(&route_inputs, vip));
         self.apply_routes(&changes, None);
+    }
+
+    /// Keeps the routes that the kernel has withdrawn while this director hung from being restored as drift.
+    pub(super) fn expire_routes(&mut self) {
+        let now = Instant::now();
+        if self.reconciler.have_routes_expired(now) {
+            let changes = self.routed_vips.expire(&self.config, now);
+            self.apply_routes(&changes, Some("this director has hung, and repeats its checks"));
+        }
     }
 
     /// Leaves the cluster, withdraws the routed VIPs that other directors can serve, or `all`, and waits until routers send no more

@@ -23,6 +23,7 @@ pub(crate) mod trace;
 pub use handle::{Outcome, Revision, Rules};
 pub(crate) use rules::ip_keyword;
 pub use rules::{
-    Action, Change, Clients, DirectPackets, InstalledRule, Match, Rule, RuleSet, changes, summary,
+    Action, Change, Clients, DirectPackets, InstalledRule, Match, Rule, RuleSet, ServiceSource, Source,
+    changes, summary,
 };
 pub use thread::{NatEvent, RulesThread};

@@ -203,6 +203,13 @@ impl PeerHealth {
         self.directors.as_ref().map(|_| Arc::clone(&self.report))
     }
 
+    /// Whether all directors take the [failures](Self::failures_at_owner) of a service from the same director.
+    #[must_use]
+    pub fn has_one_owner(&self, config: &Config, service: &VirtualService) -> bool {
+        let owners = self.directors.as_ref().and_then(|it| it.owners_of(config, service));
+        owners.is_some_and(|owners| owners.collect::<BTreeSet<_>>().len() == 1)
+    }
+
     /// The failures of a service as its clients meet them: on the owner of its VIP, or on this director if the owner's are unknown.
     #[must_use]
     pub fn failures_at_owner(

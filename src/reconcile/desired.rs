@@ -49,6 +49,8 @@ pub struct Desired {
     /// The services of which this director is a realserver.
     pub(super) own_services: BTreeSet<ServiceId>,
     pub sysctls: BTreeMap<Sysctl, Value>,
+    /// Whether only the source NAT of draining services needs `net.ipv4.vs.conntrack`.
+    pub(super) tracks_for_drains: bool,
     pub hash_weights: HashWeights,
     /// The realservers that are down and do not serve, by service.
     pub(super) failed: BTreeMap<ServiceId, BTreeMap<Endpoint, Failed>>,

@@ -63,8 +63,7 @@ impl Plan {
         let now = BootTime::now();
         retarget(&mut state, &desired, &before, now, cut);
         claim(&mut state, &desired, &before);
-        rules.observe(state.services.keys().copied(), &before);
-        rules.set_local_node(local_node(&desired, &state, &before).as_ref());
+        adapt_rules(&mut rules, &desired, &state, &before);
         let changes = changes(&desired, &state, &before, now);
         let later = retiring(&desired, &state, &before);
         let later =
@@ -81,7 +80,10 @@ impl Plan {
             .iter()
             .filter(|(sysctl, value)| self.before.sysctls.get(sysctl) != Some(value));
         let end = KernelChange::Sysctl(Sysctl::IpvsConntrack, false.into());
-        let ended = self.changes.contains(&end).then(|| Sysctl::IpvsConntrack.side_effect(&false.into()));
+        let ends_later =
+            self.desired.tracks_for_drains && self.state.sysctls.contains_key(&Sysctl::IpvsConntrack);
+        let ended = (ends_later || self.changes.contains(&end))
+            .then(|| Sysctl::IpvsConntrack.side_effect(&false.into()));
         set.map(|(sysctl, value)| sysctl.side_effect(value)).chain(ended).flatten().collect()
     }
 
@@ -97,12 +99,19 @@ impl Plan {
     }
 }
 
-/// The services of the local node, including services that it is still leaving. `None` unless this director is a realserver.
-pub(super) fn local_node(
+/// Adapts the rules to the addresses and the draining realservers in the kernel. Returns whether the rules change.
+pub(super) fn adapt_rules(
+    rules: &mut RuleSet,
     desired: &Desired,
     state: &State,
     observed: &KernelState,
-) -> Option<BTreeSet<ServiceId>> {
+) -> bool {
+    let is_changed = rules.observe(state.services.keys().copied(), observed);
+    rules.set_local_node(local_node(desired, state, observed).as_ref()) || is_changed
+}
+
+/// The services of the local node, including services that it is still leaving. `None` unless this director is a realserver.
+fn local_node(desired: &Desired, state: &State, observed: &KernelState) -> Option<BTreeSet<ServiceId>> {
     if desired.own_services.is_empty() && !state.addresses.iter().any(|it| desired.is_for_local_node(it)) {
         return None;
     }
@@ -253,7 +262,7 @@ pub(super) fn changes(
         }
     }
 
-    // Tracking ends before the rules that contain it are removed. Open connections stay tracked, so a drain does not need the sysctl.
+    // Tracking ends before the rules that contain it are removed. Only a drain with source NAT needs it, and is in `desired`.
     let is_tracking =
         |change: &KernelChange| matches!(change, KernelChange::Sysctl(Sysctl::IpvsConntrack, _));
     let (tracking, restored): (Vec<_>, Vec<_>) =

@@ -1,6 +1,7 @@
 //! Gives up what lvsd owns.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use failover::BootTime;
 
@@ -35,6 +36,9 @@ impl Reconciler {
         let mut failures: Vec<_> = failures.iter().map(ToString::to_string).collect();
         failures.extend(self.install_rules(&RuleSet::default()).await.err().map(|error| error.to_string()));
         plan::disown(&mut self.state, &nothing, &observed);
+        if failures.is_empty() {
+            self.state.sources = Arc::default();
+        }
         self.planned = None;
         self.store.save(&self.state);
         if !failures.is_empty() {

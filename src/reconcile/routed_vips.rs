@@ -18,12 +18,14 @@ use std::time::{Duration, Instant};
 
 use strum::IntoStaticStr;
 
-use crate::config::{Config, Name};
+use crate::config::{Config, Name, VirtualService};
 use crate::kernel::Routes;
 
 /// How long another director must be able to serve more of a VIP's services before this one withdraws its route, since directors notice
 /// failures at different times. After a start, a director waits as long for the reports of the others, unless it can serve everything.
 const DAMPEN: Duration = Duration::from_secs(5);
+/// The longest time for which routes wait for new checks after this director hung.
+const MAX_OUTDATED: Duration = Duration::from_secs(60);
 
 /// The routed VIPs of the configuration.
 #[derive(Clone, Debug, Default)]
@@ -38,12 +40,14 @@ pub struct RoutedVip {
     pub since: Instant,
     /// When a pending decision about the VIP's route takes effect, if it must first last for [`DAMPEN`].
     dampened_until: Option<Instant>,
+    /// After the kernel has withdrawn the route, the time by which the checks have caught up.
+    outdated_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum RouteState {
-    /// This director has not been able to serve the VIP since its start.
+    /// This director has not been able to serve the VIP since its start, or since it hung.
     Starting,
     Advertised,
     /// The VIP's route is withdrawn. Routers may still send packets, which this director accepts until this time.
@@ -60,6 +64,8 @@ pub struct RouteInputs {
     pub services: u8,
     /// The highest number of the VIP's services that another advertising director serves. `None` if no other director advertises the VIP.
     pub elsewhere: Option<u8>,
+    /// Whether another advertising director serves as many services, and more of them by realservers instead of a fallback.
+    pub lacks_realservers: bool,
     /// Whether this director gets no heartbeats from a majority of its cluster, and reaches none of the realservers that it checks.
     pub cut_off: bool,
     /// Whether an operator has put this director into standby.
@@ -93,6 +99,7 @@ impl RouteInputs {
             None => Decision::Keep,
             // Withdraw the route while isolated: when connectivity returns, routers could otherwise send traffic before the checks pass.
             Some(_) if self.cut_off => Decision::Withdraw,
+            Some(_) if self.lacks_realservers => Decision::Inferior,
             Some(serving) if serving == self.services => Decision::Advertise,
             Some(serving) if Some(serving) < self.elsewhere => Decision::Inferior,
             Some(_) => Decision::AdvertiseAnyway,
@@ -114,6 +121,9 @@ impl fmt::Display for RouteInputs {
                 "{serving} of {} services have a realserver here, and {elsewhere} at another director",
                 self.services
             ),
+            _ if self.lacks_realservers => {
+                f.write_str("a service has a working realserver only at another director")
+            }
             (Some(0), _) if self.services > 0 => {
                 f.write_str("no other director has a realserver for it either, so clients are refused")
             }
@@ -134,11 +144,39 @@ impl RoutedVips {
                 (false, true) => RouteState::Withdrawn,
                 (false, false) => RouteState::Starting,
             };
-            let (state, since) =
-                former.remove(&vip.name).map_or((state, now), |former| (former.state, former.since));
+            let (state, since, outdated_until) = former
+                .remove(&vip.name)
+                .map_or((state, now, None), |it| (it.state, it.since, it.outdated_until));
             let (addresses, withdraw_delay) = (vip.addresses.clone(), vip.withdraw_delay);
-            (vip.name.clone(), RoutedVip { addresses, withdraw_delay, state, since, dampened_until: None })
+            (
+                vip.name.clone(),
+                RoutedVip { addresses, withdraw_delay, state, since, dampened_until: None, outdated_until },
+            )
         }));
+    }
+
+    /// Notes that the kernel has withdrawn all routes while this director hung. Its verdicts may be as old, and the routes wait until a
+    /// realserver that has died meanwhile has failed its checks.
+    pub fn expire(&mut self, config: &Config, now: Instant) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for configured in &config.routed_vips {
+            let Some(vip) = self.0.get_mut(&configured.name).filter(|it| it.state == RouteState::Advertised)
+            else {
+                continue;
+            };
+            let services = config.services.iter().filter(|it| configured.has_service(it));
+            let detection = services
+                .flat_map(VirtualService::all_monitors)
+                .map(|it| (it.pace.interval + it.timeout).saturating_mul(it.pace.fall.get()));
+            let wait = detection.max().unwrap_or_default().clamp(DAMPEN, MAX_OUTDATED);
+            (vip.state, vip.since, vip.outdated_until) = (RouteState::Starting, now, Some(now + wait));
+            changes.push(Change {
+                vip: configured.name.clone(),
+                advertised: false,
+                inputs: RouteInputs::default(),
+            });
+        }
+        changes
     }
 
     /// Re-evaluates each routed VIP. Returns the VIPs that were advertised or withdrawn.
@@ -146,6 +184,11 @@ impl RoutedVips {
         let mut changes = Vec::new();
         for (name, vip) in &mut self.0 {
             let inputs = inputs(name);
+            // Without another advertising director, clients wait only until the heartbeats can have shown one.
+            vip.outdated_until
+                .take_if(|until| *until <= now || inputs.elsewhere.is_none() && vip.since + DAMPEN <= now);
+            let inputs =
+                RouteInputs { serving: inputs.serving.filter(|_| vip.outdated_until.is_none()), ..inputs };
             if let Some(advertised) = vip.update(now, inputs.decision()) {
                 changes.push(Change { vip: name.clone(), advertised, inputs });
             }

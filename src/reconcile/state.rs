@@ -21,6 +21,7 @@ use ipvs::{Endpoint, ServiceId};
 use serde::{Deserialize, Serialize};
 use serde_with::{DisplayFromStr, MapSkipError, VecSkipError, serde_as};
 
+use crate::kernel::nat::ServiceSource;
 use crate::kernel::{InterfaceAddress, Sysctl, sysctl};
 use crate::realservers::overrides::bindings::Binding;
 use crate::realservers::overrides::{self, Overrides};
@@ -69,6 +70,10 @@ pub struct State {
     #[serde_as(as = "Arc<_>")]
     #[serde(default, skip_serializing_if = "PathSlots::is_empty")]
     pub path_slots: Arc<PathSlots>,
+    /// The services with rules for their source address, including deleted services that still drain.
+    #[serde_as(as = "Arc<VecSkipError<_>>")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Arc<Vec<ServiceSource>>,
     /// The realserver overrides that only this director has. They also survive a reboot.
     #[serde(flatten, with = "overrides::state_file")]
     pub overrides: Overrides,
@@ -117,6 +122,12 @@ impl State {
     pub fn has_realserver(&self, ids: &[ServiceId], endpoint: Endpoint) -> bool {
         let mut services = ids.iter().filter_map(|id| self.services.get(id)).peekable();
         services.peek().is_none() || services.any(|service| service.has(endpoint))
+    }
+
+    /// Whether a configured or a draining service has source NAT.
+    #[must_use]
+    pub fn has_source_nat(&self) -> bool {
+        self.sources.iter().any(|it| it.source.is_translated())
     }
 
     /// Whether the kernel may have objects of lvsd.

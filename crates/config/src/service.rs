@@ -131,7 +131,7 @@ impl VirtualService {
     }
 
     /// The monitors of the service, followed by the monitors of individual realservers.
-    fn all_monitors(&self) -> impl Iterator<Item = &Monitor> {
+    pub fn all_monitors(&self) -> impl Iterator<Item = &Monitor> {
         let own = self.realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
         self.monitors.iter().chain(own).map(AsRef::as_ref)
     }

@@ -51,6 +51,10 @@ pub(in crate::cluster) struct Writer {
 }
 
 impl Reader {
+    pub(super) fn peer_address(&self) -> io::Result<IpAddr> {
+        Ok(self.stream.peer_addr()?.ip())
+    }
+
     pub(in crate::cluster) async fn receive(&mut self) -> Result<Message, PeerError> {
         loop {
             if let Some(body) = self.opener.open(&mut self.received)? {

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use failover::NodeId;
+use failover::{LinkId, NodeId};
 use jiff::Timestamp;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use super::message::Message;
 use super::stream::{self, MAX_TEXT, Reader, Text, Writer};
@@ -36,6 +37,8 @@ pub struct Summaries {
     /// The status summary of each peer, with the time of its arrival.
     received: watch::Sender<BTreeMap<NodeId, (Json, Timestamp)>>,
     peer_reports: watch::Sender<BTreeMap<NodeId, PeerReport>>,
+    /// How often the heartbeats of each peer have stopped on each link, by the index of the link.
+    link_failures: watch::Sender<BTreeMap<(NodeId, usize), u64>>,
 }
 
 impl Summaries {
@@ -78,6 +81,20 @@ impl Summaries {
         self.received.borrow().get(&peer).cloned()
     }
 
+    /// Ends the stream from a peer if it uses a link on which heartbeats have stopped. An idle stream would not notice the failure, and
+    /// the peer's last report would count as current for up to 30 seconds, even after a reboot.
+    pub fn on_link_down(&self, peer: NodeId, link: LinkId) {
+        self.link_failures.send_modify(|all| *all.entry((peer, link.0.into())).or_default() += 1);
+    }
+
+    /// Waits for the next failure of a link.
+    async fn link_failure(&self, peer: NodeId, link: usize) -> PeerError {
+        let mut failures = self.link_failures.subscribe();
+        let known = failures.borrow().get(&(peer, link)).copied();
+        drop(failures.wait_for(|all| all.get(&(peer, link)).copied() != known).await);
+        io::Error::from(io::ErrorKind::NetworkDown).into()
+    }
+
     pub(in crate::cluster) fn forget_others(&self) {
         self.received.send_replace(BTreeMap::new());
         self.peer_reports.send_replace(BTreeMap::new());
@@ -115,18 +132,24 @@ impl Summaries {
     pub(in crate::cluster) async fn receive(self, settings: Arc<Settings>, peer: Peer) -> anyhow::Result<()> {
         let mut first_link = 0;
         loop {
+            let next_attempt = Instant::now() + INTERVAL;
             let result = async {
                 let (reader, mut writer) = stream::connect(first_link, &settings, &peer).await?;
                 writer.send(&Message::SubscribeSummaries).await?;
                 writer.send(&Message::SubscribeReports).await?;
-                self.read(peer.id, reader).await
+                let address = reader.peer_address()?;
+                first_link = peer.links.iter().position(|it| *it == address).unwrap_or_default();
+                tokio::select! {
+                    result = self.read(peer.id, reader) => result,
+                    error = self.link_failure(peer.id, first_link) => Err(error),
+                }
             };
             let Err(error) = result.await;
             tracing::debug!(%error, peer = peer.name, "no summaries of the status");
             self.received.send_if_modified(|all| all.remove(&peer.id).is_some());
             self.peer_reports.send_if_modified(|all| all.remove(&peer.id).is_some());
             first_link += 1;
-            sleep(INTERVAL).await;
+            sleep_until(next_attempt).await;
         }
     }
 
@@ -162,6 +185,7 @@ mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
     use failover::keys::KeyRing;
+    use tokio::time::sleep;
 
     use super::*;
     use crate::cluster::peers::listener;
@@ -181,7 +205,6 @@ mod tests {
             peers: vec![peer],
             vips: Vec::new(),
             connections: false,
-            has_source_nat: false,
         })
     }
 

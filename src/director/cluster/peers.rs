@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use failover::core::{NodeView, VipView};
 use failover::{NodeId, NotReady, Role, Score, VipId};
@@ -14,7 +15,7 @@ use crate::realservers::peers::{Directors, Peer, PeerHealth};
 use crate::reconcile::Reconciler;
 
 /// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
-pub(super) const FORMAT_LEVEL: u8 = 4;
+const FORMAT_LEVEL: u8 = 4;
 
 impl ClusterMember {
     /// The directors with which this director compares its checks. `None` if a node has an earlier release.
@@ -76,6 +77,7 @@ impl ClusterMember {
         let broken_paths =
             health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
         let sync = &self.handle.sync;
+        sync.has_source_nat.store(reconciler.state().has_source_nat(), Ordering::Relaxed);
         sync.summaries.publish_report(PeerReport {
             broken_paths,
             own_servers: reconciler.own_servers().clone(),

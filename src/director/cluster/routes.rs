@@ -16,8 +16,8 @@ pub(in crate::director) struct ClusterRoutes {
     pub(in crate::director) standby: bool,
     /// Whether this director is cut off from the majority of the cluster's nodes.
     pub(in crate::director) isolated: bool,
-    /// For each routed VIP, the highest number of its services that any other director advertising it can serve.
-    pub(in crate::director) elsewhere: BTreeMap<VipId, u8>,
+    /// For each routed VIP, the other directors that advertise it, and how many of its services each can serve.
+    pub(in crate::director) elsewhere: BTreeMap<VipId, BTreeMap<NodeId, u8>>,
     /// The digest of the committed CIB, which has the overrides of realservers.
     pub(in crate::director) document: Digest,
     /// Whether this director is in contact with a majority of the nodes, and none of them has a later CIB.
@@ -44,8 +44,7 @@ impl ClusterRoutes {
                 // Ignore a director that hangs: the addresses of its routed VIPs expire.
                 NodeState::Online | NodeState::Suspect if view.status.not_ready != Some(NotReady::Hung) => {
                     for vip in view.status.routed_vips.iter().filter(|vip| vip.advertised) {
-                        let best = routes.elsewhere.entry(vip.vip).or_default();
-                        *best = vip.serving.max(*best);
+                        routes.elsewhere.entry(vip.vip).or_default().insert(node, vip.serving);
                     }
                 }
                 _ => {}

@@ -8,6 +8,7 @@ use healthcheck::Health;
 use crate::config::{Config, Name, RoutedVip, VirtualService};
 use crate::director::cluster::ClusterMember;
 use crate::realservers::health::{HealthTracker, Key};
+use crate::realservers::peers::PeerHealth;
 use crate::reconcile::Reconciler;
 use crate::reconcile::routed_vips::{RouteInputs, RouteState, RoutedVips};
 
@@ -15,6 +16,7 @@ use crate::reconcile::routed_vips::{RouteInputs, RouteState, RoutedVips};
 pub(in crate::director) struct Routing<'a> {
     pub(super) config: &'a Config,
     pub(super) health: &'a HealthTracker,
+    pub(super) peers: &'a PeerHealth,
     pub(super) reconciler: &'a Reconciler,
     pub(super) cluster: Option<&'a ClusterMember>,
 }
@@ -30,10 +32,18 @@ impl Routing<'_> {
         let is_known = services().all(|service| self.health.is_known(&service.name))
             && !self.cluster.is_some_and(ClusterMember::awaits_document);
         let routes = self.cluster.map(|member| &member.routes);
+        let others = routes
+            .and_then(|routes| routes.elsewhere.get(&VipId::of(vip.name.as_str())))
+            .into_iter()
+            .flatten();
+        let serving = self.serving(vip);
         RouteInputs {
-            serving: is_known.then(|| self.serving(vip)),
+            serving: is_known.then_some(serving),
             services: number(services().count()),
-            elsewhere: routes.and_then(|routes| routes.elsewhere.get(&VipId::of(vip.name.as_str())).copied()),
+            elsewhere: others.clone().map(|(_, serving)| *serving).max(),
+            lacks_realservers: others
+                .clone()
+                .any(|(peer, theirs)| *theirs == serving && self.peers.serves_more(*peer, services())),
             cut_off: routes.is_some_and(|routes| routes.isolated) && self.reaches_no_realserver(vip),
             standby: self.is_standby(),
         }

@@ -23,7 +23,7 @@ use crate::kernel::lease_filter::FOR_LOCAL_NODE;
 use notrack::Notrack;
 
 pub use notrack::DirectPackets;
-pub use services::Clients;
+pub use services::{Clients, ServiceSource, Source};
 
 /// A rule of lvsd's nftables table. The first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -243,6 +243,12 @@ pub struct RuleSet {
 impl RuleSet {
     #[must_use]
     pub fn new(config: &Config) -> Self {
+        Self::with_sources(config, &ServiceSource::list(config, Vec::new()))
+    }
+
+    /// The rules of a configuration, with those of the draining services in `sources`.
+    #[must_use]
+    pub fn with_sources(config: &Config, sources: &[ServiceSource]) -> Self {
         let vips = config.vips.iter().filter(|vip| !vip.snat.is_empty());
         let addresses = config
             .vips
@@ -255,11 +261,11 @@ impl RuleSet {
                 matches: Match::CheckMarks,
                 action: Action::ClearMark,
             }),
-            notrack: Notrack::new(config),
+            notrack: Notrack::new(config, sources),
             addresses: addresses.collect(),
             local_node: Vec::new(),
             heartbeats: heartbeat_rules(config),
-            services: services::rules(config),
+            services: sources.iter().flat_map(ServiceSource::rules).collect(),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),

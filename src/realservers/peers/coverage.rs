@@ -5,7 +5,7 @@ use healthcheck::{Health, Status};
 use ipvs::Forward;
 
 use super::failure::Failure;
-use super::{Directors, PeerHealth};
+use super::{Directors, HealthReport, PeerHealth};
 use crate::config::{Config, Realserver, Vip, VirtualService};
 use crate::realservers::health::{HealthTracker, Key, share};
 
@@ -57,6 +57,14 @@ impl PeerHealth {
             coverage
         };
         config.vips.iter().zip(&directors.owners).enumerate().map(coverage).collect()
+    }
+
+    /// Whether another director is known to have a working realserver for more of these services than this director.
+    pub fn serves_more<'a>(&self, peer: NodeId, services: impl Iterator<Item = &'a VirtualService>) -> bool {
+        let Some(theirs) = self.directors.as_ref().and_then(|it| it.report(peer)) else { return false };
+        let lacks = |report: &HealthReport, id| isize::from(report.unserved.contains(id));
+        services.flat_map(|it| &it.ids).map(|id| lacks(&self.report, id) - lacks(theirs, id)).sum::<isize>()
+            > 0
     }
 
     fn compare(&self, service: &VirtualService, health: &HealthTracker, directors: &Directors) -> Comparison {

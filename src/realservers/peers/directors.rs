@@ -34,16 +34,23 @@ impl Directors {
     /// The directors that get the packets of a service. A firewall mark can belong to any VIP. A service at a routed VIP, or at an address
     /// that lvsd does not move, counts as this director's.
     pub(super) fn forwarding(&self, config: &Config, service: &VirtualService) -> Vec<NodeId> {
-        let mut vips =
-            config.vips.iter().zip(&self.owners).filter(|(vip, _)| vip.has_service(service)).peekable();
-        let may_be_routed = service.endpoints().next().is_none() && !config.routed_vips.is_empty();
-        if vips.peek().is_none() || may_be_routed {
-            return vec![self.me];
-        }
-        let mut owners: Vec<_> = vips.filter_map(|(_, owner)| *owner).collect();
+        let Some(owners) = self.owners_of(config, service) else { return vec![self.me] };
+        let mut owners: Vec<_> = owners.flatten().collect();
         owners.sort_unstable();
         owners.dedup();
         owners
+    }
+
+    /// The owner of each VIP of a service. `None` if this director can get the service's packets without owning a VIP.
+    pub(super) fn owners_of(
+        &self,
+        config: &Config,
+        service: &VirtualService,
+    ) -> Option<impl Iterator<Item = Option<NodeId>>> {
+        let mut vips =
+            config.vips.iter().zip(&self.owners).filter(|(vip, _)| vip.has_service(service)).peekable();
+        let may_be_routed = service.endpoints().next().is_none() && !config.routed_vips.is_empty();
+        (vips.peek().is_some() && !may_be_routed).then(|| vips.map(|(_, owner)| *owner))
     }
 
     pub(super) fn report(&self, peer: NodeId) -> Option<&HealthReport> {

@@ -22,10 +22,8 @@ pub(super) struct Delays {
 
 impl Delays {
     pub(super) fn of(config: &Config, service: &VirtualService) -> Self {
-        let own = service.realservers.iter().filter_map(|it| it.monitors.as_ref()).flatten();
-        let monitors = service.monitors.iter().chain(own);
-        let answer = monitors.clone().map(|it| it.timeout).max().unwrap_or_default();
-        let interval = monitors.map(|it| it.pace.interval).max().unwrap_or_default();
+        let answer = service.all_monitors().map(|it| it.timeout).max().unwrap_or_default();
+        let interval = service.all_monitors().map(|it| it.pace.interval).max().unwrap_or_default();
         let placement = config.cluster.as_ref().map(|it| it.dampen() + it.deadtime).unwrap_or_default();
         Self { answer, vip_move: interval + answer + TRANSIT + placement }
     }

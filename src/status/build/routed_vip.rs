@@ -145,6 +145,11 @@ fn reason(candidate: &Candidate, all: &[Candidate], services: usize) -> String {
             "{node} can serve {} of {services} services, and {} only {}",
             other.serving, candidate.node, report.serving
         ),
+        (false, _, Some((node, other)))
+            if other.serving == report.serving && other.selection != report.selection =>
+        {
+            format!("lacks realservers that serve at {node}")
+        }
         _ => "is about to advertise it".to_owned(),
     }
 }

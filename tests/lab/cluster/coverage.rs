@@ -68,6 +68,25 @@ fn a_vip_moves_with_its_connections_to_a_director_that_serves_more() {
 }
 
 #[test]
+fn directors_compare_their_checks_on_the_link_that_is_left() {
+    let cluster = start(FAST, "");
+    let mut connections = open(&cluster);
+    // The streams can be on either link. The first fault moves them to the second link.
+    for peer in ["192.168.68.201", "192.168.71.21"] {
+        accept_all(&cluster.nodes[1]);
+        cluster.until_settled();
+        let failures = || cluster.directors[1].log().matches("link_down").count();
+        let before = failures();
+        drop_packets(&cluster.nodes[1], "input", &format!("ip saddr {peer}"));
+        cut(&cluster, 1, peer);
+        until("the link is down", || failures() > before);
+    }
+    cut(&cluster, 0, DB_SERVERS);
+    cluster.until_owner(1);
+    assert_alive(&mut connections);
+}
+
+#[test]
 fn a_vip_returns_only_to_a_director_that_lacks_nothing() {
     let mut cluster = start(FAST, "");
     cluster.stop(0, Signal::SIGTERM);
@@ -83,6 +102,43 @@ fn a_vip_returns_only_to_a_director_that_lacks_nothing() {
     accept_all(&cluster.nodes[0]);
     cluster.until_owner(0);
     assert_alive(&mut connections);
+}
+
+#[test]
+fn a_frozen_director_catches_up_before_its_vip_returns() {
+    let cluster = start(FAST, "");
+    cluster.directors[0].signal(Signal::SIGSTOP);
+    until("the stream to the frozen director has ended", || cluster.has_event(1, "sync_failed", ""));
+    throughout(SETTLING, "the standby has taken over", || cluster.has_vip(1));
+    let mut connections = open(&cluster);
+    cluster.directors[0].signal(Signal::SIGCONT);
+    until("the VIP returns", || {
+        assert_alive(&mut connections);
+        !cluster.has_vip(1)
+    });
+    cluster.until_owner(0);
+    assert_alive(&mut connections);
+    until("the move is reported", || cluster.has_event(1, "connections_moved", ""));
+    assert!(cluster.has_event(1, "connections_moved", "10 of 10"));
+    assert!(!cluster.has_event(0, "vip_conflict", ""));
+}
+
+#[test]
+fn a_director_with_only_the_fallback_withdraws_a_routed_vip() {
+    let vip = "[[vip]]\nname = 'routed'\nrouted = true\naddresses = ['192.0.2.1']\n";
+    let keys = format!(
+        "vip = 'routed'\nport = 80\nforward = 'dr'\nfallback = '192.168.71.225'\nmonitor = {{ type = 'tcp', {FAST} }}"
+    );
+    let cluster = start(FAST, &[vip, &service("routed", &keys, &["'192.168.71.224'".to_owned()])].concat());
+    let advertisers = || [0, 1].map(|it| cluster.nodes[it].has_address("lvsd-vips", "192.0.2.1"));
+    until("both advertise it", || advertisers() == [true, true]);
+    cut(&cluster, 1, "192.168.71.224");
+    until("the second director withdraws it", || advertisers() == [true, false]);
+    until("the status says why", || {
+        cluster.status(0).routed_vips[0].directors[1].reason.contains("lacks realservers")
+    });
+    cut(&cluster, 0, "192.168.71.224");
+    until("both serve the fallback", || advertisers() == [true, true]);
 }
 
 #[test]
@@ -143,4 +199,19 @@ fn an_outage_is_reported_as_the_owner_sees_it() {
     until("a service without realservers is an outage", || {
         webhook.messages().iter().any(|it| it["service"] == "http")
     });
+}
+
+#[test]
+fn a_failure_of_the_standby_is_no_outage_while_the_files_differ() {
+    let cluster = start(FAST, "[[alert]]\nwebhook = 'http://192.168.71.99:8000/lvsd'\non = ['down', 'up']\n");
+    let webhook = Webhook::start(&cluster.station, 8000, None);
+    cut(&cluster, 0, DB_SERVERS);
+    cluster.until_owner(1);
+    let sender = &cluster.directors[0];
+    sender.write(&std::fs::read_to_string(sender.config()).unwrap().replace("'rr'", "'wrr'"));
+    sender.request_reload();
+    cluster.realservers[0].eth(0).cut();
+    let last = |service: &str| webhook.messages().into_iter().rfind(|it| it["service"] == service);
+    until("a real outage is reported", || last("http").is_some());
+    assert!(last("db").is_none_or(|it| it["occasion"] == "up"), "{:?}", webhook.messages());
 }

@@ -136,6 +136,37 @@ fn plain_nat_survives_the_return_of_a_vip_beside_source_nat() {
     }
 }
 
+/// The client is in the network of the realserver, and gets no answer without source NAT.
+#[test]
+fn a_deleted_service_keeps_its_source_nat_until_its_drain_ends() {
+    const SERVER: &str = "192.168.71.205:81";
+    let mut cluster = ThreeDirectors::new();
+    let keys = "vip = 'web'\nport = 81\nforward = 'nat'\nsource_nat = true\npersistent = '60s'\ndrain_timeout = '20s'";
+    let rest = three_directors::config(&three_directors::with_witness(), VIPS);
+    cluster.start_with(&(rest.clone() + &service(keys, ["'192.168.71.220:80'".into()])));
+    cluster.until_settled();
+    let mut connection = cluster.station.connect(SERVER).unwrap();
+    until("the standby has the connection", || {
+        cluster.nodes[1].run(["ipvsadm", "-Lnc"]).contains("ESTABLISHED")
+    });
+    cluster.directors.iter().for_each(|director| reload(director, &rest));
+    cluster.station.connect(SERVER).unwrap().request().unwrap();
+
+    cluster.stop(1, Signal::SIGTERM);
+    cluster.start_again(1);
+    cluster.until_settled();
+    cluster.run(0, ["vip", "move", "web", "litsha22"]);
+    cluster.until_owner(1);
+    connection.request().unwrap();
+    cluster.station.connect(SERVER).unwrap().request().unwrap();
+
+    for node in &cluster.nodes[..2] {
+        until("the rules end with the drain", || !node.run(["nft", "list", "ruleset"]).contains("service "));
+        assert_eq!(node.run(["cat", "/proc/sys/net/ipv4/vs/conntrack"]), "0\n");
+    }
+    assert!(!cluster.has_event(1, "drift_repaired", ""));
+}
+
 #[test]
 fn source_nat_has_enough_ports_for_clients_with_a_low_port() {
     let topology = Topology::new();

@@ -22,7 +22,11 @@ fn topology() -> (Topology, [Realserver; 2]) {
 
 fn start(topology: &Topology, realservers: &[Realserver]) -> Director {
     let vip = format!("[[vip]]\nname = 'web'\nrouted = true\naddresses = {VIPS:?}\nwithdraw_delay = '1s'\n");
-    let web = service("vip = 'web'\nport = 80", [realservers[0].toml(), realservers[1].toml6()]);
+    let web = service(
+        "vip = 'web'\nport = 80\non_failure = 'remove'",
+        [realservers[0].toml(), realservers[1].toml6()],
+    );
+    let web = web.replace("\"none\"", "{ type = 'tcp', interval = '1s', timeout = '1s', fall = 2 }");
     Director::start(&topology.director, &format!("{vip}\n{web}"))
 }
 
@@ -85,6 +89,8 @@ fn the_kernel_withdraws_the_route_of_a_frozen_director() {
     until("the lifetimes end", || advertised(node) == 0);
     assert_eq!(accepted(node), 2, "routers may still send packets");
     topology.client.requests(SERVERS[0], 2);
+    realservers[0].node.eth(0).cut();
     director.signal(Signal::SIGCONT);
     until("it is advertised again", || advertised(node) == 2);
+    assert!(!node.run(["ipvsadm", "-Lnt", SERVERS[0]]).contains("Route"), "a realserver has died meanwhile");
 }

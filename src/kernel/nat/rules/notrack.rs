@@ -12,8 +12,8 @@ use std::net::IpAddr;
 
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 
-use super::{Action, Match, Rule, destination_text, ip_keyword, nfproto};
-use crate::config::{Config, VirtualService};
+use super::{Action, Match, Rule, ServiceSource, destination_text, ip_keyword, nfproto};
+use crate::config::Config;
 use crate::kernel::nat::chain::Chain;
 use crate::kernel::{KernelState, is_path_check};
 use crate::support::format::listed;
@@ -98,23 +98,35 @@ pub(super) struct Notrack {
     servers: BTreeMap<ServiceId, Vec<(Endpoint, Destination)>>,
     /// The services that can also get the replies to a VIP's `snat` rule, as NTP does between two ports 123.
     shared: BTreeSet<ServiceId>,
-    with_source_nat: BTreeSet<Endpoint>,
+    /// The services with source NAT.
+    translated: Vec<ServiceId>,
 }
 
 impl Notrack {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(config: &Config, sources: &[ServiceSource]) -> Self {
         let mut notrack = Self::default();
-        if !config.bypasses_conntrack() {
+        let translated: Vec<_> =
+            sources.iter().filter(|it| it.source.is_translated()).map(|it| it.id).collect();
+        if !config.host.notrack.unwrap_or_else(|| config.tracks_connections() || !translated.is_empty()) {
             return notrack;
         }
         for service in &config.services {
             notrack.servers.extend(service.ids.iter().map(|id| (*id, service.servers().collect())));
         }
-        let translated = config.services.iter().filter(|it| it.source_nat).flat_map(VirtualService::servers);
-        notrack.with_source_nat = translated.map(|(server, _)| server).collect();
+        notrack.translated = translated;
         notrack.shared = notrack.servers.keys().copied().filter(|id| gets_replies(config, *id)).collect();
         notrack.observe([].into_iter(), &KernelState::default());
         notrack
+    }
+
+    /// The configured servers of a service, and the servers that it still has in the kernel.
+    fn servers_of(
+        &self,
+        id: ServiceId,
+        kernel: &KernelState,
+    ) -> impl Iterator<Item = (Endpoint, Destination)> + Clone {
+        let present = kernel.table.get(&id).into_iter().flat_map(|it| &it.destinations);
+        self.servers.get(&id).into_iter().flatten().copied().chain(present.map(|(server, it)| (*server, *it)))
     }
 
     /// Derives the rules again, and returns whether they have changed.
@@ -132,14 +144,7 @@ impl Notrack {
         let (mut complete, mut partial) = (Vec::new(), Vec::new());
         let mut vips = BTreeSet::new();
         for id in ids {
-            let present = kernel.table.get(&id).into_iter().flat_map(|it| &it.destinations);
-            let mut servers = self
-                .servers
-                .get(&id)
-                .into_iter()
-                .flatten()
-                .copied()
-                .chain(present.map(|(server, it)| (*server, *it)));
+            let mut servers = self.servers_of(id, kernel);
             if !servers.clone().any(is_direct) {
                 continue;
             }
@@ -152,10 +157,15 @@ impl Notrack {
                 partial.push(rule(Chain::AfterConntrack, DirectPackets::Invalid(id)));
             }
         }
+        let with_source_nat: BTreeSet<_> = self
+            .translated
+            .iter()
+            .flat_map(|id| self.servers_of(*id, kernel))
+            .map(|(server, _)| server)
+            .collect();
         let complete = [Family::V4, Family::V6].into_iter().filter_map(|family| {
             let services: Vec<_> = complete.iter().copied().filter(|it| it.family() == family).collect();
-            let except_from =
-                self.with_source_nat.iter().copied().filter(|it| it.family() == family).collect();
+            let except_from = with_source_nat.iter().copied().filter(|it| it.family() == family).collect();
             (!services.is_empty())
                 .then(|| rule(Chain::BeforeConntrack, DirectPackets::All { family, services, except_from }))
         });

@@ -1,0 +1,60 @@
+//! Keeps the source NAT of a deleted service until its drain ends.
+//!
+//! Persistent clients open new connections meanwhile, and after a move of the VIP, all connections are new to conntrack.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ipvs::ServiceId;
+
+use super::Reconciler;
+use super::desired::{Desired, sysctls};
+use super::state::State;
+use crate::config::Config;
+use crate::kernel::nat::{RuleSet, ServiceSource};
+use crate::kernel::{KernelState, Sysctl};
+use crate::support::events::Cause;
+
+/// Records the sources of a new configuration in `state`, and returns its rules. `cut` ends connections instead of draining them.
+pub fn plan_rules(
+    config: &Config,
+    desired: &mut Desired,
+    state: &mut State,
+    observed: &KernelState,
+    cut: bool,
+) -> RuleSet {
+    let used: BTreeSet<ServiceId> = observed.connections.keys().map(|(id, _)| *id).collect();
+    let is_draining = |id| {
+        !cut && !desired.services.contains_key(id) && state.services.contains_key(id) && used.contains(id)
+    };
+    let draining = state.sources.iter().filter(|it| is_draining(&it.id)).cloned().collect();
+    state.sources = Arc::new(ServiceSource::list(config, draining));
+    track_connections(desired, state);
+    RuleSet::with_sources(config, &state.sources)
+}
+
+/// Adds the sysctl that source NAT needs.
+pub(super) fn track_connections(desired: &mut Desired, state: &State) {
+    desired.tracks_for_drains =
+        state.has_source_nat() && desired.sysctls.insert(Sysctl::IpvsConntrack, true.into()).is_none();
+}
+
+impl Reconciler {
+    /// Whether a service has rules although its drain has ended.
+    pub(super) fn has_drained_sources(&self) -> bool {
+        self.state.sources.iter().any(|it| !self.state.services.contains_key(&it.id))
+    }
+
+    /// Removes the rules of services whose drain has ended.
+    pub(super) fn remove_drained_sources(&mut self, config: &Config) {
+        let mut state = self.state.clone();
+        self.desired.sysctls = sysctls(config, &self.paths);
+        let mut rules = plan_rules(config, &mut self.desired, &mut state, &self.observed, false);
+        self.save(state);
+        // Tracking ends before the rules that contain it are removed.
+        self.converge(Arc::clone(&self.observed), Cause::Reload);
+        super::plan::adapt_rules(&mut rules, &self.desired, &self.state, &self.observed);
+        self.rules = Some(rules);
+        self.request_rules();
+    }
+}
