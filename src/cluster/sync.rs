@@ -133,7 +133,7 @@ pub struct SyncThread {
     pub summaries: Summaries,
     pub calls: Calls,
     /// The IPVS destinations whose UDP flows this director does not accept from its peers.
-    pub expired: watch::Sender<Arc<Destinations>>,
+    pub removed: watch::Sender<Arc<Destinations>>,
     reporter: Reporter,
     thread: Option<JoinHandle<()>>,
 }
@@ -146,7 +146,7 @@ impl SyncThread {
         let report = reporter.subscribe();
         let summaries = Summaries::default();
         let calls = Calls::default();
-        let (expired, worker_expired) = watch::channel(Arc::default());
+        let (removed, worker_removed) = watch::channel(Arc::default());
 
         let has_source_nat = Arc::default();
         let worker = Worker {
@@ -157,7 +157,7 @@ impl SyncThread {
             reporter: reporter.clone(),
             summaries: summaries.clone(),
             calls: calls.clone(),
-            expired: worker_expired,
+            removed: worker_removed,
             connections: watch::Sender::default(),
         };
         let thread = Some(threads::spawn_runtime("sync", threads::runtime()?, worker.run())?);
@@ -168,7 +168,7 @@ impl SyncThread {
             report,
             summaries,
             calls,
-            expired,
+            removed,
             reporter,
             thread,
         })
@@ -230,7 +230,7 @@ struct Worker {
     reporter: Reporter,
     summaries: Summaries,
     calls: Calls,
-    expired: watch::Receiver<Arc<Destinations>>,
+    removed: watch::Receiver<Arc<Destinations>>,
     /// The shared state of the sync tasks. `None` while connections are not synchronised.
     connections: watch::Sender<Option<Arc<Context>>>,
 }
@@ -240,7 +240,7 @@ struct Context {
     has_source_nat: Arc<AtomicBool>,
     settings: Arc<Settings>,
     owned: watch::Receiver<BTreeSet<VipId>>,
-    expired: watch::Receiver<Arc<Destinations>>,
+    removed: watch::Receiver<Arc<Destinations>>,
     updates: broadcast::Sender<Update>,
     backup: AsyncMutex<BackupSocket>,
     /// The port of the latest dummy connection of [`BackupSocket::flush`] that the master daemon has sent.
@@ -358,7 +358,7 @@ impl Worker {
         let context = Arc::new(Context {
             has_source_nat: Arc::clone(&self.has_source_nat),
             owned: self.owned.subscribe(),
-            expired: self.expired.clone(),
+            removed: self.removed.clone(),
             updates: broadcast::Sender::new(MAX_UPDATES),
             backup: AsyncMutex::new(BackupSocket::open()?),
             flushed: watch::Sender::default(),

@@ -130,17 +130,17 @@ async fn receive(
 /// Delivers a peer's sync records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
 async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<(), PeerError> {
     let all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
-    let expired = Arc::clone(&context.expired.borrow());
+    let removed = Arc::clone(&context.removed.borrow());
     let others = all
         .into_iter()
-        .filter(|record| !own.contains(&record.virtual_address()) && !is_expired(*record, &expired));
+        .filter(|record| !own.contains(&record.virtual_address()) && !is_removed(*record, &removed));
     context.backup.lock().await.deliver(others).await.map_err(PeerError::Backup)
 }
 
-/// Whether a record is a UDP flow to a realserver that this director has expired before the sender did. The kernel would neither expire the
+/// Whether a record is a UDP flow to a realserver that this director has removed before the sender did. The kernel would neither expire the
 /// synchronised entry, nor replace it when the flow moves (`ip_vs_proc_conn`). After a takeover, the entry would lead to the dead
 /// realserver for ever.
-fn is_expired(record: Record<'_>, expired: &Destinations) -> bool {
+fn is_removed(record: Record<'_>, removed: &Destinations) -> bool {
     let Some((service, realserver)) = record.flow() else { return false };
     let all_ports = match service {
         ServiceId::Address { protocol, endpoint } => {
@@ -148,7 +148,7 @@ fn is_expired(record: Record<'_>, expired: &Destinations) -> bool {
         }
         mark @ ServiceId::Mark { .. } => mark,
     };
-    expired.contains(&(service, realserver)) || expired.contains(&(all_ports, realserver.any_port()))
+    removed.contains(&(service, realserver)) || removed.contains(&(all_ports, realserver.any_port()))
 }
 
 async fn drain(context: &Context) -> Result<(), PeerError> {

@@ -85,8 +85,8 @@ impl ClusterMember {
             overrides_version: Some(self.overrides.version.to_string()),
         });
         let removed = Arc::new(reconciler.removed().collect());
-        if *sync.expired.borrow() != removed {
-            sync.expired.send_replace(removed);
+        if *sync.removed.borrow() != removed {
+            sync.removed.send_replace(removed);
         }
     }
 }
