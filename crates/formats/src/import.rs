@@ -141,3 +141,28 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
     let (text, notes) = draft.render(&title, &first);
     Ok(Converted { text, notes: notes.sorted() })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hashing_scheduler_gets_no_flag_that_it_did_not_have() {
+        let table = [
+            (Format::Ipvsadm, "-A -t 192.0.2.1:80 -s NAME\n-a -t 192.0.2.1:80 -r 192.0.2.10:80 -g\n"),
+            (Format::Ldirectord, "virtual=192.0.2.1:80\n\treal=192.0.2.10:80 gate\n\tscheduler=NAME\n"),
+            (
+                Format::Keepalived,
+                "virtual_server 192.0.2.1 80 {\nlb_algo NAME\nlb_kind DR\nreal_server 192.0.2.10 80 {\n}\n}\n",
+            ),
+        ];
+        for (format, file) in table {
+            for (scheduler, has_key) in [("sh", true), ("mh", true), ("rr", false)] {
+                let options = Options { offline: true, ..Options::default() };
+                let text =
+                    convert_text(format, "file", &file.replace("NAME", scheduler), options).unwrap().text;
+                assert_eq!(text.replace(' ', "").contains("\nflags=[]"), has_key, "{text}");
+            }
+        }
+    }
+}
