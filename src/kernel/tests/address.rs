@@ -1,3 +1,4 @@
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
@@ -277,12 +278,10 @@ fn changes_are_noticed() {
     let links = Changes { links: true, ..nothing };
     let addresses = Changes { addresses: true, ..nothing };
     let routes = Changes { routes: true, ..nothing };
-    let both = Changes { links: true, ..addresses };
     let cases = [
         ("link add eth0 type dummy", links),
         ("addr add 192.0.2.1/24 dev eth0", Changes { routes: true, ..addresses }),
         ("addr del 192.0.2.1/24 dev eth0", Changes { routes: true, ..addresses }),
-        ("addr add 2001:db8::1/64 dev eth0", addresses),
         ("route add 203.0.113.0/24 dev lo", routes),
         ("route del 203.0.113.0/24 dev lo", routes),
         ("rule add from 203.0.113.0/24 table 7", routes),
@@ -296,13 +295,17 @@ fn changes_are_noticed() {
             "route add local 2001:db9::1/128 dev lo table local proto 108",
             Changes { local_routes: true, ..nothing },
         ),
-        ("link del eth0", both),
+        ("link del eth0", links),
     ];
     for (command, expected) in cases {
         ip(command);
         assert_eq!(notices.drain().unwrap(), expected, "{command}");
         assert_eq!(notices.drain().unwrap(), Changes::default(), "{command}, second read");
     }
+    // This case is the last one, because the kernel's duplicate address detection sends a notice from a work queue, at any later time.
+    ip("addr add 2001:db8::1/64 dev lo");
+    let notices = RefCell::new(notices);
+    eventually("the IPv6 address is noticed", || notices.borrow_mut().drain().unwrap() == addresses);
 }
 
 #[test]
