@@ -63,6 +63,18 @@ pub struct Override {
     /// Whether the override is only for this director. Any other override in the state file still has to be added to the cluster's
     /// replicated document, see [`bindings`].
     pub is_local: bool,
+    /// The names from which this director has carried the override over. The cluster's document does not have them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_names: Vec<FormerName>,
+}
+
+/// How commands named a realserver before the file changed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FormerName {
+    service: String,
+    realserver: String,
+    address: IpAddr,
+    until: Timestamp,
 }
 
 impl Override {
@@ -223,10 +235,28 @@ impl Overrides {
 
     /// Whether the same command as `other`, or a later one that replaces it, applies to its realserver, which has this `address`.
     fn covers(&self, other: &Override, address: Option<IpAddr>) -> bool {
+        self.covering(other, address).next().is_some()
+    }
+
+    fn covering(&self, other: &Override, address: Option<IpAddr>) -> impl Iterator<Item = &Override> {
         let by_address = address.and_then(|address| self.0.get(&address.to_string()));
         let by_address = by_address.into_iter().flatten().filter(|it| it.service.is_none());
         let by_name = self.0.get(&other.realserver).into_iter().flatten();
-        by_name.chain(by_address).any(|it| it.at >= other.at && it.replaces(other))
+        by_name.chain(by_address).filter(|it| it.at >= other.at && it.replaces(other))
+    }
+
+    /// Whether an `enable` has ended a carried override under a former name. A director that was stopped or cut off gets that command only
+    /// after it has carried the override over.
+    #[must_use]
+    pub fn cancels(&self, carried: &Override) -> bool {
+        let is_enabled = |name: &FormerName| {
+            let (service, realserver) = (Some(name.service.clone()), name.realserver.clone());
+            let former = Override { realserver, service, ..carried.clone() };
+            // A local override keeps its former names for good, and another realserver can get them later.
+            self.covering(&former, Some(name.address))
+                .any(|it| it.action == Action::Enable && (!carried.is_local || it.at <= Some(name.until)))
+        };
+        carried.action != Action::Enable && carried.former_names.iter().any(is_enabled)
     }
 
     pub fn retain(&mut self, mut keep: impl FnMut(&Override) -> bool) {
@@ -274,12 +304,15 @@ impl Overrides {
 
     /// Removes the local overrides that are not needed, given the cluster's overrides in `shared`.
     pub fn tidy(&mut self, shared: &Self, config: &Config, now: Timestamp) {
-        self.retain(|it| it.is_local || !shared.covers(it, None));
+        self.retain(|it| (it.is_local || !shared.covers(it, None)) && !shared.cancels(it));
         // Two passes, since an `enable` is needed until the override that it cancels is gone.
         for _ in 0..2 {
             let all = self.with(shared, now);
             let needed = all.needed(config);
-            self.retain(|it| needed.contains(it));
+            // The other directors need a carried override even if a local `enable` cancels it here.
+            let common: Self = all.iter().filter(|it| !it.is_local).cloned().collect();
+            let needed_by_others = common.needed(config);
+            self.retain(|it| needed.contains(it) || needed_by_others.contains(it));
         }
     }
 }

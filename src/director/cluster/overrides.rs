@@ -203,7 +203,8 @@ impl ClusterMember {
         }
         self.overrides.next_share = Instant::now() + CONFIRMATION;
         let add = move |all: &mut Overrides| {
-            let both = all.with(&carried, Timestamp::now());
+            let current = carried.iter().filter(|it| !all.cancels(it)).cloned().collect();
+            let both = all.with(&current, Timestamp::now());
             if document::size(&both) <= document::MAX_BYTES - RESERVE {
                 *all = both;
             }

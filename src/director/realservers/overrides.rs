@@ -38,6 +38,7 @@ impl Realservers {
             by: user,
             node: Some(node.to_owned()),
             is_local,
+            former_names: Vec::new(),
         };
         let members: Vec<_> =
             config.realservers().filter(|(service, it)| new.applies_to(service, it)).collect();

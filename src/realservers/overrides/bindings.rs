@@ -4,7 +4,7 @@
 //! reload or a restart, an override whose realserver has another name, or whose cluster is gone, is copied into the state file. From
 //! there, the director adds it to the cluster's document, unless it is local.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use ipvs::{Endpoint, ServiceId};
@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_with::{DisplayFromStr, serde_as};
 
-use super::{Action, Override, Overrides};
+use super::{Action, FormerName, Override, Overrides};
 use crate::config::{Config, VirtualService};
 
 /// The lowest [format level](failover::wire) of releases that update the bindings.
@@ -39,15 +39,20 @@ pub struct Change {
     pub before: Binding,
     /// The service and the realserver that have the override now, as `SERVICE/REALSERVER`. `None` if it has ended.
     pub carried_to: Option<String>,
+    /// The names under which the realserver stays in the file without the override, as `SERVICE/REALSERVER`.
+    stays_as: Option<String>,
 }
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Binding { service, realserver, endpoint, command, .. } = &self.before;
         write!(f, "the override of {service}/{realserver} ({command}) ")?;
-        match &self.carried_to {
-            Some(name) => write!(f, "is carried over to {name}"),
-            None => write!(f, "no longer applies to {endpoint}, because the file has changed"),
+        match (&self.carried_to, &self.stays_as) {
+            (Some(name), _) => write!(f, "is carried over to {name}"),
+            (None, Some(name)) => {
+                write!(f, "no longer applies to {name} at {endpoint}, because the file has changed")
+            }
+            (None, None) => write!(f, "no longer applies to {endpoint}, because the file has changed"),
         }
     }
 }
@@ -61,14 +66,21 @@ pub fn bind(overrides: &Overrides, config: &Config, before: &[Binding]) -> Vec<B
     }
     let index = Index::new(config);
     let is_omitted = |it: &&Binding| {
-        index.service(it).is_some_and(|service| service.is_discovered)
+        index.services(it).first().is_some_and(|service| service.is_discovered)
             && !index.endpoints.contains_key(&(&it.service, &it.realserver))
     };
-    let omitted = before.iter().filter(is_omitted).filter(|it| needed.contains(&it.command));
+    let is_needed = |it: &&Binding| {
+        needed.contains(&it.command)
+            || needed.contains(&Override { former_names: Vec::new(), ..it.command.clone() })
+    };
+    let omitted = before.iter().filter(is_omitted).filter(is_needed);
     let mut bindings: Vec<_> = omitted.cloned().collect();
     for (service, realserver) in config.realservers() {
-        let commands = overrides.history(service, realserver).into_iter().rev();
-        bindings.extend(commands.take_while(|it| it.action != Action::Enable).map(|command| Binding {
+        let history = overrides.history(service, realserver);
+        // An `enable` matters while it cancels an override. What a local `enable` cancels still applies on the other directors.
+        let enable = history.iter().copied().rfind(|it| it.action == Action::Enable && !it.is_local);
+        let commands = history.into_iter().skip_while(|it| it.action == Action::Enable);
+        bindings.extend(commands.filter(|it| Some(*it) >= enable).map(|command| Binding {
             service: service.name.to_string(),
             ids: service.ids.clone(),
             realserver: realserver.name.to_string(),
@@ -108,15 +120,20 @@ pub fn carry_over(
     for binding in bindings.iter_mut().filter(|it| !it.command.has_ended(now)) {
         let before = binding.clone();
         let Some((service, realserver, endpoint)) = index.successor(&before) else {
-            changes.push(Change { before, carried_to: None });
+            changes.push(Change { before, carried_to: None, stays_as: None });
             continue;
         };
         let name = service.name.as_str();
-        if endpoint != before.endpoint && index.names.contains_key(&(name, before.endpoint)) {
-            // The override follows the name, while its former machine stays in the service under another one.
-            changes.push(Change { before: before.clone(), carried_to: None });
+        // The override follows the names, while its former machine can stay in the file under other names.
+        for (other, member) in index.members(&before).filter(|it| *it != (name, realserver.as_str())) {
+            let there =
+                Override { service: Some(other.into()), realserver: member.into(), ..before.command.clone() };
+            if !all.covers(&there, Some(before.endpoint.address())) {
+                let stays_as = Some(format!("{other}/{member}"));
+                changes.push(Change { before: before.clone(), carried_to: None, stays_as });
+            }
         }
-        let command = Override {
+        let mut command = Override {
             service: Some(name.to_owned()),
             realserver: realserver.clone(),
             is_local: is_standalone || before.command.is_local && !before.is_standalone,
@@ -127,8 +144,14 @@ pub fn carry_over(
         } else if all.covers(&command, Some(endpoint.address())) {
             continue;
         }
+        command.former_names.push(FormerName {
+            service: before.service.clone(),
+            realserver: before.realserver.clone(),
+            address: before.endpoint.address(),
+            until: now,
+        });
         local.insert(command.clone());
-        changes.push(Change { before, carried_to: Some(format!("{name}/{realserver}")) });
+        changes.push(Change { before, carried_to: Some(format!("{name}/{realserver}")), stays_as: None });
         *binding = Binding {
             service: name.to_owned(),
             ids: service.ids.clone(),
@@ -166,19 +189,30 @@ impl<'a> Index<'a> {
         index
     }
 
-    fn service(&self, binding: &Binding) -> Option<&'a VirtualService> {
-        let by_address = || binding.ids.iter().find_map(|id| self.ids.get(id));
-        self.services.get(binding.service.as_str()).or_else(by_address).copied()
+    /// The services that have the name or an address of a binding's service, in this order.
+    fn services(&self, binding: &Binding) -> Vec<&'a VirtualService> {
+        let by_address = binding.ids.iter().filter_map(|id| self.ids.get(id));
+        let all = self.services.get(binding.service.as_str()).into_iter().chain(by_address);
+        let mut seen = BTreeSet::new();
+        all.copied().filter(|it| seen.insert(it.name.as_str())).collect()
+    }
+
+    /// The names of service and realserver under which the endpoint of a binding is in its [services](Self::services).
+    fn members(&self, binding: &Binding) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let services = self.services(binding).into_iter().map(|it| it.name.as_str());
+        services.filter_map(|service| Some((service, *self.names.get(&(service, binding.endpoint))?)))
     }
 
     /// The service, name and endpoint that the realserver of a binding has now. An equal name counts before an equal address.
     fn successor(&self, binding: &Binding) -> Option<(&'a VirtualService, String, Endpoint)> {
-        let (service, name) = (self.service(binding)?, binding.realserver.as_str());
-        if let Some(endpoint) = self.endpoints.get(&(service.name.as_str(), name)) {
-            return Some((service, name.to_owned(), *endpoint));
-        }
-        let renamed = self.names.get(&(service.name.as_str(), binding.endpoint)).copied();
-        let name = renamed.or_else(|| service.is_discovered.then_some(name))?;
-        Some((service, name.to_owned(), binding.endpoint))
+        let name = binding.realserver.as_str();
+        self.services(binding).into_iter().find_map(|service| {
+            if let Some(endpoint) = self.endpoints.get(&(service.name.as_str(), name)) {
+                return Some((service, name.to_owned(), *endpoint));
+            }
+            let renamed = self.names.get(&(service.name.as_str(), binding.endpoint)).copied();
+            let name = renamed.or_else(|| service.is_discovered.then_some(name))?;
+            Some((service, name.to_owned(), binding.endpoint))
+        })
     }
 }

@@ -53,6 +53,7 @@ pub fn read(cib: &Cib) -> Overrides {
                 by: by.clone(),
                 node: node.clone(),
                 is_local: false,
+                former_names: Vec::new(),
             }));
         }
     }

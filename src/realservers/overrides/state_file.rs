@@ -63,6 +63,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Overrid
             by: None,
             node: None,
             is_local: true,
+            former_names: Vec::new(),
         }));
     }
     Ok(overrides.into_iter().collect())

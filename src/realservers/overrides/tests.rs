@@ -43,6 +43,7 @@ fn run(commands: &[&str]) -> [Overrides; 2] {
             by: Some("alice".into()),
             node: Some("lb1".into()),
             is_local: command.starts_with("local "),
+            former_names: Vec::new(),
         };
         if new.is_local { &mut local } else { &mut shared }.set(new);
     }
@@ -69,7 +70,7 @@ fn the_latest_command_counts_and_only_what_is_needed_stays() {
         (&["drain http/a", "5 http/a", "enable http/a"], ",,", 0),
         (&["drain 10.0.0.1", "enable http/a"], ",,Drain", 2),
         (&["drain http/a", "enable 10.0.0.1"], ",,", 0),
-        (&["drain a", "local enable http/a"], ",,", 0),
+        (&["drain a", "local enable http/a"], ",,", 2),
         (&["local drain http/a", "enable a"], ",,", 0),
         (&["enable a", "local drain http/a"], "Drain,,", 1),
         (&["drain http/gone", "drain gone"], ",,", 0),
@@ -138,5 +139,51 @@ fn another_override_returns_after_a_limited_one() {
         let overrides = serde_json::from_value::<State>(json).unwrap().overrides;
         assert_eq!(effects(&overrides), effects(&later));
         assert_eq!(effects(&overrides.with(&Overrides::default(), end)), expected);
+    }
+}
+
+/// Replaces `FILE` with `text` after these commands. Returns the new configuration, the director's overrides and the reload's notes.
+fn reload(commands: &[&str], text: &str) -> (Config, Overrides, Vec<String>) {
+    let ([mut local, shared], now) = (run(commands), Timestamp::now());
+    let mut bound = bindings::bind(&local.with(&shared, now), &config(), &[]);
+    let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
+    let changes = bindings::carry_over(&mut bound, &mut local, &shared, &config, now);
+    local.tidy(&shared, &config, now);
+    (config, local, changes.iter().map(ToString::to_string).collect())
+}
+
+#[test]
+fn a_rename_does_not_revive_an_override_whose_end_the_director_has_missed() {
+    let renamed = FILE.replace("'http'", "'www'").replace("'a'", "'b'");
+    let table = [
+        (["drain http/a", "enable http/a"], 0),
+        (["local drain http/a", "enable a"], 0),
+        (["drain http/a", "enable mail/a"], 1),
+    ];
+    for (commands, left) in table {
+        let (config, mut local, _) = reload(&commands[..1], &renamed);
+        local.tidy(&run(&commands)[1], &config, Timestamp::now());
+        assert_eq!(local.iter().count(), left, "{commands:?}");
+    }
+}
+
+#[test]
+fn a_rename_keeps_an_exception_from_a_wider_override() {
+    let (_, local, _) = reload(&["drain 10.0.0.1", "enable http/a"], &FILE.replace("'http'", "'www'"));
+    let carried: Vec<_> = local.iter().map(|it| (it.action, it.service.as_deref())).collect();
+    assert_eq!(carried, [(Action::Enable, Some("www"))]);
+}
+
+#[test]
+fn a_reused_service_name_moves_no_override_silently() {
+    let text = FILE.replace("'http'", "'www'").replace("'mail'", "'http'");
+    let table = [
+        ("{ name = 'a', address = '10.0.0.1' }", "no longer applies to www/a at 10.0.0.1:80"),
+        ("'10.0.0.9'", "is carried over to www/a"),
+    ];
+    for (entry, expected) in table {
+        let text = text.replace("'10.0.0.1:2525', 'mail.example.com'", entry);
+        let (.., notes) = reload(&["drain http/a"], &text);
+        assert!(notes.len() == 1 && notes[0].contains(expected), "{notes:?}");
     }
 }

@@ -10,7 +10,17 @@ use crate::realservers::overrides::{Action, Override};
 /// As an earlier release has set it.
 fn word(realserver: &str, action: Action) -> Override {
     let (service, realserver) = (Some("web".to_owned()), realserver.to_owned());
-    Override { at: None, realserver, service, action, until: None, by: None, node: None, is_local: true }
+    Override {
+        at: None,
+        realserver,
+        service,
+        action,
+        until: None,
+        by: None,
+        node: None,
+        is_local: true,
+        former_names: Vec::new(),
+    }
 }
 
 fn save(store: &Store, state: &State) -> Result<(), StoreError> {

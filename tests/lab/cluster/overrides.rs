@@ -155,3 +155,28 @@ fn an_override_is_carried_to_new_names_or_its_end_is_reported() {
         cluster.status(0).findings.iter().any(|it| it.code == "override_ended")
     });
 }
+
+#[test]
+fn a_rename_undoes_no_enable() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start();
+    cluster.until_settled();
+    let rename = |cluster: &ThreeDirectors, name: &str, running: usize| {
+        let file = config(CLUSTER, VIPS).replace("\"http\"", name);
+        assert!(cluster.directors[..running].iter().all(|it| it.reload(&file).status.success()));
+        file
+    };
+    realserver(&cluster, 0, "drain http rs1");
+    realserver(&cluster, 0, "enable http rs1 --local");
+    rename(&cluster, "'www'", 3);
+    until("no problem is left", || (0..3).all(|index| cluster.status(index).problems.is_empty()));
+    until_weights(&cluster, [Some(1), Some(0), Some(0)]);
+
+    cluster.stop(2, Signal::SIGTERM);
+    cluster.until_dc(&[0, 1]);
+    realserver(&cluster, 0, "enable www rs1");
+    cluster.directors[2].write(&rename(&cluster, "'shop'", 2));
+    cluster.start_again(2);
+    until("no problem is left", || cluster.status(2).problems.is_empty());
+    until_weights(&cluster, [Some(1); 3]);
+}

@@ -14,6 +14,7 @@ fn command(number: u32, action: Action) -> Override {
         by: Some("alice".into()),
         node: Some("director1".into()),
         is_local: false,
+        former_names: Vec::new(),
     }
 }
 
