@@ -332,6 +332,12 @@ impl<K: Ord + Clone> Checker<K> {
         self.checks.contains_key(&id) || self.cross_checks.is_running(id) || self.rechecks.is_running(id)
     }
 
+    /// Whether a check that [`poll`](Self::poll) has returned belongs to a recheck.
+    #[must_use]
+    pub fn is_recheck(&self, id: CheckId) -> bool {
+        self.rechecks.is_running(id)
+    }
+
     /// The virtual service of each realserver whose health depends on the check.
     pub fn groups(&self, id: CheckId) -> impl Iterator<Item = &Arc<str>> {
         let check = self.checks.get(&id).filter(|check| !check.is_advisory());

@@ -42,6 +42,7 @@ pub struct Prober {
 
 impl Prober {
     /// Creates a prober that runs `max_programs` monitor programs at the same time, and one more for each service.
+    /// Rechecks have further slots.
     #[must_use]
     pub fn new(max_programs: usize) -> Self {
         Self { tls_configs: Arc::default(), programs: exec::Programs::new(max_programs) }

@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::sleep_until;
 
@@ -45,7 +45,7 @@ pub struct Counters {
     pub lateness: Histogram,
     /// How long the health checks took, by virtual service. A check shared by several realservers counts once for each of them.
     pub durations: BTreeMap<Arc<str>, Histogram>,
-    /// How many checks are running, not counting idle checks that hold a connection.
+    /// How many checks are running, not counting idle checks that hold a connection and programs that wait for their turn.
     pub in_flight: usize,
     /// How many idle checks hold a connection.
     pub held: usize,
@@ -111,13 +111,33 @@ enum Command<K> {
 pub struct HeldConnection {
     id: CheckId,
     reports: mpsc::Sender<(CheckId, Outcome)>,
+    /// When the check was requested, if it is a recheck.
+    pub(crate) recheck: Option<Instant>,
+    /// The runner's number of checks that wait for their turn.
+    waiting: watch::Sender<usize>,
+}
+
+/// Counts a check as waiting until the wait ends or the check is aborted.
+struct WaitGuard<'a>(&'a watch::Sender<usize>);
+
+impl Drop for WaitGuard<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|count| *count -= 1);
+    }
 }
 
 impl HeldConnection {
     /// Creates the handle by which a health check that holds a connection open sends interim results to `reports`.
     #[must_use]
-    pub const fn new(id: CheckId, reports: mpsc::Sender<(CheckId, Outcome)>) -> Self {
-        Self { id, reports }
+    pub fn new(id: CheckId, reports: mpsc::Sender<(CheckId, Outcome)>) -> Self {
+        Self { id, reports, recheck: None, waiting: watch::Sender::default() }
+    }
+
+    /// Awaits the check's turn. Meanwhile the check has no file descriptor, and does not count towards the limit of concurrent checks.
+    pub(crate) async fn wait<T>(&self, turn: impl Future<Output = T>) -> T {
+        self.waiting.send_modify(|count| *count += 1);
+        let _guard = WaitGuard(&self.waiting);
+        turn.await
     }
 
     /// Reports an interim result. Unless the result is inconclusive, the connection is still open, which counts towards rise and fall.
@@ -156,6 +176,7 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
             running: JoinSet::new(),
             abort_handles: BTreeMap::new(),
             held: BTreeSet::new(),
+            waiting: watch::Sender::default(),
             report_sender,
             reports,
             changes: BTreeMap::new(),
@@ -209,6 +230,8 @@ struct Runner<K, P> {
     abort_handles: BTreeMap<CheckId, AbortHandle>,
     /// The running checks that hold a connection.
     held: BTreeSet<CheckId>,
+    /// The number of running checks that wait for a slot, or for the program of another check.
+    waiting: watch::Sender<usize>,
     report_sender: mpsc::Sender<(CheckId, Outcome)>,
     reports: mpsc::Receiver<(CheckId, Outcome)>,
     /// The next batch of health changes to send, merged per checked host.
@@ -231,6 +254,7 @@ where
     ) {
         // One timer for all iterations, because most of them do not change its deadline.
         let mut timer = pin!(sleep_until(now().into()));
+        let mut waiting = self.waiting.subscribe();
         loop {
             self.collect_changes();
             // Report that all checks have fresh results only after all health changes are sent, or the caller would act on stale health.
@@ -240,7 +264,8 @@ where
             {
                 let _ = renewal.send(());
             }
-            let timeout = self.checker.poll_timeout().filter(|_| self.in_flight() < self.limit);
+            let is_at_limit = self.in_flight() >= self.limit;
+            let timeout = self.checker.poll_timeout().filter(|_| !is_at_limit);
             if let Some(timeout) = timeout.map(Into::into).filter(|&timeout| timeout != timer.deadline()) {
                 timer.as_mut().reset(timeout);
             }
@@ -256,13 +281,14 @@ where
                     Err(_) => return,
                 },
                 () = timer.as_mut(), if timeout.is_some() => self.start_due_checks(),
+                Ok(()) = waiting.changed(), if is_at_limit => {}
             }
         }
     }
 
     /// How many running checks count towards the limit of concurrent checks.
     fn in_flight(&self) -> usize {
-        self.running.len().saturating_sub(self.held.len())
+        self.running.len().saturating_sub(self.held.len() + *self.waiting.borrow())
     }
 
     fn start_due_checks(&mut self) {
@@ -270,7 +296,12 @@ where
         while self.in_flight() < self.limit {
             let Some(check) = self.checker.poll(now) else { return };
             let id = check.id;
-            let held = HeldConnection::new(id, self.report_sender.clone());
+            let held = HeldConnection {
+                id,
+                reports: self.report_sender.clone(),
+                recheck: self.checker.is_recheck(id).then_some(check.due),
+                waiting: self.waiting.clone(),
+            };
             let probe = (self.probe)(check.address, check.monitor, held);
             self.abort_handles.insert(id, self.running.spawn(async move { (id, probe.await) }));
             self.counters.lateness.record(now.saturating_duration_since(check.due));

@@ -24,7 +24,14 @@ const MAX_SILENT_WAIT: Duration = Duration::from_secs(10);
 pub(super) struct Programs {
     slots: Arc<Slots>,
     /// The last run of each program that checks several hosts at once.
-    groups: Mutex<HashMap<Exec, Arc<tokio::sync::Mutex<GroupRun>>>>,
+    groups: Mutex<HashMap<Exec, Arc<Group>>>,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    regular: tokio::sync::Mutex<GroupRun>,
+    /// The start time and result of the last run for rechecks, which do not wait for a regular run.
+    recheck: tokio::sync::Mutex<Option<(Instant, Run)>>,
 }
 
 #[derive(Debug, Default)]
@@ -75,8 +82,16 @@ impl Programs {
             let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(groups.entry(exec.clone()).or_default())
         };
+        if let Some(requested) = held.recheck {
+            let mut last = held.wait(group.recheck.lock()).await;
+            let fresh = match last.take().filter(|(start, _)| start.into_std() >= requested) {
+                Some(fresh) => fresh,
+                None => (Instant::now(), self.run(attempt, exec, hosts, held).await),
+            };
+            return result(&last.insert(fresh).1, hosts, attempt.address.ip());
+        }
         // Wait while the shared monitor program runs for another host, since that run checks this host too.
-        let mut group = group.lock().await;
+        let mut group = held.wait(group.regular.lock()).await;
         let is_used = !group.used_by.insert(attempt.address);
         let is_usable = |end: Instant| end >= attempt.start || (!is_used && end.elapsed() < attempt.interval);
         if let Some((_, run)) = group.last.as_ref().filter(|(end, _)| is_usable(*end)) {
@@ -95,7 +110,7 @@ impl Programs {
         hosts: &BTreeSet<IpAddr>,
         held: &HeldConnection,
     ) -> Run {
-        let mut slot = pin!(self.slots.acquire(exec.service()));
+        let mut slot = pin!(held.wait(self.slots.acquire(exec.service(), held.recheck.is_some())));
         // The program keeps its place in the queue. If it gave up, the same programs could miss their turn in each interval.
         let _slot = loop {
             if let Ok(slot) = timeout(attempt.timeout.min(MAX_SILENT_WAIT), &mut slot).await {
@@ -156,7 +171,10 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::{AgentReport, Check, CheckId, CheckTiming, Monitor, Origin, Outcome, Prober};
+    use crate::{
+        AgentReport, Check, CheckId, CheckTiming, CheckerHandle, HealthChange, Monitor, Origin, Outcome,
+        Prober, Target,
+    };
 
     /// Checks 192.0.2.10 with a shell script.
     async fn run_script(script: &str, append_host: bool) -> Outcome {
@@ -243,6 +261,64 @@ mod tests {
         assert_eq!((outcome.detail.as_str(), outcome.is_inconclusive), ("did not end within 1s", false));
         let report = received.try_recv().unwrap().1;
         assert_eq!((report.detail.as_str(), report.is_inconclusive), ("no free slot for /bin/sh", true));
+    }
+
+    /// Checks a target for each monitor, `limit` at a time and without shared slots. Returns when the first target is up.
+    async fn watch(monitors: Vec<Monitor>, limit: usize) -> (CheckerHandle<u8>, Changes) {
+        let prober = Arc::new(Prober::new(0));
+        let (handle, mut changes, task) =
+            CheckerHandle::new(1, limit.try_into().unwrap(), move |address, monitor, held| {
+                let prober = Arc::clone(&prober);
+                async move { prober.check(address, &monitor, held).await }
+            });
+        tokio::spawn(task);
+        handle.watch(targets(monitors)).await;
+        changes.recv().await;
+        (handle, changes)
+    }
+
+    type Changes = mpsc::Receiver<Vec<HealthChange<u8>>>;
+
+    fn targets(monitors: Vec<Monitor>) -> Vec<(u8, Target)> {
+        let target = |(host, mut monitor): (u8, Monitor)| {
+            (monitor.pace.fast_interval, monitor.timeout) =
+                (Duration::from_millis(10), Duration::from_secs(600));
+            (host, Target::new(([192, 0, 2, host], 80).into(), vec![Arc::new(monitor)]))
+        };
+        (10..).zip(monitors).map(target).collect()
+    }
+
+    async fn passes_recheck(handle: &CheckerHandle<u8>, changes: &mut Changes) -> Option<bool> {
+        handle.recheck(vec![10]).await;
+        loop {
+            let changes = timeout(Duration::from_secs(20), changes.recv()).await.ok()??;
+            if let Some(recheck) = changes.iter().find_map(|it| it.findings.recheck) {
+                return recheck.passed;
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_recheck_does_not_use_a_run_that_began_before_it() {
+        let directory = tempfile::tempdir().unwrap();
+        // The first two runs pass, and the second one is slow.
+        let script = format!("cd {}; mkdir 1 || {{ mkdir 2 && sleep 2; }}", directory.path().display());
+        let monitor = script_monitor(&script, Hosts::All([[192, 0, 2, 10].into()].into()));
+        let (handle, mut changes) = watch(vec![monitor], 9).await;
+        while !directory.path().join("2").exists() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(passes_recheck(&handle, &mut changes).await, Some(false));
+    }
+
+    #[tokio::test]
+    async fn programs_that_hang_or_wait_delay_no_recheck() {
+        let mut monitors = vec![script_monitor("exit 0", Hosts::None)];
+        let (handle, mut changes) = watch(monitors.clone(), 2).await;
+        monitors.extend(vec![script_monitor("exec sleep 60", Hosts::None); 3]);
+        handle.watch(targets(monitors)).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert_eq!(passes_recheck(&handle, &mut changes).await, Some(true));
     }
 
     #[tokio::test]
