@@ -122,7 +122,7 @@ impl Driver {
         let mut core = Core::new(settings.core.clone(), now, hard_state, documents, seed);
         for (vip, lease) in leases.iter() {
             core.resume(vip, lease.end());
-            handovers.acquired(vip);
+            handovers.acquired(vip, lease);
         }
         let session = NonZeroU64::new(u64::from_ne_bytes(random()?)).unwrap_or(NonZeroU64::MIN);
         let nodes = settings.core.count();
@@ -297,7 +297,7 @@ impl Driver {
                     let released = self.core.was_released_by_owner(vip);
                     match self.leases.begin(vip, self.core.lease(vip).unwrap_or_default()) {
                         Some(lease) => {
-                            self.handovers.acquired(vip);
+                            self.handovers.acquired(vip, lease);
                             let is_synced =
                                 released && self.settings.sync.as_ref().is_some_and(|sync| sync.connections);
                             let resets = if is_synced { now() + DROP_RESETS } else { BootTime::default() };

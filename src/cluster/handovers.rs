@@ -5,7 +5,7 @@
 //! 3. `sync::sender` sends the last messages of the kernel's master daemon. The next owner's `sync::receiver` delivers them to its kernel
 //!    and acknowledges them.
 //! 4. The former owner's heartbeats stop requesting the VIP, and the next owner gets the lease.
-//! 5. While the next owner serves the VIP, `sync::inventory` adds any connections that it still lacks.
+//! 5. While the next owner serves the VIP, `sync::inventory` adds any connections that it still lacks, and drops resets until then.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -15,6 +15,7 @@ use failover::{BootTime, NodeId, VipId};
 
 use super::os::Waker;
 use super::sync::Vips;
+use crate::kernel::lease_filter::Lease;
 
 /// The upper bound of the handover timeout, which is otherwise half the deadtime. Nobody serves the VIP during a handover.
 const MAX_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,14 +37,14 @@ impl Handovers {
     }
 
     /// Tells the sync thread that this node owns a VIP, and cancels any pending handover of the VIP.
-    pub(super) fn acquired(&mut self, vip: VipId) {
+    pub(super) fn acquired(&mut self, vip: VipId, lease: Lease) {
         self.pending.remove(&vip);
-        self.vips.set_owned(vip, true);
+        self.vips.set_owned(vip, Some(lease));
     }
 
     /// Tells the sync thread that this node no longer owns a VIP.
     pub(super) fn released(&self, vip: VipId) {
-        self.vips.set_owned(vip, false);
+        self.vips.set_owned(vip, None);
     }
 
     /// Transfers the connections of a VIP that this node does not serve any more, unless the transfer is already in progress.

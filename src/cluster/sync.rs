@@ -46,6 +46,7 @@ use tokio::task::JoinSet;
 use super::peers::message::Message;
 use super::peers::{Calls, PeerError, Settings, Summaries, listener};
 use crate::kernel::Destinations;
+use crate::kernel::lease_filter::Lease;
 use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
 use crate::support::events::Events;
 use crate::support::threads;
@@ -94,7 +95,7 @@ impl fmt::Debug for Handover {
 #[derive(Debug)]
 enum Request {
     /// Tells the sync thread that this node has acquired or released a VIP.
-    SetOwned(VipId, bool),
+    SetOwned(VipId, Option<Lease>),
     HandOver(Handover),
 }
 
@@ -110,9 +111,9 @@ impl Vips {
         (Self(requests), inbox)
     }
 
-    /// Tells the sync thread whether this node owns a VIP.
-    pub fn set_owned(&self, vip: VipId, is_owned: bool) {
-        drop(self.0.send(Request::SetOwned(vip, is_owned)));
+    /// Tells the sync thread with which lease this node owns a VIP, if it does.
+    pub fn set_owned(&self, vip: VipId, lease: Option<Lease>) {
+        drop(self.0.send(Request::SetOwned(vip, lease)));
     }
 
     /// Transfers the connections of a VIP that this node does not serve any more. Calls `done` when the next owner has them, or as soon as
@@ -134,6 +135,8 @@ pub struct SyncThread {
     pub calls: Calls,
     /// The IPVS destinations whose UDP flows this director does not accept from its peers.
     pub removed: watch::Sender<Arc<Destinations>>,
+    /// The [format level](failover::wire) of the cluster.
+    pub format_level: watch::Sender<u8>,
     reporter: Reporter,
     thread: Option<JoinHandle<()>>,
 }
@@ -147,6 +150,7 @@ impl SyncThread {
         let summaries = Summaries::default();
         let calls = Calls::default();
         let (removed, worker_removed) = watch::channel(Arc::default());
+        let format_level = watch::Sender::default();
 
         let has_source_nat = Arc::default();
         let worker = Worker {
@@ -158,6 +162,7 @@ impl SyncThread {
             summaries: summaries.clone(),
             calls: calls.clone(),
             removed: worker_removed,
+            format_level: format_level.subscribe(),
             connections: watch::Sender::default(),
         };
         let thread = Some(threads::spawn_runtime("sync", threads::runtime()?, worker.run())?);
@@ -169,6 +174,7 @@ impl SyncThread {
             summaries,
             calls,
             removed,
+            format_level,
             reporter,
             thread,
         })
@@ -226,7 +232,8 @@ struct Worker {
     has_source_nat: Arc<AtomicBool>,
     settings: watch::Receiver<Mode>,
     requests: mpsc::UnboundedReceiver<Request>,
-    owned: watch::Sender<BTreeSet<VipId>>,
+    owned: watch::Sender<BTreeMap<VipId, Lease>>,
+    format_level: watch::Receiver<u8>,
     reporter: Reporter,
     summaries: Summaries,
     calls: Calls,
@@ -239,7 +246,8 @@ struct Worker {
 struct Context {
     has_source_nat: Arc<AtomicBool>,
     settings: Arc<Settings>,
-    owned: watch::Receiver<BTreeSet<VipId>>,
+    owned: watch::Receiver<BTreeMap<VipId, Lease>>,
+    format_level: watch::Receiver<u8>,
     removed: watch::Receiver<Arc<Destinations>>,
     updates: broadcast::Sender<Update>,
     backup: AsyncMutex<BackupSocket>,
@@ -359,6 +367,7 @@ impl Worker {
             has_source_nat: Arc::clone(&self.has_source_nat),
             owned: self.owned.subscribe(),
             removed: self.removed.clone(),
+            format_level: self.format_level.clone(),
             updates: broadcast::Sender::new(MAX_UPDATES),
             backup: AsyncMutex::new(BackupSocket::open()?),
             flushed: watch::Sender::default(),
@@ -398,10 +407,10 @@ impl Worker {
                 Some(request) = self.requests.recv() => request,
             };
             match request {
-                Request::SetOwned(vip, is_owned) => {
+                Request::SetOwned(vip, lease) => {
                     self.owned.send_modify(|owned| {
-                        if is_owned {
-                            owned.insert(vip);
+                        if let Some(lease) = lease {
+                            owned.insert(vip, lease);
                         } else {
                             owned.remove(&vip);
                         }
@@ -482,7 +491,7 @@ impl Context {
     }
 
     fn owned(&self) -> BTreeSet<VipId> {
-        self.owned.borrow().clone()
+        self.owned.borrow().keys().copied().collect()
     }
 }
 

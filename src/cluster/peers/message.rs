@@ -23,6 +23,7 @@
 //! | 15   | `ReportPart`   | whether it is the last part (1), part                         |
 //! | 16   | `Inventory`    | records                                                       |
 //! | 17   | `Compare`      | VIPs (4 each)                                                 |
+//! | 18   | `Active`       | connections (8)                                               |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -37,7 +38,7 @@ const FLOW_BYTES: usize = 1 + 4 * (16 + 2) + 4;
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 18;
+const KINDS: u8 = 19;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / FLOW_BYTES;
 
@@ -53,6 +54,8 @@ pub(in crate::cluster) enum Message {
     Owned { total: u64, vips: Vec<VipId> },
     /// How many connections of the sending director's VIPs the receiving director has.
     Synced(u64),
+    /// How many connections of the following `Synced` are active, unless all are. Needs format level 4.
+    Active(u64),
     /// The sending director has stopped serving a VIP, and all its connections were sent.
     HandOver(VipId),
     /// Acknowledges a handover: the next owner's kernel has the connections of the VIP.
@@ -62,7 +65,7 @@ pub(in crate::cluster) enum Message {
     /// Connections that the master sync daemon had not sent when the sending director stopped serving their VIP. The receiver may own the
     /// VIP already.
     Remaining(Vec<u8>),
-    /// A part of all connections of VIPs that were handed over. Needs format level 4.
+    /// A part of all connections of VIPs that were handed over. An empty part follows each `HandOver`. Needs format level 4.
     Inventory(Vec<u8>),
     /// Ends the inventory of these VIPs. The receiver adds the connections that it lacks, and answers with a `Moved` for each VIP.
     Compare(Vec<VipId>),
@@ -103,6 +106,7 @@ impl Message {
                 [&[3], &total.to_be_bytes()[..], &vips].concat()
             }
             Self::Synced(connections) => [&[4], &connections.to_be_bytes()[..]].concat(),
+            Self::Active(connections) => [&[18], &connections.to_be_bytes()[..]].concat(),
             Self::HandOver(id) => [&[5], &vip(id)[..]].concat(),
             Self::HandedOver(id) => [&[6], &vip(id)[..]].concat(),
             Self::Received { vip: id, connections } => {
@@ -158,6 +162,7 @@ impl Message {
             13 => Self::Call,
             14 => Self::SubscribeReports,
             17 => Self::Compare(reader.vips()?),
+            18 => Self::Active(reader.u64()?),
             _ => return None,
         };
         let is_list = matches!(message, Self::Owned { .. } | Self::Flows(_) | Self::Compare(_));
@@ -247,6 +252,7 @@ mod tests {
             Message::Owned { total: 1204, vips: vec![vip, VipId::of("mail")] },
             Message::Owned { total: 0, vips: Vec::new() },
             Message::Synced(u64::MAX),
+            Message::Active(7),
             Message::HandOver(vip),
             Message::HandedOver(vip),
             Message::Received { vip, connections: 7 },

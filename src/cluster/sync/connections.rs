@@ -8,7 +8,7 @@ use std::time::Instant;
 use failover::stream::MAX_BODY;
 use healthcheck::ProbeMark;
 use ipvs::sync::{Record, append, message_records, records};
-use ipvs::{Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId, ServiceListing};
+use ipvs::{Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId};
 use tokio::sync::watch;
 
 use super::daemons::FLUSH_ADDRESSES;
@@ -62,6 +62,15 @@ pub(super) async fn keep_reading(context: Arc<Context>) -> anyhow::Result<()> {
     }
 }
 
+/// A number of connections.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Tally {
+    /// The active connections and the UDP flows. For a fwmark service, the kernel's counters also include closed connections.
+    pub(super) all: u64,
+    /// The open connections of TCP and SCTP.
+    pub(super) active: u64,
+}
+
 /// A filter that matches the IPVS connections of a set of VIPs.
 #[derive(Clone, Debug)]
 pub(super) struct OwnConnections {
@@ -93,22 +102,27 @@ impl OwnConnections {
 
     /// The number of connections that can continue after their VIP moves.
     pub(super) fn count(&self, listing: &Listing) -> u64 {
-        let count = |service: &ServiceListing| {
+        self.tally(listing).all
+    }
+
+    pub(super) fn tally(&self, listing: &Listing) -> Tally {
+        let mut tally = Tally::default();
+        for service in &listing.services {
             // IPVS counts established and half-open connections as active. UDP has neither state, so its flows count as inactive.
             let counts_inactive = match service.id {
                 ServiceId::Address { endpoint, .. } if !self.addresses.contains(&endpoint.address()) => {
-                    return 0;
+                    continue;
                 }
-                ServiceId::Mark { .. } if self.addresses.is_empty() || is_path_check(service.id) => return 0,
+                ServiceId::Mark { .. } if self.addresses.is_empty() || is_path_check(service.id) => continue,
                 ServiceId::Address { protocol, .. } => protocol == Protocol::Udp,
                 ServiceId::Mark { .. } => true,
             };
-            let destinations = service.destinations.iter();
-            destinations
-                .map(|it| u64::from(it.active) + if counts_inactive { it.inactive.into() } else { 0 })
-                .sum::<u64>()
-        };
-        listing.services.iter().map(count).sum()
+            for it in &service.destinations {
+                tally.active += u64::from(it.active);
+                tally.all += u64::from(it.active) + if counts_inactive { it.inactive.into() } else { 0 };
+            }
+        }
+        tally
     }
 }
 
@@ -189,7 +203,7 @@ mod tests {
     use std::num::NonZeroU32;
 
     use ipvs::sync::messages;
-    use ipvs::{Destination, DestinationListing, Family, Scheduler, Service, Statistics};
+    use ipvs::{Destination, DestinationListing, Family, Scheduler, Service, ServiceListing, Statistics};
 
     use super::*;
 

@@ -10,12 +10,14 @@ use std::time::{Duration, Instant};
 use failover::VipId;
 use ipvs::ServiceId;
 use ipvs::sync::{Record, records};
-use tokio::task::JoinSet;
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::Context;
-use super::inventory::{Comparison, compare};
+use super::connections::Tally;
+use super::inventory::{Comparison, Inventory};
 use super::report::{Moved, State};
+use super::sender::COMPARE_LEVEL;
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
 use crate::cluster::peers::{Peer, PeerError};
@@ -30,11 +32,17 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn run(context: Arc<Context>, peer: Peer) -> anyhow::Result<()> {
     let mut first_link = 0;
     loop {
+        let mut inventory = Inventory::default();
         let result = async {
             let (reader, writer) = stream::connect(first_link, &context.settings, &peer).await?;
-            receive(&context, &peer, reader, writer).await
+            receive(&context, &peer, &mut inventory, reader, writer).await
         };
         let Err(error) = result.await;
+        if inventory.vips().next().is_some() {
+            inventory.vips().for_each(|vip| context.reporter.uncompared(&context.settings, vip, &peer.name));
+            // A part of the inventory still saves connections, but its numbers would be wrong.
+            tokio::spawn(add_missing(Arc::clone(&context), inventory));
+        }
         if let PeerError::Backup(_) = error {
             return Err(error.into());
         }
@@ -65,21 +73,19 @@ fn reason(context: &Context, error: &PeerError) -> String {
 async fn receive(
     context: &Arc<Context>,
     peer: &Peer,
+    inventory: &mut Inventory,
     mut reader: Reader,
     mut writer: Writer,
 ) -> Result<Infallible, PeerError> {
     writer.send(&Message::Subscribe).await?;
     let mut is_accepted = false;
-    let (mut inventory, mut comparisons) = (Vec::new(), JoinSet::new());
+    let mut handed_over = None;
+    let (results, mut compared) = mpsc::unbounded_channel();
     loop {
         let message = tokio::select! {
             message = timeout(SILENCE_TIMEOUT, reader.receive()) => message,
-            Some(Ok(Comparison { missing, answers })) = comparisons.join_next() => {
-                deliver(context, &missing, &BTreeSet::new()).await?;
-                drain(context).await?;
-                for answer in &answers {
-                    writer.send(answer).await?;
-                }
+            Some(Moved { vip, to, synced, total, .. }) = compared.recv() => {
+                writer.send(&Message::Moved { vip, to, synced, total }).await?;
                 continue;
             }
         };
@@ -95,10 +101,14 @@ async fn receive(
             }
             Message::Flows(flows) => context.add_service_flows(flows).await?,
             Message::Remaining(records) => deliver(context, &records, &BTreeSet::new()).await?,
-            Message::Inventory(records) => inventory.extend(records),
+            Message::Inventory(records) => {
+                if let Some(vip) = handed_over.take() {
+                    inventory.begin(context, vip);
+                }
+                inventory.records.extend(records);
+            }
             Message::Compare(vips) => {
-                let (context, inventory) = (Arc::clone(context), std::mem::take(&mut inventory));
-                comparisons.spawn_blocking(move || compare(&context, &vips, &inventory));
+                tokio::spawn(finish_handover(Arc::clone(context), inventory.take(&vips), results.clone()));
             }
             Message::CopyComplete => {
                 drain(context).await?;
@@ -106,13 +116,18 @@ async fn receive(
             }
             Message::Owned { total, vips } => {
                 let vips = vips.into_iter().collect();
-                let synced = context.own_connections(&vips).count(&context.listings.latest());
+                let Tally { all: synced, active } =
+                    context.own_connections(&vips).tally(&context.listings.latest());
                 context
                     .reporter
                     .receiving(peer.id, |direction| direction.set_counts(synced, total, Instant::now()));
+                if active != synced && *context.format_level.borrow() >= COMPARE_LEVEL {
+                    writer.send(&Message::Active(active)).await?;
+                }
                 writer.send(&Message::Synced(synced)).await?;
             }
             Message::HandOver(vip) => {
+                handed_over = Some(vip);
                 drain(context).await?;
                 writer.send(&Message::HandedOver(vip)).await?;
                 writer.send(&Message::Received { vip, connections: count(context, vip).await }).await?;
@@ -124,6 +139,28 @@ async fn receive(
             // Ignore other message kinds: only a later lvsd release sends them to the receiving director.
             _ => {}
         }
+    }
+}
+
+/// Adds the connections of an inventory that the kernel lacks, and returns the result for each VIP.
+async fn add_missing(context: Arc<Context>, inventory: Inventory) -> anyhow::Result<Vec<Moved>> {
+    let shared = Arc::clone(&context);
+    let Comparison { missing, moved } =
+        tokio::task::spawn_blocking(move || inventory.compare(&shared)).await?;
+    deliver(&context, &missing, &BTreeSet::new()).await?;
+    drain(&context).await?;
+    Ok(moved)
+}
+
+/// Completes a handover and passes its results to the stream. Outlives the stream, because a former owner that stops waits only briefly.
+async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: mpsc::UnboundedSender<Moved>) {
+    match add_missing(Arc::clone(&context), inventory).await {
+        Ok(all) => {
+            for unsent in all.into_iter().filter_map(|moved| results.send(moved).err()) {
+                context.report_moved(unsent.0);
+            }
+        }
+        Err(error) => tracing::warn!(%error, "cannot add the connections of a VIP's former owner"),
     }
 }
 

@@ -237,6 +237,14 @@ impl Reporter {
         }
     }
 
+    /// Records that the stream from a VIP's former owner ended before this director had the list of its connections.
+    pub(super) fn uncompared(&self, settings: &Settings, vip: VipId, from: &str) {
+        if let Some(vip) = settings.vips.iter().find(|known| known.id == vip) {
+            let what = format!("its connections were not compared with those of {from}, so some can break");
+            self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
+        }
+    }
+
     pub(super) fn moved(&self, settings: &Settings, moved: Moved) {
         let vip = settings.vips.iter().find(|vip| vip.id == moved.vip);
         let peer = settings.peers.iter().find(|peer| peer.id == moved.to);

@@ -12,12 +12,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use healthcheck::NAT_SOURCES;
-use ipvs::sync::{append, records};
+use ipvs::sync::{Record, append, records};
 use ipvs::{Connection, ConnectionEntry, Listing};
 use tokio::sync::mpsc;
 
 use super::RETRY;
-use super::connections::{MAX_RECORDS, OwnConnections, Services};
+use super::connections::{MAX_RECORDS, OwnConnections, Services, Tally};
 
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// How many batches of records may be queued for sending.
@@ -41,7 +41,7 @@ pub(super) enum Selection {
 pub(super) enum Scanned {
     Records(Vec<u8>),
     /// A pass has ended. It has seen this many open, long-lived connections to realservers of the IPVS table.
-    Pass(u64),
+    Pass(Tally),
 }
 
 /// The results of a running scan. The channel closes at the end, and dropping it cancels the scan.
@@ -51,6 +51,25 @@ pub(super) fn start(own: OwnConnections, listing: Arc<Listing>, selection: Selec
     let (sender, scan) = mpsc::channel(MAX_WAITING);
     tokio::task::spawn_blocking(move || Scanner::new(own, &listing, selection, sender).run());
     scan
+}
+
+/// The connections for which the master daemon has sent an update during a scan. The scan's record of such a connection can be older,
+/// because it waits until its batch is full, and the peer's kernel keeps whichever state arrives last.
+#[derive(Default)]
+pub(super) struct Updated {
+    hasher: RandomState,
+    keys: HashSet<u64>,
+}
+
+impl Updated {
+    pub(super) fn add(&mut self, updates: &[u8]) {
+        self.keys.extend(records(updates).flatten().map(|record| self.hasher.hash_one(record.key())));
+    }
+
+    /// The records of a scan whose connections had no update.
+    pub(super) fn others<'a>(&self, scanned: &'a [u8]) -> impl Iterator<Item = Record<'a>> {
+        records(scanned).flatten().filter(|record| !self.keys.contains(&self.hasher.hash_one(record.key())))
+    }
 }
 
 struct Scanner {
@@ -108,8 +127,8 @@ impl Scanner {
     }
 
     /// Sends the selected connections that are new or have another state. Returns the number for [`Scanned::Pass`].
-    fn read(&mut self, lines: impl BufRead) -> io::Result<u64> {
-        let (mut bytes, mut batch, mut long_lived) = (Vec::new(), Vec::new(), 0);
+    fn read(&mut self, lines: impl BufRead) -> io::Result<Tally> {
+        let (mut bytes, mut batch, mut long_lived) = (Vec::new(), Vec::new(), Tally::default());
         for line in lines.split(b'\n').take_while(|_| !self.sender.is_closed()) {
             let line = line?;
             // The first line has the column titles, and is not parsed as a connection.
@@ -121,8 +140,10 @@ impl Scanner {
             entry.append_record(forward, mark, &mut bytes);
             let Some(Ok(record)) = records(&bytes).next() else { continue };
             let has_realserver = self.services.has_realserver(record);
-            long_lived +=
-                u64::from(record.is_open() && has_realserver == Some(true) && entry.expires >= LONG_LIVED);
+            if record.is_open() && has_realserver == Some(true) && entry.expires >= LONG_LIVED {
+                long_lived.all += 1;
+                long_lived.active += u64::from(record.flow().is_none());
+            }
             let is_selected = match self.selection {
                 Selection::All => true,
                 Selection::HalfOpen => entry.is_half_open(),
@@ -163,6 +184,20 @@ mod tests {
             let Ok(Scanned::Records(batch)) = scan.try_recv() else { return 0 };
             records(&batch).count()
         })
+    }
+
+    #[test]
+    fn an_update_replaces_the_scanned_record_of_its_connection() {
+        let record = |port, state| {
+            let (line, mut bytes) =
+                (format!("TCP C6336401 {port} C0000201 0050 C000020A 1F90 {state} 60"), Vec::new());
+            ConnectionEntry::parse(&line).unwrap().append_record(ipvs::Forward::Route, 0, &mut bytes);
+            bytes
+        };
+        let (mut updated, scanned) =
+            (Updated::default(), [1000, 1001].map(|port| record(port, "ESTABLISHED")));
+        updated.add(&record(1000, "FIN_WAIT"));
+        assert!(updated.others(&scanned.concat()).map(Record::bytes).eq([&scanned[1]]));
     }
 
     #[test]

@@ -8,12 +8,14 @@ use std::time::{Duration, Instant};
 
 use failover::{NodeId, VipId};
 use ipvs::Listing;
+use ipvs::sync::append;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::sleep;
 
+use super::connections::Tally;
 use super::report::{Moved, State};
-use super::scan::{Scan, Scanned, Selection};
+use super::scan::{Scan, Scanned, Selection, Updated};
 use super::shortfall::{Copied, Counts, Shortfall};
 use super::{Context, Handover, Stream, Update, schedule};
 use crate::cluster::peers::PeerError;
@@ -26,7 +28,8 @@ use crate::kernel::is_path_check;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum time between two copies after lost updates. Reading the connection table takes a long time on kernels before 6.14.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
-/// The lowest [format level](failover::wire) at which the next owner of a VIP answers the message `Compare`.
+/// The lowest [format level](failover::wire) at which the next owner of a VIP answers the message `Compare`, and
+/// peers send `Active`.
 pub const COMPARE_LEVEL: u8 = 4;
 
 /// Sends the connections of this director to another one, until the stream ends.
@@ -44,6 +47,7 @@ pub(super) async fn serve(context: &Context, peer: NodeId, reader: Reader, write
         handovers,
         pending: BTreeMap::new(),
         copy: None,
+        updated: Updated::default(),
         remaining: None,
         inventory: None,
         moved: BTreeSet::new(),
@@ -53,6 +57,9 @@ pub(super) async fn serve(context: &Context, peer: NodeId, reader: Reader, write
         last_message: now,
         needs_copy: false,
         shortfall: Shortfall::default(),
+        active_shortfall: Shortfall::default(),
+        long_lived_active: 0,
+        synced_active: None,
         compared: Weak::new(),
     };
     let Err(error) = sender.run(reader, requests).await;
@@ -81,6 +88,7 @@ struct Sender<'a> {
     pending: BTreeMap<VipId, Handover>,
     /// A running copy of the connection table.
     copy: Option<Scan>,
+    updated: Updated,
     /// A running table scan for those connections of moved VIPs that the master daemon has not sent.
     remaining: Option<Scan>,
     /// A running table scan for all connections of the VIPs in `moved`, which follows `remaining`.
@@ -97,6 +105,13 @@ struct Sender<'a> {
     /// Whether the peer needs another full copy of the connection table, because it has missed updates.
     needs_copy: bool,
     shortfall: Shortfall,
+    /// Compares only the active connections. Among all, their loss can hide behind UDP flows and closed connections of fwmark services,
+    /// whose copies expire later than the originals.
+    active_shortfall: Shortfall,
+    /// How many long-lived connections of `last_copy` were active.
+    long_lived_active: u64,
+    /// The peer's message `Active`, until the next `Synced`.
+    synced_active: Option<u64>,
     /// The listing of the last comparison of counts. A large IPVS table is listed less often than the peer reports.
     compared: Weak<Listing>,
 }
@@ -139,14 +154,28 @@ impl Sender<'_> {
 
     async fn on_copied(&mut self, scanned: Option<Scanned>) -> Result<(), PeerError> {
         match scanned {
-            Some(Scanned::Records(records)) => self.writer.send(&Message::Records(records)).await?,
+            Some(Scanned::Records(scanned)) => {
+                let (own, mut current) = (self.context.own_connections(&self.context.owned()), Vec::new());
+                for record in self.updated.others(&scanned) {
+                    // If a VIP has moved during a repair, the peer gets newer states from the next owner.
+                    if !self.last_copy.is_repair
+                        || own.contains(record.virtual_address(), record.is_mark_template())
+                    {
+                        append(&mut current, record);
+                    }
+                }
+                self.writer.send(&Message::Records(current)).await?;
+            }
             Some(Scanned::Pass(long_lived)) => {
-                self.last_copy.long_lived = long_lived;
+                (self.last_copy.long_lived, self.long_lived_active) = (long_lived.all, long_lived.active);
                 self.update_stream(|stream| stream.is_complete = true);
             }
             None => {
                 (self.copy, self.last_copy.end) = (None, Instant::now());
+                self.updated = Updated::default();
                 self.shortfall.on_copied(self.last_copy);
+                self.active_shortfall
+                    .on_copied(Copied { long_lived: self.long_lived_active, ..self.last_copy });
                 self.writer.send(&Message::CopyComplete).await?;
                 self.context.reporter.sending(self.peer, |direction| direction.set_state(State::Complete));
             }
@@ -186,7 +215,8 @@ impl Sender<'_> {
     }
 
     fn on_synced(&mut self, synced: u64, now: Instant) {
-        let (listing, total) = (self.context.listings.latest(), self.total());
+        let (listing, Tally { all: total, active }) = (self.context.listings.latest(), self.total());
+        let synced_active = self.synced_active.take().unwrap_or(synced);
         self.context.reporter.sending(self.peer, |direction| direction.set_counts(synced, total, now));
         // The peer's connection count is meaningless while a table copy is in progress.
         if self.copy.is_some() || self.compared.as_ptr() == Arc::as_ptr(&listing) {
@@ -196,6 +226,8 @@ impl Sender<'_> {
         let services = listing.services.iter().filter(|service| !is_path_check(service.id));
         let scheduled = services.map(|service| service.statistics.connections).sum();
         let missing = self.shortfall.compare(Counts { synced, total, scheduled });
+        let active = Counts { synced: synced_active, total: active, scheduled };
+        let missing = missing.max(self.active_shortfall.compare(active));
         self.context.reporter.sending(self.peer, |direction| direction.missing = missing);
     }
 
@@ -224,7 +256,12 @@ impl Sender<'_> {
 
     async fn on_update(&mut self, update: Result<Update, RecvError>) -> Result<(), PeerError> {
         match update {
-            Ok(Update::Records(records)) => self.writer.send(&Message::Records(records.to_vec())).await,
+            Ok(Update::Records(records)) => {
+                if self.copy.is_some() {
+                    self.updated.add(&records);
+                }
+                self.writer.send(&Message::Records(records.to_vec())).await
+            }
             Ok(Update::Moved(Moved { vip, to, synced, total, .. })) => {
                 self.writer.send(&Message::Moved { vip, to, synced, total }).await
             }
@@ -243,6 +280,7 @@ impl Sender<'_> {
         self.last_message = now;
         self.update_stream(|stream| stream.last_message = now);
         match message {
+            Message::Active(active) => self.synced_active = Some(active),
             Message::Synced(synced) => self.on_synced(synced, now),
             Message::HandedOver(vip) => drop(self.pending.remove(&vip)),
             Message::Moved { vip, synced, total, .. } => {
@@ -265,8 +303,8 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn total(&self) -> u64 {
-        self.context.own_connections(&self.context.owned()).count(&self.context.listings.latest())
+    fn total(&self) -> Tally {
+        self.context.own_connections(&self.context.owned()).tally(&self.context.listings.latest())
     }
 
     async fn report(&mut self) -> Result<(), PeerError> {
@@ -276,13 +314,13 @@ impl Sender<'_> {
         let is_due = if self.needs_copy {
             self.last_copy.start.elapsed() >= COPY_INTERVAL
         } else {
-            self.shortfall.needs_repair(Instant::now())
+            [&self.shortfall, &self.active_shortfall].iter().any(|it| it.needs_repair(Instant::now()))
         };
         if is_due && self.copy.is_none() {
             self.begin_copy(!self.needs_copy);
         }
         let vips = self.context.owned().into_iter().collect();
-        self.writer.send(&Message::Owned { total: self.total(), vips }).await
+        self.writer.send(&Message::Owned { total: self.total().all, vips }).await
     }
 
     /// Sends the connections of VIPs that this node does not serve any more.
@@ -312,6 +350,10 @@ impl Sender<'_> {
         for handover in handovers {
             self.writer.send(&Message::HandOver(handover.vip)).await?;
             self.pending.insert(handover.vip, handover);
+            if self.can_compare {
+                // An empty part announces the inventory, so that the peer drops resets until it has the rest.
+                self.writer.send(&Message::Inventory(Vec::new())).await?;
+            }
         }
         // The master daemon has not sent half-open connections, and may have left out more if the flush timed out. Send them after the
         // handover, since scanning the table can take longer than the VIP may go unserved.

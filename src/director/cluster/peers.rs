@@ -84,6 +84,7 @@ impl ClusterMember {
             health: peers.report(),
             overrides_version: Some(self.overrides.version.to_string()),
         });
+        sync.format_level.send_replace(self.handle.report.borrow().view.format_level);
         let removed = Arc::new(reconciler.removed().collect());
         if *sync.removed.borrow() != removed {
             sync.removed.send_replace(removed);

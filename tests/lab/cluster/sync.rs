@@ -171,14 +171,19 @@ fn lose_copies(cluster: &ThreeDirectors, index: usize, count: usize) {
         let entry = ConnectionEntry { expires: 1, ..ConnectionEntry::parse(line).unwrap() };
         assert!(entry.append_record(ipvs::Forward::Masquerade, 0, &mut records));
     }
-    let message = messages(1, ipvs::sync::records(&records).map(Result::unwrap)).remove(0);
+    deliver(cluster, index, &records);
+    until("the copies have expired", || established(cluster, index).len() == count - 3);
+}
+
+/// Sends sync records to the backup daemon of a director.
+fn deliver(cluster: &ThreeDirectors, index: usize, records: &[u8]) {
+    let message = messages(1, ipvs::sync::records(records).map(Result::unwrap)).remove(0);
     cluster.nodes[index].enter(|| {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
         socket.set_multicast_if_v4(&Ipv4Addr::new(169, 254, 7, 1)).unwrap();
         socket.set_multicast_ttl_v4(0).unwrap();
         socket.send_to(&message, &SocketAddr::from(([224, 0, 0, 81], 8848)).into()).unwrap();
     });
-    until("the copies have expired", || established(cluster, index).len() == count - 3);
 }
 
 #[test]
@@ -202,6 +207,49 @@ fn lost_copies_are_repaired_when_the_owner_stops() {
     cluster.until_owner(1);
     assert_eq!(idle.iter_mut().filter_map(|it| it.request().ok()).count(), 12);
     until("the move is reported", || cluster.has_event(1, "connections_moved", "12 of 12"));
+}
+
+#[test]
+fn lost_copies_are_repaired_among_closed_connections_of_a_firewall_mark() {
+    let mut cluster = ThreeDirectors::new();
+    let service = "\n[[service]]\nname = 'mark'\nfwmark = 1\nforward = 'nat'\nrealservers = ['192.168.71.220']\nmonitor = 'none'";
+    cluster.start_with(&(config(CLUSTER, VIPS) + service));
+    cluster.until_settled();
+    // The copy of a closed connection expires later than the original.
+    let mut records = Vec::new();
+    for port in 1000..1005 {
+        let line = format!("TCP C6336401 {port} C0A847CD 0438 C0A847DC 0438 TIME_WAIT 600");
+        assert!(ConnectionEntry::parse(&line).unwrap().append_record(
+            ipvs::Forward::Masquerade,
+            1,
+            &mut records
+        ));
+    }
+    deliver(&cluster, 1, &records);
+    let _idle = [(); 12].map(|()| cluster.client.connect(&format!("{VIP}:80")).unwrap());
+    lose_copies(&cluster, 1, 12);
+    until("the standby has all copies again", || established(&cluster, 1).len() == 12);
+}
+
+#[test]
+fn a_slow_comparison_delays_resets_and_an_unfinished_one_is_reported() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_with(&config(&with_witness(), VIPS));
+    cluster.until_settled();
+    let _idle = [(); 12].map(|()| cluster.client.connect(&format!("{VIP}:80")).unwrap());
+    until("the standby has all copies", || established(&cluster, 1).len() == 12);
+    // The messages of the handover pass, but the inventory does not.
+    drop_packets(&cluster.nodes[0], "output", "tcp sport 694 meta length > 400");
+    let stop = Instant::now();
+    cluster.directors[0].signal(Signal::SIGTERM);
+    cluster.until_owner(1);
+    let closed = format!("{VIP}:9").parse().unwrap();
+    until("the next owner sends resets", || {
+        let result = cluster.client.enter(|| TcpStream::connect_timeout(&closed, Duration::from_millis(200)));
+        result.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+    });
+    assert!(stop.elapsed() > Duration::from_millis(4500), "{:?}", stop.elapsed());
+    assert!(cluster.has_event(1, "sync_failed", "were not compared"));
 }
 
 const VIP6: &str = "fd00:71::205";
