@@ -62,7 +62,7 @@ pub use probe::Prober;
 pub use redaction::{REDACTED, percent_decoded, redact};
 pub use rise_fall::{Health, RiseFall, Streak};
 #[cfg(feature = "io")]
-pub use runner::{CheckerHandle, Counters, HeldConnection, Histogram, Overview};
+pub use runner::{CheckContext, CheckerHandle, Counters, Histogram, Overview};
 pub use secret::Secret;
 pub use serving_set::{
     Decision, Member, MemberState, MinServing, OnFailure, Override, Policy, Reason, ServingSet, Status,

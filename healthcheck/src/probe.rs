@@ -31,7 +31,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::tls::TlsConfigs;
 use crate::shortage::{self, SHORTAGE};
-use crate::{Check, Code, HeldConnection, Monitor, Origin, Outcome, Reply, dialer, passwords, redact};
+use crate::{Check, CheckContext, Code, Monitor, Origin, Outcome, Reply, dialer, passwords, redact};
 
 /// Runs health checks. It holds what they share: TLS configurations, read when first needed, and the limit on concurrent monitor programs.
 #[derive(Debug)]
@@ -55,10 +55,10 @@ impl Prober {
     }
 
     /// Runs a check once. It ends within the monitor's timeout, whatever the server does. Programs and UDP checks can take a second longer.
-    /// The timeout of a program begins when a slot is free; a long wait is reported to `held`.
+    /// The timeout of a program begins when a slot is free; a long wait is reported to `context`.
     ///
-    /// Only [`Check::Idle`] continues, until its connection is lost. Meanwhile it reports the open connection to `held` in each interval.
-    pub async fn check(&self, address: SocketAddr, monitor: &Monitor, held: HeldConnection) -> Outcome {
+    /// Only [`Check::Idle`] continues, until its connection is lost. Meanwhile it reports the open connection to `context` in each interval.
+    pub async fn check(&self, address: SocketAddr, monitor: &Monitor, context: CheckContext) -> Outcome {
         let attempt = Attempt::new(address, monitor);
         // The futures are boxed, or every check would take as much memory as the largest type of check.
         let result = match &monitor.check {
@@ -72,8 +72,8 @@ impl Prober {
             Check::Ping => Box::pin(ping::check(&attempt)).await,
             Check::Dns(dns) => Box::pin(dns::check(&attempt, dns)).await,
             Check::Smtp(smtp) => Box::pin(smtp::check(&attempt, smtp)).await,
-            Check::Exec(exec) => Box::pin(self.programs.check(&attempt, exec, &held)).await,
-            Check::Idle => Box::pin(idle::check(&attempt, monitor.pace.interval, &held)).await,
+            Check::Exec(exec) => Box::pin(self.programs.check(&attempt, exec, &context)).await,
+            Check::Idle => Box::pin(idle::check(&attempt, monitor.pace.interval, &context)).await,
             Check::Agent(agent) => Box::pin(agent::check(&attempt, agent)).await,
         };
         let (Ok(mut result) | Err(mut result)) = result;

@@ -108,7 +108,7 @@ enum Command<K> {
 
 /// Lets a check that holds a connection, or waits for a slot, report results before it ends.
 #[derive(Debug)]
-pub struct HeldConnection {
+pub struct CheckContext {
     id: CheckId,
     reports: mpsc::Sender<(CheckId, Outcome)>,
     /// When the check was requested, if it is a recheck.
@@ -126,7 +126,7 @@ impl Drop for WaitGuard<'_> {
     }
 }
 
-impl HeldConnection {
+impl CheckContext {
     /// Creates the handle by which a health check that holds a connection open sends interim results to `reports`.
     #[must_use]
     pub fn new(id: CheckId, reports: mpsc::Sender<(CheckId, Outcome)>) -> Self {
@@ -162,7 +162,7 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
         probe: P,
     ) -> (Self, mpsc::Receiver<Vec<HealthChange<K>>>, impl Future<Output = ()> + Send + 'static)
     where
-        P: Fn(SocketAddr, Arc<Monitor>, HeldConnection) -> F + Send + 'static,
+        P: Fn(SocketAddr, Arc<Monitor>, CheckContext) -> F + Send + 'static,
         F: Future<Output = Outcome> + Send + 'static,
     {
         let (commands, command_receiver) = mpsc::channel(QUEUE_LENGTH);
@@ -244,7 +244,7 @@ struct Runner<K, P> {
 impl<K, P, F> Runner<K, P>
 where
     K: Ord + Clone,
-    P: Fn(SocketAddr, Arc<Monitor>, HeldConnection) -> F,
+    P: Fn(SocketAddr, Arc<Monitor>, CheckContext) -> F,
     F: Future<Output = Outcome> + Send + 'static,
 {
     async fn run(
@@ -296,13 +296,13 @@ where
         while self.in_flight() < self.limit {
             let Some(check) = self.checker.poll(now) else { return };
             let id = check.id;
-            let held = HeldConnection {
+            let context = CheckContext {
                 id,
                 reports: self.report_sender.clone(),
                 recheck: self.checker.is_recheck(id).then_some(check.due),
                 waiting: self.waiting.clone(),
             };
-            let probe = (self.probe)(check.address, check.monitor, held);
+            let probe = (self.probe)(check.address, check.monitor, context);
             self.abort_handles.insert(id, self.running.spawn(async move { (id, probe.await) }));
             self.counters.lateness.record(now.saturating_duration_since(check.due));
         }

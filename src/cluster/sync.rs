@@ -33,7 +33,6 @@ mod shortfall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -92,6 +91,17 @@ impl fmt::Debug for Handover {
     }
 }
 
+/// What the director tells the sync thread. Unlike new settings, a change ends no stream.
+#[derive(Debug, Default)]
+pub struct Inputs {
+    /// The IPVS destinations whose UDP flows this director does not accept from its peers.
+    pub removed: Arc<Destinations>,
+    /// The [format level](failover::wire) of the cluster.
+    pub format_level: u8,
+    /// Whether a service has source NAT. Its connections need their conntrack entries.
+    pub has_source_nat: bool,
+}
+
 #[derive(Debug)]
 enum Request {
     /// Tells the sync thread that this node has acquired or released a VIP.
@@ -125,18 +135,13 @@ impl Vips {
 
 /// A handle that ends the sync thread when dropped. The kernel's sync daemons keep running for the next lvsd process.
 pub struct SyncThread {
-    /// Whether a service has source NAT. Its connections need their conntrack entries.
-    pub has_source_nat: Arc<AtomicBool>,
     /// Sends new settings to the sync thread. `None` only during `drop`.
     settings: Option<watch::Sender<Mode>>,
     pub vips: Vips,
     pub report: watch::Receiver<Arc<Report>>,
     pub summaries: Summaries,
     pub calls: Calls,
-    /// The IPVS destinations whose UDP flows this director does not accept from its peers.
-    pub removed: watch::Sender<Arc<Destinations>>,
-    /// The [format level](failover::wire) of the cluster.
-    pub format_level: watch::Sender<u8>,
+    pub inputs: watch::Sender<Inputs>,
     reporter: Reporter,
     thread: Option<JoinHandle<()>>,
 }
@@ -149,32 +154,26 @@ impl SyncThread {
         let report = reporter.subscribe();
         let summaries = Summaries::default();
         let calls = Calls::default();
-        let (removed, worker_removed) = watch::channel(Arc::default());
-        let format_level = watch::Sender::default();
+        let inputs = watch::Sender::default();
 
-        let has_source_nat = Arc::default();
         let worker = Worker {
-            has_source_nat: Arc::clone(&has_source_nat),
             settings: current_settings,
             requests: inbox,
             owned: watch::Sender::default(),
             reporter: reporter.clone(),
             summaries: summaries.clone(),
             calls: calls.clone(),
-            removed: worker_removed,
-            format_level: format_level.subscribe(),
+            inputs: inputs.subscribe(),
             connections: watch::Sender::default(),
         };
         let thread = Some(threads::spawn_runtime("sync", threads::runtime()?, worker.run())?);
         Ok(Self {
-            has_source_nat,
             settings: Some(settings),
             vips: Vips(requests),
             report,
             summaries,
             calls,
-            removed,
-            format_level,
+            inputs,
             reporter,
             thread,
         })
@@ -229,26 +228,22 @@ enum Mode {
 }
 
 struct Worker {
-    has_source_nat: Arc<AtomicBool>,
     settings: watch::Receiver<Mode>,
     requests: mpsc::UnboundedReceiver<Request>,
     owned: watch::Sender<BTreeMap<VipId, Lease>>,
-    format_level: watch::Receiver<u8>,
+    inputs: watch::Receiver<Inputs>,
     reporter: Reporter,
     summaries: Summaries,
     calls: Calls,
-    removed: watch::Receiver<Arc<Destinations>>,
     /// The shared state of the sync tasks. `None` while connections are not synchronised.
     connections: watch::Sender<Option<Arc<Context>>>,
 }
 
 /// The state that the connection sync tasks of all peers share.
 struct Context {
-    has_source_nat: Arc<AtomicBool>,
     settings: Arc<Settings>,
     owned: watch::Receiver<BTreeMap<VipId, Lease>>,
-    format_level: watch::Receiver<u8>,
-    removed: watch::Receiver<Arc<Destinations>>,
+    inputs: watch::Receiver<Inputs>,
     updates: broadcast::Sender<Update>,
     backup: AsyncMutex<BackupSocket>,
     /// The port of the latest dummy connection of [`BackupSocket::flush`] that the master daemon has sent.
@@ -364,10 +359,8 @@ impl Worker {
     async fn synchronise(&mut self, settings: Arc<Settings>) -> anyhow::Result<()> {
         let daemons = tokio::task::spawn_blocking(Daemons::start).await??;
         let context = Arc::new(Context {
-            has_source_nat: Arc::clone(&self.has_source_nat),
             owned: self.owned.subscribe(),
-            removed: self.removed.clone(),
-            format_level: self.format_level.clone(),
+            inputs: self.inputs.clone(),
             updates: broadcast::Sender::new(MAX_UPDATES),
             backup: AsyncMutex::new(BackupSocket::open()?),
             flushed: watch::Sender::default(),
@@ -456,7 +449,7 @@ impl Context {
 
     /// Lists the conntrack entries of services with `source_nat` at these VIPs.
     async fn service_flows(&self, vips: &BTreeSet<VipId>) -> Vec<ServiceFlow> {
-        if !self.has_source_nat.load(Ordering::Relaxed) {
+        if !self.inputs.borrow().has_source_nat {
             return Vec::new();
         }
         let addresses = self.settings.addresses(vips);

@@ -199,7 +199,7 @@ pub(crate) mod tests {
         tokio::spawn(async move { while server.accept().await.is_ok() {} });
         let lacks_file = async || {
             let prober = Arc::clone(&checks.prober.lock().unwrap());
-            let held = healthcheck::HeldConnection::new(healthcheck::CheckId::default(), mpsc::channel(1).0);
+            let held = healthcheck::CheckContext::new(healthcheck::CheckId::default(), mpsc::channel(1).0);
             prober.check(address, &config.services[0].monitors[0], held).await.detail.contains("cannot read")
         };
         assert!(!lacks_file().await);

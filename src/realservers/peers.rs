@@ -27,10 +27,10 @@ use healthcheck::{Health, Status};
 use super::health::{HealthRecord, HealthTracker, Key};
 use crate::config::{Config, VirtualService};
 use failure::{Delays, Failure};
-use rechecks::Rechecks;
-use report::{Answer, MAX_FAILURES, RequestId};
+use rechecks::RecheckRequests;
+use report::{MAX_FAILURES, RecheckAnswer, RequestId};
 
-pub use directors::{Directors, Peer};
+pub use directors::{DirectorSet, Peer};
 pub use report::{FailureReport, HealthReport, ServiceReport};
 
 /// How long alerts follow the last report of a director after its stream has ended. A restart of the owner must not begin or end an outage.
@@ -39,12 +39,12 @@ const RECONNECTION: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub struct PeerHealth {
     /// `None` while this director decides alone: without a cluster, or if a node has an earlier release.
-    directors: Option<Directors>,
+    directors: Option<DirectorSet>,
     failures: BTreeMap<Key, Failure>,
     last_request: RequestId,
     /// When each open request of another director arrived.
     arrivals: BTreeMap<RequestId, Instant>,
-    rechecks: Rechecks,
+    rechecks: RecheckRequests,
     report: Arc<HealthReport>,
     /// The last report of each other director, and when that director was last connected.
     recent: BTreeMap<NodeId, (Arc<HealthReport>, Instant)>,
@@ -64,7 +64,7 @@ struct Update<'a> {
     now: Instant,
     config: &'a Config,
     health: &'a HealthTracker,
-    directors: &'a Directors,
+    directors: &'a DirectorSet,
     failures: BTreeMap<Key, Failure>,
     arrivals: BTreeMap<RequestId, Instant>,
     report: HealthReport,
@@ -84,7 +84,7 @@ impl PeerHealth {
         now: Instant,
         config: &Config,
         health: &HealthTracker,
-        directors: Option<Directors>,
+        directors: Option<DirectorSet>,
     ) -> Actions {
         let Some(directors) = directors else {
             *self = Self::new(self.last_request);
@@ -184,8 +184,9 @@ impl PeerHealth {
                         self.rechecks.result(now, key, record, arrival.max(record.since), true)
                     }
                 };
-                let answer = passed
-                    .map_or(Answer::Pending, |passed| if passed { Answer::Passed } else { Answer::Failed });
+                let answer = passed.map_or(RecheckAnswer::Pending, |passed| {
+                    if passed { RecheckAnswer::Passed } else { RecheckAnswer::Failed }
+                });
                 update.report.answers.insert(*request, answer);
             }
             let failure = |owner| directors.report(owner)?.failure(&service.name, endpoint);

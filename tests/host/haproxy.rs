@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use healthcheck::{AgentReport, CheckId, HeldConnection, Override, Prober};
+use healthcheck::{AgentReport, CheckContext, CheckId, Override, Prober};
 use lvsd::config::Config;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UnixStream};
@@ -95,7 +95,7 @@ async fn effect_in_lvsd(advice: &mut AgentReport, line: &str) -> Effect {
         address.port()
     );
     let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes()).unwrap();
-    let (prober, held) = (Prober::new(1), HeldConnection::new(CheckId::default(), mpsc::channel(1).0));
+    let (prober, held) = (Prober::new(1), CheckContext::new(CheckId::default(), mpsc::channel(1).0));
     let check = Box::pin(prober.check(address, &config.services[0].monitors[0], held));
     let (outcome, ()) = tokio::join!(check, answer(&agent, line));
     *advice = advice.after(outcome.reply.unwrap_or_default());

@@ -14,7 +14,7 @@ use self::slots::Slots;
 use super::{Attempt, ProbeResult, Result};
 use crate::child::{End, Program, Run, run};
 use crate::shortage::{self, SHORTAGE};
-use crate::{Code, Exec, HeldConnection, Hosts, Reply, Share, WeightSource};
+use crate::{CheckContext, Code, Exec, Hosts, Reply, Share, WeightSource};
 
 /// How long a program waits for a slot at most before the wait is reported, and again after each report.
 const MAX_SILENT_WAIT: Duration = Duration::from_secs(10);
@@ -54,14 +54,14 @@ impl Programs {
 
     /// Checks a host with a monitor program. The result's detail is how the program ended and the first line of its output, which mon calls
     /// the summary.
-    pub(super) async fn check(&self, attempt: &Attempt<'_>, exec: &Exec, held: &HeldConnection) -> Result {
+    pub(super) async fn check(&self, attempt: &Attempt<'_>, exec: &Exec, context: &CheckContext) -> Result {
         let host = attempt.address.ip();
         let hosts = match &exec.hosts {
             Hosts::None => BTreeSet::new(),
             Hosts::Own => [host].into(),
-            Hosts::All(hosts) => return Ok(self.check_group(attempt, exec, hosts, held).await),
+            Hosts::All(hosts) => return Ok(self.check_group(attempt, exec, hosts, context).await),
         };
-        let run = self.run(attempt, exec, &hosts, held).await;
+        let run = self.run(attempt, exec, &hosts, context).await;
         let mut result = result(&run, &hosts, host);
         if let Some(reply) = exec.weight.and_then(|source| reply(&run, source)) {
             result.code = if reply.is_up == Some(false) { Code::ExecFail } else { Code::ExecOk };
@@ -76,28 +76,28 @@ impl Programs {
         attempt: &Attempt<'_>,
         exec: &Exec,
         hosts: &BTreeSet<IpAddr>,
-        held: &HeldConnection,
+        context: &CheckContext,
     ) -> ProbeResult {
         let group = {
             let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
             Arc::clone(groups.entry(exec.clone()).or_default())
         };
-        if let Some(requested) = held.recheck {
-            let mut last = held.wait(group.recheck.lock()).await;
+        if let Some(requested) = context.recheck {
+            let mut last = context.wait(group.recheck.lock()).await;
             let fresh = match last.take().filter(|(start, _)| start.into_std() >= requested) {
                 Some(fresh) => fresh,
-                None => (Instant::now(), self.run(attempt, exec, hosts, held).await),
+                None => (Instant::now(), self.run(attempt, exec, hosts, context).await),
             };
             return result(&last.insert(fresh).1, hosts, attempt.address.ip());
         }
         // Wait while the shared monitor program runs for another host, since that run checks this host too.
-        let mut group = held.wait(group.regular.lock()).await;
+        let mut group = context.wait(group.regular.lock()).await;
         let is_used = !group.used_by.insert(attempt.address);
         let is_usable = |end: Instant| end >= attempt.start || (!is_used && end.elapsed() < attempt.interval);
         if let Some((_, run)) = group.last.as_ref().filter(|(end, _)| is_usable(*end)) {
             return result(run, hosts, attempt.address.ip());
         }
-        let run = self.run(attempt, exec, hosts, held).await;
+        let run = self.run(attempt, exec, hosts, context).await;
         let result = result(&run, hosts, attempt.address.ip());
         *group = GroupRun { last: Some((Instant::now(), run)), used_by: [attempt.address].into() };
         result
@@ -108,9 +108,9 @@ impl Programs {
         attempt: &Attempt<'_>,
         exec: &Exec,
         hosts: &BTreeSet<IpAddr>,
-        held: &HeldConnection,
+        context: &CheckContext,
     ) -> Run {
-        let mut slot = pin!(held.wait(self.slots.acquire(exec.service(), held.recheck.is_some())));
+        let mut slot = pin!(context.wait(self.slots.acquire(exec.service(), context.recheck.is_some())));
         // The program keeps its place in the queue. If it gave up, the same programs could miss their turn in each interval.
         let _slot = loop {
             if let Ok(slot) = timeout(attempt.timeout.min(MAX_SILENT_WAIT), &mut slot).await {
@@ -118,7 +118,7 @@ impl Programs {
             }
             let detail = format!("no free slot for {}", exec.program.display());
             let waiting = ProbeResult { error: Some(SHORTAGE), ..ProbeResult::new(Code::ExecFail, detail) };
-            held.report(attempt.outcome(&waiting)).await;
+            context.report(attempt.outcome(&waiting)).await;
         };
         let arguments = exec.arguments.iter().cloned().chain(hosts.iter().map(ToString::to_string));
         let environment = exec.environment.iter().map(|(name, value)| (name.clone(), value.expose().clone()));
@@ -184,8 +184,8 @@ mod tests {
 
     async fn check(prober: &Prober, monitor: &Monitor, host: u8) -> Outcome {
         let (reports, _) = mpsc::channel(1);
-        let held = HeldConnection::new(CheckId::default(), reports);
-        prober.check(([192, 0, 2, host], 80).into(), monitor, held).await
+        let context = CheckContext::new(CheckId::default(), reports);
+        prober.check(([192, 0, 2, host], 80).into(), monitor, context).await
     }
 
     fn script_monitor(script: &str, hosts: Hosts) -> Monitor {
@@ -255,7 +255,7 @@ mod tests {
         let waits = prober.check(
             ([192, 0, 2, 11], 80).into(),
             &hangs,
-            HeldConnection::new(CheckId::default(), reports),
+            CheckContext::new(CheckId::default(), reports),
         );
         let (_, outcome) = tokio::join!(biased; check(&prober, &slow, 10), waits);
         assert_eq!((outcome.detail.as_str(), outcome.is_inconclusive), ("did not end within 1s", false));
@@ -267,9 +267,9 @@ mod tests {
     async fn watch(monitors: Vec<Monitor>, limit: usize) -> (CheckerHandle<u8>, Changes) {
         let prober = Arc::new(Prober::new(0));
         let (handle, mut changes, task) =
-            CheckerHandle::new(1, limit.try_into().unwrap(), move |address, monitor, held| {
+            CheckerHandle::new(1, limit.try_into().unwrap(), move |address, monitor, context| {
                 let prober = Arc::clone(&prober);
-                async move { prober.check(address, &monitor, held).await }
+                async move { prober.check(address, &monitor, context).await }
             });
         tokio::spawn(task);
         handle.watch(targets(monitors)).await;

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::{Attempt, ProbeResult, Result};
-use crate::{Code, HeldConnection};
+use crate::{CheckContext, Code};
 
 /// How much of what the server sends is read and discarded per [`READ_PAUSE`]. TCP's flow control stops the rest.
 const READ_SIZE: usize = 16 * 1024;
@@ -19,14 +19,14 @@ const READ_PAUSE: Duration = Duration::from_secs(1);
 /// The kernel counts keepalive times in whole seconds.
 const MIN_KEEPALIVE: Duration = Duration::from_secs(1);
 
-pub(super) async fn check(attempt: &Attempt<'_>, interval: Duration, held: &HeldConnection) -> Result {
+pub(super) async fn check(attempt: &Attempt<'_>, interval: Duration, context: &CheckContext) -> Result {
     let connection = attempt.connect().await?;
     let lost = |error: io::Error| ProbeResult::io_error(Code::L4Connection, &error);
     set_keepalive(&connection, attempt.timeout).map_err(lost)?;
     let outcome = attempt.outcome(&ProbeResult::new(Code::L4Ok, "connected"));
     let reports = async {
         loop {
-            held.report(outcome.clone()).await;
+            context.report(outcome.clone()).await;
             sleep(interval).await;
         }
     };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::{CheckerHandle, HeldConnection, Histogram};
+use super::{CheckContext, CheckerHandle, Histogram};
 use crate::{Check, CheckTiming, Code, Health, HealthChange, Monitor, Origin, Outcome, Target};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ fn start<P, F>(
     probe: P,
 ) -> (CheckerHandle<u8>, mpsc::Receiver<Vec<HealthChange<u8>>>)
 where
-    P: Fn(SocketAddr, Arc<Monitor>, HeldConnection) -> F + Send + 'static,
+    P: Fn(SocketAddr, Arc<Monitor>, CheckContext) -> F + Send + 'static,
     F: Future<Output = Outcome> + Send + 'static,
 {
     let (handle, receiver, work) = CheckerHandle::new(seed, limit, probe);
@@ -174,7 +174,7 @@ async fn a_busy_receiver_delays_no_check_and_gets_merged_changes() {
 
 #[tokio::test(start_paused = true)]
 async fn reports_of_a_held_connection_come_before_its_end() {
-    let (handle, mut receiver) = start(1, limit(10), |_, _, held: HeldConnection| async move {
+    let (handle, mut receiver) = start(1, limit(10), |_, _, held: CheckContext| async move {
         for _ in 0..2 {
             held.report(outcome(true)).await;
             sleep(60 * SECOND).await;
@@ -198,14 +198,13 @@ async fn reports_of_a_held_connection_come_before_its_end() {
 
 #[tokio::test(start_paused = true)]
 async fn held_connections_do_not_count_towards_the_limit() {
-    let (handle, _receiver) =
-        start(1, limit(1), |_, monitor: Arc<Monitor>, held: HeldConnection| async move {
-            if monitor.check == Check::Idle {
-                held.report(outcome(true)).await;
-                pending().await
-            }
-            outcome(false)
-        });
+    let (handle, _receiver) = start(1, limit(1), |_, monitor: Arc<Monitor>, held: CheckContext| async move {
+        if monitor.check == Check::Idle {
+            held.report(outcome(true)).await;
+            pending().await
+        }
+        outcome(false)
+    });
     let targets = (0..5).map(|number| target(number, Check::Idle)).chain(tcp([9])).collect();
     handle.watch(targets).await;
     sleep(10 * SECOND).await;

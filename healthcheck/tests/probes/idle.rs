@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use healthcheck::{Check, CheckId, Code, HeldConnection, Prober};
+use healthcheck::{Check, CheckContext, CheckId, Code, Prober};
 use tokio::sync::{Notify, mpsc};
 
 use crate::server::{Script, Step, accept, run_script};
@@ -43,7 +43,7 @@ async fn a_connection_is_held_until_it_is_lost() {
         let (reports, mut received) = mpsc::channel(1);
         let check = tokio::spawn(async move {
             let monitor = monitor(Check::Idle, LONG);
-            let held = HeldConnection::new(CheckId::default(), reports);
+            let held = CheckContext::new(CheckId::default(), reports);
             Prober::new(8).check(target, &monitor, held).await
         });
         let (_, outcome) = received.recv().await.unwrap();

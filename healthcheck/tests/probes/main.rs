@@ -21,7 +21,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use healthcheck::{
-    Check, CheckId, CheckTiming, Code, Expected, HeldConnection, Monitor, Origin, Outcome, Prober,
+    Check, CheckContext, CheckId, CheckTiming, Code, Expected, Monitor, Origin, Outcome, Prober,
 };
 use tokio::sync::mpsc;
 
@@ -65,7 +65,7 @@ async fn probe(address: SocketAddr, monitor: &Monitor) -> Outcome {
 /// Runs a check that holds no connection.
 async fn probe_with(prober: &Prober, address: SocketAddr, monitor: &Monitor) -> Outcome {
     let (reports, mut received) = mpsc::channel(1);
-    let outcome = prober.check(address, monitor, HeldConnection::new(CheckId::default(), reports)).await;
+    let outcome = prober.check(address, monitor, CheckContext::new(CheckId::default(), reports)).await;
     assert!(received.try_recv().is_err(), "it held a connection");
     outcome
 }

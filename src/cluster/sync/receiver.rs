@@ -121,7 +121,7 @@ async fn receive(
                 context
                     .reporter
                     .receiving(peer.id, |direction| direction.set_counts(synced, total, Instant::now()));
-                if active != synced && *context.format_level.borrow() >= COMPARE_LEVEL {
+                if active != synced && context.inputs.borrow().format_level >= COMPARE_LEVEL {
                     writer.send(&Message::Active(active)).await?;
                 }
                 writer.send(&Message::Synced(synced)).await?;
@@ -167,7 +167,7 @@ async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: m
 /// Delivers a peer's sync records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
 async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<(), PeerError> {
     let all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
-    let removed = Arc::clone(&context.removed.borrow());
+    let removed = Arc::clone(&context.inputs.borrow().removed);
     let others = all
         .into_iter()
         .filter(|record| !own.contains(&record.virtual_address()) && !is_removed(*record, &removed));

@@ -9,9 +9,10 @@ use failover::{NodeId, NotReady, Role, Score, VipId};
 
 use super::ClusterMember;
 use crate::cluster::peers::PeerReport;
+use crate::cluster::sync::Inputs;
 use crate::config::{Config, Vip};
 use crate::realservers::health::HealthTracker;
-use crate::realservers::peers::{Directors, Peer, PeerHealth};
+use crate::realservers::peers::{DirectorSet, Peer, PeerHealth};
 use crate::reconcile::Reconciler;
 
 /// The lowest protocol version ([format level](failover::wire)) at which directors compare their checks.
@@ -19,7 +20,7 @@ const FORMAT_LEVEL: u8 = 4;
 
 impl ClusterMember {
     /// The directors with which this director compares its checks. `None` if a node has an earlier release.
-    pub(in crate::director) fn peers(&self, config: &Config) -> Option<Directors> {
+    pub(in crate::director) fn peers(&self, config: &Config) -> Option<DirectorSet> {
         let (report, reports) = (Arc::clone(&self.handle.report.borrow()), self.peer_reports.borrow());
         let (view, me) = (Some(&report.view).filter(|it| it.format_level >= FORMAT_LEVEL)?, self.me?);
         let peer = |(id, node): (NodeId, &NodeView)| {
@@ -40,7 +41,7 @@ impl ClusterMember {
         let is_pinned =
             |vip: &VipView| vip.owner.is_some() && [vip.moved_to, vip.reserved_for].contains(&vip.owner);
         let colocations = view.document.cib().colocations().filter(|(_, it)| it.score == Score::INFINITY);
-        Some(Directors {
+        Some(DirectorSet {
             me,
             peers: view
                 .nodes()
@@ -57,7 +58,7 @@ impl ClusterMember {
         })
     }
 
-    /// Tells the peers what only this director can observe, and tells the synchronisation which realservers are removed here.
+    /// Tells the peers what only this director can observe, and updates the inputs of the synchronisation.
     pub(in crate::director) fn report_to_peers(
         &self,
         config: &Config,
@@ -77,17 +78,18 @@ impl ClusterMember {
         let broken_paths =
             health.broken_paths().into_iter().filter(|(vip, _)| is_authoritative(vip.ip())).collect();
         let sync = &self.handle.sync;
-        sync.has_source_nat.store(reconciler.state().has_source_nat(), Ordering::Relaxed);
+
         sync.summaries.publish_report(PeerReport {
             broken_paths,
             own_servers: reconciler.own_servers().clone(),
             health: peers.report(),
             overrides_version: Some(self.overrides.version.to_string()),
         });
-        sync.format_level.send_replace(self.handle.report.borrow().view.format_level);
-        let removed = Arc::new(reconciler.removed().collect());
-        if *sync.removed.borrow() != removed {
-            sync.removed.send_replace(removed);
-        }
+        let format_level = self.handle.report.borrow().view.format_level;
+        sync.inputs.send_replace(Inputs {
+            removed: Arc::new(reconciler.removed().collect()),
+            format_level,
+            has_source_nat: reconciler.state().has_source_nat(),
+        });
     }
 }

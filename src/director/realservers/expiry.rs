@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::Realservers;
 use crate::config::Config;
-use crate::realservers::peers::{Actions, Directors};
+use crate::realservers::peers::{Actions, DirectorSet};
 use crate::reconcile::Reconciler;
 use crate::support::events::Cause;
 
@@ -15,7 +15,7 @@ impl Realservers {
         &mut self,
         config: &Config,
         reconciler: &mut Reconciler,
-        directors: Option<Directors>,
+        directors: Option<DirectorSet>,
     ) {
         if self.follow_drains(config, reconciler) {
             self.checks.watch(config, &self.health, reconciler.observed(), &self.path_monitors).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use etherparse::TcpHeaderSlice;
 use failover::packet::PacketListener;
-use healthcheck::{Check, CheckId, Code, HeldConnection, Monitor, Origin, Prober};
+use healthcheck::{Check, CheckContext, CheckId, Code, Monitor, Origin, Prober};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::doctor::mtu::BlackHole;
@@ -141,7 +141,7 @@ impl Probe {
     async fn ask(&self, shared: &Shared, origin: &Origin) -> Answer {
         let check = if self.monitor.check.uses_udp() { self.monitor.check.clone() } else { Check::Tcp };
         let monitor = Monitor { check, origin: origin.clone(), timeout: TIMEOUT, ..self.monitor.clone() };
-        let held = HeldConnection::new(CheckId::default(), mpsc::channel(1).0);
+        let held = CheckContext::new(CheckId::default(), mpsc::channel(1).0);
         let outcome = shared.prober.check(self.address, &monitor, held).await;
         match outcome.code {
             Code::L4Connection if outcome.error == Some(ErrorKind::ConnectionRefused) => Answer::Refused,

@@ -5,7 +5,7 @@ use healthcheck::{Health, Status};
 use ipvs::Forward;
 
 use super::failure::Failure;
-use super::{Directors, HealthReport, PeerHealth};
+use super::{DirectorSet, HealthReport, PeerHealth};
 use crate::config::{Config, Realserver, Vip, VirtualService};
 use crate::realservers::health::{HealthTracker, Key, share};
 
@@ -67,7 +67,12 @@ impl PeerHealth {
             > 0
     }
 
-    fn compare(&self, service: &VirtualService, health: &HealthTracker, directors: &Directors) -> Comparison {
+    fn compare(
+        &self,
+        service: &VirtualService,
+        health: &HealthTracker,
+        directors: &DirectorSet,
+    ) -> Comparison {
         let has_failures = self.report.services.contains_key(service.name.as_str());
         let unreached = service.realservers.iter().filter(|_| has_failures).filter_map(|realserver| {
             let key = Key::Realserver(service.name.clone(), realserver.name.clone());
@@ -118,7 +123,7 @@ impl PeerHealth {
 /// fulfil `are_together`.
 fn groups(
     config: &Config,
-    directors: &Directors,
+    directors: &DirectorSet,
     are_together: impl Fn(Option<NodeId>, Option<NodeId>) -> bool,
 ) -> Vec<usize> {
     let mut groups: Vec<usize> = (0..config.vips.len()).collect();

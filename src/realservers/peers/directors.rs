@@ -10,7 +10,7 @@ use crate::config::{Config, VirtualService};
 
 /// The cluster, as far as decisions about realservers depend on it.
 #[derive(Clone, Debug)]
-pub struct Directors {
+pub struct DirectorSet {
     pub me: NodeId,
     pub peers: BTreeMap<NodeId, Peer>,
     /// The owner of each VIP, in the order of the configuration.
@@ -30,7 +30,7 @@ pub struct Peer {
     pub report: Option<Arc<HealthReport>>,
 }
 
-impl Directors {
+impl DirectorSet {
     /// The directors that get the packets of a service. A firewall mark can belong to any VIP. A service at a routed VIP, or at an address
     /// that lvsd does not move, counts as this director's.
     pub(super) fn forwarding(&self, config: &Config, service: &VirtualService) -> Vec<NodeId> {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use failover::{NodeId, NodeSet};
 
-use super::report::{Answer, RequestId};
+use super::report::{RecheckAnswer, RequestId};
 use crate::config::{Config, VirtualService};
 
 /// The time that a request and its answer may need between two directors.
@@ -76,13 +76,13 @@ impl Failure {
     pub(super) fn update_answers(
         &mut self,
         now: Instant,
-        answers: &[(NodeId, Option<Answer>)],
+        answers: &[(NodeId, Option<RecheckAnswer>)],
         delays: Delays,
         mut recheck: impl FnMut(Instant) -> Option<bool>,
     ) {
         self.is_acknowledged = answers.iter().any(|(_, answer)| answer.is_some());
-        self.is_unanimous = answers.iter().all(|(_, answer)| *answer == Some(Answer::Failed));
-        let passed = answers.iter().filter(|(_, answer)| *answer == Some(Answer::Passed));
+        self.is_unanimous = answers.iter().all(|(_, answer)| *answer == Some(RecheckAnswer::Failed));
+        let passed = answers.iter().filter(|(_, answer)| *answer == Some(RecheckAnswer::Passed));
         self.passes =
             passed.map(|(peer, _)| (*peer, self.passes.get(peer).copied().unwrap_or(now))).collect();
         self.keep_until =

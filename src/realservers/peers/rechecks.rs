@@ -9,13 +9,13 @@ use crate::realservers::health::{HealthRecord, Key};
 const RETRY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub(super) struct Rechecks {
+pub(super) struct RecheckRequests {
     /// When the latest recheck of each realserver was requested, and whether it was needed since the last [`Self::take_due`].
     requested: BTreeMap<Key, (Instant, bool)>,
     due: Vec<Key>,
 }
 
-impl Rechecks {
+impl RecheckRequests {
     /// Whether a recheck that began at or after `since` has passed. Requests one if there is none, or if its result is not `expected`.
     pub(super) fn result(
         &mut self,

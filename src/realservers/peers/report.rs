@@ -26,7 +26,7 @@ pub struct HealthReport {
     #[serde_as(as = "BTreeSet<DisplayFromStr>")]
     pub(super) unserved: BTreeSet<ServiceId>,
     #[serde_as(as = "MapSkipError<DisplayFromStr, _>")]
-    pub(super) answers: BTreeMap<RequestId, Answer>,
+    pub(super) answers: BTreeMap<RequestId, RecheckAnswer>,
     /// Whether there are more than [`MAX_FAILURES`] failures.
     pub(super) is_truncated: bool,
 }
@@ -61,7 +61,7 @@ pub struct FailureReport {
 /// The result of a recheck that began after the request for it arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Answer {
+pub(super) enum RecheckAnswer {
     Pending,
     Passed,
     Failed,
@@ -73,9 +73,14 @@ impl HealthReport {
     }
 
     /// The answer to a request. A realserver that is already down on the reporting director needs no recheck.
-    pub(super) fn answer(&self, service: &Name, realserver: Endpoint, request: RequestId) -> Option<Answer> {
+    pub(super) fn answer(
+        &self,
+        service: &Name,
+        realserver: Endpoint,
+        request: RequestId,
+    ) -> Option<RecheckAnswer> {
         self.failure(service, realserver)
-            .map(|_| Answer::Failed)
+            .map(|_| RecheckAnswer::Failed)
             .or_else(|| self.answers.get(&request).copied())
     }
 }

@@ -88,7 +88,7 @@ impl Pair {
             let report = report
                 .map(|it| Arc::new(serde_json::from_slice(&serde_json::to_vec(&*it).unwrap()).unwrap()));
             let peers = [(node(1 - index), Peer { is_alive: true, report })].into();
-            let directors = Directors {
+            let directors = DirectorSet {
                 me: node(index),
                 peers,
                 owners: self.owners.map(|it| Some(node(it))).into(),
