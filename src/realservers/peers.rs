@@ -33,7 +33,8 @@ use report::{MAX_FAILURES, RecheckAnswer, RequestId};
 pub use directors::{DirectorSet, Peer};
 pub use report::{FailureReport, HealthReport, ServiceReport};
 
-/// How long alerts follow the last report of a director after its stream has ended. A restart of the owner must not begin or end an outage.
+/// How long alerts and routed VIPs follow the last report of a director after its stream has ended. A restart of the owner must not begin
+/// or end an outage.
 const RECONNECTION: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]

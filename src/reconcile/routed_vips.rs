@@ -64,12 +64,22 @@ pub struct RouteInputs {
     pub services: u8,
     /// The highest number of the VIP's services that another advertising director serves. `None` if no other director advertises the VIP.
     pub elsewhere: Option<u8>,
-    /// Whether another advertising director serves as many services, and more of them by realservers instead of a fallback.
-    pub lacks_realservers: bool,
+    pub realservers: Realservers,
     /// Whether this director gets no heartbeats from a majority of its cluster, and reaches none of the realservers that it checks.
     pub cut_off: bool,
     /// Whether an operator has put this director into standby.
     pub standby: bool,
+}
+
+/// Where the services of a routed VIP have working realservers. [`RouteInputs::serving`] also counts fallbacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Realservers {
+    /// This director has a realserver for each service, or cannot compare its checks with other directors.
+    #[default]
+    Here,
+    Missing,
+    /// Another advertising director serves as many services, and more of them by realservers.
+    Elsewhere,
 }
 
 /// A VIP that was advertised or withdrawn.
@@ -99,9 +109,11 @@ impl RouteInputs {
             None => Decision::Keep,
             // Withdraw the route while isolated: when connectivity returns, routers could otherwise send traffic before the checks pass.
             Some(_) if self.cut_off => Decision::Withdraw,
-            Some(_) if self.lacks_realservers => Decision::Inferior,
-            Some(serving) if serving == self.services => Decision::Advertise,
-            Some(serving) if Some(serving) < self.elsewhere => Decision::Inferior,
+            Some(_) if self.realservers == Realservers::Elsewhere => Decision::Inferior,
+            Some(serving) if serving == self.services && self.realservers == Realservers::Here => {
+                Decision::Advertise
+            }
+            Some(serving) if serving < self.services && Some(serving) < self.elsewhere => Decision::Inferior,
             Some(_) => Decision::AdvertiseAnyway,
         }
     }
@@ -121,7 +133,7 @@ impl fmt::Display for RouteInputs {
                 "{serving} of {} services have a realserver here, and {elsewhere} at another director",
                 self.services
             ),
-            _ if self.lacks_realservers => {
+            _ if self.realservers == Realservers::Elsewhere => {
                 f.write_str("a service has a working realserver only at another director")
             }
             (Some(0), _) if self.services > 0 => {
@@ -184,12 +196,11 @@ impl RoutedVips {
         let mut changes = Vec::new();
         for (name, vip) in &mut self.0 {
             let inputs = inputs(name);
-            // Without another advertising director, clients wait only until the heartbeats can have shown one.
-            vip.outdated_until
-                .take_if(|until| *until <= now || inputs.elsewhere.is_none() && vip.since + DAMPEN <= now);
-            let inputs =
-                RouteInputs { serving: inputs.serving.filter(|_| vip.outdated_until.is_none()), ..inputs };
-            if let Some(advertised) = vip.update(now, inputs.decision()) {
+            // Without another director that serves, clients wait only until the heartbeats can have shown one.
+            let is_alone = inputs.elsewhere.is_none_or(|serving| serving == 0);
+            let current_from =
+                vip.outdated_until.map(|until| if is_alone { vip.since + DAMPEN } else { until });
+            if let Some(advertised) = vip.update(now, inputs.decision(), current_from) {
                 changes.push(Change { vip: name.clone(), advertised, inputs });
             }
         }
@@ -238,10 +249,12 @@ impl RoutedVips {
 
 impl RoutedVip {
     /// Applies a decision about the VIP's route. Returns `Some(true)` if the VIP becomes advertised, and `Some(false)` if it ceases to be.
-    fn update(&mut self, now: Instant, decision: Decision) -> Option<bool> {
+    /// A route that the kernel has withdrawn is not advertised before `current_from`.
+    fn update(&mut self, now: Instant, decision: Decision, current_from: Option<Instant>) -> Option<bool> {
         let due = match (self.state, decision) {
+            (RouteState::Starting, Decision::Advertise) => current_from.unwrap_or(now),
             (RouteState::Advertised, Decision::Inferior) => self.dampened_until.unwrap_or(now + DAMPEN),
-            (RouteState::Starting, Decision::AdvertiseAnyway) => self.since + DAMPEN,
+            (RouteState::Starting, Decision::AdvertiseAnyway) => current_from.unwrap_or(self.since + DAMPEN),
             _ => now,
         };
         self.dampened_until = (now < due).then_some(due);

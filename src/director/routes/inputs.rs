@@ -10,7 +10,7 @@ use crate::director::cluster::ClusterMember;
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::peers::PeerHealth;
 use crate::reconcile::Reconciler;
-use crate::reconcile::routed_vips::{RouteInputs, RouteState, RoutedVips};
+use crate::reconcile::routed_vips::{Realservers, RouteInputs, RouteState, RoutedVips};
 
 /// A read-only view of the components that routed VIPs depend on.
 pub(in crate::director) struct Routing<'a> {
@@ -28,8 +28,8 @@ impl Routing<'_> {
 
     /// The inputs for deciding whether to advertise a routed VIP.
     pub(in crate::director) fn inputs(&self, vip: &RoutedVip) -> RouteInputs {
-        let services = || self.services_of(vip);
-        let is_known = services().all(|service| self.health.is_known(&service.name))
+        let services: Vec<_> = self.services_of(vip).collect();
+        let is_known = services.iter().all(|service| self.health.is_known(&service.name))
             && !self.cluster.is_some_and(ClusterMember::awaits_document);
         let routes = self.cluster.map(|member| &member.routes);
         let others = routes
@@ -37,13 +37,21 @@ impl Routing<'_> {
             .into_iter()
             .flatten();
         let serving = self.serving(vip);
+        let realservers = if !services.iter().any(|it| self.peers.lacks(it)) {
+            Realservers::Here
+        } else if others
+            .clone()
+            .any(|(peer, theirs)| *theirs == serving && self.peers.serves_more(*peer, &services))
+        {
+            Realservers::Elsewhere
+        } else {
+            Realservers::Missing
+        };
         RouteInputs {
             serving: is_known.then_some(serving),
-            services: number(services().count()),
-            elsewhere: others.clone().map(|(_, serving)| *serving).max(),
-            lacks_realservers: others
-                .clone()
-                .any(|(peer, theirs)| *theirs == serving && self.peers.serves_more(*peer, services())),
+            services: number(services.len()),
+            elsewhere: others.map(|(_, serving)| *serving).max(),
+            realservers,
             cut_off: routes.is_some_and(|routes| routes.isolated) && self.reaches_no_realserver(vip),
             standby: self.is_standby(),
         }

@@ -5,6 +5,7 @@ use healthcheck::{Health, Status};
 use ipvs::Forward;
 
 use super::failure::Failure;
+use super::report::RecheckAnswer;
 use super::{DirectorSet, HealthReport, PeerHealth};
 use crate::config::{Config, Realserver, Vip, VirtualService};
 use crate::realservers::health::{HealthTracker, Key, share};
@@ -59,12 +60,26 @@ impl PeerHealth {
         config.vips.iter().zip(&directors.owners).enumerate().map(coverage).collect()
     }
 
-    /// Whether another director is known to have a working realserver for more of these services than this director.
-    pub fn serves_more<'a>(&self, peer: NodeId, services: impl Iterator<Item = &'a VirtualService>) -> bool {
-        let Some(theirs) = self.directors.as_ref().and_then(|it| it.report(peer)) else { return false };
-        let lacks = |report: &HealthReport, id| isize::from(report.unserved.contains(id));
-        services.flat_map(|it| &it.ids).map(|id| lacks(&self.report, id) - lacks(theirs, id)).sum::<isize>()
-            > 0
+    /// Whether a service has no working realserver here, and other directors are asked about that.
+    #[must_use]
+    pub fn lacks(&self, service: &VirtualService) -> bool {
+        service.ids.iter().any(|id| self.report.unserved.contains(id))
+    }
+
+    /// Whether another director has a working realserver for more of these services than this director, and has proved that by a recheck.
+    #[must_use]
+    pub fn serves_more(&self, peer: NodeId, services: &[&VirtualService]) -> bool {
+        let Some((theirs, _)) = self.recent.get(&peer) else { return false };
+        let unserved = |report: &HealthReport| {
+            services.iter().flat_map(|it| &it.ids).filter(|id| report.unserved.contains(id)).count()
+        };
+        let lacking = services
+            .iter()
+            .filter(|it| self.lacks(it))
+            .filter_map(|it| self.report.services.get(it.name.as_str()));
+        let mut failures = lacking.flat_map(|it| it.failures.values());
+        unserved(theirs) < unserved(&self.report)
+            && failures.any(|it| theirs.answers.get(&it.request) == Some(&RecheckAnswer::Passed))
     }
 
     fn compare(

@@ -123,3 +123,21 @@ fn a_reload_keeps_the_state_of_known_vips() {
     vips.configure(&config(&["other"]), &BTreeSet::new(), false, now);
     assert_eq!(advertised(&vips), 0);
 }
+
+#[test]
+fn an_expired_route_waits_for_new_checks_only_while_another_director_serves() {
+    let text = "[[vip]]\nname = 'web'\nrouted = true\naddresses = ['192.0.2.1']\n[[service]]\nname = 'web'\nvip = 'web'\nport = 80\n\
+                forward = 'dr'\nrealservers = ['10.0.0.1']\nmonitor = { type = 'tcp', interval = '5s', timeout = '2s', fall = 3 }";
+    let config = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap();
+    for (elsewhere, wait) in [(Some(2), Duration::from_secs(21)), (Some(0), DAMPEN), (None, DAMPEN)] {
+        let (mut vips, start) = (RoutedVips::default(), Instant::now());
+        let inputs = |_: &Name| RouteInputs { elsewhere, ..here(2) };
+        vips.configure(&config, &BTreeSet::new(), false, start);
+        vips.update(start, inputs);
+        vips.expire(&config, start);
+        vips.update(start, inputs);
+        assert_eq!((advertised(&vips), vips.next_timeout()), (0, Some(start + wait)), "{elsewhere:?}");
+        vips.update(start + wait, inputs);
+        assert_eq!(advertised(&vips), 1);
+    }
+}

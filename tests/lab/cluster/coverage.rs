@@ -207,11 +207,14 @@ fn a_failure_of_the_standby_is_no_outage_while_the_files_differ() {
     let webhook = Webhook::start(&cluster.station, 8000, None);
     cut(&cluster, 0, DB_SERVERS);
     cluster.until_owner(1);
-    let sender = &cluster.directors[0];
+    let count = |service: &str| webhook.messages().iter().filter(|it| it["service"] == service).count();
+    cluster.realservers[0].eth(0).cut();
+    until("a real outage is reported", || count("http") == 1);
+    let (before, sender) = (count("db"), &cluster.directors[0]);
     sender.write(&std::fs::read_to_string(sender.config()).unwrap().replace("'rr'", "'wrr'"));
     sender.request_reload();
-    cluster.realservers[0].eth(0).cut();
-    let last = |service: &str| webhook.messages().into_iter().rfind(|it| it["service"] == service);
-    until("a real outage is reported", || last("http").is_some());
-    assert!(last("db").is_none_or(|it| it["occasion"] == "up"), "{:?}", webhook.messages());
+    throughout(SETTLING, "no further message", || count("db") == before);
+    cluster.realservers[0].eth(0).restore();
+    until("the end of the real outage is reported", || count("http") == 2);
+    assert_eq!(count("db"), before);
 }

@@ -131,7 +131,7 @@ impl Notrack {
 
     /// Derives the rules again, and returns whether they have changed.
     pub(super) fn observe(&mut self, owned: impl Iterator<Item = ServiceId>, kernel: &KernelState) -> bool {
-        if self.servers.is_empty() {
+        if self.servers.is_empty() && self.translated.is_empty() {
             return false;
         }
         let own = kernel.own_addresses();
