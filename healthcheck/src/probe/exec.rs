@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
 use self::slots::Slots;
@@ -30,8 +31,8 @@ pub(super) struct Programs {
 #[derive(Debug, Default)]
 struct Group {
     regular: tokio::sync::Mutex<GroupRun>,
-    /// The start time and result of the last run for rechecks, which do not wait for a regular run.
-    recheck: tokio::sync::Mutex<Option<(Instant, Run)>>,
+    /// The start time and result of the last run for rechecks, which do not wait for an earlier run.
+    recheck: Mutex<Option<(Instant, Arc<OnceCell<Run>>)>>,
 }
 
 #[derive(Debug, Default)]
@@ -83,12 +84,16 @@ impl Programs {
             Arc::clone(groups.entry(exec.clone()).or_default())
         };
         if let Some(requested) = context.recheck {
-            let mut last = context.wait(group.recheck.lock()).await;
-            let fresh = match last.take().filter(|(start, _)| start.into_std() >= requested) {
-                Some(fresh) => fresh,
-                None => (Instant::now(), self.run(attempt, exec, hosts, context).await),
+            let fresh = {
+                let mut last = group.recheck.lock().unwrap_or_else(PoisonError::into_inner);
+                last.take_if(|(start, _)| start.into_std() < requested);
+                Arc::clone(&last.get_or_insert_with(|| (Instant::now(), Arc::default())).1)
             };
-            return result(&last.insert(fresh).1, hosts, attempt.address.ip());
+            return result(
+                fresh.get_or_init(|| self.run(attempt, exec, hosts, context)).await,
+                hosts,
+                attempt.address.ip(),
+            );
         }
         // Wait while the shared monitor program runs for another host, since that run checks this host too.
         let mut group = context.wait(group.regular.lock()).await;

@@ -19,9 +19,10 @@ use super::scan::{Scan, Scanned, Selection};
 
 /// How long resets wait for a comparison at most. Clients of closed ports and of dead realservers need them.
 const MAX_DELAY: Duration = Duration::from_secs(30);
-/// How often the time without resets is extended, each time to three intervals. The rest of it covers the delivery to the kernel.
+/// How often the time without resets is extended, each time to three intervals.
 const RENEWAL: Duration = Duration::from_secs(1);
 /// The passes over the table before a connection counts as missing. One pass can skip a connection, whose state would be overwritten.
+/// A scan that has used up its time makes no second pass.
 const PASSES: usize = 2;
 
 /// The connections of a former owner, as far as they have arrived.
@@ -45,7 +46,7 @@ pub(super) struct Comparison {
 enum Presence {
     Missing,
     Present,
-    /// A UDP flow had no copy, and has got another realserver.
+    /// A connection had no copy, and has got another realserver: a UDP flow, or TCP with `sloppy_tcp`.
     Rescheduled,
 }
 
@@ -77,7 +78,7 @@ impl Inventory {
     }
 
     /// Blocks until the connection table is read.
-    pub(super) fn compare(self, context: &Context) -> Comparison {
+    pub(super) fn compare(&self, context: &Context) -> Comparison {
         let found = look_up(&self.records, context.scan(&self.vips().collect(), Selection::All));
         let (services, at) = (Services::new(&context.listings.latest()), Instant::now());
         let late = self.deadlines.iter().filter(|(_, deadline)| **deadline < at);
@@ -118,7 +119,7 @@ fn look_up(inventory: &[u8], mut scan: Scan) -> impl Iterator<Item = (Record<'_>
         while let Some(Scanned::Records(batch)) = scan.blocking_recv() {
             for own in records(&batch).flatten() {
                 if let Some((former, presence)) = all.get_mut(&hasher.hash_one(own.key())) {
-                    let is_same = own.flow().map(|it| it.1) == former.flow().map(|it| it.1);
+                    let is_same = own.destination().map(|it| it.1) == former.destination().map(|it| it.1);
                     *presence = if is_same { Presence::Present } else { Presence::Rescheduled };
                 }
             }

@@ -145,10 +145,12 @@ async fn receive(
 /// Adds the connections of an inventory that the kernel lacks, and returns the result for each VIP.
 async fn add_missing(context: Arc<Context>, inventory: Inventory) -> anyhow::Result<Vec<Moved>> {
     let shared = Arc::clone(&context);
-    let Comparison { missing, moved } =
-        tokio::task::spawn_blocking(move || inventory.compare(&shared)).await?;
+    let (Comparison { missing, moved }, inventory) =
+        tokio::task::spawn_blocking(move || (inventory.compare(&shared), inventory)).await?;
     deliver(&context, &missing, &BTreeSet::new()).await?;
     drain(&context).await?;
+    // Resets are dropped as long as the inventory exists.
+    drop(inventory);
     Ok(moved)
 }
 

@@ -63,6 +63,11 @@ pub(super) struct Updated {
 
 impl Updated {
     pub(super) fn add(&mut self, updates: &[u8]) {
+        // Only recent updates can overtake a record, and a scan that cannot read the table never ends.
+        const MAX_KEYS: usize = 1 << 22;
+        if self.keys.len() > MAX_KEYS {
+            self.keys.clear();
+        }
         self.keys.extend(records(updates).flatten().map(|record| self.hasher.hash_one(record.key())));
     }
 

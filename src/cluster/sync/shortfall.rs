@@ -54,14 +54,16 @@ pub(super) struct Shortfall {
     lasting: u64,
     /// The difference just after the last copy.
     initial: u64,
-    /// How many repairs in a row have left a lasting difference.
+    /// How many repairs in a row have left a lasting or a large difference.
     futile: u32,
 }
 
 impl Shortfall {
     pub(super) fn on_copied(&mut self, copied: Copied) {
         let Self { last, lasting, .. } = *self;
-        let futile = if lasting > 0 { self.futile + 1 } else { 0 };
+        // A high turnover can explain even a large difference that no repair reduces.
+        let stayed_large = self.large >= WINDOW && self.large == self.comparisons;
+        let futile = if lasting > 0 || stayed_large { self.futile + 1 } else { 0 };
         *self = Self { copied: Some(copied), last, lasting, futile, smallest: u64::MAX, ..Self::default() };
     }
 

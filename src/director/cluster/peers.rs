@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use failover::core::{NodeView, VipView};
 use failover::{NodeId, NotReady, Role, Score, VipId};

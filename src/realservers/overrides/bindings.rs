@@ -120,7 +120,9 @@ pub fn carry_over(
     for binding in bindings.iter_mut().filter(|it| !it.command.has_ended(now)) {
         let before = binding.clone();
         let Some((service, realserver, endpoint)) = index.successor(&before) else {
-            changes.push(Change { before, carried_to: None, stays_as: None });
+            if before.command.action != Action::Enable {
+                changes.push(Change { before, carried_to: None, stays_as: None });
+            }
             continue;
         };
         let name = service.name.as_str();
