@@ -14,6 +14,8 @@ pub(super) struct Model {
     pub(super) moved: BTreeMap<usize, usize>,
     /// By realserver.
     pub(super) overrides: BTreeMap<usize, Override>,
+    /// Directors, each with a realserver that failed its checks there when it left the file.
+    pub(super) failed_at_deletion: BTreeSet<(usize, usize)>,
     pub(super) is_standalone: bool,
 }
 
@@ -25,6 +27,7 @@ impl Model {
             standby: BTreeSet::new(),
             moved: BTreeMap::new(),
             overrides: BTreeMap::new(),
+            failed_at_deletion: BTreeSet::new(),
             is_standalone: false,
         }
     }
@@ -43,7 +46,11 @@ impl Model {
                 Command::Override(realserver, kind) => _ = self.overrides.insert(realserver, kind),
                 Command::Enable(realserver) => _ = self.overrides.remove(&realserver),
             },
-            Action::Reload(edit) => self.edit(edit),
+            Action::Reload(edit) => {
+                let before = self.clone();
+                self.edit(edit);
+                self.note_deletions(&before);
+            }
             Action::LoseMajority(node) => {
                 self.is_standalone = true;
                 self.faults.extend(
@@ -64,6 +71,21 @@ impl Model {
             Edit::AddService(index) => services[index].is_in_file = true,
             Edit::RenameService(index) => services[index].name.push('x'),
             Edit::Scheduler(index, scheduler) => services[index].scheduler = scheduler,
+        }
+    }
+
+    fn note_deletions(&mut self, before: &Self) {
+        for realserver in 0..self.scenario.realservers.len() {
+            if self.is_in_file(realserver) {
+                self.failed_at_deletion.retain(|(_, it)| *it != realserver);
+            } else if before.is_in_file(realserver) {
+                let has_failed = |director: &usize| {
+                    !before.passes(*director, realserver)
+                        || before.outage(*director).is_some_and(|it| it.has_daemon() && !it.has_uplink())
+                };
+                let directors = (0..self.scenario.directors).filter(has_failed);
+                self.failed_at_deletion.extend(directors.map(|it| (it, realserver)));
+            }
         }
     }
 

@@ -107,6 +107,14 @@ impl History {
         })
     }
 
+    /// When a director returned in this step.
+    fn director_return(&self) -> Option<Instant> {
+        self.phases.iter().find_map(|phase| match phase.action? {
+            Action::End(Fault::Node(node, _)) if node < phase.model.scenario.directors => Some(phase.applied),
+            _ => None,
+        })
+    }
+
     /// The time after the last action in which VIPs and tables must be right.
     pub(super) fn grace(&self) -> Duration {
         if self.has_return() { RETURN } else { REACTION }

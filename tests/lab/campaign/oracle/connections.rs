@@ -151,7 +151,10 @@ impl Tracked {
                 && forwarders.first.contains(it)
                 && !forwarders.last.contains(it)
         };
+        // docs/concepts.md, "Draining": failed realservers do not drain.
+        let lacks_drain = |it: &usize| model.failed_at_deletion.contains(&(*it, realserver));
         model.is_dead(realserver)
+            || forwarders.seen.iter().any(lacks_drain)
             || model.is_standalone
             || model.overrides.get(&realserver) == Some(&Override::Disable)
             || (!model.is_in_file(realserver) && !service.drains)

@@ -1,18 +1,21 @@
 //! Rule 6: the status and the alerts say what clients see.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use super::{History, Phase, Rule, Violation};
 use crate::campaign::action::{Action, Fault};
+use crate::campaign::config::DEADTIME;
 use crate::harness::three_directors::NAMES;
 
 /// docs/reference/status.md, "Other directors": the longest time between two summaries.
 const SUMMARY: Duration = Duration::from_secs(10);
 /// docs/health.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
 const ALERT: Duration = Duration::from_secs(11);
+/// The same section: directors can disagree about the sender for 10 s after a return. They notice the return with the next heartbeat.
+const DISAGREEMENT: Duration = ALERT.saturating_add(DEADTIME);
 
 /// The services for which no director with their VIP has a realserver.
 fn unserved(now: &Phase) -> impl Iterator<Item = usize> {
@@ -55,12 +58,18 @@ pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<
     wrong.into_iter().map(|what| Rule::Reports.violated_after(history.grace() + SUMMARY, what)).collect()
 }
 
+fn has_same_content(one: &Value, other: &Value) -> bool {
+    ["service", "occasion", "summary"].iter().all(|key| one[key] == other[key])
+}
+
 /// What the recipient of the alerts knows.
 #[derive(Default)]
 pub(crate) struct Alerts {
     received: usize,
     /// The last message about each service, and whether it may be repeated.
     latest: BTreeMap<usize, (Value, bool)>,
+    /// When a director returned, until all messages from the following [`DISAGREEMENT`] are judged.
+    returned: Option<Instant>,
 }
 
 impl Alerts {
@@ -71,7 +80,9 @@ impl Alerts {
         let may_repeat = history.has_return()
             || history.actions().any(|it| matches!(it, Action::Begin(Fault::Node(..), _)));
         self.latest.values_mut().for_each(|(_, flag)| *flag |= may_repeat);
-        for message in &messages[self.received..] {
+        let returned = history.director_return().or(self.returned);
+        self.returned = returned.filter(|at| at.elapsed() < DISAGREEMENT);
+        for (index, message) in messages.iter().enumerate().skip(self.received) {
             println!(
                 "alert of {}: {} {} {}",
                 message["node"], message["service"], message["occasion"], message["summary"]
@@ -80,14 +91,19 @@ impl Alerts {
             let Some(service) = services.iter().position(|it| message["service"] == *it.name) else {
                 continue;
             };
-            if message["occasion"] == "down" && is_unaffected(history, service) {
+            let is_allowed_copy = returned.is_some()
+                && messages[..index]
+                    .iter()
+                    .any(|it| has_same_content(it, message) && it["node"] != message["node"]);
+            if message["occasion"] == "down" && !is_allowed_copy && is_unaffected(history, service) {
                 violations.push(
                     Rule::Isolation
                         .violated(format!("an alert reports service{service}, whose owner misses nothing")),
                 );
             }
             if let Some((former, false)) = self.latest.insert(service, (message.clone(), may_repeat))
-                && ["service", "occasion", "summary"].iter().all(|key| former[key] == message[key])
+                && has_same_content(&former, message)
+                && !is_allowed_copy
                 && unserved(now).any(|it| it == service)
             {
                 let (first, second) = (&former["node"], &message["node"]);
