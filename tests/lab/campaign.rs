@@ -24,7 +24,7 @@ use std::fmt::Write as _;
 
 use crate::harness::director::{LVSD, release_program};
 use crate::harness::guarantee::guarantee;
-use action::Step;
+use action::{Action, Step};
 use model::Model;
 use random::Random;
 use run::Run;
@@ -80,7 +80,9 @@ fn run_seed(seed: u64) {
 
     let mut run = Run::start(model, release.map_or_else(|| LVSD.into(), |commit| release_program(&commit)));
     let (mut report, mut numbers, mut violations) = (String::new(), Vec::new(), 0);
-    let last = steps.last().map_or(0, |(number, _)| *number);
+    // Idle clients send their last request before the loss of the majority, which may end all connections.
+    let last = steps.iter().rfind(|(_, step)| !matches!(step.0[..], [Action::LoseMajority(_)]));
+    let last = last.map_or(0, |(number, _)| *number);
     for (number, step) in [(0, Step::default())].into_iter().chain(steps) {
         if !run.allows(&step) {
             writeln!(report, "{number:3}. left out, since it needs an earlier step: {step}").unwrap();

@@ -16,6 +16,8 @@ pub(super) struct Model {
     pub(super) overrides: BTreeMap<usize, Override>,
     /// Directors, each with a realserver that failed its checks there when it left the file.
     pub(super) failed_at_deletion: BTreeSet<(usize, usize)>,
+    /// The services that actions have concerned since the last outage of a node began.
+    pub(super) changed_in_outage: BTreeSet<usize>,
     pub(super) is_standalone: bool,
 }
 
@@ -28,11 +30,16 @@ impl Model {
             moved: BTreeMap::new(),
             overrides: BTreeMap::new(),
             failed_at_deletion: BTreeSet::new(),
+            changed_in_outage: BTreeSet::new(),
             is_standalone: false,
         }
     }
 
     pub(super) fn apply(&mut self, action: Action) {
+        if let Action::Begin(Fault::Node(..), _) = action {
+            self.changed_in_outage.clear();
+        }
+        self.changed_in_outage.extend(self.scope(action).unwrap_or_default());
         match action {
             Action::Begin(fault, _) => self.faults.push(fault),
             Action::End(fault) => self.faults.retain(|it| *it != fault),
@@ -87,6 +94,38 @@ impl Model {
                 self.failed_at_deletion.extend(directors.map(|it| (it, realserver)));
             }
         }
+    }
+
+    /// The services that an action concerns, or `None` if it concerns nodes or VIPs.
+    pub(super) fn scope(&self, action: Action) -> Option<BTreeSet<usize>> {
+        let all = &self.scenario.realservers;
+        let on_host = |host| all.iter().filter(move |it| it.host == host).map(|it| it.service);
+        Some(match action {
+            Action::Begin(fault, _) | Action::End(fault) => match fault {
+                Fault::Node(..) | Fault::FullDisk(_) => return None,
+                Fault::Host(host) => on_host(host).collect(),
+                Fault::Server(target) | Fault::HealthPort(target) => {
+                    [all[self.members(target)[0]].service].into()
+                }
+                Fault::Path(_, target) => {
+                    self.members(target).iter().flat_map(|it| on_host(all[*it].host)).collect()
+                }
+            },
+            Action::Command(_, Command::Override(it, _) | Command::Enable(it))
+            | Action::Reload(
+                Edit::DeleteRealserver(it)
+                | Edit::AddRealserver(it)
+                | Edit::RenameRealserver(it)
+                | Edit::Weight(it, _),
+            ) => [all[it].service].into(),
+            Action::Reload(
+                Edit::DeleteService(it)
+                | Edit::AddService(it)
+                | Edit::RenameService(it)
+                | Edit::Scheduler(it, _),
+            ) => [it].into(),
+            Action::Command(..) | Action::LoseMajority(_) => return None,
+        })
     }
 
     pub(super) fn outage(&self, node: usize) -> Option<Outage> {

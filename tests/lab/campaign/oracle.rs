@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use super::action::{Action, Command, Edit, Fault, Outage};
+use super::action::{Action, Fault, Outage};
 use super::config::{DEADTIME, FALL, INTERVAL, TIMEOUT};
 use super::forwarders::Forwarders;
 use super::model::Model;
@@ -131,34 +131,7 @@ impl History {
 
     /// The services that the step concerns, or `None` if it concerns nodes or VIPs.
     fn scope(&self) -> Option<BTreeSet<usize>> {
-        let all = &self.before.scenario.realservers;
-        let on_host = |host| all.iter().filter(move |it| it.host == host).map(|it| it.service);
-        Some(match self.actions().next()? {
-            Action::Begin(fault, _) | Action::End(fault) => match fault {
-                Fault::Node(..) | Fault::FullDisk(_) => return None,
-                Fault::Host(host) => on_host(host).collect(),
-                Fault::Server(target) | Fault::HealthPort(target) => {
-                    [all[self.before.members(target)[0]].service].into()
-                }
-                Fault::Path(_, target) => {
-                    self.before.members(target).iter().flat_map(|it| on_host(all[*it].host)).collect()
-                }
-            },
-            Action::Command(_, Command::Override(it, _) | Command::Enable(it))
-            | Action::Reload(
-                Edit::DeleteRealserver(it)
-                | Edit::AddRealserver(it)
-                | Edit::RenameRealserver(it)
-                | Edit::Weight(it, _),
-            ) => [all[it].service].into(),
-            Action::Reload(
-                Edit::DeleteService(it)
-                | Edit::AddService(it)
-                | Edit::RenameService(it)
-                | Edit::Scheduler(it, _),
-            ) => [it].into(),
-            Action::Command(..) | Action::LoseMajority(_) => return None,
-        })
+        self.before.scope(self.actions().next()?)
     }
 
     /// The rule that the step violates if it harms a client of this service.
@@ -181,14 +154,15 @@ impl Phase {
         self.forwarders_of(service).last.iter().all(|it| !self.model.answering(*it, service).is_empty())
     }
 
-    /// Whether a director has advertised the service's routed VIP without learning of changes. Its kernel continues to forward
-    /// (docs/routed-vips.md, "Maintenance and failures"), and without a majority it uses the last document (docs/directors.md).
+    /// Whether a director has advertised the service's routed VIP and can have missed a change of the service. Its kernel continues to
+    /// forward (docs/routed-vips.md, "Maintenance and failures"), and without a majority it uses the last document (docs/directors.md).
     fn has_outdated_forwarder(&self, service: usize) -> bool {
         let scenario = &self.model.scenario;
         let is_outdated = |node: &usize| {
             matches!(self.model.outage(*node), Some(Outage::Killed | Outage::Frozen | Outage::Partitioned))
         };
         scenario.vips[scenario.services[service].vip].is_routed
+            && self.model.changed_in_outage.contains(&service)
             && self.forwarders_of(service).seen.iter().any(is_outdated)
     }
 }

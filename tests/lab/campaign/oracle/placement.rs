@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{History, REACTION, Rule, Violation};
+use super::{History, Phase, REACTION, Rule, Violation};
+use crate::campaign::action::{Action, Command};
 use crate::campaign::model::Model;
 use crate::campaign::scenario::Vip;
 use crate::harness::shared_host::Way;
@@ -11,7 +12,8 @@ use crate::harness::three_directors::NAMES;
 /// docs/routed-vips.md: a director that lacks a service withdraws the VIP after this time.
 const WITHDRAWAL: Duration = Duration::from_secs(5);
 
-/// Each VIP is at an eligible director, and no other one serves the same services and more.
+/// Each VIP is at an eligible director, and no other one serves the same services and more. Moves and standby take effect, and a
+/// director that lacks no service advertises a routed VIP.
 pub(crate) fn owners(history: &History) -> Vec<Violation> {
     let (model, mut violations) = (&history.now().model, Vec::new());
     let eligible = model.eligible();
@@ -21,6 +23,14 @@ pub(crate) fn owners(history: &History) -> Vec<Violation> {
         let mut report = |what| violations.push(Rule::Placement.violated_after(grace, what));
         if forwarders.last.is_disjoint(&eligible) {
             report(format!("no eligible director has vip{vip}"));
+        }
+        for node in model.connected().filter(|it| model.standby.contains(it) && forwarders.last.contains(it))
+        {
+            report(format!("{} is in standby, but has vip{vip}", NAMES[node]));
+        }
+        for &node in eligible.difference(&forwarders.last).filter(|it| must_forward(history.now(), **it, vip))
+        {
+            report(format!("{} should have vip{vip}", NAMES[node]));
         }
         for &owner in forwarders.last.intersection(&eligible).filter(|it| model.moved.get(&vip) != Some(it)) {
             let group = group(model, vip, |it| history.now().forwarders[it].last.contains(&owner));
@@ -37,6 +47,17 @@ pub(crate) fn owners(history: &History) -> Vec<Violation> {
         }
     }
     violations
+}
+
+/// Whether an operator has just moved the VIP to this eligible director, or the VIP is routed and no director serves a further service.
+fn must_forward(now: &Phase, director: usize, vip: usize) -> bool {
+    let model = &now.model;
+    if model.scenario.vips[vip].is_routed {
+        let served = model.served(director, &[vip]);
+        return model.services().any(|it| model.scenario.services[it].vip == vip)
+            && model.connected().all(|other| model.served(other, &[vip]).is_subset(&served));
+    }
+    matches!(now.action, Some(Action::Command(_, Command::Move { vip: moved, node })) if (moved, node) == (vip, director))
 }
 
 /// A VIP leaves an eligible owner only for a reason, and takes no service away from clients.
