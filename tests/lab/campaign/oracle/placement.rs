@@ -33,7 +33,7 @@ pub(crate) fn owners(history: &History) -> Vec<Violation> {
             report(format!("{} should have vip{vip}", NAMES[node]));
         }
         for &owner in forwarders.last.intersection(&eligible).filter(|it| model.moved.get(&vip) != Some(it)) {
-            let group = group(model, vip, |it| history.now().forwarders[it].last.contains(&owner));
+            let group = group(model, vip, owner, |it| history.now().forwarders[it].last.contains(&owner));
             let served = model.served(owner, &group);
             for &other in &eligible {
                 let more = model.served(other, &group);
@@ -68,7 +68,7 @@ pub(crate) fn moves(history: &History) -> Vec<Violation> {
         if !history.models().all(|model| model.eligible().contains(&owner)) {
             continue;
         }
-        let group = group(now, vip, |it| history.forwarders_seen(it).contains(&owner));
+        let group = group(now, vip, owner, |it| history.forwarders_seen(it).contains(&owner));
         let is_in_group = |it: &usize| group.contains(&now.scenario.service_of(*it).vip);
         // A VIP without services follows the share of all realservers.
         let is_empty = now.services().all(|it| now.scenario.services[it].vip != vip);
@@ -109,14 +109,15 @@ pub(crate) fn may_still_return(history: &History) -> bool {
 }
 
 /// The VIPs that are compared together with this one: a VIP with NAT, and the other VIPs of its owner in the network of its realservers
-/// ("What a director can serve").
-fn group(model: &Model, vip: usize, has_same_owner: impl Fn(usize) -> bool) -> Vec<usize> {
+/// that no operator has moved there ("What a director can serve").
+fn group(model: &Model, vip: usize, owner: usize, has_same_owner: impl Fn(usize) -> bool) -> Vec<usize> {
     let scenario = &model.scenario;
     let owned = || (0..scenario.vips.len()).filter(|it| !scenario.vips[*it].is_routed && has_same_owner(*it));
     let services = || model.services().map(|it| &scenario.services[it]);
     let has_nat =
         |is_ipv6| services().any(|it| it.way == Way::Nat && it.is_ipv6 == is_ipv6 && has_same_owner(it.vip));
     let is_gateway = |vip: &usize| scenario.services.iter().any(|it| it.vip == *vip && has_nat(it.is_ipv6));
-    let gateways: Vec<usize> = owned().filter(is_gateway).collect();
+    let gateways: Vec<usize> =
+        owned().filter(is_gateway).filter(|it| *it == vip || model.moved.get(it) != Some(&owner)).collect();
     if gateways.contains(&vip) { gateways } else { vec![vip] }
 }

@@ -37,6 +37,17 @@ fn is_unaffected(history: &History, service: usize) -> bool {
         && history.forwarders_seen(vip).into_iter().all(has_all)
 }
 
+/// A director lacks the connections of a realserver that only the others drain (docs/concepts.md, "Draining"). The status reports that
+/// (docs/directors.md, "Connections after a move").
+fn is_about_missing_drain(now: &Phase, problem: &Value) -> bool {
+    let is_named = |&(director, realserver): &(usize, usize)| {
+        now.model.scenario.service_of(realserver).drains
+            && problem["object"] == format!("node {}", NAMES[director])
+    };
+    problem["what"].as_str().unwrap().contains("connections or their realservers")
+        && now.model.failed_at_deletion.iter().any(is_named)
+}
+
 pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<Violation> {
     let (now, node, health) = (history.now(), NAMES[director], &status["health"]);
     let problems = status["problems"].as_array().unwrap();
@@ -50,7 +61,8 @@ pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<
             wrong.push(format!("{name} has no realserver, but the status of {node} does not say so"));
         }
     }
-    if now.model.faults.is_empty() && unserved(now).next().is_none() && health != "ok" {
+    let is_explained = !problems.is_empty() && problems.iter().all(|it| is_about_missing_drain(now, it));
+    if now.model.faults.is_empty() && unserved(now).next().is_none() && health != "ok" && !is_explained {
         println!("{node} has the problems {}", status["problems"]);
         let objects: Vec<_> = problems.iter().filter_map(|it| it["object"].as_str()).collect();
         wrong.push(format!("all is well, but the status of {node} is {health} because of {objects:?}"));
