@@ -39,7 +39,7 @@ mod sources;
 pub mod state;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -100,6 +100,7 @@ pub struct Reconciler {
     paths: Paths,
     /// Whether addresses, routes or other directors' addresses have changed since the monitors for checks through VIPs were last built.
     has_moved: bool,
+    check_sources: Arc<BTreeSet<SocketAddr>>,
     /// The addresses at which other directors are realservers, see [`Self::add_directors`].
     directors: BTreeSet<IpAddr>,
     observed: Arc<KernelState>,
@@ -178,6 +179,7 @@ impl Reconciler {
             rules: None,
             paths: Paths::default(),
             has_moved: false,
+            check_sources: Arc::default(),
             directors: BTreeSet::new(),
             observed: Arc::default(),
             foreign: BTreeSet::new(),
@@ -235,14 +237,28 @@ impl Reconciler {
     /// The monitors for checks through VIPs, as far as this machine's addresses and routes allow such checks.
     pub fn path_monitors(&mut self, config: &Config) -> PathMonitors {
         self.has_moved = false;
-        path_checks::path_monitors(
+        let monitors = path_checks::path_monitors(
             config,
             &self.paths.examined,
             &self.state.path_slots,
             &self.paths.hops,
             &self.observed,
             &self.directors,
-        )
+        );
+        let origins = monitors.values().flatten().filter_map(|it| it.origin.address.zip(it.origin.through()));
+        // The sources of former checks stay, since their flows outlive them. The number of marks limits the set.
+        Arc::make_mut(&mut self.check_sources).extend(
+            origins.flat_map(|(address, (_, mark))| {
+                mark.range().map(move |port| SocketAddr::new(address, port))
+            }),
+        );
+        monitors
+    }
+
+    /// The source addresses and ports that checks through VIPs have used.
+    #[must_use]
+    pub fn check_sources(&self) -> Arc<BTreeSet<SocketAddr>> {
+        Arc::clone(&self.check_sources)
     }
 
     /// Whether the monitors for checks through VIPs may have changed since the last call of [`Self::path_monitors`].

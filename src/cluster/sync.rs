@@ -33,6 +33,7 @@ mod shortfall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -100,6 +101,8 @@ pub struct Inputs {
     pub format_level: u8,
     /// Whether a service has source NAT. Its connections need their conntrack entries.
     pub has_source_nat: bool,
+    /// The sources of checks through VIPs. The kernel lists their flows without the mark, like those of clients.
+    pub check_sources: Arc<BTreeSet<SocketAddr>>,
 }
 
 #[derive(Debug)]
@@ -480,7 +483,8 @@ impl Context {
 
     /// Starts to read the connections of these VIPs from the kernel's table.
     fn scan(&self, vips: &BTreeSet<VipId>, selection: scan::Selection) -> scan::Scan {
-        scan::start(self.own_connections(vips), self.listings.latest(), selection)
+        let checks = Arc::clone(&self.inputs.borrow().check_sources);
+        scan::start(self.own_connections(vips), checks, self.listings.latest(), selection)
     }
 
     fn owned(&self) -> BTreeSet<VipId> {

@@ -166,15 +166,18 @@ impl Services {
         [endpoint, endpoint.any_port()].into_iter().find_map(|it| self.addresses.get(&(protocol, it)))
     }
 
-    /// The forwarding method and firewall mark of a connection. Assumes NAT for a destination that the table does not have any more. The
-    /// other director uses its own table if it can.
+    /// The forwarding method and firewall mark of a connection. A destination that the table lacks gets the method of another destination
+    /// of its service, or NAT. The other director uses its own table if it can.
     pub(super) fn forward_and_mark(&self, entry: &ConnectionEntry<'_>) -> (Forward, u32) {
         let (virtual_, destination) = (entry.virtual_endpoint(), entry.destination());
         let by_address = entry.protocol().and_then(|protocol| self.by_address(protocol, virtual_));
         if let Some(destinations) = by_address {
             let forward =
                 destinations.get(&destination).or_else(|| destinations.get(&destination.any_port()));
-            return (forward.copied().unwrap_or(Forward::Masquerade), 0);
+            return (
+                forward.or_else(|| destinations.values().next()).copied().unwrap_or(Forward::Masquerade),
+                0,
+            );
         }
         let by_mark = self.marks.get(&destination).or_else(|| self.marks.get(&destination.any_port()));
         by_mark.copied().unwrap_or((Forward::Masquerade, 0))
@@ -280,8 +283,9 @@ mod tests {
     fn the_table_tells_how_packets_are_forwarded() {
         let (listing, mut found) = (listing(), Vec::new());
         let removed = "TCP C6336401 03E8 C0000201 0050 C00002FF 1F90 ESTABLISHED 900";
+        let removed_direct = "TCP C6336401 03E8 C0000202 0050 C00002FF 0050 ESTABLISHED 900";
         let marked = "TCP C6336401 03E8 C0000203 0050 C000020B 0050 ESTABLISHED 900";
-        for entry in ENTRIES.into_iter().chain([removed, marked]) {
+        for entry in ENTRIES.into_iter().chain([removed, marked, removed_direct]) {
             let entry = ConnectionEntry::parse(entry).unwrap();
             found.push(Services::new(&listing).forward_and_mark(&entry));
         }
@@ -291,6 +295,7 @@ mod tests {
             (Forward::Route, 7),
             (Forward::Masquerade, 0),
             (Forward::Route, 7),
+            (Forward::Route, 0),
         ];
         assert_eq!(found, expected);
     }

@@ -3,10 +3,11 @@
 //! One pass over `/proc/net/ip_vs_conn` is not enough. Each `read` continues at a position in the table, so it skips entries if earlier
 //! ones have expired meanwhile. A scan therefore makes further passes, until one finds nothing new.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, BufRead, BufReader};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -47,9 +48,14 @@ pub(super) enum Scanned {
 /// The results of a running scan. The channel closes at the end, and dropping it cancels the scan.
 pub(super) type Scan = mpsc::Receiver<Scanned>;
 
-pub(super) fn start(own: OwnConnections, listing: Arc<Listing>, selection: Selection) -> Scan {
+pub(super) fn start(
+    own: OwnConnections,
+    checks: Arc<BTreeSet<SocketAddr>>,
+    listing: Arc<Listing>,
+    selection: Selection,
+) -> Scan {
     let (sender, scan) = mpsc::channel(MAX_WAITING);
-    tokio::task::spawn_blocking(move || Scanner::new(own, &listing, selection, sender).run());
+    tokio::task::spawn_blocking(move || Scanner::new(own, checks, &listing, selection, sender).run());
     scan
 }
 
@@ -79,6 +85,8 @@ impl Updated {
 
 struct Scanner {
     own: OwnConnections,
+    /// The sources of checks through VIPs. A peer would count their flows as clients.
+    checks: Arc<BTreeSet<SocketAddr>>,
     services: Services,
     selection: Selection,
     sender: mpsc::Sender<Scanned>,
@@ -90,12 +98,13 @@ struct Scanner {
 impl Scanner {
     fn new(
         own: OwnConnections,
+        checks: Arc<BTreeSet<SocketAddr>>,
         listing: &Listing,
         selection: Selection,
         sender: mpsc::Sender<Scanned>,
     ) -> Self {
         let services = Services::new(listing);
-        Self { own, services, selection, sender, hasher: RandomState::new(), seen: HashSet::new() }
+        Self { own, checks, services, selection, sender, hasher: RandomState::new(), seen: HashSet::new() }
     }
 
     fn run(mut self) {
@@ -170,6 +179,7 @@ impl Scanner {
     fn is_own(&self, entry: &ConnectionEntry<'_>) -> bool {
         self.own.contains(entry.virtual_endpoint().address(), entry.protocol().is_none())
             && !NAT_SOURCES.contains(&entry.source.address())
+            && !self.checks.contains(&entry.source.into())
     }
 }
 
@@ -183,7 +193,8 @@ mod tests {
     fn counts<const N: usize>(passes: [&[&[u8]]; N]) -> [usize; N] {
         let (sender, mut scan) = mpsc::channel(MAX_WAITING);
         let own = OwnConnections { addresses: ["192.0.2.1".parse().unwrap()].into() };
-        let mut scanner = Scanner::new(own, &Listing::default(), Selection::All, sender);
+        let checks = Arc::new(["192.0.2.21:65535".parse().unwrap()].into());
+        let mut scanner = Scanner::new(own, checks, &Listing::default(), Selection::All, sender);
         passes.map(|lines| {
             scanner.read(&lines.concat()[..]).unwrap();
             let Ok(Scanned::Records(batch)) = scan.try_recv() else { return 0 };
@@ -203,6 +214,13 @@ mod tests {
             (Updated::default(), [1000, 1001].map(|port| record(port, "ESTABLISHED")));
         updated.add(&record(1000, "FIN_WAIT"));
         assert!(updated.others(&scanned.concat()).map(Record::bytes).eq([&scanned[1]]));
+    }
+
+    #[test]
+    fn the_flows_of_checks_are_not_copied() {
+        let check = b"UDP C0000215 FFFF C0000201 0035 C000020A 0035 UDP 300\n";
+        let client = b"UDP C0000215 9C40 C0000201 0035 C000020A 0035 UDP 300\n";
+        assert_eq!(counts([&[check], &[client]]), [0, 1]);
     }
 
     #[test]

@@ -88,6 +88,7 @@ impl ClusterMember {
         sync.inputs.send_replace(Inputs {
             removed: Arc::new(reconciler.removed().collect()),
             format_level,
+            check_sources: reconciler.check_sources(),
             has_source_nat: reconciler.state().has_source_nat(),
         });
     }
