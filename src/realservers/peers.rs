@@ -221,8 +221,7 @@ impl PeerHealth {
         service: &VirtualService,
     ) -> ServiceReport {
         let of_owner = self.directors.as_ref().and_then(|directors| {
-            let [owner] = directors.forwarding(config, service)[..] else { return None };
-
+            let owner = directors.representative(config, service)?;
             let report = self.recent.get(&owner).map(|(report, _)| report).filter(|it| !it.is_truncated)?;
             Some(report.services.get(service.name.as_str()).cloned().unwrap_or_default())
         });

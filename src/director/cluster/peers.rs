@@ -9,7 +9,7 @@ use failover::{NodeId, NotReady, Role, Score, VipId};
 use super::ClusterMember;
 use crate::cluster::peers::PeerReport;
 use crate::cluster::sync::Inputs;
-use crate::config::{Config, Vip};
+use crate::config::{Config, RoutedVip, Vip};
 use crate::realservers::health::HealthTracker;
 use crate::realservers::peers::{DirectorSet, Peer, PeerHealth};
 use crate::reconcile::Reconciler;
@@ -39,6 +39,11 @@ impl ClusterMember {
         };
         let is_pinned =
             |vip: &VipView| vip.owner.is_some() && [vip.moved_to, vip.reserved_for].contains(&vip.owner);
+        let advertiser = |vip: &RoutedVip| {
+            let id = VipId::of(vip.name.as_str());
+            let is_here = view.node(me)?.status.routed_vips.iter().any(|it| it.vip == id && it.advertised);
+            self.routes.elsewhere.get(&id).filter(|_| !is_here)?.keys().next().copied()
+        };
         let colocations = view.document.cib().colocations().filter(|(_, it)| it.score == Score::INFINITY);
         Some(DirectorSet {
             me,
@@ -53,6 +58,7 @@ impl ClusterMember {
                 .iter()
                 .map(|vip| view.vip(VipId::of(vip.name.as_str())).is_some_and(is_pinned))
                 .collect(),
+            advertisers: config.routed_vips.iter().map(advertiser).collect(),
             colocated: colocations.map(|(_, it)| (VipId::of(&it.vip), VipId::of(&it.with))).collect(),
         })
     }

@@ -17,6 +17,8 @@ pub struct DirectorSet {
     pub owners: Vec<Option<NodeId>>,
     /// For each VIP, whether an operator has moved it to its owner or reserved it there.
     pub pinned: Vec<bool>,
+    /// For each routed VIP that this director does not advertise, the first director that does.
+    pub advertisers: Vec<Option<NodeId>>,
     /// The pairs of VIPs that a colocation always keeps together.
     pub colocated: Vec<(VipId, VipId)>,
 }
@@ -39,6 +41,14 @@ impl DirectorSet {
         owners.sort_unstable();
         owners.dedup();
         owners
+    }
+
+    /// The director whose checks say what the clients of a service meet. `None` unless the service has exactly one such director.
+    pub(super) fn representative(&self, config: &Config, service: &VirtualService) -> Option<NodeId> {
+        let [owner] = self.forwarding(config, service)[..] else { return None };
+        let routed =
+            config.routed_vips.iter().zip(&self.advertisers).find(|(vip, _)| vip.has_service(service));
+        routed.and_then(|(_, advertiser)| *advertiser).or(Some(owner))
     }
 
     /// The owner of each VIP of a service. `None` if this director can get the service's packets without owning a VIP.

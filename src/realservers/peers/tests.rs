@@ -89,6 +89,7 @@ impl Pair {
                 .map(|it| Arc::new(serde_json::from_slice(&serde_json::to_vec(&*it).unwrap()).unwrap()));
             let peers = [(node(1 - index), Peer { is_alive: true, report })].into();
             let directors = DirectorSet {
+                advertisers: Vec::new(),
                 me: node(index),
                 peers,
                 owners: self.owners.map(|it| Some(node(it))).into(),

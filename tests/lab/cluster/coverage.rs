@@ -15,6 +15,7 @@ use crate::realservers::dead_realservers::{FAST, connection_to, service, time_of
 const DB: &str = "192.168.71.205:81";
 const HTTP_SERVERS: &str = "192.168.71.220-192.168.71.221";
 const DB_SERVERS: &str = "192.168.71.222-192.168.71.223";
+const ALERT: &str = "[[alert]]\nwebhook = 'http://192.168.71.99:8000/lvsd'\non = ['down', 'up']\n";
 /// Longer than a move takes after a failure is noticed.
 const SETTLING: Duration = Duration::from_secs(4);
 
@@ -129,7 +130,9 @@ fn a_director_with_only_the_fallback_withdraws_a_routed_vip() {
     let keys = format!(
         "vip = 'routed'\nport = 80\nforward = 'dr'\nfallback = '192.168.71.225'\nmonitor = {{ type = 'tcp', {FAST} }}"
     );
-    let cluster = start(FAST, &[vip, &service("routed", &keys, &["'192.168.71.224'".to_owned()])].concat());
+    let cluster =
+        start(FAST, &[ALERT, vip, &service("routed", &keys, &["'192.168.71.224'".to_owned()])].concat());
+    let webhook = Webhook::start(&cluster.station, 8000, None);
     let advertisers = || [0, 1].map(|it| cluster.nodes[it].has_address("lvsd-vips", "192.0.2.1"));
     until("both advertise it", || advertisers() == [true, true]);
     cut(&cluster, 1, "192.168.71.224");
@@ -137,7 +140,16 @@ fn a_director_with_only_the_fallback_withdraws_a_routed_vip() {
     until("the status says why", || {
         cluster.status(0).routed_vips[0].directors[1].reason.contains("lacks realservers")
     });
+
+    cluster.run(0, ["node", "standby"]);
+    until("the standby shows the outage", || {
+        cluster.status(0).problems.iter().any(|it| it.what.contains("litsha22, which advertises"))
+    });
+    until("the standby reports the outage", || {
+        webhook.messages().iter().any(|it| it["service"] == "routed" && it["node"] == "litsha21")
+    });
     cut(&cluster, 0, "192.168.71.224");
+    cluster.run(0, ["node", "online"]);
     until("both serve the fallback", || advertisers() == [true, true]);
 }
 
@@ -175,7 +187,7 @@ fn realservers_that_die_for_everybody_move_nothing_and_end_their_connections() {
 
 #[test]
 fn an_outage_is_reported_as_the_owner_sees_it() {
-    let cluster = start(FAST, "[[alert]]\nwebhook = 'http://192.168.71.99:8000/lvsd'\non = ['down', 'up']\n");
+    let cluster = start(FAST, ALERT);
     let webhook = Webhook::start(&cluster.station, 8000, None);
     cut(&cluster, 1, DB_SERVERS);
     until_down(&cluster, 1, "db", 2);
@@ -203,7 +215,7 @@ fn an_outage_is_reported_as_the_owner_sees_it() {
 
 #[test]
 fn a_failure_of_the_standby_is_no_outage_while_the_files_differ() {
-    let cluster = start(FAST, "[[alert]]\nwebhook = 'http://192.168.71.99:8000/lvsd'\non = ['down', 'up']\n");
+    let cluster = start(FAST, ALERT);
     let webhook = Webhook::start(&cluster.station, 8000, None);
     cut(&cluster, 0, DB_SERVERS);
     cluster.until_owner(1);

@@ -6,6 +6,7 @@ use crate::support::object::Object;
 
 impl List<'_> {
     /// Repeats the problems that the owner of a VIP has with its services, unless this director has one that is as severe.
+    /// The directors that advertise a routed VIP count as its owners, unless this director is among them.
     pub(super) fn services_at_owners(&mut self, status: &Status) {
         let nodes = status.cluster.iter().flat_map(|cluster| &cluster.nodes);
         for node in nodes.filter(|node| node.name != status.node && node.state.is_heard()) {
@@ -21,11 +22,16 @@ impl List<'_> {
                 };
                 let is_owner =
                     vips().any(|vip| vip.owner.as_ref() == Some(&node.name)) && !vips().any(|vip| vip.mine);
+                let routed = status.routed_vips.iter().find(|vip| service.vip.as_ref() == Some(&vip.name));
+                let advertises =
+                    |node: &str| routed.is_some_and(|vip| vip.advertisers().any(|it| it == node));
+                let is_advertiser = advertises(&node.name) && !advertises(&status.node);
+                let verb = if is_owner { "owns" } else { "advertises" };
                 let is_known =
                     |own: &Finding| own.object == problem.object && own.severity >= problem.severity;
-                if is_owner && !self.problems.iter().any(is_known) {
+                if (is_owner || is_advertiser) && !self.problems.iter().any(is_known) {
                     self.problems.push(Finding {
-                        what: format!("on {}, which owns its vip: {}", node.name, problem.what),
+                        what: format!("on {}, which {verb} its vip: {}", node.name, problem.what),
                         command: format!("ssh {} lvsd status", node.name),
                         ..problem.clone()
                     });
