@@ -1,15 +1,14 @@
 //! Receives the connections of another director.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::VipId;
-use ipvs::ServiceId;
 use ipvs::sync::{Record, records};
+use ipvs::{Endpoint, ServiceId};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
@@ -37,7 +36,10 @@ pub(super) async fn run(context: Arc<Context>, peer: Peer) -> anyhow::Result<()>
             let (reader, writer) = stream::connect(first_link, &context.settings, &peer).await?;
             receive(&context, &peer, &mut inventory, reader, writer).await
         };
-        let Err(error) = result.await;
+        let Err(error) = result.await else {
+            context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
+            continue;
+        };
         if inventory.vips().next().is_some() {
             inventory.vips().for_each(|vip| context.reporter.uncompared(&context.settings, vip, &peer.name));
             // A part of the inventory still saves connections, but its numbers would be wrong.
@@ -70,20 +72,24 @@ fn reason(context: &Context, error: &PeerError) -> String {
     }
 }
 
+/// Receives until the stream fails, or until a new copy is needed: a director that was cut off gets the first copy before its realservers
+/// pass their checks again, and [refuses](refusal) their UDP flows.
 async fn receive(
     context: &Arc<Context>,
     peer: &Peer,
     inventory: &mut Inventory,
     mut reader: Reader,
     mut writer: Writer,
-) -> Result<Infallible, PeerError> {
+) -> Result<(), PeerError> {
     writer.send(&Message::Subscribe).await?;
     let mut is_accepted = false;
+    let (mut is_copying, mut refused) = (true, Destinations::new());
     let mut handed_over = None;
     let (results, mut compared) = mpsc::unbounded_channel();
     loop {
         let message = tokio::select! {
             message = timeout(SILENCE_TIMEOUT, reader.receive()) => message,
+            () = until_any_returns(context, &refused), if !refused.is_empty() => return Ok(()),
             Some(Moved { vip, to, synced, total, .. }) = compared.recv() => {
                 writer.send(&Message::Moved { vip, to, synced, total }).await?;
                 continue;
@@ -97,10 +103,11 @@ async fn receive(
         match message {
             Message::Records(records) => {
                 let own = context.settings.addresses(&context.owned());
-                deliver(context, &records, &own).await?;
+                let left_out = deliver(context, &records, &own).await?;
+                refused.extend(left_out.into_iter().filter(|_| is_copying));
             }
             Message::Flows(flows) => context.add_service_flows(flows).await?,
-            Message::Remaining(records) => deliver(context, &records, &BTreeSet::new()).await?,
+            Message::Remaining(records) => drop(deliver(context, &records, &BTreeSet::new()).await?),
             Message::Inventory(records) => {
                 if let Some(vip) = handed_over.take() {
                     inventory.begin(context, vip);
@@ -111,9 +118,11 @@ async fn receive(
                 tokio::spawn(finish_handover(Arc::clone(context), inventory.take(&vips), results.clone()));
             }
             Message::CopyComplete => {
+                is_copying = false;
                 drain(context).await?;
                 context.reporter.receiving(peer.id, |direction| direction.set_state(State::Complete));
             }
+
             Message::Owned { total, vips } => {
                 let vips = vips.into_iter().collect();
                 let Tally { all: synced, active } =
@@ -128,6 +137,8 @@ async fn receive(
             }
             Message::HandOver(vip) => {
                 handed_over = Some(vip);
+                // The stream must last until the inventory is compared.
+                (is_copying, refused) = (false, Destinations::new());
                 drain(context).await?;
                 writer.send(&Message::HandedOver(vip)).await?;
                 writer.send(&Message::Received { vip, connections: count(context, vip).await }).await?;
@@ -139,6 +150,13 @@ async fn receive(
             // Ignore other message kinds: only a later lvsd release sends them to the receiving director.
             _ => {}
         }
+    }
+}
+
+async fn until_any_returns(context: &Context, realservers: &Destinations) {
+    let mut inputs = context.inputs.clone();
+    if inputs.wait_for(|it| !realservers.is_subset(&it.removed)).await.is_err() {
+        std::future::pending().await
     }
 }
 
@@ -167,27 +185,30 @@ async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: m
 }
 
 /// Delivers a peer's sync records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
-async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<(), PeerError> {
+/// Returns the realservers whose flows were refused.
+async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<Destinations, PeerError> {
     let all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
     let removed = Arc::clone(&context.inputs.borrow().removed);
+    let refused = all.iter().filter_map(|record| refusal(*record, &removed)).collect();
     let others = all
         .into_iter()
-        .filter(|record| !own.contains(&record.virtual_address()) && !is_removed(*record, &removed));
-    context.backup.lock().await.deliver(others).await.map_err(PeerError::Backup)
+        .filter(|record| !own.contains(&record.virtual_address()) && refusal(*record, &removed).is_none());
+    context.backup.lock().await.deliver(others).await.map_err(PeerError::Backup)?;
+    Ok(refused)
 }
 
-/// Whether a record is a UDP flow to a realserver that this director has removed before the sender did. The kernel would neither expire the
+/// The realserver of a UDP flow, if this director has removed that realserver before the sender did. The kernel would neither expire the
 /// synchronised entry, nor replace it when the flow moves (`ip_vs_proc_conn`). After a takeover, the entry would lead to the dead
 /// realserver for ever.
-fn is_removed(record: Record<'_>, removed: &Destinations) -> bool {
-    let Some((service, realserver)) = record.flow() else { return false };
+fn refusal(record: Record<'_>, removed: &Destinations) -> Option<(ServiceId, Endpoint)> {
+    let (service, realserver) = record.flow()?;
     let all_ports = match service {
         ServiceId::Address { protocol, endpoint } => {
             ServiceId::Address { protocol, endpoint: endpoint.any_port() }
         }
         mark @ ServiceId::Mark { .. } => mark,
     };
-    removed.contains(&(service, realserver)) || removed.contains(&(all_ports, realserver.any_port()))
+    [(service, realserver), (all_ports, realserver.any_port())].into_iter().find(|it| removed.contains(it))
 }
 
 async fn drain(context: &Context) -> Result<(), PeerError> {

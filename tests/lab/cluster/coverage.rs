@@ -124,6 +124,22 @@ fn a_frozen_director_catches_up_before_its_vip_returns() {
     assert!(!cluster.has_event(0, "vip_conflict", ""));
 }
 
+/// The cable is back before the realserver passes its checks, and a repair would come after the VIP.
+#[test]
+fn a_director_that_was_cut_off_has_the_udp_flows_before_its_vip_returns() {
+    let keys = "vip = 'web'\nport = 82\nprotocol = 'udp'\nforward = 'nat'\n\
+                monitor = { type = 'tcp', interval = '1s', fast_interval = '1s', timeout = '1s', rise = 3, fall = 1 }";
+    let cluster = start(FAST, &service("udp", keys, &["'192.168.71.224:80'".to_owned()]));
+    cluster.cut_off(0);
+    cluster.until_owner(1);
+    until_down(&cluster, 0, "udp", 1);
+    until("the stream has ended", || cluster.has_event(0, "sync_failed", "silent"));
+    cluster.client.datagrams_to("192.168.71.205:82").request().unwrap();
+    cluster.reconnect(0);
+    until("the flow is copied", || cluster.nodes[0].run(["ipvsadm", "-Lcn"]).contains("192.168.71.205:82"));
+    assert!(cluster.has_vip(1));
+}
+
 #[test]
 fn a_director_with_only_the_fallback_withdraws_a_routed_vip() {
     let vip = "[[vip]]\nname = 'routed'\nrouted = true\naddresses = ['192.0.2.1']\n";
