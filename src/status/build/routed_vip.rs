@@ -18,7 +18,7 @@ pub(super) struct Route {
     /// How many of the routed VIP's services have a server. `None` before the first health checks.
     pub(super) serving: Option<u8>,
     pub(super) standby: bool,
-    /// Why the VIP is not advertised although it should be.
+    /// Why the VIP is not advertised, if the heartbeats do not show the reason.
     pub(super) error: Option<String>,
 }
 

@@ -62,7 +62,8 @@ impl Snapshot<'_> {
     }
 
     /// The state of this director's advertisement of a routed VIP, verified against the kernel.
-    fn route(&self, vip: &config::RoutedVip, RouteInputs { serving, standby, .. }: RouteInputs) -> Route {
+    fn route(&self, vip: &config::RoutedVip, inputs: RouteInputs) -> Route {
+        let RouteInputs { serving, standby, realservers, .. } = inputs;
         let route = self.routes.get(&vip.name);
         let state = match route.map(|route| route.state) {
             Some(routed_vips::RouteState::Advertised) => RouteState::Advertised,
@@ -74,12 +75,16 @@ impl Snapshot<'_> {
         let advertised = self.kernel.routes().advertised;
         let is_missing =
             state == RouteState::Advertised && !vip.addresses.iter().all(|it| advertised.contains(it));
+        let is_inferior =
+            state != RouteState::Advertised && realservers == routed_vips::Realservers::Elsewhere;
         Route {
             state: if is_missing { RouteState::Withdrawn } else { state },
             since: route.map_or(self.now, |route| self.timestamp(route.since)),
             serving,
             standby,
-            error: is_missing.then(|| format!("the kernel lacks its addresses on {ADVERTISED_INTERFACE}")),
+            error: is_missing
+                .then(|| format!("the kernel lacks its addresses on {ADVERTISED_INTERFACE}"))
+                .or_else(|| is_inferior.then(|| inputs.to_string())),
         }
     }
 }

@@ -156,6 +156,9 @@ fn a_director_with_only_the_fallback_withdraws_a_routed_vip() {
     until("the status says why", || {
         cluster.status(0).routed_vips[0].directors[1].reason.contains("lacks realservers")
     });
+    until("its own status says why", || {
+        cluster.status(1).routed_vips[0].reason.contains("only at another director")
+    });
 
     cluster.run(0, ["node", "standby"]);
     until("the standby shows the outage", || {
