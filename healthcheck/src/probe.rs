@@ -57,7 +57,7 @@ impl Prober {
     /// Runs a check once. It ends within the monitor's timeout, whatever the server does. Programs and UDP checks can take a second longer.
     /// The timeout of a program begins when a slot is free; a long wait is reported to `context`.
     ///
-    /// Only [`Check::Idle`] continues, until its connection is lost. Meanwhile it reports the open connection to `context` in each interval.
+    /// Only [`Check::Idle`] continues, until its connection is lost. In each interval, it reports the open connection to `context`.
     pub async fn check(&self, address: SocketAddr, monitor: &Monitor, context: CheckContext) -> Outcome {
         let attempt = Attempt::new(address, monitor);
         // The futures are boxed, or every check would take as much memory as the largest type of check.

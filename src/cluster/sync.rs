@@ -97,6 +97,8 @@ impl fmt::Debug for Handover {
 pub struct Inputs {
     /// The IPVS destinations whose UDP flows this director does not accept from its peers.
     pub removed: Arc<Destinations>,
+    /// Whether another director reaches a realserver that is down here.
+    pub misses_realservers: bool,
     /// The [format level](failover::wire) of the cluster.
     pub format_level: u8,
     /// Whether a service has source NAT. Its connections need their conntrack entries.

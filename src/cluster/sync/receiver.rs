@@ -72,8 +72,8 @@ fn reason(context: &Context, error: &PeerError) -> String {
     }
 }
 
-/// Receives until the stream fails, or until a new copy is needed: a director that was cut off gets the first copy before its realservers
-/// pass their checks again, and [refuses](refusal) their UDP flows.
+/// Receives until the stream fails, or until a new copy is needed because a realserver has returned. While a realserver is removed, its
+/// UDP flows are left out, and the kernel does not bind its other connections, which lvsd can then neither count nor end.
 async fn receive(
     context: &Arc<Context>,
     peer: &Peer,
@@ -83,13 +83,15 @@ async fn receive(
 ) -> Result<(), PeerError> {
     writer.send(&Message::Subscribe).await?;
     let mut is_accepted = false;
-    let (mut is_copying, mut refused) = (true, Destinations::new());
-    let mut handed_over = None;
+    let (mut is_copying, mut awaited) = (true, Destinations::new());
+    let (mut handed_over, mut is_moving) = (None, false);
     let (results, mut compared) = mpsc::unbounded_channel();
     loop {
+        // The stream must last until the former owner has reported the result of a handover.
+        let can_copy_again = !awaited.is_empty() && !is_moving;
         let message = tokio::select! {
             message = timeout(SILENCE_TIMEOUT, reader.receive()) => message,
-            () = until_any_returns(context, &refused), if !refused.is_empty() => return Ok(()),
+            () = until_any_returns(context, &awaited), if can_copy_again => return Ok(()),
             Some(Moved { vip, to, synced, total, .. }) = compared.recv() => {
                 writer.send(&Message::Moved { vip, to, synced, total }).await?;
                 continue;
@@ -103,8 +105,11 @@ async fn receive(
         match message {
             Message::Records(records) => {
                 let own = context.settings.addresses(&context.owned());
-                let left_out = deliver(context, &records, &own).await?;
-                refused.extend(left_out.into_iter().filter(|_| is_copying));
+                let removed = deliver(context, &records, &own).await?;
+                // The connections of a realserver that fails for all directors are not worth a copy.
+                if is_copying || context.inputs.borrow().misses_realservers {
+                    awaited.extend(removed);
+                }
             }
             Message::Flows(flows) => context.add_service_flows(flows).await?,
             Message::Remaining(records) => drop(deliver(context, &records, &BTreeSet::new()).await?),
@@ -136,14 +141,14 @@ async fn receive(
                 writer.send(&Message::Synced(synced)).await?;
             }
             Message::HandOver(vip) => {
-                handed_over = Some(vip);
-                // The stream must last until the inventory is compared.
-                (is_copying, refused) = (false, Destinations::new());
+                (handed_over, is_moving) = (Some(vip), true);
+
                 drain(context).await?;
                 writer.send(&Message::HandedOver(vip)).await?;
                 writer.send(&Message::Received { vip, connections: count(context, vip).await }).await?;
             }
             Message::Moved { vip, to, synced, total } => {
+                is_moving = inventory.vips().next().is_some();
                 let moved = Moved { vip, to, at: Instant::now(), synced, total };
                 context.reporter.moved(&context.settings, moved);
             }
@@ -185,23 +190,24 @@ async fn finish_handover(context: Arc<Context>, inventory: Inventory, results: m
 }
 
 /// Delivers a peer's sync records to the kernel, except for the addresses of VIPs that this node owns: it knows their connections better.
-/// Returns the realservers whose flows were refused.
+/// Returns the removed realservers that the records name.
 async fn deliver(context: &Context, bytes: &[u8], own: &BTreeSet<IpAddr>) -> Result<Destinations, PeerError> {
     let all = records(bytes).collect::<Result<Vec<_>, _>>().map_err(|_| PeerError::Malformed)?;
     let removed = Arc::clone(&context.inputs.borrow().removed);
-    let refused = all.iter().filter_map(|record| refusal(*record, &removed)).collect();
-    let others = all
-        .into_iter()
-        .filter(|record| !own.contains(&record.virtual_address()) && refusal(*record, &removed).is_none());
+    let awaited = all.iter().filter_map(|record| removed_realserver(*record, &removed)).collect();
+    // The kernel would neither expire a UDP flow without a realserver, nor replace it when the flow moves (`ip_vs_proc_conn`). After a
+    // takeover, the entry would lead to the dead realserver for ever.
+    let others = all.into_iter().filter(|record| {
+        !own.contains(&record.virtual_address())
+            && (record.flow().is_none() || removed_realserver(*record, &removed).is_none())
+    });
     context.backup.lock().await.deliver(others).await.map_err(PeerError::Backup)?;
-    Ok(refused)
+    Ok(awaited)
 }
 
-/// The realserver of a UDP flow, if this director has removed that realserver before the sender did. The kernel would neither expire the
-/// synchronised entry, nor replace it when the flow moves (`ip_vs_proc_conn`). After a takeover, the entry would lead to the dead
-/// realserver for ever.
-fn refusal(record: Record<'_>, removed: &Destinations) -> Option<(ServiceId, Endpoint)> {
-    let (service, realserver) = record.flow()?;
+/// The realserver of a connection, if this director has removed that realserver.
+fn removed_realserver(record: Record<'_>, removed: &Destinations) -> Option<(ServiceId, Endpoint)> {
+    let (service, realserver) = record.destination()?;
     let all_ports = match service {
         ServiceId::Address { protocol, endpoint } => {
             ServiceId::Address { protocol, endpoint: endpoint.any_port() }

@@ -93,6 +93,7 @@ impl ClusterMember {
         let format_level = self.handle.report.borrow().view.format_level;
         sync.inputs.send_replace(Inputs {
             removed: Arc::new(reconciler.removed().collect()),
+            misses_realservers: peers.misses_realservers(),
             format_level,
             check_sources: reconciler.check_sources(),
             has_source_nat: reconciler.state().has_source_nat(),

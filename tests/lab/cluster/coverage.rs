@@ -100,9 +100,16 @@ fn a_vip_returns_only_to_a_director_that_lacks_nothing() {
     cluster.nodes[0].run(["nft", "insert rule inet lab postrouting ip daddr 192.168.71.222 accept"]);
     until("one realserver is up", || !times(&cluster.directors[0], "realserver_up", "db").is_empty());
     throughout(SETTLING, "a realserver is missing", || cluster.has_vip(1));
+    // The kernel does not bind the copies of these connections to the missing realserver.
+    let mut later = open(&cluster);
+    let copies = || cluster.nodes[0].run(["ipvsadm", "-Lcn"]).matches(DB).count();
+    until("the copies arrive", || copies() == connections.len() + later.len());
     accept_all(&cluster.nodes[0]);
     cluster.until_owner(0);
     assert_alive(&mut connections);
+    assert_alive(&mut later);
+    cluster.run(0, ["realserver", "disable", "192.168.71.223"]);
+    until("the new owner can end the copies", || copies() == later.len());
 }
 
 #[test]
