@@ -14,8 +14,8 @@ pub(super) struct Model {
     pub(super) moved: BTreeMap<usize, usize>,
     /// By realserver.
     pub(super) overrides: BTreeMap<usize, Override>,
-    /// Directors, each with a realserver that failed its checks there when it left the file.
-    pub(super) failed_at_deletion: BTreeSet<(usize, usize)>,
+    /// Directors, each with a deleted realserver that it does not drain: that had failed there, or the director has booted since.
+    pub(super) missing_drains: BTreeSet<(usize, usize)>,
     /// The services that actions have concerned since the last outage of a node began.
     pub(super) changed_in_outage: BTreeSet<usize>,
     pub(super) is_standalone: bool,
@@ -29,7 +29,7 @@ impl Model {
             standby: BTreeSet::new(),
             moved: BTreeMap::new(),
             overrides: BTreeMap::new(),
-            failed_at_deletion: BTreeSet::new(),
+            missing_drains: BTreeSet::new(),
             changed_in_outage: BTreeSet::new(),
             is_standalone: false,
         }
@@ -42,7 +42,12 @@ impl Model {
         self.changed_in_outage.extend(self.scope(action).unwrap_or_default());
         match action {
             Action::Begin(fault, _) => self.faults.push(fault),
-            Action::End(fault) => self.faults.retain(|it| *it != fault),
+            Action::End(fault) => {
+                self.faults.retain(|it| *it != fault);
+                if let Fault::Node(node, Outage::PoweredOff) = fault {
+                    self.forget_drains(node);
+                }
+            }
             Action::Command(_, command) => match command {
                 Command::Move { vip, node } => _ = self.moved.insert(vip, node),
                 Command::Release(vip) => _ = self.moved.remove(&vip),
@@ -81,17 +86,25 @@ impl Model {
         }
     }
 
+    fn forget_drains(&mut self, node: usize) {
+        for realserver in 0..self.scenario.realservers.len() {
+            if !self.is_in_file(realserver) {
+                self.missing_drains.insert((node, realserver));
+            }
+        }
+    }
+
     fn note_deletions(&mut self, before: &Self) {
         for realserver in 0..self.scenario.realservers.len() {
             if self.is_in_file(realserver) {
-                self.failed_at_deletion.retain(|(_, it)| *it != realserver);
+                self.missing_drains.retain(|(_, it)| *it != realserver);
             } else if before.is_in_file(realserver) {
                 let has_failed = |director: &usize| {
                     !before.passes(*director, realserver)
                         || before.outage(*director).is_some_and(|it| it.has_daemon() && !it.has_uplink())
                 };
                 let directors = (0..self.scenario.directors).filter(has_failed);
-                self.failed_at_deletion.extend(directors.map(|it| (it, realserver)));
+                self.missing_drains.extend(directors.map(|it| (it, realserver)));
             }
         }
     }

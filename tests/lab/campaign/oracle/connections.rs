@@ -151,8 +151,8 @@ impl Tracked {
                 && forwarders.first.contains(it)
                 && !forwarders.last.contains(it)
         };
-        // docs/concepts.md, "Draining": failed realservers do not drain.
-        let lacks_drain = |it: &usize| model.failed_at_deletion.contains(&(*it, realserver));
+        // docs/concepts.md, "Draining": failed realservers do not drain, and a director that boots knows no drains.
+        let lacks_drain = |it: &usize| model.missing_drains.contains(&(*it, realserver));
         model.is_dead(realserver)
             || forwarders.seen.iter().any(lacks_drain)
             || model.is_standalone

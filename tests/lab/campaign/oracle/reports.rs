@@ -45,7 +45,7 @@ fn is_about_missing_drain(now: &Phase, problem: &Value) -> bool {
             && problem["object"] == format!("node {}", NAMES[director])
     };
     problem["what"].as_str().unwrap().contains("connections or their realservers")
-        && now.model.failed_at_deletion.iter().any(is_named)
+        && now.model.missing_drains.iter().any(is_named)
 }
 
 pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<Violation> {
