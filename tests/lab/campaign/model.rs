@@ -18,6 +18,8 @@ pub(super) struct Model {
     pub(super) missing_drains: BTreeSet<(usize, usize)>,
     /// The services that actions have concerned since the last outage of a node began.
     pub(super) changed_in_outage: BTreeSet<usize>,
+    /// Directors, each with a realserver whose checks already failed there when its checked port was last open.
+    pub(super) early_failures: BTreeSet<(usize, usize)>,
     pub(super) is_standalone: bool,
 }
 
@@ -31,6 +33,7 @@ impl Model {
             overrides: BTreeMap::new(),
             missing_drains: BTreeSet::new(),
             changed_in_outage: BTreeSet::new(),
+            early_failures: BTreeSet::new(),
             is_standalone: false,
         }
     }
@@ -40,6 +43,7 @@ impl Model {
             self.changed_in_outage.clear();
         }
         self.changed_in_outage.extend(self.scope(action).unwrap_or_default());
+        self.note_early_failures();
         match action {
             Action::Begin(fault, _) => self.faults.push(fault),
             Action::End(fault) => {
@@ -86,6 +90,19 @@ impl Model {
         }
     }
 
+    fn note_early_failures(&mut self) {
+        let pairs = (0..self.scenario.directors)
+            .flat_map(|director| (0..self.scenario.realservers.len()).map(move |it| (director, it)));
+        let is_early = |&(director, realserver): &(usize, usize)| {
+            if self.is_checked_port_open(realserver) {
+                self.has_failing_checks(director, realserver)
+            } else {
+                self.early_failures.contains(&(director, realserver))
+            }
+        };
+        self.early_failures = pairs.filter(is_early).collect();
+    }
+
     fn forget_drains(&mut self, node: usize) {
         for realserver in 0..self.scenario.realservers.len() {
             if !self.is_in_file(realserver) {
@@ -99,11 +116,8 @@ impl Model {
             if self.is_in_file(realserver) {
                 self.missing_drains.retain(|(_, it)| *it != realserver);
             } else if before.is_in_file(realserver) {
-                let has_failed = |director: &usize| {
-                    !before.passes(*director, realserver)
-                        || before.outage(*director).is_some_and(|it| it.has_daemon() && !it.has_uplink())
-                };
-                let directors = (0..self.scenario.directors).filter(has_failed);
+                let directors =
+                    (0..self.scenario.directors).filter(|it| before.has_failing_checks(*it, realserver));
                 self.missing_drains.extend(directors.map(|it| (it, realserver)));
             }
         }
@@ -213,6 +227,11 @@ impl Model {
         !self.is_dead(realserver)
             && self.is_checked_port_open(realserver)
             && self.has_path(director, realserver)
+    }
+
+    fn has_failing_checks(&self, director: usize, realserver: usize) -> bool {
+        !self.passes(director, realserver)
+            || self.outage(director).is_some_and(|it| it.has_daemon() && !it.has_uplink())
     }
 
     /// The realservers to which the director should send new clients, without the fallback.

@@ -100,7 +100,11 @@ impl Tracked {
         };
         let has_returned = now.model.is_checked_port_open(realserver);
         let until = if has_returned { now.applied + super::DETECTION } else { Instant::now() };
-        if until - since >= limit {
+        // Each director counts `expire_after` from its own failed checks.
+        let has_failed_earlier = |it: &usize| now.model.early_failures.contains(&(*it, realserver));
+        let may_expire_earlier =
+            !service.quiesces && history.forwarders_seen(service.vip).iter().any(has_failed_earlier);
+        if until - since >= limit || may_expire_earlier {
             Expectation::MayEnd
         } else if has_returned || service.quiesces {
             Expectation::Continues
