@@ -12,6 +12,8 @@ use crate::harness::three_directors::NAMES;
 
 /// docs/reference/status.md, "Other directors": the longest time between two summaries.
 const SUMMARY: Duration = Duration::from_secs(10);
+/// docs/directors.md, "Connections after a move": the shortest pause between two repairs, which applies to small tables.
+const REPAIR: Duration = Duration::from_secs(10);
 /// docs/health.md, "Alerts of a cluster": outages can wait for 10 s, and lvsd decides once per second.
 const ALERT: Duration = Duration::from_secs(11);
 /// The same section: directors can disagree about the sender for 10 s after a return. They notice the return with the next heartbeat.
@@ -37,6 +39,10 @@ fn is_unaffected(history: &History, service: usize) -> bool {
         && history.forwarders_seen(vip).into_iter().all(has_all)
 }
 
+fn is_about_missing_copies(problem: &Value) -> bool {
+    problem["what"].as_str().unwrap().contains("connections or their realservers")
+}
+
 /// A director lacks the connections of a realserver that only the others drain (docs/concepts.md, "Draining"). The status reports that
 /// (docs/directors.md, "Connections after a move").
 fn is_about_missing_drain(now: &Phase, problem: &Value) -> bool {
@@ -44,14 +50,13 @@ fn is_about_missing_drain(now: &Phase, problem: &Value) -> bool {
         now.model.scenario.service_of(realserver).drains
             && problem["object"] == format!("node {}", NAMES[director])
     };
-    problem["what"].as_str().unwrap().contains("connections or their realservers")
-        && now.model.missing_drains.iter().any(is_named)
+    is_about_missing_copies(problem) && now.model.missing_drains.iter().any(is_named)
 }
 
 pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<Violation> {
     let (now, node, health) = (history.now(), NAMES[director], &status["health"]);
     let problems = status["problems"].as_array().unwrap();
-    let mut wrong = Vec::new();
+    let (mut wrong, mut grace) = (Vec::new(), history.grace() + SUMMARY);
     for service in unserved(now) {
         let name = &now.model.scenario.services[service].name;
         let is_named = problems
@@ -64,10 +69,13 @@ pub(crate) fn status(history: &History, director: usize, status: &Value) -> Vec<
     let is_explained = !problems.is_empty() && problems.iter().all(|it| is_about_missing_drain(now, it));
     if now.model.faults.is_empty() && unserved(now).next().is_none() && health != "ok" && !is_explained {
         println!("{node} has the problems {}", status["problems"]);
+        if problems.iter().all(is_about_missing_copies) {
+            grace += REPAIR;
+        }
         let objects: Vec<_> = problems.iter().filter_map(|it| it["object"].as_str()).collect();
         wrong.push(format!("all is well, but the status of {node} is {health} because of {objects:?}"));
     }
-    wrong.into_iter().map(|what| Rule::Reports.violated_after(history.grace() + SUMMARY, what)).collect()
+    wrong.into_iter().map(|what| Rule::Reports.violated_after(grace, what)).collect()
 }
 
 fn has_same_content(one: &Value, other: &Value) -> bool {
