@@ -100,6 +100,15 @@ impl History {
         })
     }
 
+    /// Whether the VIP's owner has booted again before the other nodes could miss it.
+    fn has_quick_reboot(&self, vip: usize) -> bool {
+        let [off, _on] = &self.phases[..] else { return false };
+        let Some(Action::Begin(Fault::Node(node, Outage::PoweredOff), time)) = off.action else {
+            return false;
+        };
+        time < DEADTIME && off.forwarders[vip].first.contains(&node)
+    }
+
     /// Whether a node has started or returned.
     fn has_return(&self) -> bool {
         self.phases.iter().any(|it| {

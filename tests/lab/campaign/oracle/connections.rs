@@ -180,7 +180,8 @@ impl Tracked {
         let is_young = history.phases[0].began - self.session.opened < SYNC_DELAY;
         // With source NAT, a connection breaks if the realserver sends first, as it does when its answer was lost.
         let may_send_first = service.way == Way::SourceNat && self.session.kind == Kind::Busy;
-        history.has_lost_forwarder(service.vip) && (is_young || may_send_first)
+        history.has_lost_forwarder(service.vip)
+            && (is_young || may_send_first || history.has_quick_reboot(service.vip))
     }
 
     fn has_other_assignment(&self, history: &History) -> bool {
