@@ -112,12 +112,15 @@ pub(crate) fn may_still_return(history: &History) -> bool {
 /// that no operator has moved there ("What a director can serve").
 fn group(model: &Model, vip: usize, owner: usize, has_same_owner: impl Fn(usize) -> bool) -> Vec<usize> {
     let scenario = &model.scenario;
-    let owned = || (0..scenario.vips.len()).filter(|it| !scenario.vips[*it].is_routed && has_same_owner(*it));
+    let candidates =
+        || (0..scenario.vips.len()).filter(|it| !scenario.vips[*it].is_routed && has_same_owner(*it));
     let services = || model.services().map(|it| &scenario.services[it]);
     let has_nat =
         |is_ipv6| services().any(|it| it.way == Way::Nat && it.is_ipv6 == is_ipv6 && has_same_owner(it.vip));
     let is_gateway = |vip: &usize| scenario.services.iter().any(|it| it.vip == *vip && has_nat(it.is_ipv6));
-    let gateways: Vec<usize> =
-        owned().filter(is_gateway).filter(|it| *it == vip || model.moved.get(it) != Some(&owner)).collect();
+    let gateways: Vec<usize> = candidates()
+        .filter(is_gateway)
+        .filter(|it| *it == vip || model.moved.get(it) != Some(&owner))
+        .collect();
     if gateways.contains(&vip) { gateways } else { vec![vip] }
 }
