@@ -67,7 +67,7 @@ impl Maintenance {
             return Ok(format!("vip {}: the cluster places it", self.vip));
         };
         if let Some(owner) = self.names.node_named(&before.node).filter(|_| !force) {
-            if !self.is_heard(owner) {
+            if !self.hears(owner).await {
                 let why = format!(
                     "{} is not heard, and its kernel may still answer for the vip; start lvsd there, or if that host is off, use \
                      --force",
@@ -89,7 +89,7 @@ impl Maintenance {
         let is_known = |it: &Arc<Report>| {
             it.view.quorate && it.view.nodes().all(|(_, node)| node.state != NodeState::Unknown)
         };
-        drop(timeout(self.deadtime, self.report.wait_for(is_known)).await);
+        drop(timeout(self.deadtime.min(TIMEOUT), self.report.wait_for(is_known)).await);
     }
 
     fn reservation(&self) -> Option<Reservation> {
@@ -155,9 +155,10 @@ impl Maintenance {
         report.view.vips.iter().any(is_held) && !report.enforced.contains(&id)
     }
 
-    fn is_heard(&self, node: NodeId) -> bool {
-        let report = self.report.borrow();
-        report.view.node(node).is_some_and(|node| node.state.is_heard())
+    /// Whether a node is heard now or soon. Its daemon may just have started.
+    async fn hears(&mut self, node: NodeId) -> bool {
+        let is_heard = |it: &Arc<Report>| it.view.node(node).is_some_and(|node| node.state.is_heard());
+        matches!(timeout(self.deadtime.min(TIMEOUT), self.report.wait_for(is_heard)).await, Ok(Ok(_)))
     }
 
     fn refuse(&self, why: &str) -> RequestError {

@@ -4,7 +4,7 @@ use failover::BootTime;
 use failover::cib::Document;
 
 use super::*;
-use crate::cluster::cib::sample::{TEXT, cluster_state};
+use crate::cluster::cib::sample::{TEXT, cluster_state, id};
 use crate::cluster::proposer;
 
 #[tokio::test]
@@ -56,4 +56,17 @@ async fn a_daemon_that_has_just_started_waits_for_the_owner() {
         tokio::join!(biased; maintenance.unmanage(), async { reports.send_replace(state.report) });
     let error = result.unwrap_err().to_string();
     assert!(error.contains("does not enforce its lease"), "the command must find the owner: {error}");
+}
+
+#[tokio::test]
+async fn an_owner_that_has_just_started_is_heard() {
+    let (reports, report) =
+        watch::channel(cluster_state(TEXT, |view| view.nodes[1].state = NodeState::Left).report);
+    let (proposer, _commands) = proposer(report.clone(), |_, _| panic!("there must be no proposal"));
+    let mut maintenance =
+        Maintenance { vip: "web".into(), proposer, report, names: Names::default(), deadtime: TIMEOUT };
+    let online = cluster_state(TEXT, |view| view.nodes[1].state = NodeState::Online).report;
+    let (is_heard, _) =
+        tokio::join!(biased; maintenance.hears(id(1)), async { reports.send_replace(online) });
+    assert!(is_heard);
 }
