@@ -26,6 +26,8 @@ vip = "web"
 port = 80
 forward = "nat"
 monitor = "none"
+# The doctor's unanswered probe stays in the table for a minute.
+drain_timeout = "1s"
 realservers = ["192.0.2.101"]
 "#;
 
