@@ -92,7 +92,7 @@ impl fmt::Debug for Handover {
     }
 }
 
-/// What the director tells the sync thread. Unlike new settings, a change ends no stream.
+/// What the director tells the sync thread. Unlike new settings, a change does not restart the synchronisation.
 #[derive(Debug, Default)]
 pub struct Inputs {
     /// The IPVS destinations whose UDP flows this director does not accept from its peers.

@@ -262,7 +262,7 @@ pub(super) fn changes(
         }
     }
 
-    // Tracking ends before the rules that contain it are removed. Only a drain with source NAT needs it, and is in `desired`.
+    // Tracking ends before the rules that contain it are removed. While a service with source NAT drains, `desired` has the sysctl.
     let is_tracking =
         |change: &KernelChange| matches!(change, KernelChange::Sysctl(Sysctl::IpvsConntrack, _));
     let (tracking, restored): (Vec<_>, Vec<_>) =

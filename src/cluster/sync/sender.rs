@@ -105,7 +105,7 @@ struct Sender<'a> {
     /// Whether the peer needs another full copy of the connection table, because it has missed updates.
     needs_copy: bool,
     shortfall: Shortfall,
-    /// Compares only the active connections. Among all, their loss can hide behind UDP flows and closed connections of fwmark services,
+    /// Compares only the active connections. In the total, a loss can hide behind UDP flows and closed connections of fwmark services,
     /// whose copies expire later than the originals.
     active_shortfall: Shortfall,
     /// How many long-lived connections of `last_copy` were active.
