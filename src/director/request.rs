@@ -129,12 +129,12 @@ impl Director {
             }
             Request::UnmanageVip { vip, reply } => {
                 run_in_background(cluster, reply, |member| {
-                    Ok(member.maintain(&vip, "is unmanaged")?.unmanage())
+                    member.maintain(&vip, "is unmanaged", async |it| it.unmanage().await)
                 });
             }
             Request::ManageVip { vip, force, reply } => {
                 run_in_background(cluster, reply, |member| {
-                    Ok(member.maintain(&vip, "is managed again")?.manage(force))
+                    member.maintain(&vip, "is managed again", move |it| it.manage(force))
                 });
             }
             Request::TestAlerts { reply } => {

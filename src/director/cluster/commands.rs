@@ -53,16 +53,27 @@ pub(in crate::director) struct PendingCommand {
 }
 
 impl ClusterMember {
-    /// Prepares `lvsd vip unmanage` or `lvsd vip manage`, and records `text` as an event.
-    pub(in crate::director) fn maintain(&self, vip: &str, text: &str) -> Result<Maintenance, RequestError> {
+    /// Prepares `lvsd vip unmanage` or `lvsd vip manage`, which records `text` as an event if it succeeds.
+    pub(in crate::director) fn maintain<
+        F: Future<Output = Result<String, RequestError>>,
+        C: FnOnce(Maintenance) -> F,
+    >(
+        &self,
+        vip: &str,
+        text: &'static str,
+        command: C,
+    ) -> Result<impl Future<Output = F::Output> + use<F, C>, RequestError> {
         let vip = self.vip_name(vip)?;
-        self.events.record(Kind::OperatorCommand, Object::Vip(vip.clone()), text, Cause::Operator);
-        Ok(Maintenance {
+        let (events, object) = (self.events.clone(), Object::Vip(vip.clone()));
+        let result = command(Maintenance {
             vip,
             proposer: self.handle.proposer(),
             report: self.handle.report.clone(),
             names: self.handle.names.clone(),
             deadtime: self.deadtime,
+        });
+        Ok(async move {
+            result.await.inspect(|_| events.record(Kind::OperatorCommand, object, text, Cause::Operator))
         })
     }
 
