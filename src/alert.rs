@@ -163,6 +163,12 @@ impl Alerts {
         async move { task?.await.map_err(|_| "a reload has removed the alerts during the test")? }
     }
 
+    /// Whether this director has run long enough to send notifications for its cluster.
+    #[must_use]
+    pub fn has_settled(&self) -> bool {
+        self.shared.has_settled()
+    }
+
     /// When the health of services must next be sampled for alerts.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {

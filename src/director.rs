@@ -299,7 +299,13 @@ impl Director {
         coverage.retain(|it| *it != Coverage::without_deficits(it.vip, connectivity.realservers));
         let status = LocalStatus { not_ready, connectivity, routed_vips, coverage, ..LocalStatus::default() };
         member.report_readiness(status, self.realservers.checks());
-        member.report_to_peers(&self.config, health, self.realservers.peers(), &self.reconciler);
+        member.report_to_peers(
+            &self.config,
+            health,
+            self.realservers.peers(),
+            &self.reconciler,
+            self.alerts.has_settled(),
+        );
     }
 
     fn on_cluster_event(&mut self, event: NextEvent) {

@@ -38,6 +38,8 @@ pub struct DirectorState {
     /// How often the director has restarted without being declared dead in between.
     pub restarts: u32,
     pub reach: Reach,
+    /// Whether the director says that it has run long enough to send notifications for the cluster.
+    pub has_settled: bool,
 }
 
 impl Directors {
@@ -60,6 +62,10 @@ pub(super) struct SharedMessages {
     /// The outages and other incidents that this director has reported.
     reported: BTreeSet<Incident>,
     waiting: Vec<Waiting>,
+    /// Whether this director has been online for [`SETTLE_TIME`].
+    has_settled: bool,
+    /// The directors that had settled well before this one, with their restart counts.
+    seniors: BTreeSet<(NodeId, u32)>,
 }
 
 #[derive(Debug)]
@@ -73,6 +79,10 @@ struct Waiting {
 }
 
 impl SharedMessages {
+    pub(super) fn has_settled(&self) -> bool {
+        self.has_settled
+    }
+
     /// Queues cluster-wide notifications, and returns those that this director has to send now.
     pub(super) fn select(
         &mut self,
@@ -100,16 +110,21 @@ impl SharedMessages {
         let settled = self.online_since.iter().filter(|(_, since)| has_settled(since));
         let settled: Vec<NodeId> = settled.map(|((id, _), _)| *id).collect();
 
+        self.has_settled = settled.contains(&directors.me);
+        self.update_seniors(directors, now);
+
         let is_relevant = |delivery: &Delivery| {
-            settled.contains(&directors.me) || !matches!(delivery.message.occasion, Occasion::Event(_))
+            self.has_settled || !matches!(delivery.message.occasion, Occasion::Event(_))
         };
         let (new, mut due): (Vec<_>, Vec<_>) = new.into_iter().partition(is_relevant);
         // After a restart of all directors, nobody else resolves the incidents of the cluster.
         due.retain(|it| is_follow_up(&it.alert, &it.message));
         let new = self.admit(new.into_iter());
-        for Waiting { delivery, sender: earlier, follows_own_report } in
-            mem::take(&mut self.waiting).into_iter().chain(new)
-        {
+        self.waiting.extend(new);
+        if !self.has_settled && self.seniors.iter().any(|(id, _)| !cut_off.contains(id)) {
+            self.drop_ended_outages();
+        }
+        for Waiting { delivery, sender: earlier, follows_own_report } in mem::take(&mut self.waiting) {
             let is_of_checks = is_of_checks(delivery.message.occasion);
             let is_of_owner = matches!(delivery.message.occasion, Occasion::Down | Occasion::Up)
                 && directors.sampled_by_owners.contains(&delivery.message.service);
@@ -152,6 +167,31 @@ impl SharedMessages {
             }
         }
         due
+    }
+
+    fn update_seniors(&mut self, directors: &Directors, now: Instant) {
+        // A director that has started at nearly the same time may leave its notifications to this one.
+        let is_new = self.online_since.iter().any(|((id, _), since)| {
+            *id == directors.me && now.saturating_duration_since(*since) < SETTLE_TIME / 2
+        });
+        let settled = directors.online().filter(|it| is_new && it.has_settled && it.id != directors.me);
+        self.seniors.extend(settled.map(|it| (it.id, it.restarts)));
+        self.seniors.retain(|director| self.online_since.contains_key(director));
+    }
+
+    /// Forgets the outages that have ended. A senior director has reported them, and a late `down` would look like a new outage.
+    fn drop_ended_outages(&mut self) {
+        let mut ended = BTreeSet::new();
+        self.waiting.reverse();
+        self.waiting.retain(|Waiting { delivery, follows_own_report, .. }| match delivery.message.occasion {
+            Occasion::Up if !follows_own_report => {
+                ended.insert(delivery.message.service.clone());
+                false
+            }
+            Occasion::Down => !ended.contains(&delivery.message.service),
+            _ => true,
+        });
+        self.waiting.reverse();
     }
 
     fn admit(&mut self, new: impl Iterator<Item = Delivery>) -> Vec<Waiting> {

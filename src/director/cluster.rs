@@ -225,7 +225,8 @@ impl ClusterMember {
             };
             // Earlier lvsd releases leave all alerts to the first director, so ignore connectivity while the cluster has such a node.
             let reach = if report.view.format_level < CUT_OFF_LEVEL { Reach::default() } else { reach };
-            DirectorState { id, state: node.state, restarts, reach }
+            let has_settled = self.peer_reports.borrow().get(&id).is_some_and(|it| it.sends_alerts);
+            DirectorState { id, state: node.state, restarts, reach, has_settled }
         };
         let states = nodes.map(state).collect();
         // Routed VIPs need no cluster quorum.

@@ -60,6 +60,7 @@ impl Cluster {
             id: id(index),
             state: *state,
             restarts: self.restarts[index],
+            has_settled: self.directors[index].0.has_settled(),
             reach: Reach {
                 has_interfaces: true,
                 connectivity: Connectivity { pings: 0, realservers: self.realservers[index] },
@@ -271,4 +272,18 @@ fn many_events_are_summarised() {
     }
     let messages = cluster.observe(0, 0, &[]);
     assert_eq!((messages.len(), messages[9].as_str()), (10, "vip_fault 6 events"));
+}
+
+#[test]
+fn a_director_that_has_just_started_repeats_no_ended_outage_and_loses_none() {
+    for (case, starts, sender) in [("it joins", [30, 0, 0], 1), ("all start", [30; 3], 0)] {
+        let mut cluster = Cluster::new(&[Occasion::Down, Occasion::Up]);
+        let mut messages = Vec::new();
+        for second in 0..60 {
+            cluster.states = starts.map(|start| if second < start { NodeState::Left } else { ONLINE });
+            let failing: &[_] = if (20..35).contains(&second) { &[("web1", "no route")] } else { &[] };
+            messages.extend(cluster.observe_all(second, &[sample("http", failing, 1)]));
+        }
+        assert_eq!(messages, [format!("{sender}: down http"), format!("{sender}: up http")], "{case}");
+    }
 }

@@ -24,6 +24,9 @@ pub struct PeerReport {
     /// The addresses at which the reporting director is itself a realserver by direct routing.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub own_servers: BTreeSet<IpAddr>,
+    /// Whether the reporting director has run long enough to send alerts for the cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sends_alerts: bool,
     /// The results of the checks, from [format level](failover::wire) 4 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde_as(as = "Option<Arc<_>>")]

@@ -70,6 +70,7 @@ impl ClusterMember {
         health: &HealthTracker,
         peers: &PeerHealth,
         reconciler: &Reconciler,
+        sends_alerts: bool,
     ) {
         // Only the checks of a VIP's owner take the same network path as the clients. With a routed VIP, each director has its own path.
         let is_authoritative = |address: IpAddr| match config
@@ -86,6 +87,7 @@ impl ClusterMember {
 
         sync.summaries.publish_report(PeerReport {
             broken_paths,
+            sends_alerts,
             own_servers: reconciler.own_servers().clone(),
             health: peers.report(),
             overrides_version: Some(self.overrides.version.to_string()),
