@@ -5,8 +5,8 @@
 //! - [`ServingSet`] decides which realservers of a service get connections.
 //!
 //! The daemon runs all checks on its `checks` thread, which never waits for the director's event loop. The `neighbours` thread, started by
-//! this crate, finds out whether the hosts of UDP checks answer ARP or neighbour discovery. Programs are spawned and CA certificates are
-//! read on tokio's blocking pool. Without the feature `io`, only the parts that do no I/O are built.
+//! this crate, finds out whether the hosts of UDP checks answer ARP or neighbour discovery. Tokio's blocking pool spawns programs, reads CA
+//! certificates and `/proc`, and does the slow cryptography of logins. Without the feature `io`, only the parts that do no I/O are built.
 //!
 //! When a realserver fails:
 //!

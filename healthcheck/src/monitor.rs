@@ -108,6 +108,18 @@ pub enum Check {
     Idle,
     /// Asks an agent on the realserver for its weight and state. The realserver fails only if the agent reports it down.
     Agent(Agent),
+    /// A health check that logs in to MySQL or MariaDB.
+    Mysql(Box<Database>),
+    /// A health check that logs in to PostgreSQL.
+    Postgresql(Box<Database>),
+    /// A health check that sends `PING` to Redis.
+    Redis(Box<Database>),
+    /// A health check that calls the health service of a gRPC server.
+    Grpc(Box<Grpc>),
+    /// A health check that looks for a process with this name on this machine.
+    Process(String),
+    /// A health check that asks this machine's systemd whether this unit is active.
+    Systemd(String),
 }
 
 impl Check {
@@ -125,10 +137,17 @@ impl Check {
     /// Whether this type of check can test the path through the VIP, which takes an answer from the service's port.
     #[must_use]
     pub const fn can_test_path(&self) -> bool {
-        !matches!(
-            self,
-            Self::Udp(Udp { reply: None, .. }) | Self::Ping | Self::Exec(_) | Self::Idle | Self::Agent(_)
-        )
+        !self.is_local()
+            && !matches!(
+                self,
+                Self::Udp(Udp { reply: None, .. }) | Self::Ping | Self::Exec(_) | Self::Idle | Self::Agent(_)
+            )
+    }
+
+    /// Whether the check examines this machine, and so has neither an address nor a port.
+    #[must_use]
+    pub const fn is_local(&self) -> bool {
+        matches!(self, Self::Process(_) | Self::Systemd(_))
     }
 
     /// Whether the check uses UDP.
@@ -150,6 +169,10 @@ impl Check {
             Self::Tls(tls) => Some(tls),
             Self::Exchange(exchange) => exchange.tls.as_ref(),
             Self::Http(http) => http.tls.as_ref(),
+            Self::Mysql(database) | Self::Postgresql(database) | Self::Redis(database) => {
+                database.tls.as_ref()
+            }
+            Self::Grpc(grpc) => grpc.tls.as_ref(),
             _ => None,
         }
     }
@@ -350,6 +373,41 @@ pub enum Rdata {
 pub struct Smtp {
     /// The name that is sent with EHLO or HELO.
     pub hello: String,
+}
+
+/// A login to a database server, and the role that the server must have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Database {
+    /// The TLS settings; `None` for plain TCP.
+    pub tls: Option<Tls>,
+    /// The account. Only Redis has a default one.
+    pub user: Option<String>,
+    pub password: Option<Secret>,
+    /// The database that the login selects. Not for Redis.
+    pub name: Option<String>,
+    /// `None`: both roles pass.
+    pub role: Option<DatabaseRole>,
+}
+
+/// The part that a database server has in replication.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display, strum::IntoStaticStr, strum::VariantArray,
+)]
+#[strum(serialize_all = "lowercase")]
+pub enum DatabaseRole {
+    Primary,
+    Replica,
+}
+
+/// A call of `grpc.health.v1.Health/Check`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Grpc {
+    /// The TLS settings; `None` for HTTP/2 over plain TCP.
+    pub tls: Option<Tls>,
+    /// The gRPC service to ask about. An empty name means the whole server.
+    pub service: String,
+    /// The `:authority` of the request. `None`: the realserver's address and port.
+    pub host: Option<String>,
 }
 
 /// A program that is called like a monitor of mon: with arguments and then the host. It passes with exit status 0, and

@@ -46,10 +46,10 @@ pub enum Code {
     /// The response is valid, but not the expected one: another status, or another body.
     #[strum(serialize = "L7STS")]
     L7Status,
-    /// The monitor program ended with exit status 0.
+    /// The monitor program ended with exit status 0, or the monitored process or unit runs.
     #[strum(serialize = "EXEC_OK")]
     ExecOk,
-    /// The monitor program failed, was killed, or could not be started.
+    /// The monitor program failed, was killed, or could not be started; or the monitored process or unit does not run.
     #[strum(serialize = "EXEC_FAIL")]
     ExecFail,
 }

@@ -56,7 +56,19 @@ pub fn in_check(check: &Check) -> Vec<Password<'_>> {
             in_table(&http.headers).chain(in_assignments(&http.path)).chain(basic).collect()
         }
         Check::Exec(exec) => in_table(&exec.environment).chain(in_arguments(&exec.arguments)).collect(),
-        Check::Tcp | Check::Tls(_) | Check::Ping | Check::Dns(_) | Check::Smtp(_) | Check::Idle => Vec::new(),
+        Check::Mysql(database) | Check::Postgresql(database) | Check::Redis(database) => {
+            let password = database.password.iter();
+            password.map(|it| Password { text: it.expose().into(), has_file: it.file().is_some() }).collect()
+        }
+        Check::Tcp
+        | Check::Tls(_)
+        | Check::Ping
+        | Check::Dns(_)
+        | Check::Smtp(_)
+        | Check::Idle
+        | Check::Grpc(_)
+        | Check::Process(_)
+        | Check::Systemd(_) => Vec::new(),
     }
 }
 

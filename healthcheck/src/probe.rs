@@ -9,13 +9,21 @@
 //! results towards `rise` and `fall` is left to `checker`.
 
 mod agent;
+mod connection;
+mod database;
 mod dns;
 mod exchange;
 mod exec;
+mod grpc;
 mod http;
 mod idle;
+mod mysql;
 pub(crate) mod ping;
+mod postgresql;
+mod process;
+mod redis;
 mod smtp;
+mod systemd;
 mod tcp;
 mod tls;
 mod udp;
@@ -27,6 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
 use self::tls::TlsConfigs;
@@ -75,6 +84,12 @@ impl Prober {
             Check::Exec(exec) => Box::pin(self.programs.check(&attempt, exec, &context)).await,
             Check::Idle => Box::pin(idle::check(&attempt, monitor.pace.interval, &context)).await,
             Check::Agent(agent) => Box::pin(agent::check(&attempt, agent)).await,
+            Check::Mysql(login) => Box::pin(mysql::check(&attempt, login, &self.tls_configs)).await,
+            Check::Postgresql(login) => Box::pin(postgresql::check(&attempt, login, &self.tls_configs)).await,
+            Check::Redis(login) => Box::pin(redis::check(&attempt, login, &self.tls_configs)).await,
+            Check::Grpc(grpc) => Box::pin(grpc::check(&attempt, grpc, &self.tls_configs)).await,
+            Check::Process(name) => Box::pin(process::check(&attempt, name)).await,
+            Check::Systemd(unit) => Box::pin(systemd::check(&attempt, unit, &self.programs, &context)).await,
         };
         let (Ok(mut result) | Err(mut result)) = result;
         // Servers and programs can echo a password. Layer 4 failures and passed HTTP checks, the most frequent result, quote no server text
@@ -113,6 +128,11 @@ impl ProbeResult {
 
 /// The result of a check or of one of its steps. An error ends the check.
 type Result<T = ProbeResult, E = ProbeResult> = std::result::Result<T, E>;
+
+/// Runs work that would delay the other checks on tokio's blocking pool.
+async fn in_background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    spawn_blocking(work).await.map_err(|error| ProbeResult::new(Code::L7Response, error.to_string()))
+}
 
 /// A running health check, with the address and the deadline that all its steps share.
 struct Attempt<'a> {

@@ -198,7 +198,7 @@ fn monitors_of_directors(
         match &mut monitor.check {
             Check::Exec(exec) if monitor.address.is_none() => exec.hosts = Hosts::None,
             Check::Exec(exec) if exec.hosts != Hosts::None => exec.hosts = Hosts::Own,
-            Check::Exec(_) => {}
+            Check::Exec(_) | Check::Process(_) | Check::Systemd(_) => {}
             _ if monitor.address.is_none() || needs_port && monitor.port.is_none() => {
                 let (and_port, port) = if needs_port { (" and a port", ", port = 80") } else { ("", "") };
                 let what = format!("a monitor of type {kind:?} needs an address{and_port} here");

@@ -1,19 +1,17 @@
 //! A user name, and the file with its password.
 
-use healthcheck::Credentials;
+use healthcheck::{Credentials, Secret};
 use toml::de::DeValue;
 
 use crate::report::Reported;
 use crate::secret;
-use crate::section::Section;
+use crate::section::{At, Section};
 use crate::value::{self, Fault};
 
 /// Reads the keys `user` and `password_file`.
 pub(crate) fn credentials(section: &Section<'_>) -> Result<Option<Credentials>, Reported> {
     let user = section.optional_at("user", user);
-    let password = section.optional_at("password_file", |path| {
-        secret::file(section.directory, path, |text| Ok(text.to_owned()))
-    });
+    let password = password(section);
     match (user?, password?) {
         (None, None) => Ok(None),
         (Some(user), Some(password)) => Ok(Some(Credentials { user: user.value, password: password.value })),
@@ -28,6 +26,13 @@ pub(crate) fn credentials(section: &Section<'_>) -> Result<Option<Credentials>, 
             Err(section.problems.add(password.span, "`password_file` has no `user`", help))
         }
     }
+}
+
+/// Reads the key `password_file`.
+pub(crate) fn password(section: &Section<'_>) -> Result<Option<At<Secret>>, Reported> {
+    section.optional_at("password_file", |path| {
+        secret::file(section.directory, path, |text| Ok(text.to_owned()))
+    })
 }
 
 fn user(value: &DeValue<'_>) -> Result<String, Fault> {

@@ -1,8 +1,8 @@
 //! `monitor`: the health checks of realservers and directors.
 //!
 //! A monitor is written as a type name, a table, or a list of either. `KEYS` lists which keys each type accepts. This module reads the
-//! target, source and timing. `http` and `probes` read the keys of the individual types, `payload` the bytes to send, and `answer` the
-//! expected response.
+//! target, source and timing. `http`, `database`, `local` and `probes` read the keys of the individual types, `payload` the bytes to send,
+//! and `answer` the expected response.
 //!
 //! The result is a `MonitorSpec`, which `realservers` or `cluster` validates against the hosts to be checked. `MonitorContext` interns
 //! equal monitors and compiled regular expressions across the file. The `healthcheck` crate runs the checks.
@@ -13,7 +13,9 @@
 )]
 
 mod answer;
+mod database;
 mod http;
+mod local;
 mod payload;
 mod probes;
 
@@ -23,7 +25,10 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use Kind::{Agent, Dns, Exec, Http, Https, Idle, Ping, Smtp, Tcp, Tls, Udp};
+use Kind::{
+    Agent, Dns, Exec, Grpc, Http, Https, Idle, Mysql, Ping, Postgresql, Process, Redis, Smtp, Systemd, Tcp,
+    Tls, Udp,
+};
 use healthcheck::{Check, CheckTiming, Monitor, Origin, Via, passwords};
 use rustc_hash::FxHashSet;
 use strum::{IntoStaticStr, VariantArray};
@@ -34,6 +39,7 @@ use crate::section::{At, Schema, Section, Value, collect_all, read};
 use crate::value::{self, wrong_type};
 
 use answer::RegexCache;
+pub(crate) use database::warn_of_unfinished_logins;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "lowercase")]
@@ -50,39 +56,58 @@ enum Kind {
     Exec,
     Idle,
     Agent,
+    Mysql,
+    Postgresql,
+    Redis,
+    Grpc,
+    Process,
+    Systemd,
 }
 
 const WAYS: [(&str, Via); 2] = [("realserver", Via::Realserver), ("vip", Via::Vip)];
 
-const CHECKS: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent];
-/// The monitor types that lvsd implements itself, without running a program.
-const BUILT_IN: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Idle, Agent];
-const WITH_PORT: &[Kind] = &[Tcp, Tls, Http, Https, Udp, Dns, Smtp, Idle, Agent];
-const WITH_TLS: &[Kind] = &[Tls, Https];
+const CHECKS: &[Kind] = &[
+    Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent, Mysql, Postgresql, Redis, Grpc, Process,
+    Systemd,
+];
+const WITH_ADDRESS: &[Kind] =
+    &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Agent, Mysql, Postgresql, Redis, Grpc];
+/// The monitor types for which lvsd itself opens a socket.
+const WITH_SOCKET: &[Kind] =
+    &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Idle, Agent, Mysql, Postgresql, Redis, Grpc];
+const WITH_PORT: &[Kind] =
+    &[Tcp, Tls, Http, Https, Udp, Dns, Smtp, Idle, Agent, Mysql, Postgresql, Redis, Grpc];
+const WITH_TLS: &[Kind] = &[Tls, Https, Mysql, Postgresql, Redis, Grpc];
 const WITH_HTTP: &[Kind] = &[Http, Https];
 const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// Each key of a monitor, with the monitor types that accept the key.
-const KEYS: [(&str, &[Kind]); 38] = [
+const KEYS: [(&str, &[Kind]); 43] = [
     ("type", Kind::VARIANTS),
-    ("address", CHECKS),
+    ("address", WITH_ADDRESS),
     ("port", WITH_PORT),
-    ("via", CHECKS),
-    ("source", BUILT_IN),
-    ("interface", BUILT_IN),
+    ("via", WITH_ADDRESS),
+    ("source", WITH_SOCKET),
+    ("interface", WITH_SOCKET),
     ("timeout", CHECKS),
     ("interval", CHECKS),
     ("fast_interval", CHECKS),
     ("down_interval", CHECKS),
-    ("rise", &[Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle]),
+    (
+        "rise",
+        &[
+            Tcp, Tls, Http, Https, Udp, Ping, Dns, Smtp, Exec, Idle, Mysql, Postgresql, Redis, Grpc, Process,
+            Systemd,
+        ],
+    ),
     ("fall", CHECKS),
     ("path", WITH_HTTP),
     ("method", WITH_HTTP),
-    ("host", WITH_HTTP),
+    ("host", &[Http, Https, Grpc]),
     ("headers", WITH_HTTP),
-    ("user", &[Http, Https, Exec]),
-    ("password_file", WITH_HTTP),
+    ("user", &[Http, Https, Exec, Mysql, Postgresql, Redis]),
+    ("password_file", &[Http, Https, Mysql, Postgresql, Redis]),
     ("status", WITH_HTTP),
     ("contains", WITH_ANSWER),
     ("matches", WITH_ANSWER),
@@ -90,12 +115,17 @@ const KEYS: [(&str, &[Kind]); 38] = [
     ("max_body", WITH_HTTP),
     ("redirects", WITH_HTTP),
     ("version", WITH_HTTP),
+    ("database", &[Mysql, Postgresql]),
+    ("role", &[Mysql, Postgresql, Redis]),
+    ("service", &[Grpc]),
+    ("unit", &[Systemd]),
+    ("tls", &[Mysql, Postgresql, Redis, Grpc]),
     ("ca", WITH_TLS),
     ("sni", WITH_TLS),
     ("verify", WITH_TLS),
     ("send", WITH_PAYLOAD),
     ("send_hex", WITH_PAYLOAD),
-    ("name", &[Dns]),
+    ("name", &[Dns, Process]),
     ("record", &[Dns]),
     ("expect", &[Dns]),
     ("hello", &[Smtp]),
@@ -271,6 +301,8 @@ fn spec(
         check_via_vip(section, &monitor)?;
     }
     note_passwords(section, &monitor);
+    local::warn_of_hidden_processes(section, &monitor.check);
+    warn_of_unfinished_logins(section.problems, section.span, &monitor, []);
     let addresses = [address, source].into_iter().flatten().collect();
     Ok(Some(MonitorSpec { monitor, span: section.span, addresses }))
 }
@@ -284,7 +316,9 @@ fn note_passwords(section: &Section<'_>, monitor: &Monitor) {
     let remedy = match &monitor.check {
         _ if passwords.is_empty() || monitor.check.tls().is_some() => return,
         _ if monitor.address.is_some_and(|address| address.is_loopback()) => return,
-        Check::Exec(_) => return,
+        // The logins of these databases send no password in clear text without TLS.
+        Check::Mysql(_) | Check::Postgresql(_) | Check::Exec(_) => return,
+        Check::Redis(_) => "tls = true, or an account without rights",
         Check::Http(_) => "type = \"https\", or an account without rights",
         Check::Exchange(_) => "type = \"tls\", or an account without rights",
         _ => "an account without rights",
@@ -364,5 +398,11 @@ fn check(section: &Section<'_>, kind: Kind, context: &MonitorContext) -> Result<
         Exec => Check::Exec(probes::exec(section)?),
         Idle => Check::Idle,
         Agent => Check::Agent(probes::agent(section)?),
+        Mysql => Check::Mysql(Box::new(database::mysql(section)?)),
+        Postgresql => Check::Postgresql(Box::new(database::postgresql(section)?)),
+        Redis => Check::Redis(Box::new(database::redis(section)?)),
+        Grpc => Check::Grpc(Box::new(http::grpc(section)?)),
+        Process => Check::Process(local::process(section)?),
+        Systemd => Check::Systemd(local::unit(section)?),
     })
 }

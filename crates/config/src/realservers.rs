@@ -8,7 +8,7 @@ use healthcheck::{Check, Hosts, Monitor, Via};
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 
 use crate::forwarding::{Forwarding, Method, forward};
-use crate::monitor::{MonitorContext, MonitorSpec};
+use crate::monitor::{MonitorContext, MonitorSpec, warn_of_unfinished_logins};
 use crate::name::Name;
 use crate::pool::{RealserverList, RealserverSpec};
 use crate::report::{Problems, Reported};
@@ -257,6 +257,19 @@ impl ServiceContext<'_> {
         mut realservers: impl Iterator<Item = Endpoint> + Clone,
     ) -> Result<Arc<Monitor>, Reported> {
         let (label, monitor) = (&self.label, &spec.monitor);
+        if monitor.check.is_local() {
+            let what =
+                format!("a monitor of type {:?} checks the director, not a realserver", monitor.check.name());
+            let help =
+                "move it to `monitor` of a [[vip]] or of [cluster], and use a type such as \"tcp\" here";
+            return Err(self.problems().add(spec.span, what, help));
+        }
+        warn_of_unfinished_logins(
+            self.problems(),
+            spec.span,
+            monitor,
+            realservers.clone().map(Endpoint::port),
+        );
         if monitor.origin.via == Some(Via::Vip) {
             return self.check_path(spec).map(|()| self.monitors.share(monitor));
         }

@@ -108,7 +108,8 @@ impl Programs {
         result
     }
 
-    async fn run(
+    /// Runs a program as soon as a slot is free.
+    pub(super) async fn run(
         &self,
         attempt: &Attempt<'_>,
         exec: &Exec,
@@ -154,7 +155,7 @@ fn reply(run: &Run, source: WeightSource) -> Option<Reply> {
 
 /// The result for `host` of a program that has checked `hosts`. If the program fails without naming any of `hosts` in the first line of its
 /// output, all hosts have failed.
-fn result(run: &Run, hosts: &BTreeSet<IpAddr>, host: IpAddr) -> ProbeResult {
+pub(super) fn result(run: &Run, hosts: &BTreeSet<IpAddr>, host: IpAddr) -> ProbeResult {
     let output = String::from_utf8_lossy(&run.output);
     let summary = output.trim().lines().next().unwrap_or_default();
     let words = summary.split(|c: char| c.is_whitespace() || ",;()".contains(c));

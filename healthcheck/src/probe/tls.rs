@@ -40,6 +40,17 @@ pub(super) async fn handshake(
     tls_configs: &TlsConfigs,
     connection: TcpStream,
 ) -> Result<TlsStream<TcpStream>> {
+    handshake_with_alpn(attempt, tls, tls_configs, connection, Vec::new()).await
+}
+
+/// Establishes TLS, and offers these application protocols (RFC 7301).
+pub(super) async fn handshake_with_alpn(
+    attempt: &Attempt<'_>,
+    tls: &Tls,
+    tls_configs: &TlsConfigs,
+    connection: TcpStream,
+    protocols: Vec<Vec<u8>>,
+) -> Result<TlsStream<TcpStream>> {
     let failed = |reason: String| ProbeResult::new(Code::L6Response, reason);
     let name = match &tls.server_name {
         Some(name) => ServerName::try_from(name.clone())
@@ -53,7 +64,7 @@ pub(super) async fn handshake(
                 .set_nodelay(true)
                 .map_err(|error| ProbeResult::io_error(Code::L4Connection, &error))?;
             let config = tls_configs.get(&tls.trust).await.map_err(failed)?;
-            let stream = TlsConnector::from(config).connect(name, connection).await;
+            let stream = TlsConnector::from(config).with_alpn(protocols).connect(name, connection).await;
             stream.map_err(|error| failed(describe(&error)))
         })
         .await

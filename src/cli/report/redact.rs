@@ -27,7 +27,7 @@ const HARMLESS: &str = "\
     send_redirects service services slow_start snat sni source source_nat status stickiness sync tie_break \
     conntrack keep_source notrack source_addresses \
     conn_reuse_mode expire_after expire_nodest_conn expire_quiesced_after prepare_realserver tcp_fin_timeout tcp_timeout udp_timeout \
-    timeout to tunnel type up_after upper_threshold verify version vip warntime weight withdraw_delay within";
+    timeout tls to tunnel type unit up_after upper_threshold verify version vip warntime weight withdraw_delay within";
 
 /// Tables whose keys are names chosen by the user, and so cannot be listed in `HARMLESS`.
 const WITH_NAMES: [&str; 1] = ["prefer"];

@@ -53,6 +53,7 @@ fn director_monitors(cluster: &Cluster) -> impl Iterator<Item = (Key, &Arc<Monit
         let description = match (&monitor.check, monitor.address, monitor.port) {
             // Omit the program's arguments, which may contain secrets.
             (Check::Exec(exec), ..) => exec.program.display().to_string(),
+            (check @ (Check::Process(name) | Check::Systemd(name)), ..) => format!("{} {name}", check.name()),
             (check, Some(address), Some(port)) => {
                 format!("{} {}", check.name(), SocketAddr::new(address, port))
             }

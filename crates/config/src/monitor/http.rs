@@ -1,8 +1,8 @@
-//! Monitors of the types `http`, `https` and `tls`.
+//! Monitors of the types `http`, `https`, `grpc` and `tls`.
 
 use std::ops::RangeInclusive;
 
-use healthcheck::{Expected, Http, HttpVersion, Statuses, Tls, Trust};
+use healthcheck::{Expected, Grpc, Http, HttpVersion, Statuses, Tls, Trust};
 use reqwest::Method;
 use reqwest::header::HeaderName;
 use rustls::pki_types::DnsName;
@@ -167,6 +167,32 @@ fn size(value: &DeValue<'_>) -> Result<usize, Fault> {
     match bytes.filter(|bytes| (1..=LARGEST_MAX_BODY).contains(bytes)) {
         Some(bytes) => Ok(usize::try_from(bytes).unwrap_or(DEFAULT_MAX_BODY)),
         None => Err(Fault::new("this is not a size that is read", HELP)),
+    }
+}
+
+pub(super) fn grpc(section: &Section<'_>) -> Result<Grpc, Reported> {
+    const HELP: &str = "write a name like \"shop.Orders\", or take `service` out to check the whole server";
+    let service = section.optional("service", |value| {
+        value::text_if(value, "the name of a gRPC service", HELP, |text| {
+            text.len() <= 255 && !text.contains(char::is_control)
+        })
+    });
+    let host = section.optional("host", host);
+    Ok(Grpc { tls: optional_tls(section)?, service: service?.unwrap_or_default(), host: host? })
+}
+
+/// Reads the TLS keys of a type that uses TLS only with `tls = true`.
+pub(super) fn optional_tls(section: &Section<'_>) -> Result<Option<Tls>, Reported> {
+    if section.optional("tls", value::boolean)? == Some(true) {
+        return tls(section).map(Some);
+    }
+    section.not_misspelt("tls")?;
+    match ["ca", "sni", "verify"].into_iter().find_map(|key| Some((key, section.key_span(key)?))) {
+        Some((key, span)) => {
+            let what = format!("`{key}` has no effect without TLS");
+            Err(section.problems.add(span, what, "write tls = true, or take it out"))
+        }
+        None => Ok(None),
     }
 }
 

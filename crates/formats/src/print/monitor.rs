@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use healthcheck::{
-    Check, CheckTiming, Credentials, Dns, Exec, Expected, Hosts, Http, HttpVersion, Monitor, Payload, Secret,
-    Tls, Trust, Via, WeightSource,
+    Check, CheckTiming, Credentials, Database, Dns, Exec, Expected, Hosts, Http, HttpVersion, Monitor,
+    Payload, Secret, Tls, Trust, Via, WeightSource,
 };
 
 use crate::document::{Keys, Value, hexadecimal};
@@ -32,6 +32,13 @@ fn monitor(Monitor { check, address, port, origin, timeout, pace }: &Monitor) ->
             .with_some("expect", expect.as_ref().map(ToString::to_string)),
         Check::Smtp(smtp) => keys.with("hello", smtp.hello.as_str()),
         Check::Exec(program) => exec(keys, program),
+        Check::Mysql(login) | Check::Postgresql(login) | Check::Redis(login) => database(keys, login),
+        Check::Grpc(grpc) => keys
+            .with("service", grpc.service.as_str())
+            .with_some("host", grpc.host.as_deref())
+            .with("tls", grpc.tls.is_some()),
+        Check::Process(name) => keys.with("name", name.as_str()),
+        Check::Systemd(unit) => keys.with("unit", unit.as_str()),
         _ => keys,
     };
     let via = origin.via.map(|via| if via == Via::Vip { "vip" } else { "realserver" });
@@ -102,6 +109,14 @@ fn http(keys: Keys, http: &Http) -> Keys {
         .with("status", statuses.0.iter().map(status).collect::<Value>())
         .with_some("max_body", u32::try_from(*max_body).ok());
     expected(credentials(keys, access.as_ref()), body.as_ref())
+}
+
+fn database(keys: Keys, Database { tls, user, password, name, role }: &Database) -> Keys {
+    keys.with_some("user", user.as_deref())
+        .with_some("password_file", password.as_ref().and_then(Secret::file))
+        .with_some("database", name.as_deref())
+        .with_some("role", role.map(<&str>::from))
+        .with("tls", tls.is_some())
 }
 
 fn table(pairs: &[(String, Secret)]) -> Option<Keys> {

@@ -1,0 +1,52 @@
+//! Monitors of the types `process` and `systemd`, which check the director itself.
+
+use healthcheck::Check;
+
+use crate::report::Reported;
+use crate::section::Section;
+use crate::value;
+
+/// The longest name of a file, and of a unit.
+const MAX_NAME: usize = 255;
+
+/// Programs that search `/proc` for a process.
+const PROCESS_FINDERS: [&str; 4] = ["killall", "pgrep", "pidof", "pkill"];
+
+pub(super) fn process(section: &Section<'_>) -> Result<String, Reported> {
+    const HELP: &str =
+        "write { type = \"process\", name = \"haproxy\" }, with the name that `ps -e` shows, without a path";
+    section.required("name", HELP, |value| {
+        value::text_if(value, "the name of a process", HELP, |text| {
+            (1..=MAX_NAME).contains(&text.len()) && !text.starts_with('/') && !text.contains(char::is_control)
+        })
+    })
+}
+
+pub(super) fn unit(section: &Section<'_>) -> Result<String, Reported> {
+    const HELP: &str =
+        "write { type = \"systemd\", unit = \"haproxy\" }, with one name that `systemctl list-units` shows";
+    section.required("unit", HELP, |value| {
+        value::text_if(value, "the name of a unit", HELP, |text| {
+            // `systemctl show` takes a number for a job.
+            text.len() <= MAX_NAME
+                && !text.bytes().all(|byte| byte.is_ascii_digit())
+                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte))
+        })
+    })
+}
+
+/// Warns about a monitor program that looks for processes which `ProtectProc=invisible` hides from its user.
+pub(super) fn warn_of_hidden_processes(section: &Section<'_>, check: &Check) {
+    let (Check::Exec(exec), None) = (check, section.get("user")) else { return };
+    let is_shell = ["sh", "bash", "dash"].iter().any(|shell| exec.program.ends_with(shell));
+    let script =
+        exec.arguments.iter().filter(|_| is_shell).flat_map(|text| text.split([';', '|', '&', '(', '`']));
+    let commands = script.filter_map(|command| command.split_whitespace().next());
+    let mut programs =
+        exec.program.to_str().into_iter().chain(commands).filter_map(|path| path.rsplit('/').next());
+    if let Some(program) = programs.find(|program| PROCESS_FINDERS.contains(program)) {
+        let what = format!("under lvsd.service, {program} does not see the processes of other users");
+        let help = "use { type = \"process\", name = \"NAME\" }, or add user = \"root\"";
+        section.problems.warn(section.span, &what, help);
+    }
+}

@@ -1,0 +1,22 @@
+//! The results that the checks of all database servers have in common.
+
+use super::{ProbeResult, Result};
+use crate::{Code, Database, DatabaseRole};
+
+/// Compares the role of a server with the one that the monitor demands.
+pub(super) fn judge_role(login: &Database, found: DatabaseRole) -> Result {
+    match login.role {
+        Some(role) if role != found => {
+            Err(ProbeResult::new(Code::L7Status, format!("server is a {found}, not a {role}")))
+        }
+        _ => Ok(ProbeResult::new(Code::L7Ok, <&str>::from(found))),
+    }
+}
+
+pub(super) fn no_tls() -> ProbeResult {
+    ProbeResult::new(Code::L6Response, "server does not offer TLS; enable it there, or take `tls` out")
+}
+
+pub(super) fn password_needs_tls() -> ProbeResult {
+    ProbeResult::new(Code::L7Status, "server asks for the password in clear text; add tls = true")
+}
