@@ -23,6 +23,7 @@ mod error;
 mod expiry;
 #[cfg(test)]
 pub mod fake;
+pub mod ftp_modules;
 pub mod host;
 mod injector;
 mod ipvs_changes;

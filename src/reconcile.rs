@@ -19,7 +19,7 @@
 //! - `neighbours` announces and defends the addresses of a standalone director.
 //! - `paths` looks up the routes to realservers, and `path_checks` sets up checks through VIPs.
 //! - `routed_vips` decides which routed VIPs this director advertises.
-//! - `sources` keeps the source NAT of draining services.
+//! - `sources` keeps the source NAT and the marks of draining services.
 //! - `release` removes everything that lvsd owns.
 
 mod apply;
@@ -309,9 +309,9 @@ impl Reconciler {
     }
 
     /// Counts the connections of a realserver.
-    pub fn connections(&self, services: &[ServiceId], realserver: Endpoint) -> Result<u32, KernelError> {
-        let observed = self.kernel.lock().refresh(services)?;
-        let connections = services.iter().filter_map(|id| observed.connections.get(&(*id, realserver)));
+    pub fn connections(&self, service: &VirtualService, realserver: Endpoint) -> Result<u32, KernelError> {
+        let observed = self.kernel.lock().refresh(&service.ids)?;
+        let connections = service.destinations(realserver).filter_map(|it| observed.connections.get(&it));
         Ok(connections.fold(0, |sum, count| sum.saturating_add(*count)))
     }
 

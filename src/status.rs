@@ -246,12 +246,12 @@ pub struct Snat {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Service {
     pub name: String,
-    /// The service's addresses, each `ADDRESS:PORT` or `fwmark MARK`, separated by `, `.
+    /// The service's addresses, each `ADDRESS:PORT`, `ADDRESS:FIRST-LAST` or `fwmark MARK`, separated by `, `.
     pub address: String,
     /// The name of the VIP that has the service's address. Null if no such VIP is configured.
     #[serde(default)]
     pub vip: Option<String>,
-    /// tcp, udp, sctp or fwm. Empty if lvsd only checks the realservers.
+    /// tcp, udp, sctp or fwm; several are separated by commas. Empty if lvsd only checks the realservers.
     pub protocol: String,
     pub scheduler: String,
     /// The forwarding method of the first realserver.
@@ -288,9 +288,13 @@ pub struct Service {
 }
 
 impl Service {
-    /// Parses a service's `address` into socket addresses, for clients of the API. A firewall mark has no endpoint.
+    /// Parses a service's `address` into socket addresses, for clients of the API. A range gives its first port, and `fwmark` nothing.
     pub fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {
-        self.address.split(", ").filter_map(|it| it.parse().ok())
+        self.address.split(", ").filter_map(|it| it.split('-').next()?.parse().ok())
+    }
+
+    pub fn protocols(&self) -> impl Iterator<Item = &str> {
+        self.protocol.split(',')
     }
 
     /// The realservers that are still in the configuration.

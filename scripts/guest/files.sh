@@ -6,7 +6,7 @@ LAB_PACKAGES="busybox-static cpio kmod nftables qemu-system-x86 xz-utils zstd"
 
 # The Debian packages that packet tests use. Their dependencies are added.
 TEST_PACKAGES="bird2 busybox-static curl e2fsprogs frr ipvsadm iproute2 iputils-arping iputils-ping keepalived kmod ldirectord libnss-systemd
-    iptables mon mount nftables nginx-light openssl procps python3 systemd tcpdump util-linux"
+    iptables mon mount nftables nginx-light openssl procps python3 systemd tcpdump util-linux vsftpd"
 
 # test_packages: prints TEST_PACKAGES and, for the long tests, the dependencies of firewalld.
 test_packages() { echo "$TEST_PACKAGES ${LVSD_LONG_TESTS:+dbus-daemon python3-firewall python3-nftables}"; }

@@ -15,6 +15,7 @@ use crate::cluster::not_enforced_text;
 use crate::config::{Cluster, Config, Diagnostic, Place, Realserver, Role, read_keys};
 use crate::daemon;
 use crate::kernel::address::Addresses;
+use crate::kernel::ftp_modules::FtpModules;
 use crate::kernel::nat::{RuleSet, nft};
 use crate::kernel::{error_text, lease_filter, missing_interface, rtnetlink};
 use crate::reconcile::path_checks::{assign_slots, limit_warnings};
@@ -68,13 +69,26 @@ fn print_warnings(path: &Path, config: &Config, sources: Vec<Diagnostic>) {
     }
 }
 
-/// Warns about missing interfaces and routing problems on this machine. Returns nothing if the machine is probably not a director of this
+/// Warns about modules, interfaces and routes of this machine. Returns nothing if the machine is probably not a director of this
 /// configuration, for example because it lacks IPVS or shares no subnet with a realserver.
 pub(super) fn host_warnings(config: &Config) -> Vec<Diagnostic> {
     let is_director = |cluster| role_here(cluster).is_some_and(|role| role != Role::Witness);
     if !Path::new("/proc/net/ip_vs").exists() || !config.cluster.as_ref().is_none_or(is_director) {
         return Vec::new();
     }
+    let modules = FtpModules::read();
+    let ftp = config.services.iter().filter_map(|service| {
+        let (what, command) = modules.obstacle(service)?;
+        Some(Diagnostic::warning(
+            Place::Named(format!("service {}", service.name)),
+            what,
+            format!("run `{command}`"),
+        ))
+    });
+    ftp.chain(network_warnings(config)).collect()
+}
+
+fn network_warnings(config: &Config) -> Vec<Diagnostic> {
     let look = || -> Result<_, rtnetlink::Error> {
         let mut addresses = Addresses::open()?;
         Ok((addresses.read()?, Paths::look_up(config, BTreeSet::new(), |to| addresses.routes(to))?))

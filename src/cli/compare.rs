@@ -99,10 +99,10 @@ fn service_differences(
         return vec!["the kernel has no such service".to_owned()];
     };
     let mut differences =
-        compare_settings(&service_settings(&present.service), &service_settings(&service.definition));
+        compare_settings(&service_settings(&present.service), &service_settings(&service.definition_of(id)));
     let mut is_any_up = false;
     for realserver in service.realservers_of(id) {
-        let endpoint = realserver.endpoint;
+        let endpoint = service.destination(id, realserver.endpoint);
         let key = Key::Realserver(service.name.clone(), realserver.name.clone());
         let found = present.destinations.get(&endpoint);
         // A monitor that reports a weight makes the kernel's weight differ from the configured weight, so do not compare the two.
@@ -124,8 +124,10 @@ fn service_differences(
     let is_fallback =
         |endpoint| service.fallback.is_some_and(|fallback| fallback.endpoint == endpoint && !is_any_up);
     let is_known = |endpoint| service.realservers_of(id).any(|realserver| realserver.endpoint == endpoint);
-    let unknown =
-        present.destinations.keys().filter(|endpoint| !is_known(**endpoint) && !is_fallback(**endpoint));
+    let unknown = present.destinations.keys().filter(|endpoint| {
+        let server = service.server(id, **endpoint);
+        !is_known(server) && !is_fallback(server)
+    });
     differences.extend(unknown.map(|endpoint| format!("{endpoint}: this realserver is not in the file")));
     differences
 }

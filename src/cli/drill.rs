@@ -138,7 +138,7 @@ fn prepare<'a>(status: &'a Status, options: &Options) -> anyhow::Result<(&'a Vip
     ensure!(!is_owner, "vip {name} is on {owner} already; name another director, or none");
 
     let own: Vec<IpAddr> = addresses(vip).collect();
-    let services = status.services.iter().filter(|service| service.protocol == "tcp");
+    let services = status.services.iter().filter(|service| service.protocols().any(|it| it == "tcp"));
     let mut servers = services.flat_map(Service::endpoints);
     let server = options.to.or_else(|| servers.find(|it| it.port() != 0 && own.contains(&it.ip())));
     let server = server.with_context(|| {

@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::bail;
-use ipvs::ServiceId;
 
 use super::{check, client, colour, file_error, load_discovered, this_node};
 use crate::api::{PlanQuery, Planned};
@@ -67,7 +66,7 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
         let _ = writeln!(io::stderr(), "warning: {warning}");
     }
     let mut health = HealthTracker::default();
-    let is_known = |ids: &[ServiceId], endpoint| state.has_realserver(ids, endpoint);
+    let is_known = |service: &_, endpoint| state.has_realserver(service, endpoint);
     health.restore(&state::read_health(&directory), &config, is_known, Instant::now());
 
     let kernel = kernel::Handle::new(Linux::open()?);

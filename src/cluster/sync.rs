@@ -45,6 +45,7 @@ use tokio::task::JoinSet;
 
 use super::peers::message::Message;
 use super::peers::{Calls, PeerError, Settings, Summaries, listener};
+use crate::config::Marks;
 use crate::kernel::Destinations;
 use crate::kernel::lease_filter::Lease;
 use crate::kernel::nat::conntrack::transfer::{self, ServiceFlow};
@@ -101,8 +102,10 @@ pub struct Inputs {
     pub misses_realservers: bool,
     /// The [format level](failover::wire) of the cluster.
     pub format_level: u8,
-    /// Whether a service has source NAT. Its connections need their conntrack entries.
+    /// Whether a service has source NAT or FTP. Its connections need their conntrack entries.
     pub has_source_nat: bool,
+    /// The firewall marks that lvsd sets, also for draining services.
+    pub marks: Arc<Marks>,
     /// The sources of checks through VIPs. The kernel lists their flows without the mark, like those of clients.
     pub check_sources: Arc<BTreeSet<SocketAddr>>,
 }
@@ -480,7 +483,10 @@ impl Context {
 
     /// Returns a filter that matches the IPVS connections of the given VIPs.
     fn own_connections(&self, vips: &BTreeSet<VipId>) -> OwnConnections {
-        OwnConnections { addresses: self.settings.addresses(vips) }
+        OwnConnections {
+            addresses: self.settings.addresses(vips),
+            marks: Arc::clone(&self.inputs.borrow().marks),
+        }
     }
 
     /// Starts to read the connections of these VIPs from the kernel's table.

@@ -68,7 +68,7 @@ pub enum RequestError {
     #[error("there is no {what} {name:?}; the {what}s are {}", .present.join(", "))]
     Unknown { what: &'static str, name: String, present: Vec<String> },
     #[error(
-        "the file uses snat, masquerade, source_nat, conntrack, notrack, keep_source or via = \"vip\", but there is no program nft on \
+        "the file uses snat, masquerade, source_nat, ftp, marks for several ports, conntrack, notrack, keep_source or via = \"vip\", but there is no program nft on \
          this machine: install the package nftables"
     )]
     NoNft,

@@ -135,7 +135,8 @@ fn waiting_realservers(config: &Config, health: &HealthTracker, state: &State) -
     let waiting = ids.flat_map(|(service, id)| {
         service.realservers_of(id).filter_map(move |Realserver { name, endpoint, .. }| {
             let reason = health.realserver(&service.name, name)?.reason;
-            let is_new = state.services.get(&id).is_none_or(|owned| !owned.has(*endpoint));
+            let endpoint = service.destination(id, *endpoint);
+            let is_new = state.services.get(&id).is_none_or(|owned| !owned.has(endpoint));
             (is_new && reason == Reason::AwaitingFirstChecks)
                 .then(|| format!("add destination {endpoint} to {id} after its first successful check"))
         })

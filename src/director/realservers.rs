@@ -14,7 +14,6 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 use healthcheck::HealthChange;
-use ipvs::ServiceId;
 
 use crate::config::{Config, Diagnostic};
 use crate::realservers::checks::Checks;
@@ -49,7 +48,7 @@ impl Realservers {
     /// Starts with the realserver health that the last daemon has saved. Nothing is checked before [`Self::configure`].
     pub(super) fn new(config: &Config, checks: Checks, store: &Store, state: &State, events: Events) -> Self {
         let mut health = HealthTracker::default();
-        let is_known = |ids: &[ServiceId], endpoint| state.has_realserver(ids, endpoint);
+        let is_known = |service: &_, endpoint| state.has_realserver(service, endpoint);
         health.restore(&store.health(), config, is_known, Instant::now());
         Self {
             health,

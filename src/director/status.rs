@@ -96,7 +96,9 @@ impl Director {
             return;
         }
         let counters = self.reconciler.counters();
-        let services = self.config.services.iter().flat_map(|service| &service.ids).copied();
+        let services = self.config.services.iter().flat_map(|service| {
+            service.ids.iter().filter_map(|id| Some((*id, service.entry_points(*id).next()?)))
+        });
         self.status
             .handshakes
             .update(Instant::now(), services, &counters, || self.reconciler.sample_connections());

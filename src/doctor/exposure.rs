@@ -47,11 +47,14 @@ impl DoctorRun {
     /// Names the director's servers that listen at all addresses, unless services hide their port at every VIP.
     fn own_ports(&self) -> Option<String> {
         let ids: BTreeSet<_> = self.config.services.iter().flat_map(|it| &it.ids).collect();
+        let marks = self.config.marks();
         let mut open = Vec::new();
         for protocol in [Protocol::Tcp, Protocol::Udp] {
             let is_service = |vip, port| {
-                Endpoint::new(vip, port)
-                    .is_ok_and(|endpoint| ids.contains(&ServiceId::Address { protocol, endpoint }))
+                Endpoint::new(vip, port).is_ok_and(|endpoint| {
+                    ids.contains(&ServiceId::Address { protocol, endpoint })
+                        || marks.values().any(|it| it.contains(protocol, endpoint))
+                })
             };
             let is_open = |port: &u16| {
                 self.config.vip_addresses().any(|vip| !is_service(vip, *port) && !is_service(vip, 0))

@@ -152,12 +152,15 @@ fn firewalld(status: &Status) -> Vec<Finding> {
         for service in
             status.services.iter().filter(|it| it.vip.as_ref().is_some_and(|vip| vips.contains(vip)))
         {
-            let Some(port) = service.endpoints().next().map(|it| it.port()).filter(|port| *port != 0) else {
-                continue;
-            };
-            if !open.iter().any(|ports| includes(ports, port, &service.protocol).unwrap_or(false)) {
+            let ports: BTreeSet<_> =
+                service.endpoints().map(|it| it.port()).filter(|port| *port != 0).collect();
+            let all =
+                ports.into_iter().flat_map(|port| service.protocols().map(move |protocol| (port, protocol)));
+            for (port, protocol) in all
+                .filter(|(port, protocol)| !open.iter().any(|it| includes(it, *port, protocol) == Some(true)))
+            {
                 let what = format!("firewalld does not open port {port} on {interface}");
-                let command = firewalld_command(&option, port, &service.protocol);
+                let command = firewalld_command(&option, port, protocol);
                 findings.push(Code::FirewalldBlocksPort.finding(
                     Object::Service(service.name.clone()),
                     what,

@@ -89,7 +89,10 @@ impl DoctorRun {
             for realserver in
                 service.realservers.iter().filter(|it| it.destination.forward == Forward::Masquerade)
             {
-                by_nat.extend(service.endpoints().map(|vip| ((vip, realserver.endpoint), &service.name)));
+                let entries = service.ids.iter().flat_map(|id| service.entry_points(*id));
+                by_nat.extend(entries.filter_map(|it| {
+                    Some(((it.endpoint()?, service.destination(it, realserver.endpoint)), &service.name))
+                }));
             }
         }
         if by_nat.is_empty() {

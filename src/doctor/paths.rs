@@ -141,7 +141,7 @@ impl DoctorRun {
         let mtu = hop.and_then(|hop| hop.mtu).unwrap_or(link.mtu);
         let path = Path { service, realserver, vip, interface, mtu };
         let has_tcp = matches!(
-            service.ids.first()?,
+            service.first_ids.first()?,
             ServiceId::Mark { .. } | ServiceId::Address { protocol: Protocol::Tcp, .. }
         );
         let probe = Probe {
@@ -161,7 +161,7 @@ impl DoctorRun {
 
     fn why_skipped(&self, service: &VirtualService, realserver: &Realserver) -> &'static str {
         let monitors = monitors(service, realserver);
-        match service.ids.first() {
+        match service.first_ids.first() {
             _ if monitors.iter().any(|it| it.origin.via == Some(Via::Realserver)) => {
                 "a monitor has via = \"realserver\""
             }

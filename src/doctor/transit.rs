@@ -89,8 +89,9 @@ impl DoctorRun {
         }
         let mut by_ingress: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (service, id) in self.services().flat_map(|it| it.ids.iter().map(move |id| (it, *id))) {
+            let targets = service.entry_points(id).map(|entry| self.targets(service, id, entry));
             for target in
-                self.targets(service, id).inspect_err(|why| skipped.add(service, *why)).unwrap_or_default()
+                targets.flat_map(|it| it.inspect_err(|why| skipped.add(service, *why)).unwrap_or_default())
             {
                 by_ingress.entry(target.ingress).or_default().push(target);
             }

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use netlink_sys::protocols::NETLINK_ROUTE;
 use nix::libc;
 
+use super::ftp_modules::FtpModules;
 use super::netlink::NetlinkClient;
 use super::rtnetlink::{self, Route};
 use super::tables::{self, Usage};
@@ -30,6 +31,7 @@ pub struct Host {
     /// The interfaces whose sysctls were read.
     pub interfaces: Vec<Interface>,
     pub tables: Vec<Usage>,
+    pub ftp_modules: FtpModules,
 }
 
 impl Host {
@@ -41,7 +43,12 @@ impl Host {
             Some((name, value))
         });
         let interfaces = interfaces.iter().copied().cloned().collect();
-        Self { sysctls: sysctls.collect(), interfaces, tables: tables::read() }
+        Self {
+            sysctls: sysctls.collect(),
+            interfaces,
+            tables: tables::read(),
+            ftp_modules: FtpModules::read(),
+        }
     }
 
     /// The value of the sysctl whose path below `/proc/sys/net` is `name`.

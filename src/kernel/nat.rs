@@ -1,5 +1,6 @@
-//! Maintains lvsd's nftables table, `inet lvsd`. Its rules do source NAT, let direct routing bypass conntrack, clear the firewall marks of
-//! checks on arriving packets, and let packets for the local node bypass IPVS.
+//! Maintains lvsd's nftables table, `inet lvsd`. Its rules do source NAT, mark the packets of services with several ports,
+//! assign the helper for FTP, let direct routing bypass conntrack, clear the firewall marks of checks on arriving packets, and let packets
+//! for the local node bypass IPVS.
 //!
 //! A [`RuleSet`] lists the rules of a configuration. [`RulesThread`] runs `nft`, which may take seconds. The director and the cluster
 //! request rules through the [`Rules`] handle, which never blocks: a request returns a `Revision`, whose `Outcome` is available later.

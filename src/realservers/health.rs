@@ -135,11 +135,11 @@ fn requested_state(
 /// Whether some clients keep sending to a realserver with weight 0: a UDP flow never ends, and a persistent client returns to its
 /// realserver, which matters once that is down.
 fn strands_clients(service: &VirtualService, is_down: bool) -> bool {
-    let is_udp = service.ids.iter().any(|id| match id {
-        ServiceId::Address { protocol, .. } => *protocol == Protocol::Udp,
-        // A firewall-mark service has no protocol. Operators write `expire_after = "0s"` for UDP.
-        ServiceId::Mark { .. } => service.policy.expiry.removed.is_some_and(|time| time.is_zero()),
-    });
+    let is_udp = match service.first_ids.first() {
+        // A service with `fwmark` has no protocol. Operators write `expire_after = "0s"` for UDP.
+        Some(ServiceId::Mark { .. }) => service.policy.expiry.removed.is_some_and(|time| time.is_zero()),
+        _ => service.ports.protocols.contains(&Protocol::Udp),
+    };
     is_udp || is_down && service.definition.persistence.is_some()
 }
 
@@ -223,14 +223,14 @@ impl HealthTracker {
         &mut self,
         saved: &SavedHealth,
         config: &Config,
-        is_known: impl Fn(&[ServiceId], Endpoint) -> bool,
+        is_known: impl Fn(&VirtualService, Endpoint) -> bool,
         now: Instant,
     ) {
         for service in config.services.iter().filter(|service| is_checked(service)) {
             let agent_report = saved.agent_report.get(service.name.as_str());
             let Some(saved) = saved.up.get(service.name.as_str()) else { continue };
             for Realserver { name, endpoint, .. } in &service.realservers {
-                let Some(&up) = saved.get(name.as_str()).filter(|_| is_known(&service.ids, *endpoint)) else {
+                let Some(&up) = saved.get(name.as_str()).filter(|_| is_known(service, *endpoint)) else {
                     continue;
                 };
                 let health = if up { Health::Up } else { Health::Down };
@@ -247,8 +247,7 @@ impl HealthTracker {
     /// Learns from the IPVS table which realservers serve. `retiring` lists the services in which retiring realservers still serve.
     pub fn observe(&mut self, config: &Config, table: &Table, retiring: &BTreeSet<ServiceId>) {
         for service in config.services.iter().filter(|service| is_checked(service)) {
-            let entries = || service.ids.iter().filter_map(|id| table.get(id));
-            if entries().next().is_none() {
+            if !service.ids.iter().any(|id| table.contains_key(id)) {
                 // The service is not in the IPVS table: it is new, or has a new address.
                 if let Some(serving_set) = self.serving_sets.get_mut(&service.name) {
                     serving_set.forget_substitute();
@@ -256,7 +255,9 @@ impl HealthTracker {
                 continue;
             }
             let weight = |endpoint: Endpoint| {
-                let destinations = entries().filter_map(|entry| entry.destinations.get(&endpoint));
+                let destinations = service
+                    .destinations(endpoint)
+                    .filter_map(|(id, it)| table.get(&id)?.destinations.get(&it));
                 destinations.map(|destination| destination.weight.get()).max()
             };
             let members = service.realservers.iter();

@@ -1,5 +1,6 @@
 //! Carries out the plan of a new configuration, or undoes it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,17 @@ impl ApplyError {
 
 fn texts(failures: &[Failure]) -> Vec<String> {
     failures.iter().map(ToString::to_string).collect()
+}
+
+/// Takes the operations on IPVS services that are no longer desired out of `changes`.
+fn take_former_services(changes: &mut Vec<KernelChange>, desired: &Desired) -> Option<KernelChange> {
+    let mut taken = Vec::new();
+    changes.retain_mut(|change| {
+        let KernelChange::Table(ops) = change else { return true };
+        taken.extend(ops.extract_if(.., |op| !desired.table.contains_key(&op.service())));
+        !ops.is_empty()
+    });
+    (!taken.is_empty()).then_some(KernelChange::Table(taken))
 }
 
 impl Reconciler {
@@ -73,10 +85,15 @@ impl Reconciler {
         let adds_address = |change: &KernelChange| matches!(change, KernelChange::AddAddress(_));
         let (first, addresses) =
             changes.split_at(changes.iter().position(adds_address).unwrap_or(changes.len()));
-        let mut applied = self.make_changes(first, &rules).await;
+        let (mut first, mut last) = (Cow::Borrowed(first), addresses.to_vec());
+        // A service that loses its clients to another mark, or to none, must serve until the rules are installed.
+        if !(state.marks.is_empty() && self.state.marks.is_empty()) {
+            last.splice(0..0, take_former_services(first.to_mut(), &desired));
+        }
+        let mut applied = self.make_changes(&first, &rules).await;
         let is_ready = applied.actual.is_ok() && applied.failures.is_empty();
-        if is_ready && !addresses.is_empty() {
-            applied = self.kernel.lock().apply(addresses);
+        if is_ready && !last.is_empty() {
+            applied = self.kernel.lock().apply(&last);
         }
         // At start-up, an address that cannot be added must not keep the other VIPs from being served.
         let tolerates_failures = is_ready && !self.is_configured();

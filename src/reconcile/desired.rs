@@ -135,7 +135,10 @@ pub fn desired(
 pub(super) fn members(service: &VirtualService, id: ServiceId) -> BTreeSet<Endpoint> {
     let realservers = service.realservers_of(id).map(|realserver| realserver.endpoint);
     let fallback = service.fallback.filter(|fallback| fallback.serves(id));
-    realservers.chain(fallback.map(|fallback| fallback.endpoint)).collect()
+    realservers
+        .chain(fallback.map(|fallback| fallback.endpoint))
+        .map(|it| service.destination(id, it))
+        .collect()
 }
 
 impl Desired {
@@ -170,10 +173,11 @@ impl Desired {
     /// Updates a service's entries in the desired IPVS table from `decision`. Without a decision, all its realservers serve.
     pub fn update_table(&mut self, service: &VirtualService, decision: Option<&Decision<Name>>) {
         for &id in &service.ids {
-            let mut entry = ServiceEntry::new(service.definition.clone());
+            let at = |server| service.destination(id, server);
+            let mut entry = ServiceEntry::new(service.definition_of(id));
             entry.destinations = service
                 .realservers_of(id)
-                .filter_map(|realserver| Some((realserver.endpoint, destination(realserver, decision)?)))
+                .filter_map(|realserver| Some((at(realserver.endpoint), destination(realserver, decision)?)))
                 .collect();
             // Waiting realservers get no share of the `mh` lookup table: IPVS refuses the clients that it assigns to a quiesced realserver.
             let is_waiting = |realserver: &&Realserver| {
@@ -185,7 +189,10 @@ impl Desired {
             };
             let weights = service.definition.uses_maglev().then(|| {
                 hash_weights(
-                    service.realservers_of(id).filter(|realserver| !is_waiting(realserver)),
+                    service
+                        .realservers_of(id)
+                        .filter(|realserver| !is_waiting(realserver))
+                        .map(|it| (at(it.endpoint), it)),
                     decision,
                     &entry,
                 )
@@ -193,7 +200,7 @@ impl Desired {
             if decision.is_some_and(|decision| decision.substitute == Some(Substitute::Fallback))
                 && let Some(fallback) = service.fallback.filter(|fallback| fallback.serves(id))
             {
-                entry.destinations.insert(fallback.endpoint, fallback.destination);
+                entry.destinations.insert(at(fallback.endpoint), fallback.destination);
             }
             if decision.is_some_and(|decision| is_understaffed(service, id, decision, &entry)) {
                 self.understaffed.insert(id);
@@ -207,7 +214,7 @@ impl Desired {
             }
             let failed: BTreeMap<_, _> = service
                 .realservers_of(id)
-                .filter_map(|it| Some((it.endpoint, failed(it, decision?)?)))
+                .filter_map(|it| Some((at(it.endpoint), failed(it, decision?)?)))
                 .collect();
             self.failed.remove(&id);
             self.failed.extend((!failed.is_empty()).then_some((id, failed)));
@@ -262,14 +269,14 @@ fn assignment_digest(
 
 /// The full weights of a service's quiesced realservers, by which they keep their share of the `mh` lookup table.
 fn hash_weights<'a>(
-    realservers: impl Iterator<Item = &'a Realserver>,
+    realservers: impl Iterator<Item = (Endpoint, &'a Realserver)>,
     decision: Option<&Decision<Name>>,
     entry: &ServiceEntry,
 ) -> BTreeMap<Endpoint, u32> {
-    let weight = |realserver: &Realserver| {
+    let weight = |(endpoint, realserver): (Endpoint, &Realserver)| {
         let weight = decision?.members.get(&realserver.name)?.full_weight;
-        let is_quiesced = entry.destinations.get(&realserver.endpoint)?.weight == Weight::QUIESCED;
-        (is_quiesced && weight > 0).then_some((realserver.endpoint, weight))
+        let is_quiesced = entry.destinations.get(&endpoint)?.weight == Weight::QUIESCED;
+        (is_quiesced && weight > 0).then_some((endpoint, weight))
     };
     realservers.filter_map(weight).collect()
 }

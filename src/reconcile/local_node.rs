@@ -46,9 +46,11 @@ impl LocalNode {
             let direct = service.servers().filter(|(_, destination)| destination.forward == Forward::Route);
             for (server, _) in direct.filter(|(server, _)| own.contains(&server.address())) {
                 for id in service.ids.iter().filter(|id| id.family() == server.family()) {
-                    // A firewall-mark service can get packets for any VIP of its address family.
+                    // A service with `fwmark` can get packets for any VIP of its address family.
                     let is_served = |vip: &&IpAddr| {
-                        id.endpoint()
+                        service
+                            .entry_points(*id)
+                            .find_map(ServiceId::endpoint)
                             .map_or_else(|| id.family() == (**vip).into(), |it| it.address() == **vip)
                     };
                     for vip in vips.iter().filter(is_served) {

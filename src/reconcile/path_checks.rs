@@ -79,7 +79,7 @@ fn through_each_vip<'a>(
     realserver: &'a Realserver,
     monitor: Monitor,
 ) -> impl Iterator<Item = PathCheck<'a>> {
-    service.ids.iter().filter(|id| realserver.serves(**id)).filter_map(move |id| {
+    service.first_ids.iter().filter(|id| realserver.serves(**id)).filter_map(move |id| {
         let (address, port) = match id {
             ServiceId::Address { endpoint, .. } => (endpoint.address(), endpoint.port()),
             ServiceId::Mark { .. } => (monitor.address?, 0),
@@ -97,7 +97,7 @@ fn advisory(service: &VirtualService, realserver: &Realserver, is_examined: bool
         Forward::Route | Forward::Tunnel(_) => is_examined || !monitors.is_empty(),
         forward => is_examined && forward == Forward::Masquerade,
     };
-    let ServiceId::Address { protocol, endpoint } = service.ids.first()? else { return None };
+    let ServiceId::Address { protocol, endpoint } = service.first_ids.first()? else { return None };
     if !is_wanted || monitors.iter().any(|it| it.origin.via.is_some()) {
         return None;
     }
@@ -135,7 +135,11 @@ impl PathCheck<'_> {
             ServiceId::Mark { .. } => true,
         };
         let endpoint = self.realserver.endpoint;
-        if self.is_nat() && self.service.ids.iter().any(has_port) { endpoint } else { endpoint.any_port() }
+        if self.is_nat() && self.service.first_ids.iter().any(has_port) {
+            endpoint
+        } else {
+            endpoint.any_port()
+        }
     }
 
     /// Checks with the same key share a firewall mark and its source ports. Only TCP can use one port for several VIPs. With NAT it cannot:

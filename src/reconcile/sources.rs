@@ -1,4 +1,4 @@
-//! Keeps the source NAT of a deleted service until its drain ends.
+//! Keeps the source NAT and the marks of a deleted service until its drain ends.
 //!
 //! Persistent clients open new connections meanwhile, and after a move of the VIP, all connections are new to conntrack.
 
@@ -15,7 +15,7 @@ use crate::kernel::nat::{RuleSet, ServiceSource};
 use crate::kernel::{KernelState, Sysctl};
 use crate::support::events::Cause;
 
-/// Records the sources of a new configuration in `state`, and returns its rules. `cut` ends connections instead of draining them.
+/// Records the sources and marks of a new configuration in `state`, and returns its rules. `cut` ends connections instead of draining them.
 pub fn plan_rules(
     config: &Config,
     desired: &mut Desired,
@@ -24,13 +24,15 @@ pub fn plan_rules(
     cut: bool,
 ) -> RuleSet {
     let used: BTreeSet<ServiceId> = observed.connections.keys().map(|(id, _)| *id).collect();
-    let is_draining = |id| {
+    let is_draining = |id: &ServiceId| {
         !cut && !desired.services.contains_key(id) && state.services.contains_key(id) && used.contains(id)
     };
     let draining = state.sources.iter().filter(|it| is_draining(&it.id)).cloned().collect();
+    let marks = state.marks.iter().filter(|(id, _)| is_draining(id)).map(|(id, it)| (*id, it.clone()));
+    state.marks = Arc::new(marks.chain(config.marks()).collect());
     state.sources = Arc::new(ServiceSource::list(config, draining));
     track_connections(desired, state);
-    RuleSet::with_sources(config, &state.sources)
+    RuleSet::with_sources(config, &state.sources, &state.marks)
 }
 
 /// Adds the sysctl that source NAT needs.
@@ -42,7 +44,8 @@ pub(super) fn track_connections(desired: &mut Desired, state: &State) {
 impl Reconciler {
     /// Whether a service has rules although its drain has ended.
     pub(super) fn has_drained_sources(&self) -> bool {
-        self.state.sources.iter().any(|it| !self.state.services.contains_key(&it.id))
+        let mut ids = self.state.sources.iter().map(|it| &it.id).chain(self.state.marks.keys());
+        ids.any(|id| !self.state.services.contains_key(id))
     }
 
     /// Removes the rules of services whose drain has ended.

@@ -21,6 +21,7 @@ use ipvs::{Endpoint, ServiceId};
 use serde::{Deserialize, Serialize};
 use serde_with::{DisplayFromStr, MapSkipError, VecSkipError, serde_as};
 
+use crate::config::{Marks, VirtualService};
 use crate::kernel::nat::ServiceSource;
 use crate::kernel::{InterfaceAddress, Sysctl, sysctl};
 use crate::realservers::overrides::bindings::Binding;
@@ -74,6 +75,10 @@ pub struct State {
     #[serde_as(as = "Arc<VecSkipError<_>>")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sources: Arc<Vec<ServiceSource>>,
+    /// The firewall marks that lvsd sets, including those of deleted services that still drain.
+    #[serde_as(as = "Arc<MapSkipError<DisplayFromStr, DisplayFromStr>>")]
+    #[serde(default, skip_serializing_if = "Marks::is_empty")]
+    pub marks: Arc<Marks>,
     /// The realserver overrides that only this director has. They also survive a reboot.
     #[serde(flatten, with = "overrides::state_file")]
     pub overrides: Overrides,
@@ -117,17 +122,20 @@ impl OwnedService {
 }
 
 impl State {
-    /// Whether a service in `ids` has a realserver at `endpoint` that is not draining. Also true if lvsd owns none of the services yet.
+    /// Whether a service has a realserver at `endpoint` that is not draining. Also true if lvsd owns none of its IPVS services yet.
     #[must_use]
-    pub fn has_realserver(&self, ids: &[ServiceId], endpoint: Endpoint) -> bool {
-        let mut services = ids.iter().filter_map(|id| self.services.get(id)).peekable();
-        services.peek().is_none() || services.any(|service| service.has(endpoint))
+    pub fn has_realserver(&self, service: &VirtualService, endpoint: Endpoint) -> bool {
+        let mut found = service
+            .destinations(endpoint)
+            .filter_map(|(id, it)| Some(self.services.get(&id)?.has(it)))
+            .peekable();
+        found.peek().is_none() || found.any(|has| has)
     }
 
-    /// Whether a configured or a draining service has source NAT.
+    /// Whether a configured or a draining service has source NAT, which `ftp` also uses.
     #[must_use]
     pub fn has_source_nat(&self) -> bool {
-        self.sources.iter().any(|it| it.source.is_translated())
+        self.sources.iter().any(ServiceSource::is_translated)
     }
 
     /// Whether the kernel may have objects of lvsd.

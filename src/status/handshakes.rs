@@ -63,11 +63,12 @@ enum Packets {
 }
 
 impl Handshakes {
-    /// Compares the counters of `services` with earlier values. Calls `sample` only if a service is suspected or failing.
+    /// Compares the counters of `services` with earlier values. Calls `sample` only if a service is suspected or failing. Each
+    /// service comes with its first entry point, whose connections are sampled.
     pub(crate) fn update(
         &mut self,
         now: Instant,
-        services: impl Iterator<Item = ServiceId>,
+        services: impl Iterator<Item = (ServiceId, ServiceId)>,
         counters: &Counters,
         sample: impl FnOnce() -> ConnectionSample,
     ) {
@@ -75,8 +76,8 @@ impl Handshakes {
             return;
         }
         let sample = LazyCell::new(sample);
-        let windows = services.filter_map(|id| {
-            let (endpoint, totals) = (tcp_endpoint(id)?, Totals::of(counters.get(&id)?));
+        let windows = services.filter_map(|(id, entry)| {
+            let (endpoint, totals) = (tcp_endpoint(entry)?, Totals::of(counters.get(&id)?));
             let next = Window { start: now, at_start: totals, is_failing: false };
             let Some(&window) = self.windows.get(&id) else { return Some((id, next)) };
             let length = now.saturating_duration_since(window.start).min(MAX_WINDOW);

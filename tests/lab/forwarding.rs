@@ -1,9 +1,11 @@
 //! Forwarding methods that `schedulers` does not cover.
 
 pub(crate) mod containment;
-pub(crate) mod fwmark;
+pub(crate) mod ftp;
+mod fwmark;
 pub(crate) mod maglev;
 pub(crate) mod persistence;
+mod ports;
 pub(crate) mod schedulers;
 pub(crate) mod snat;
 pub(crate) mod udp;

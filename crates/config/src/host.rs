@@ -57,7 +57,8 @@ impl Config {
     /// Whether lvsd sets `net.ipv4.vs.conntrack`, which applies to all IPVS services of the machine.
     #[must_use]
     pub fn tracks_connections(&self) -> bool {
-        self.host.conntrack == Some(true) || self.services.iter().any(|service| service.source_nat)
+        self.host.conntrack == Some(true)
+            || self.services.iter().any(|service| service.source_nat || service.ftp)
     }
 
     /// Whether direct routing and tunnels bypass conntrack. This is not always on, because a firewall that accepts only `ct state new`

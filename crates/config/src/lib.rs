@@ -40,6 +40,7 @@ mod node;
 mod period;
 mod policy;
 mod pool;
+mod ports;
 mod program;
 mod realservers;
 mod report;
@@ -90,6 +91,7 @@ pub use nat::{IpProtocol, Snat, Traffic, port_text};
 pub use node::Node;
 pub use period::{Period, PeriodError};
 pub use policy::Dependency;
+pub use ports::{MAX_UNMARKED_PORTS, Marks, PortGroup, Ports};
 pub use program::{Program, check_program};
 pub use realservers::{Fallback, Realserver};
 pub use report::Report;
@@ -260,6 +262,12 @@ impl Config {
     /// The realservers of all services.
     pub fn realservers(&self) -> impl Iterator<Item = (&VirtualService, &Realserver)> {
         self.services.iter().flat_map(|service| service.realservers.iter().map(move |it| (service, it)))
+    }
+
+    /// The firewall marks that lvsd sets for all services.
+    #[must_use]
+    pub fn marks(&self) -> Marks {
+        self.services.iter().flat_map(|service| service.marks.clone()).collect()
     }
 
     /// The director of the cluster that has this address in its `links`.

@@ -280,7 +280,7 @@ fn ports(section: &Section<'_>) -> Result<Vec<RangeInclusive<u16>>, Reported> {
     Ok(merged)
 }
 
-fn port_range(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {
+pub(crate) fn port_range(value: &DeValue<'_>) -> Result<RangeInclusive<u16>, Fault> {
     let text = match value {
         DeValue::String(text) => text,
         DeValue::Integer(_) => return value::port(value).map(|port| port..=port),

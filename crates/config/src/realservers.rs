@@ -20,7 +20,7 @@ use crate::value;
 pub struct Realserver {
     /// The realserver's name, unique within its service.
     pub name: Name,
-    /// The realserver's address and port, unique within its service. The port is 0 if packets keep their destination port.
+    /// The realserver's address and port, unique within its service. The port is 0 if the service takes every port.
     pub endpoint: Endpoint,
     pub destination: Destination,
     /// A realserver with a priority above 0 is a backup for the realservers with lower values.
@@ -83,7 +83,9 @@ pub(crate) struct ServiceContext<'a> {
     pub(crate) section: &'a Section<'a>,
     /// How error messages refer to the service.
     pub(crate) label: String,
+    /// Each address of the service with its first port, or its `fwmark`.
     pub(crate) ids: &'a [ServiceId],
+    pub(crate) keeps_ports: bool,
     pub(crate) forwarding: Forwarding,
     pub(crate) monitors: &'a MonitorContext,
 }
@@ -194,13 +196,16 @@ impl ServiceContext<'_> {
     }
 
     fn port(&self, spec: &RealserverSpec, method: Method) -> Result<u16, Reported> {
-        // All IPVS services of one virtual service have the same port.
         let service_port = self.ids.first().and_then(|&id| port_of(id));
         let Some(port) = spec.port else {
             return Ok(service_port.unwrap_or(0));
         };
         let service = &self.label;
         let (what, help) = match (service_port, method) {
+            _ if self.keeps_ports => (
+                format!("{service} joins several ports or protocols, and packets keep their port"),
+                "take the port out; to translate ports, write a [[service]] for each",
+            ),
             (service_port, _) if service_port.unwrap_or(0) == port.value => return Ok(port.value),
             (Some(0), _) => {
                 (format!("{service} takes every port, and packets keep theirs"), "take the port out")

@@ -19,6 +19,9 @@ const PERSISTENT: Schema = Schema {
     keys: &["timeout", "netmask", "engine"],
 };
 
+/// The value of `one_packet` that also applies by NAT, where answers are lost.
+pub(crate) const ALWAYS: &str = "always";
+
 /// Weighted least-connection, the default scheduler of ipvsadm(8).
 const DEFAULT_SCHEDULER: &str = "wlc";
 
@@ -190,7 +193,12 @@ fn engine(
 }
 
 fn one_packet(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Result<bool, Reported> {
-    let Some(at) = section.optional_at("one_packet", value::boolean)? else {
+    let parse = |value: &DeValue<'_>| match value {
+        DeValue::Boolean(value) => Ok(*value),
+        DeValue::String(word) if word == ALWAYS => Ok(true),
+        other => Err(Fault::new(wrong_type("a boolean", other), "write true, false or \"always\"")),
+    };
+    let Some(at) = section.optional_at("one_packet", parse)? else {
         return Ok(false);
     };
     let by_mark = section.key_span("fwmark").is_some();

@@ -1,14 +1,16 @@
 //! `[[service]]`: virtual services.
 
+mod address;
+mod ftp;
+mod one_packet;
+
 use std::borrow::Cow;
 use std::net::IpAddr;
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
 use healthcheck::{Check, MinServing, Monitor, OnFailure, Policy, Tls, Trust, Via};
-use ipvs::{Destination, Endpoint, Family, Flags, Protocol, Service, ServiceId};
-use toml::de::DeValue;
+use ipvs::{Destination, Endpoint, Flags, Protocol, Service, ServiceId};
 
 use crate::forwarding::{Forwarding, Method};
 use crate::monitor;
@@ -16,13 +18,15 @@ use crate::name::Name;
 use crate::nat;
 use crate::policy::{self, Dependencies, Dependency};
 use crate::pool::{self, Pools, RealserverList, RealserverReader};
+use crate::ports::{self, Marks, PortGroup, Ports};
 use crate::realservers::{self, Fallback, Realserver, ServiceContext};
-use crate::report::{Reported, Span, quoted};
+use crate::report::{Reported, quoted};
 use crate::routed_vip::RoutedVip;
 use crate::scheduling::scheduling;
-use crate::section::{At, Schema, Section, Unique, collect_all};
-use crate::value::{self, Fault, wrong_type};
+use crate::section::{Schema, Section, Unique, collect_all};
+use crate::value::{self};
 use crate::{Diagnostic, Place};
+use address::{AddressReader, Addresses, NO_ADDRESS};
 
 const SERVICE: Schema = Schema {
     title: "[[service]]",
@@ -56,23 +60,27 @@ const SERVICE: Schema = Schema {
         "depends",
         "source_nat",
         "source_addresses",
+        "ftp",
     ],
 };
 
-const FAMILIES: [(&str, Family); 2] = [("ipv4", Family::V4), ("ipv6", Family::V6)];
-
 const DEFAULT_DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A virtual service, which becomes one IPVS service for each address of its VIP.
+/// A virtual service, which becomes one or more IPVS services.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VirtualService {
     /// The service's name, unique in the file.
     pub name: Name,
     /// The hostgroup in mon's terms: the name of the pool or, without a pool, of the service.
     pub group: Name,
-    /// The IPVS services: one per address of the VIP, or one for `address` or `fwmark`. No id belongs to two virtual services. Empty if
+    /// The IPVS services: one for each address, port and protocol, or one for each mark. No id belongs to two virtual services. Empty if
     /// lvsd only checks the realservers.
     pub ids: Vec<ServiceId>,
+    /// Each address with the first port and protocol, or the `fwmark`. Equal to `ids` for a service with one port and protocol.
+    pub first_ids: Vec<ServiceId>,
+    pub ports: Ports,
+    /// The members of `ids` whose marks lvsd sets: one for each address, if the ports need marks.
+    pub marks: Marks,
     pub definition: Service,
     /// The service's realservers of both address families; see [`VirtualService::realservers_of`].
     pub realservers: Vec<Realserver>,
@@ -93,6 +101,8 @@ pub struct VirtualService {
     pub source_nat: bool,
     /// The VIP addresses over which source NAT spreads the clients. For a family without any, lvsd chooses one address.
     pub source_addresses: Vec<IpAddr>,
+    /// Whether the kernel follows the commands of FTP, and translates its data connections.
+    pub ftp: bool,
 }
 
 impl VirtualService {
@@ -107,15 +117,56 @@ impl VirtualService {
         realservers::destinations(&self.realservers, self.fallback)
     }
 
-    /// The addresses and ports that clients use.
+    /// Whether packets keep their destination port. The endpoints of realservers and of the fallback then have the first port.
+    #[must_use]
+    pub fn keeps_ports(&self) -> bool {
+        keeps_ports(&self.ports, &self.marks)
+    }
+
+    /// The endpoint that a realserver or the fallback has in the IPVS service `id`. With `port = [80, 443]`, the server 10.0.0.1:80 is
+    /// 10.0.0.1:443 in the second IPVS service, or 10.0.0.1:0 in that of a mark.
+    #[must_use]
+    pub fn destination(&self, id: ServiceId, server: Endpoint) -> Endpoint {
+        let is_kept = self.keeps_ports() && server.port() == self.ports.first();
+        if is_kept { server.with_port(id.endpoint().map_or(0, Endpoint::port)) } else { server }
+    }
+
+    /// The [destination](Self::destination) of a server in each IPVS service.
+    pub fn destinations(&self, server: Endpoint) -> impl Iterator<Item = (ServiceId, Endpoint)> + Clone {
+        self.ids.iter().map(move |&id| (id, self.destination(id, server)))
+    }
+
+    /// The reverse of [`Self::destination`].
+    #[must_use]
+    pub fn server(&self, id: ServiceId, destination: Endpoint) -> Endpoint {
+        let server = destination.with_port(self.ports.first());
+        if self.destination(id, server) == destination { server } else { destination }
+    }
+
+    /// The settings of the IPVS service `id`. Only UDP can have `one_packet`.
+    #[must_use]
+    pub fn definition_of(&self, id: ServiceId) -> Service {
+        let mut definition = self.definition.clone();
+        definition.one_packet &=
+            !matches!(id, ServiceId::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. });
+        definition
+    }
+
+    /// Where clients reach the IPVS service `id`: at `id` itself or, if lvsd sets its mark, at the first port of each range.
+    pub fn entry_points(&self, id: ServiceId) -> impl Iterator<Item = ServiceId> {
+        let group = self.marks.get(&id);
+        group.into_iter().flat_map(PortGroup::starts).chain(group.is_none().then_some(id))
+    }
+
+    /// The addresses that clients use, with the first port.
     pub fn endpoints(&self) -> impl Iterator<Item = Endpoint> {
-        self.ids.iter().filter_map(|id| id.endpoint())
+        self.first_ids.iter().filter_map(|id| id.endpoint())
     }
 
     /// Whether clients reach the service at `address`.
     #[must_use]
     pub fn has_address(&self, address: IpAddr) -> bool {
-        has_address(&self.ids, address)
+        has_address(&self.first_ids, address)
     }
 
     /// Whether any monitor of the service or its realservers has the type `exec`.
@@ -178,10 +229,11 @@ impl VirtualService {
             let what = format!(
                 "`one_packet` is ignored, because {endpoint} is reached by NAT: IPVS would not translate its answers"
             );
-            warnings.push(self.warning(what, "use forward = \"dr\" or \"tun\", or take `one_packet` out"));
+            warnings.push(self.warning(what, "use forward = \"dr\" or \"tun\", or write one_packet = \"always\" if realservers do not answer"));
         }
-        warnings
-            .extend(self.ids.iter().filter_map(|&id| Some(self.warning(self.fallback?.warning(id)?, ""))));
+        warnings.extend(
+            self.first_ids.iter().filter_map(|&id| Some(self.warning(self.fallback?.warning(id)?, ""))),
+        );
         warnings
     }
 }
@@ -220,6 +272,10 @@ pub fn has_address(ids: &[ServiceId], address: IpAddr) -> bool {
     ids.iter().filter_map(|id| id.endpoint()).any(|endpoint| endpoint.address() == address)
 }
 
+fn keeps_ports(ports: &Ports, marks: &Marks) -> bool {
+    ports.has_several() || !marks.is_empty()
+}
+
 fn accepts_any_certificate(monitor: &Monitor) -> bool {
     matches!(monitor.check.tls(), Some(Tls { trust: Trust::Anybody, .. }))
 }
@@ -235,12 +291,14 @@ pub(crate) fn services(
         shared,
         pools,
         names: Unique::new(),
-        ids: Unique::new(),
+        addresses: AddressReader::new(),
         dependencies: Dependencies::new(&sections),
     };
     let services = collect_all(sections.iter().map(|section| reader.service(section)));
     reader.dependencies.check_cycles(root.problems)?;
-    services
+    let mut services: Vec<_> = services?;
+    one_packet::ignore_where_answers_are_lost(&mut services, &sections);
+    Ok(services)
 }
 
 /// State shared while reading all `[[service]]` tables, for resolving references and detecting duplicates.
@@ -248,7 +306,7 @@ struct ServiceReader<'a, 'v> {
     shared: &'v RealserverReader<'v>,
     pools: Pools<'a>,
     names: Unique<Name>,
-    ids: Unique<ServiceId>,
+    addresses: AddressReader,
     dependencies: Dependencies<'a>,
 }
 
@@ -264,25 +322,35 @@ struct Servers {
 impl ServiceReader<'_, '_> {
     fn service(&mut self, section: &Section<'_>) -> Result<VirtualService, Reported> {
         let name = self.names.name(section, "add name = \"http\"");
-        let protocol = protocol(section);
-        let ids = self.ids(section, protocol);
+        let protocols = ports::protocols(section);
+        // The rules for UDP are the stricter ones, and apply to the whole service.
+        let protocol = protocols
+            .clone()
+            .map(|all| if all.contains(&Protocol::Udp) { Protocol::Udp } else { Protocol::Tcp });
+        let addresses = self.addresses.read(section, self.shared.vips, protocols);
+        let ids = addresses.as_ref().map(|it| it.first_ids.clone()).map_err(|reported| *reported);
         let is_routed = ids.iter().flatten().any(|id| self.is_routed(*id));
         let definition = scheduling(section, &ids, protocol, is_routed);
         let scheduler = definition.as_ref().map(|definition| &definition.scheduler);
         let policy = policy::policy(section, protocol, scheduler, is_routed);
         let depends = self.dependencies.read(section);
-        let servers = self.servers(section, &ids);
+        let servers = self.servers(section, &addresses);
         let drain_timeout = section.optional("drain_timeout", value::duration);
         let Servers { realservers, is_discovered, monitors, fallback, source_nat } = servers?;
         let own = realservers.iter().filter_map(|realserver| realserver.monitors.as_ref()).flatten();
         let first_check_grace = policy::first_check_grace(monitors.iter().chain(own).map(AsRef::as_ref));
         let name = name?;
-        let (ids, mut definition) = (ids?, definition?);
-        let one_packet_obstacle =
-            realservers::by_nat(&realservers, fallback).filter(|_| definition.one_packet && !ids.is_empty());
-        definition.one_packet &= one_packet_obstacle.is_none();
-        Ok(VirtualService {
-            source_addresses: nat::source_addresses(section, source_nat, &ids)?,
+        let (Addresses { ids, first_ids, ports, marks }, definition) = (addresses?, definition?);
+        let has_engine = definition.persistence.as_ref().is_some_and(|it| it.engine.is_some());
+        if has_engine && ports.protocols.len() > 1 {
+            let (what, help) = (
+                "the engine `sip` works only with UDP",
+                "give the other protocols a [[service]] of their own",
+            );
+            return Err(section.problems.add(section.key_or_table_span("protocol"), what, help));
+        }
+        let service = VirtualService {
+            source_addresses: nat::source_addresses(section, source_nat, &first_ids)?,
             group: section.raw_text("pool").and_then(Name::new).unwrap_or_else(|| name.clone()),
             name,
             definition,
@@ -294,9 +362,14 @@ impl ServiceReader<'_, '_> {
             policy: Policy { first_check_grace, has_fallback: fallback.is_some(), ..policy? },
             fallback,
             depends: depends?,
-            one_packet_obstacle,
+            one_packet_obstacle: None,
             source_nat,
-        })
+            first_ids,
+            ports,
+            marks,
+            ftp: false,
+        };
+        Ok(VirtualService { ftp: ftp::read(section, &service)?, ..service })
     }
 
     /// Whether the service address belongs to a routed VIP.
@@ -304,82 +377,10 @@ impl ServiceReader<'_, '_> {
         id.endpoint().is_some_and(|endpoint| self.shared.vips.is_routed(endpoint.address()))
     }
 
-    /// Reads the IPVS service identifiers of a `[[service]]`, and checks that no other service has them.
-    fn ids(
-        &mut self,
-        section: &Section<'_>,
-        protocol: Result<Protocol, Reported>,
-    ) -> Result<Vec<ServiceId>, Reported> {
-        let target = self.target(section);
-        let port = port(section);
-        let At { value: target, span } = target?;
-        let ids: Vec<ServiceId> = match target {
-            Target::Mark { mark, family } => vec![ServiceId::Mark { mark, family }],
-            Target::Addresses(addresses) => {
-                let (port, protocol) = (port?, protocol?);
-                let id = |address| {
-                    let endpoint = Endpoint::new(address, port);
-                    endpoint.map(|endpoint| ServiceId::Address { protocol, endpoint }).map_err(|invalid| {
-                        section.problems.add(span, invalid.to_string(), "use the IPv4 address")
-                    })
-                };
-                addresses.into_iter().map(id).collect::<Result<_, _>>()?
-            }
-        };
-        collect_all(ids.into_iter().map(|id| {
-            self.ids.claim(id, span).map_err(|earlier| {
-                let help = "use another address, port, protocol or mark, or make the two services one";
-                let what = format!("there is already a service for {id}");
-                section.problems.add_collision(span, earlier, what, help)
-            })?;
-            Ok(id)
-        }))
-    }
-
-    fn target(&self, section: &Section<'_>) -> Result<At<Target>, Reported> {
-        let mut given: Vec<Span> =
-            ["vip", "address", "fwmark"].into_iter().filter_map(|key| section.key_span(key)).collect();
-        given.sort_unstable();
-        match *given.as_slice() {
-            [] => {
-                let what = "[[service]] has no address";
-                let help = "add vip = \"NAME\" with the name of a [[vip]], or `address`, or `fwmark`";
-                return Err(section.missing_one_of(&["vip", "address", "fwmark"], what, help));
-            }
-            [_] => {}
-            [first, .., last] => {
-                let what = "`vip`, `address` and `fwmark` exclude each other";
-                return Err(section.problems.add_collision(last, first, what, "keep one of them"));
-            }
-        }
-        let mark = section.optional_at("fwmark", mark);
-        let family = section.optional_at("family", value::word(&FAMILIES));
-        if let Some(At { value: mark, span }) = mark? {
-            let family = family?.map_or(Family::V4, |at| at.value);
-            let value = Target::Mark { mark, family };
-            return Ok(At { value, span });
-        }
-        if let Some(family) = family? {
-            let what = "only a service with `fwmark` needs a family";
-            return Err(section.problems.add(family.span, what, "take it out: the address has one"));
-        }
-        let address = |value: &DeValue<'_>| match value.as_str() {
-            Some(NO_ADDRESS) => Ok(Target::Addresses(Vec::new())),
-            _ => value::address(value).map(|address| Target::Addresses(vec![address])),
-        };
-        if let Some(target) = section.optional_at("address", address)? {
-            return Ok(target);
-        }
-        let vip =
-            section.required_at("vip", "", |value| value::text(value, "write the name of a [[vip]]"))?;
-        let addresses = self.shared.vips.addresses_of(section, vip)?;
-        Ok(At { value: Target::Addresses(addresses), span: vip.span })
-    }
-
     fn servers(
         &self,
         section: &Section<'_>,
-        ids: &Result<Vec<ServiceId>, Reported>,
+        addresses: &Result<Addresses, Reported>,
     ) -> Result<Servers, Reported> {
         let forwarding = forwarding(section);
         let monitors = monitor::required_monitors(section, self.shared.monitors);
@@ -389,10 +390,12 @@ impl ServiceReader<'_, '_> {
             Some(name) => format!("service {}", quoted(name)),
             None => "the service".to_owned(),
         };
+        let addresses = addresses.as_ref()?;
         let context = ServiceContext {
             section,
             label,
-            ids: ids.as_ref()?,
+            ids: &addresses.first_ids,
+            keeps_ports: keeps_ports(&addresses.ports, &addresses.marks),
             forwarding: forwarding?,
             monitors: self.shared.monitors,
         };
@@ -420,71 +423,6 @@ impl ServiceReader<'_, '_> {
             return Err(section.missing_one_of(&["pool", "realservers"], what, help));
         };
         self.pools.get(section, pool).map(Cow::Borrowed)
-    }
-}
-
-/// The value of `address` if lvsd only checks the realservers.
-const NO_ADDRESS: &str = "none";
-
-/// What a service matches: destination addresses or a firewall mark.
-enum Target {
-    /// The service's addresses; empty if lvsd only checks the realservers.
-    Addresses(Vec<IpAddr>),
-    Mark {
-        mark: NonZeroU32,
-        family: Family,
-    },
-}
-
-fn mark(value: &DeValue<'_>) -> Result<NonZeroU32, Fault> {
-    const HELP: &str = "use a number from 1 to 4294967295, or one like 0x10";
-    let number = match value {
-        DeValue::Integer(number) => u32::from_str_radix(number.as_str(), number.radix()),
-        DeValue::String(text) => match text.strip_prefix("0x") {
-            Some(digits) => u32::from_str_radix(digits, 16),
-            None => text.parse(),
-        },
-        other => return Err(Fault::new(wrong_type("an integer", other), HELP)),
-    };
-    let mark = number.ok().and_then(NonZeroU32::new);
-    mark.ok_or_else(|| Fault::new("this is not a firewall mark", HELP))
-}
-
-fn protocol(section: &Section<'_>) -> Result<Protocol, Reported> {
-    let words = Protocol::ALL.map(|protocol| (protocol.name(), protocol));
-    let protocol = section.optional_at("protocol", value::word(&words))?;
-    match (protocol, section.key_span("fwmark")) {
-        (Some(protocol), Some(_)) => {
-            let what = "a service with `fwmark` takes every protocol";
-            Err(section.problems.add(protocol.span, what, "take `protocol` out"))
-        }
-        (protocol, _) => Ok(protocol.map_or(Protocol::Tcp, |at| at.value)),
-    }
-}
-
-/// Reads a service's port. Port 0 matches all ports: it is allowed for persistent services, and implied by a firewall mark.
-fn port(section: &Section<'_>) -> Result<u16, Reported> {
-    let port = section.optional_at("port", value::port_or_zero)?;
-    let by_mark = section.key_span("fwmark").is_some();
-    let persistent = section.get("persistent").is_some();
-    if section.raw_text("address") == Some(NO_ADDRESS) {
-        return port.map_or(Ok(0), |port| {
-            let what = "a service without address has no port";
-            Err(section.problems.add(port.span, what, "write it in `monitor`, or in each realserver"))
-        });
-    }
-    match port {
-        Some(port) if by_mark && port.value != 0 => {
-            let what = "a service with `fwmark` takes every port";
-            Err(section.problems.add(port.span, what, "take `port` out"))
-        }
-        Some(port) if port.value != 0 => Ok(port.value),
-        _ if by_mark || persistent => Ok(0),
-        Some(port) => {
-            let what = "only a persistent service can take every port";
-            Err(section.problems.add(port.span, what, "name the port, or add persistent = \"300s\""))
-        }
-        None => Err(section.missing("port", "add port = 80; only a persistent service can take every port")),
     }
 }
 

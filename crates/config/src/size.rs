@@ -6,6 +6,7 @@ use rustc_hash::FxHashMap;
 use toml::de::DeValue;
 
 use crate::pool::Sources;
+use crate::ports;
 use crate::report::Reported;
 use crate::section::{Section, Value};
 
@@ -28,7 +29,10 @@ pub(crate) fn check(root: &Section<'_>, sources: &Sources<'_>) -> Result<(), Rep
     let entries = |service| {
         let shared = text(service, "pool").and_then(|name| pool_sizes.get(name)).unwrap_or(&0);
         let addresses = text(service, "vip").and_then(|name| vip_sizes.get(name)).unwrap_or(&1);
-        (service, (realservers(service) + shared).max(1).saturating_mul(*addresses.max(&1)))
+        let each = (realservers(service) + shared)
+            .max(1)
+            .saturating_mul(ports::services_per_address(service.get_ref()));
+        (service, each.max(list(service, "port").len()).saturating_mul(*addresses.max(&1)))
     };
     check_monitors(root, sources, &pools)?;
     // Pools are expanded even if no service uses them.

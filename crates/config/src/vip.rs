@@ -101,7 +101,7 @@ impl Vip {
         let is_at = |id: &ServiceId, address| {
             id.endpoint().map_or_else(|| id.family() == Family::from(address), |it| it.address() == address)
         };
-        service.ids.iter().any(|id| self.addresses.iter().any(|net| is_at(id, net.addr())))
+        service.first_ids.iter().any(|id| self.addresses.iter().any(|net| is_at(id, net.addr())))
     }
 
     /// The longest time until `on_release` has finished, including the wait for an `on_acquire` that is still running.

@@ -143,10 +143,18 @@ fn routed_vip(RoutedVip { name, addresses, withdraw_delay }: &RoutedVip) -> Keys
         .with("withdraw_delay", *withdraw_delay)
 }
 
+fn port(range: &std::ops::RangeInclusive<u16>) -> Value {
+    if range.start() == range.end() { Value::from(*range.start()) } else { port_text(range).into() }
+}
+
+fn one_or_many<T>(items: &[T], value: impl Fn(&T) -> Value) -> Value {
+    match items {
+        [one] => value(one),
+        many => many.iter().map(value).collect(),
+    }
+}
+
 fn traffic(Traffic { out, source, destination, protocol, ports }: &Traffic) -> Keys {
-    let port = |range: &std::ops::RangeInclusive<u16>| {
-        if range.start() == range.end() { Value::from(*range.start()) } else { port_text(range).into() }
-    };
     Keys::default()
         .with_some("out", out.as_ref().map(config::Interface::as_str))
         .with_some("source", source.map(|it| it.to_string()))
@@ -165,7 +173,11 @@ fn program(Program { path, arguments, user }: &Program) -> Keys {
 fn service(service: &VirtualService, config: &Config) -> Keys {
     let VirtualService {
         name,
-        ids,
+        first_ids: ids,
+        ports,
+        ftp,
+        ids: _,
+        marks: _,
         definition,
         realservers,
         drain_timeout,
@@ -180,11 +192,15 @@ fn service(service: &VirtualService, config: &Config) -> Keys {
         one_packet_obstacle: _,
     } = service;
     let mut keys = named(name);
-    keys.extend(&address(ids, config));
+    keys.extend(&address(ids, ports, config));
     if !ids.is_empty() {
         scheduling(&mut keys, definition);
         keys.set("flags", Value::texts(definition.flag_names()));
+        if definition.one_packet && service.servers().any(|(_, it)| it.forward == Forward::Masquerade) {
+            keys.set("one_packet", "always");
+        }
         keys.set("source_nat", *source_nat);
+        keys.set_if_some("ftp", ftp.then_some(true));
         keys = keys.with_some("source_addresses", list(source_addresses.iter().map(ToString::to_string)));
     }
     let expiry = |time: Option<Duration>| time.map_or_else(|| "never".into(), Value::from);
@@ -203,19 +219,19 @@ fn service(service: &VirtualService, config: &Config) -> Keys {
         .with("expire_quiesced_after", expiry(policy.expiry.quiesced))
         .with("min_serving", min_serving)
         .with_some("slow_start", policy.slow_start)
-        .with_some("fallback", fallback.map(self::fallback))
+        .with_some("fallback", fallback.map(|it| self::fallback(it, service)))
         .with_some("depends", list(depends))
-        .with("realservers", realservers.iter().map(|it| realserver(it, !ids.is_empty())).collect::<Value>())
+        .with("realservers", realservers.iter().map(|it| realserver(it, service)).collect::<Value>())
 }
 
-fn address(ids: &[ServiceId], config: &Config) -> Keys {
+fn address(ids: &[ServiceId], ports: &config::Ports, config: &Config) -> Keys {
     let keys = Keys::default();
     match ids {
         [] => keys.with("address", "none"),
         [ServiceId::Mark { mark, family }, ..] => keys
             .with("fwmark", mark.get())
             .with("family", if *family == Family::V6 { "ipv6" } else { "ipv4" }),
-        [ServiceId::Address { protocol, endpoint }, others @ ..] => {
+        [ServiceId::Address { endpoint, .. }, others @ ..] => {
             let address = endpoint.address();
             let owned = config.vips.iter().filter(|vip| vip.addresses.iter().any(|it| it.addr() == address));
             let routed = config.routed_vips.iter().filter(|vip| vip.addresses.contains(&address));
@@ -224,12 +240,13 @@ fn address(ids: &[ServiceId], config: &Config) -> Keys {
                 Some(vip) => keys.with("vip", vip.as_str()),
                 None => keys.with("address", address.to_string()),
             };
-            keys.with("port", endpoint.port()).with("protocol", protocol.name())
+            keys.with("port", one_or_many(&ports.ranges, port))
+                .with("protocol", one_or_many(&ports.protocols, |it| it.name().into()))
         }
     }
 }
 
-fn realserver(realserver: &Realserver, is_in_table: bool) -> Keys {
+fn realserver(realserver: &Realserver, service: &VirtualService) -> Keys {
     let Realserver { name, endpoint, destination, monitors: own, priority: _ } = realserver;
     // A default name can contain colons, which `name` does not accept. To reproduce such a name, write `port` only if the name includes it.
     let (written, address) = (Name::new(name.as_str()), endpoint.address().to_string());
@@ -237,9 +254,9 @@ fn realserver(realserver: &Realserver, is_in_table: bool) -> Keys {
     let mut keys = Keys::default()
         .with_some("name", written.map(|name| name.to_string()))
         .with("address", address)
-        .with_some("port", has_port.then_some(endpoint.port()))
+        .with_some("port", (has_port && !service.keeps_ports()).then_some(endpoint.port()))
         .with("weight", destination.weight.get());
-    if is_in_table {
+    if !service.ids.is_empty() {
         forwarding(&mut keys, destination.forward);
         keys.set("upper_threshold", destination.thresholds.upper());
         keys.set("lower_threshold", destination.thresholds.lower());
@@ -247,10 +264,10 @@ fn realserver(realserver: &Realserver, is_in_table: bool) -> Keys {
     keys.with_some("monitor", own.as_deref().map(monitors))
 }
 
-fn fallback(Fallback { endpoint, destination }: Fallback) -> Keys {
+fn fallback(Fallback { endpoint, destination }: Fallback, service: &VirtualService) -> Keys {
     let mut keys = Keys::default()
         .with("address", endpoint.address().to_string())
-        .with_some("port", Some(endpoint.port()).filter(|port| *port != 0));
+        .with_some("port", Some(endpoint.port()).filter(|port| *port != 0 && !service.keeps_ports()));
     let is_local =
         endpoint.address().is_loopback() && matches!(destination.forward, Forward::Route | Forward::Local);
     if !is_local {

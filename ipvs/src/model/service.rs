@@ -69,6 +69,11 @@ impl Endpoint {
         Self { port: 0, ..self }
     }
 
+    #[must_use]
+    pub const fn with_port(self, port: u16) -> Self {
+        Self { port, ..self }
+    }
+
     pub fn new(address: IpAddr, port: u16) -> Result<Self, Invalid> {
         match address {
             IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => Err(Invalid::MappedAddress(v6)),

@@ -1,18 +1,22 @@
 //! Selects and counts the connections of VIPs.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use failover::stream::MAX_BODY;
 use healthcheck::ProbeMark;
 use ipvs::sync::{Record, append, message_records, records};
-use ipvs::{Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId};
+use ipvs::{
+    Connection, ConnectionEntry, Endpoint, Forward, Listing, Protocol, ServiceId, ServiceListing, Weight,
+};
 use tokio::sync::watch;
 
 use super::daemons::FLUSH_ADDRESSES;
 use super::{Context, schedule};
+use crate::config::{Marks, PortGroup};
 use crate::kernel::is_path_check;
 use crate::support::threads;
 
@@ -75,13 +79,18 @@ pub(super) struct Tally {
 #[derive(Clone, Debug)]
 pub(super) struct OwnConnections {
     pub(super) addresses: BTreeSet<IpAddr>,
+    pub(super) marks: Arc<Marks>,
 }
 
 impl OwnConnections {
-    /// Whether a connection or persistence template belongs to the VIPs. The template of a fwmark service names no VIP, so it counts for
-    /// all.
+    /// Whether a connection or persistence template belongs to the VIPs. The template of an operator's mark names no VIP, so it counts
+    /// for all.
     pub(super) fn contains(&self, address: IpAddr, is_mark_template: bool) -> bool {
-        self.addresses.contains(&address) || is_mark_template && !self.addresses.is_empty()
+        if !is_mark_template {
+            return self.addresses.contains(&address);
+        }
+        let group = template_mark(address).and_then(|id| self.marks.get(&id));
+        group.map_or(!self.addresses.is_empty(), |it| self.addresses.contains(&it.address))
     }
 
     /// Extracts the sync records of the selected VIPs from messages of the master daemon. Calls `on_flush` with the port of each dummy
@@ -115,7 +124,10 @@ impl OwnConnections {
                 }
                 ServiceId::Mark { .. } if self.addresses.is_empty() || is_path_check(service.id) => continue,
                 ServiceId::Address { protocol, .. } => protocol == Protocol::Udp,
-                ServiceId::Mark { .. } => true,
+                ServiceId::Mark { .. } => match self.marks.get(&service.id) {
+                    Some(group) if !self.addresses.contains(&group.address) => continue,
+                    group => group.is_none_or(|it| it.ports.protocols.contains(&Protocol::Udp)),
+                },
             };
             for it in &service.destinations {
                 tally.active += u64::from(it.active);
@@ -126,61 +138,102 @@ impl OwnConnections {
     }
 }
 
+/// The service of a persistence template whose virtual address begins with a firewall mark (`ip_vs_sched_persist`).
+fn template_mark(address: IpAddr) -> Option<ServiceId> {
+    let mark = match address {
+        IpAddr::V4(address) => address.to_bits(),
+        IpAddr::V6(address) => u32::from_be_bytes(*address.octets().first_chunk()?),
+    };
+    Some(ServiceId::Mark { mark: NonZeroU32::new(mark)?, family: address.into() })
+}
+
 /// What `/proc/net/ip_vs_conn` does not show: forwarding methods and firewall marks.
+#[derive(Default)]
 pub(super) struct Services {
-    addresses: HashMap<(Protocol, Endpoint), HashMap<Endpoint, Forward>>,
-    /// The forwarding method and mark of each destination of a fwmark service. If services share a destination, an arbitrary service wins.
-    marks: HashMap<Endpoint, (Forward, u32)>,
+    destinations: HashMap<ServiceId, HashMap<Endpoint, Forward>>,
+    /// The services that accept new connections.
+    serving: HashSet<ServiceId>,
+    /// The marks that lvsd sets at each address.
+    own_marks: HashMap<IpAddr, Vec<(ServiceId, PortGroup)>>,
+    /// The fwmark service of each destination. If services share a destination, an arbitrary service wins.
+    marks: HashMap<Endpoint, ServiceId>,
 }
 
 impl Services {
-    pub(super) fn new(listing: &Listing) -> Self {
-        let mut services = Self { addresses: HashMap::new(), marks: HashMap::new() };
-        for service in listing.services.iter().filter(|service| !is_path_check(service.id)) {
-            let destinations = service.destinations.iter().map(|it| (it.endpoint, it.destination.forward));
-            match service.id {
-                ServiceId::Address { protocol, endpoint } => {
-                    services.addresses.insert((protocol, endpoint), destinations.collect());
-                }
-                ServiceId::Mark { mark, .. } => {
-                    let marks = destinations.map(|(endpoint, forward)| (endpoint, (forward, mark.get())));
-                    services.marks.extend(marks);
-                }
+    pub(super) fn new(listing: &Listing, own_marks: &Marks) -> Self {
+        let mut services = Self::default();
+        for ServiceListing { id, destinations, .. } in
+            listing.services.iter().filter(|it| !is_path_check(it.id))
+        {
+            services
+                .destinations
+                .insert(*id, destinations.iter().map(|it| (it.endpoint, it.destination.forward)).collect());
+            services.serving.extend(
+                destinations.iter().any(|it| it.destination.weight != Weight::QUIESCED).then_some(*id),
+            );
+            if let Some(group) = own_marks.get(id) {
+                services.own_marks.entry(group.address).or_default().push((*id, group.clone()));
+            } else if id.endpoint().is_none() {
+                services.marks.extend(destinations.iter().map(|it| (it.endpoint, *id)));
             }
         }
         services
     }
 
-    /// Whether the table has the realserver of a connection. `None` if no service matches, as for the data connections of FTP.
+    /// Whether the table has the realserver of a connection. `None` if no service matches, as for the data connections of `ip_vs_ftp`.
     pub(super) fn has_realserver(&self, record: Record<'_>) -> Option<bool> {
         let (service, realserver) = record.destination()?;
-        let realservers = [realserver, realserver.any_port()];
-        let ServiceId::Address { protocol, endpoint } = service else {
-            return Some(realservers.iter().any(|it| self.marks.contains_key(it)));
+        let service = match service {
+            ServiceId::Address { protocol, endpoint } => self.by_address(protocol, endpoint)?,
+            mark @ ServiceId::Mark { .. } => mark,
         };
-        let destinations = self.by_address(protocol, endpoint)?;
-        Some(realservers.iter().any(|it| destinations.contains_key(it)))
+        Some(self.forward(service, realserver).is_some())
     }
 
-    fn by_address(&self, protocol: Protocol, endpoint: Endpoint) -> Option<&HashMap<Endpoint, Forward>> {
-        [endpoint, endpoint.any_port()].into_iter().find_map(|it| self.addresses.get(&(protocol, it)))
+    fn forward(&self, service: ServiceId, realserver: Endpoint) -> Option<Forward> {
+        let destinations = self.destinations.get(&service)?;
+        destinations.get(&realserver).or_else(|| destinations.get(&realserver.any_port())).copied()
+    }
+
+    fn by_address(&self, protocol: Protocol, endpoint: Endpoint) -> Option<ServiceId> {
+        let marks = self.own_marks.get(&endpoint.address()).into_iter().flatten();
+        let marks = marks.filter(|(_, group)| group.contains(protocol, endpoint)).map(|(id, _)| *id);
+        let [port, all_ports] =
+            [endpoint, endpoint.any_port()].map(|endpoint| ServiceId::Address { protocol, endpoint });
+        let exists = |id: &ServiceId| self.destinations.contains_key(id);
+        // After a reload, a draining service and its successor can have the same port. A wrong guess in favour of the successor ends nothing.
+        marks
+            .chain([port])
+            .filter(exists)
+            .min_by_key(|id| !self.serving.contains(id))
+            .or_else(|| Some(all_ports).filter(exists))
     }
 
     /// The forwarding method and firewall mark of a connection. A destination that the table lacks gets the method of another destination
     /// of its service, or NAT. The other director uses its own table if it can.
     pub(super) fn forward_and_mark(&self, entry: &ConnectionEntry<'_>) -> (Forward, u32) {
         let (virtual_, destination) = (entry.virtual_endpoint(), entry.destination());
-        let by_address = entry.protocol().and_then(|protocol| self.by_address(protocol, virtual_));
-        if let Some(destinations) = by_address {
-            let forward =
-                destinations.get(&destination).or_else(|| destinations.get(&destination.any_port()));
-            return (
-                forward.or_else(|| destinations.values().next()).copied().unwrap_or(Forward::Masquerade),
-                0,
-            );
-        }
-        let by_mark = self.marks.get(&destination).or_else(|| self.marks.get(&destination.any_port()));
-        by_mark.copied().unwrap_or((Forward::Masquerade, 0))
+        let service = match entry.protocol() {
+            Some(protocol) => self.by_address(protocol, virtual_),
+            None => template_mark(virtual_.address()),
+        };
+        let by_destination =
+            || self.marks.get(&destination).or_else(|| self.marks.get(&destination.any_port())).copied();
+        // The connection's port may have left the list of its service.
+        let by_vip = || {
+            let mut marks = self.own_marks.get(&virtual_.address())?.iter().map(|(id, _)| *id);
+            marks.find(|id| self.forward(*id, destination).is_some())
+        };
+        let Some(service) = service.or_else(by_destination).or_else(by_vip) else {
+            return (Forward::Masquerade, 0);
+        };
+        let forward = self
+            .forward(service, destination)
+            .or_else(|| self.destinations.get(&service)?.values().next().copied());
+        (
+            forward.unwrap_or(Forward::Masquerade),
+            if let ServiceId::Mark { mark, .. } = service { mark.get() } else { 0 },
+        )
     }
 }
 
@@ -203,10 +256,8 @@ pub(super) fn split(all: Vec<u8>) -> Vec<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use std::num::NonZeroU32;
-
     use ipvs::sync::messages;
-    use ipvs::{Destination, DestinationListing, Family, Scheduler, Service, ServiceListing, Statistics};
+    use ipvs::{Destination, DestinationListing, Family, Scheduler, Service, Statistics};
 
     use super::*;
 
@@ -245,7 +296,10 @@ mod tests {
     }
 
     fn own(addresses: &[&str]) -> OwnConnections {
-        OwnConnections { addresses: addresses.iter().map(|address| address.parse().unwrap()).collect() }
+        OwnConnections {
+            addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),
+            marks: Arc::default(),
+        }
     }
 
     #[test]
@@ -287,7 +341,7 @@ mod tests {
         let marked = "TCP C6336401 03E8 C0000203 0050 C000020B 0050 ESTABLISHED 900";
         for entry in ENTRIES.into_iter().chain([removed, marked, removed_direct]) {
             let entry = ConnectionEntry::parse(entry).unwrap();
-            found.push(Services::new(&listing).forward_and_mark(&entry));
+            found.push(Services::new(&listing, &Marks::new()).forward_and_mark(&entry));
         }
         let expected = [
             (Forward::Masquerade, 0),
@@ -298,6 +352,23 @@ mod tests {
             (Forward::Route, 0),
         ];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn a_mark_of_lvsd_belongs_to_one_vip_even_with_shared_realservers() {
+        let id = |mark| ServiceId::Mark { mark: NonZeroU32::new(mark).unwrap(), family: Family::V4 };
+        let marks = [(7, "tcp 192.0.2.1 80-99"), (8, "tcp 192.0.2.2 80-99")]
+            .map(|(mark, it)| (id(mark), it.parse().unwrap()));
+        let services = [7, 8].map(|mark| service(id(mark), "192.0.2.10:0", Forward::Route)).to_vec();
+        let listing = Listing { services, unknown: Vec::new() };
+        let own = OwnConnections { marks: Arc::new(marks.into()), ..own(&["192.0.2.2"]) };
+        assert_eq!(own.count(&listing), 5);
+        assert_eq!(["0.0.0.7", "0.0.0.8"].map(|it| own.contains(it.parse().unwrap(), true)), [false, true]);
+        let services = Services::new(&listing, &own.marks);
+        assert_eq!(
+            ENTRIES.map(|it| services.forward_and_mark(&ConnectionEntry::parse(it).unwrap()).1),
+            [7, 8, 7]
+        );
     }
 
     #[test]

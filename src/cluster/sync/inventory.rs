@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use failover::{BootTime, VipId};
@@ -80,7 +81,8 @@ impl Inventory {
     /// Blocks until the connection table is read.
     pub(super) fn compare(&self, context: &Context) -> Comparison {
         let found = look_up(&self.records, context.scan(&self.vips().collect(), Selection::All));
-        let (services, at) = (Services::new(&context.listings.latest()), Instant::now());
+        let marks = Arc::clone(&context.inputs.borrow().marks);
+        let (services, at) = (Services::new(&context.listings.latest(), &marks), Instant::now());
         let late = self.deadlines.iter().filter(|(_, deadline)| **deadline < at);
         let late = context.settings.addresses(&late.map(|(vip, _)| *vip).collect());
         let (mut missing, mut counts) = (Vec::new(), HashMap::<IpAddr, (u64, u64)>::new());

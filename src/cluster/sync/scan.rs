@@ -103,7 +103,7 @@ impl Scanner {
         selection: Selection,
         sender: mpsc::Sender<Scanned>,
     ) -> Self {
-        let services = Services::new(listing);
+        let services = Services::new(listing, &own.marks);
         Self { own, checks, services, selection, sender, hasher: RandomState::new(), seen: HashSet::new() }
     }
 
@@ -192,7 +192,7 @@ mod tests {
     /// The number of records that each pass over these lines returns.
     fn counts<const N: usize>(passes: [&[&[u8]]; N]) -> [usize; N] {
         let (sender, mut scan) = mpsc::channel(MAX_WAITING);
-        let own = OwnConnections { addresses: ["192.0.2.1".parse().unwrap()].into() };
+        let own = OwnConnections { addresses: ["192.0.2.1".parse().unwrap()].into(), marks: Arc::default() };
         let checks = Arc::new(["192.0.2.21:65535".parse().unwrap()].into());
         let mut scanner = Scanner::new(own, checks, &Listing::default(), Selection::All, sender);
         passes.map(|lines| {

@@ -22,6 +22,7 @@ use crate::cluster::peers::PeerError;
 use crate::cluster::peers::message::{MAX_FLOWS, Message};
 use crate::cluster::peers::stream::{Reader, Writer};
 use crate::kernel::is_path_check;
+use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 
 /// The silence after which a sync stream counts as dead. The receiving director answers every second, but only after processing all earlier
 /// messages.
@@ -337,6 +338,20 @@ impl Sender<'_> {
         let vips = handovers.iter().map(|handover| handover.vip).collect();
         let (flushed, flows) = tokio::join!(self.context.flush(), self.context.service_flows(&vips));
         let is_flushed = flushed.map_err(PeerError::Backup)?;
+        let (ftp, mut flows): (Vec<_>, Vec<_>) = flows.into_iter().partition(|it| it.ftp.is_some());
+        if self.can_compare {
+            for flows in ftp.chunks(MAX_FLOWS) {
+                self.writer.send(&Message::FtpFlows(flows.to_vec())).await?;
+            }
+        } else {
+            // A firewall can also assign the helper. Earlier releases get such flows as plain ones.
+            let addresses = self.context.settings.addresses(&vips);
+            flows.extend(
+                ftp.into_iter()
+                    .map(|it| ServiceFlow { ftp: None, ..it })
+                    .filter(|it| it.is_valid(&addresses)),
+            );
+        }
         for flows in flows.chunks(MAX_FLOWS) {
             self.writer.send(&Message::Flows(flows.to_vec())).await?;
         }

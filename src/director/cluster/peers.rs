@@ -98,6 +98,7 @@ impl ClusterMember {
             misses_realservers: peers.misses_realservers(),
             format_level,
             check_sources: reconciler.check_sources(),
+            marks: Arc::clone(&reconciler.state().marks),
             has_source_nat: reconciler.state().has_source_nat(),
         });
     }

@@ -33,7 +33,7 @@ impl Realservers {
         let dead = config.services.iter().flat_map(|service| {
             self.health
                 .dead_drains(&service.name)
-                .flat_map(|(endpoint, refuses)| service.ids.iter().map(move |id| ((*id, endpoint), refuses)))
+                .flat_map(|(endpoint, refuses)| service.destinations(endpoint).map(move |it| (it, refuses)))
         });
         reconciler.end_drains(dead);
     }

@@ -52,8 +52,7 @@ impl Realservers {
         }
         let mut connections: u32 = 0;
         for (service, realserver) in members {
-            connections =
-                connections.saturating_add(reconciler.connections(&service.ids, realserver.endpoint)?);
+            connections = connections.saturating_add(reconciler.connections(service, realserver.endpoint)?);
         }
         let effect = match action {
             Action::Drain => format!("gets no new connections; {connections} connections are left"),

@@ -74,6 +74,10 @@ impl Explainer<'_> {
         let Target { id: ServiceId::Mark { mark, family }, server, protocol, .. } = self.target else {
             return None;
         };
+        if !self.target.service.marks.is_empty() {
+            let what = format!("a client's packets lack the mark {mark}, which lvsd's own table should set");
+            return Some(self.finding(Code::PacketsDiverted, &what, "nft list ruleset".to_owned()));
+        }
         let command = format!(
             "nft 'add table inet marks; add chain inet marks prerouting {{ type filter hook prerouting priority mangle; }}; \
              add rule inet marks prerouting {} daddr {} {} dport {} meta mark set {mark}'",

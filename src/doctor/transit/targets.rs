@@ -36,11 +36,12 @@ pub(super) struct Target<'a> {
 }
 
 impl DoctorRun {
-    /// The probes of an IPVS service, or why there are none.
+    /// The probes of an IPVS service at one of its entry points, or why there are none.
     pub(super) fn targets<'a>(
         &self,
         service: &'a VirtualService,
         id: ServiceId,
+        entry: ServiceId,
     ) -> Result<Vec<Target<'a>>, &'static str> {
         let family = id.family();
         let monitors = |is_nat: bool| {
@@ -50,11 +51,12 @@ impl DoctorRun {
             let monitors = servers
                 .filter_map(|it| self.monitors.get(&Key::Realserver(service.name.clone(), it.name.clone())))
                 .flatten();
-            let is_for_id = move |vip: &SocketAddr| id.endpoint().is_none_or(|it| it.address() == vip.ip());
+            let is_for_id =
+                move |vip: &SocketAddr| entry.endpoint().is_none_or(|it| it.address() == vip.ip());
             monitors
                 .filter_map(move |it| Some((it.origin.through().map(|(vip, _)| vip).filter(is_for_id)?, it)))
         };
-        let (server, protocol) = match (id, monitors(true).chain(monitors(false)).next()) {
+        let (server, protocol) = match (entry, monitors(true).chain(monitors(false)).next()) {
             (ServiceId::Address { protocol: Protocol::Sctp, .. }, _) => {
                 return Err("the probe does not speak SCTP");
             }

@@ -3,15 +3,18 @@
 use strum::{IntoStaticStr, VariantArray};
 
 /// An nftables chain. The variants are in the order of the table. The owner of a rule determines its chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum Chain {
     BeforeConntrack,
     AfterConntrack,
+    Helpers,
     #[strum(serialize = "input")]
     Checks,
+    Marks,
     InputBeforeIpvs,
     InputAfterIpvs,
+    RestoreMarks,
     OutputBeforeIpvs,
     OutputAfterIpvs,
     #[strum(serialize = "postrouting")]
@@ -31,16 +34,37 @@ impl Chain {
         }
     }
 
+    /// The named objects that the chain's rules use, each with its definition.
+    pub(super) const fn objects(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Helpers => &[("ct helper ftp", "type \"ftp\" protocol tcp; l3proto inet;")],
+            Self::Marks => &[
+                (
+                    "map saved_marks_ip",
+                    "type ipv4_addr . inet_service : mark; flags dynamic, timeout; timeout 50ms; size 262144;",
+                ),
+                (
+                    "map saved_marks_ip6",
+                    "type ipv6_addr : mark; flags dynamic, timeout; timeout 50ms; size 262144;",
+                ),
+            ],
+            _ => &[],
+        }
+    }
+
     /// The chain's type, hook and priority. IPVS schedules at the priorities 99 (input) and -98 (output), and translates replies one step
     /// earlier. The first chain that sets a flow's source wins, so [`Self::Nat`] precedes the chains at `srcnat` (100).
     pub(super) const fn hook(self) -> &'static str {
         match self {
             Self::BeforeConntrack => "filter hook prerouting priority -290",
             // Firewall marks are set up to `mangle` (-150), and firewalls filter at 0.
-            Self::AfterConntrack => "filter hook input priority -140",
+            Self::AfterConntrack | Self::Helpers => "filter hook input priority -140",
             Self::Checks => "filter hook input priority 90",
+            Self::Marks => "filter hook input priority 95",
             Self::InputBeforeIpvs => "filter hook input priority 97",
             Self::InputAfterIpvs => "filter hook input priority 100",
+            // The packets that IPVS forwards begin here, before `raw` (-300).
+            Self::RestoreMarks => "filter hook output priority -350",
             Self::OutputBeforeIpvs => "filter hook output priority -99",
             Self::OutputAfterIpvs => "filter hook output priority -97",
             Self::Nat => "nat hook postrouting priority 90",

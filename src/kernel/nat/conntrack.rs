@@ -6,6 +6,7 @@
 //! are deleted, and their next packet starts a new flow. Connections of TCP and SCTP would not survive a new source, so
 //! those that work are kept.
 
+pub mod ftp;
 pub(super) mod liberal;
 pub mod transfer;
 
@@ -31,6 +32,7 @@ const DELETE: u16 = 1 << 8 | 2;
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
 const CTA_ID: u16 = 12;
+const CTA_TUPLE_MASTER: u16 = 14;
 const CTA_ZONE: u16 = 18;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
@@ -87,8 +89,10 @@ impl StaleFlows {
         let source = flow.reply.destination.ip();
         let is_translated = source != flow.original.source.ip();
         let has_former_source = is_translated && self.former_sources.contains(&source);
-        let sets_source =
-            |rule: &Rule| rule.action == Action::Snat(source) && !matches!(rule.matches, Match::Service(..));
+        let sets_source = |rule: &Rule| {
+            rule.action == Action::Snat(source)
+                && !matches!(rule.matches, Match::Service(..) | Match::MarkedService(..))
+        };
         if has_former_source && !self.rules.iter().any(sets_source) {
             return true;
         }
@@ -126,6 +130,12 @@ impl Match {
             }
             // These rules match no conntrack entry here: flows to services were already excluded, and entries do not show firewall marks.
             Self::Service(..)
+            | Self::MarkedService(..)
+            | Self::Ports(_)
+            | Self::Marks(_)
+            | Self::TcpWithoutSyn
+            | Self::ForeignSource
+            | Self::ErrorsAbout(..)
             | Self::Direct(_)
             | Self::CheckMarks
             | Self::ForLocalNode(_)
@@ -159,9 +169,10 @@ pub fn delete_flows(stale: &StaleFlows) -> Result<usize, KernelError> {
     for family in [libc::AF_INET, libc::AF_INET6] {
         let header = [u8::try_from(family).unwrap_or_default(), 0, 0, 0];
         let mut add = |body: Vec<u8>| {
-            // No NAT rule applies to a conntrack entry that cannot be parsed.
+            // No NAT rule applies to a conntrack entry that cannot be parsed, or that a helper has expected.
             if let Ok(Some(flow)) = parse_flow(&body)
                 && may_be_stale(&flow)
+                && matches!(attribute(body.get(HEADER..).unwrap_or_default(), CTA_TUPLE_MASTER), Ok(None))
             {
                 candidates.push((flow, body));
             }
@@ -231,6 +242,35 @@ pub fn flow_identifier(body: &[u8]) -> io::Result<Vec<u8>> {
         append_attribute(&mut identifier, kind | nested, value)?;
     }
     Ok(identifier)
+}
+
+fn nested(kind: u16, parts: &[(u16, &[u8])]) -> io::Result<Vec<u8>> {
+    let (mut inner, mut attribute) = (Vec::new(), Vec::new());
+    for (kind, value) in parts {
+        append_attribute(&mut inner, *kind, value)?;
+    }
+    append_attribute(&mut attribute, kind | NESTED, &inner)?;
+    Ok(attribute)
+}
+
+fn tuple(kind: u16, protocol: u8, from: SocketAddr, to: SocketAddr) -> io::Result<Vec<u8>> {
+    let ip = match (from.ip(), to.ip()) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => {
+            nested(CTA_TUPLE_IP, &[(CTA_IP_V4_SRC, &from.octets()), (CTA_IP_V4_DST, &to.octets())])
+        }
+        (IpAddr::V6(from), IpAddr::V6(to)) => {
+            nested(CTA_TUPLE_IP, &[(CTA_IP_V6_SRC, &from.octets()), (CTA_IP_V6_DST, &to.octets())])
+        }
+        _ => Err(malformed("addresses of different families")),
+    }?;
+    let [source, destination] = [from, to].map(|address| address.port().to_be_bytes());
+    let transport = nested(
+        CTA_TUPLE_PROTO,
+        &[(CTA_PROTO_NUM, &[protocol]), (CTA_PROTO_SRC_PORT, &source), (CTA_PROTO_DST_PORT, &destination)],
+    )?;
+    let mut attribute = Vec::new();
+    append_attribute(&mut attribute, kind | NESTED, &[ip, transport].concat())?;
+    Ok(attribute)
 }
 
 fn append_attribute(attributes: &mut Vec<u8>, kind: u16, value: &[u8]) -> io::Result<()> {

@@ -202,6 +202,9 @@ pub(super) fn script(rules: &[InstalledRule]) -> String {
         if rules.is_empty() {
             continue;
         }
+        for (name, definition) in chain.objects() {
+            let _ = writeln!(script, "\t{name} {{\n\t\t{definition}\n\t}}");
+        }
         let _ =
             writeln!(script, "\tchain {} {{\n\t\ttype {}; policy accept;", chain.into_str(), chain.hook());
         for InstalledRule { tag, text } in rules {
@@ -223,9 +226,13 @@ pub(crate) fn deletion(table: &str) -> String {
 
 /// Parses the output of `nft list table`.
 pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
+    let mut is_in_object = false;
     let is_rule = |line: &&str| {
+        let mut objects = Chain::VARIANTS.iter().flat_map(|chain| chain.objects());
+        is_in_object =
+            is_in_object && *line != "}" || objects.any(|(name, _)| line.strip_suffix(" {") == Some(name));
         let is_declaration = ["table ", "chain ", "type "].iter().any(|keyword| line.starts_with(keyword));
-        !line.is_empty() && *line != "}" && !is_declaration
+        !line.is_empty() && *line != "}" && !is_declaration && !is_in_object
     };
     let rule = |line: &str| {
         let parts = line.strip_suffix('"').and_then(|line| line.rsplit_once(" comment \""));

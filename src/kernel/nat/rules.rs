@@ -3,6 +3,7 @@
 //! To add a kind of rule, extend [`Match`] or [`Action`], and [`RuleSet::new`].
 
 mod local_node;
+mod marks;
 mod notrack;
 mod services;
 
@@ -10,22 +11,24 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
 
 use failover::VipId;
 use healthcheck::ProbeMark;
-use ipvs::{Endpoint, Family, Protocol, ServiceId};
+use ipvs::{Family, Protocol, ServiceId};
 use sha2::{Digest, Sha256};
 
 use super::chain::Chain;
-use crate::config::{Config, Traffic, Vip, VirtualService, port_text};
+use crate::config::{Config, Marks, PortGroup, Traffic, Vip, VirtualService, port_text};
 use crate::kernel::KernelState;
 use crate::kernel::lease_filter::FOR_LOCAL_NODE;
+use crate::support::format::listed;
 use notrack::Notrack;
 
 pub use notrack::DirectPackets;
 pub use services::{Clients, ServiceSource, Source};
 
-/// A rule of lvsd's nftables table. The first rule that matches a packet applies.
+/// A rule of lvsd's nftables table. In the NAT chain, the first rule that matches a packet applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// The part of the configuration that requires the rule: `vip web`, `service http`, `host`, `cluster` or `checks`. Rules outside the
@@ -35,12 +38,24 @@ pub struct Rule {
     pub action: Action,
 }
 
-/// The packets to which an nftables rule applies. Netfilter checks only the first packet of a flow.
+/// The packets to which an nftables rule applies. The NAT chain sees only the first packet of a flow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Match {
     Traffic(Family, Traffic),
     /// Packets from clients to a service.
     Service(ServiceId, Clients),
+    /// Packets from clients to a service whose mark lvsd sets. The group has one protocol.
+    MarkedService(PortGroup, Clients),
+    /// Packets to these ports that IPVS has not translated yet.
+    Ports(PortGroup),
+    /// Packets with one of these firewall marks.
+    Marks(Vec<NonZeroU32>),
+    /// TCP segments that begin no connection.
+    TcpWithoutSyn,
+    /// Packets that this machine has not sent itself.
+    ForeignSource,
+    /// ICMP errors about packets from this protocol, address and range of ports.
+    ErrorsAbout(Protocol, IpAddr, RangeInclusive<u16>),
     /// Packets to services by direct routing or tunnel.
     Direct(DirectPackets),
     /// Matches cluster heartbeats to this address and port of another node.
@@ -50,7 +65,7 @@ pub enum Match {
     /// Packets that are tagged for the local node, optionally only with the given firewall mark.
     ForLocalNode(Option<NonZeroU32>),
     /// All packets of this machine to a service whose VIP is also their source. No other realserver could answer them.
-    OwnClient(Protocol, Endpoint),
+    OwnClient(PortGroup),
 }
 
 /// What a rule does with a matching packet. Only `Snat` and `Masquerade` change the source address.
@@ -63,6 +78,17 @@ pub enum Action {
     Accept,
     /// Translates the source address to itself. Unlike `Accept`, this also keeps the NAT chains of other programs from the flow.
     KeepSource(Family),
+    /// Keeps the source address, and inverts the last bit of the port. The helper for FTP translates commands only in connections that
+    /// netfilter itself has changed, and the next owner of the VIP must arrive at the same port.
+    ChangePort(Family),
+    /// Lets conntrack follow the commands of FTP.
+    FtpHelper,
+    /// Exempts the packet from the later rules for marks.
+    KeepMark,
+    /// Saves the mark that another program has set, for `RestoreMark`.
+    SaveMark(Family),
+    SetMark(NonZeroU32),
+    RestoreMark(Family),
     /// Exempts the packet from connection tracking.
     Notrack,
     /// Clears the firewall mark.
@@ -74,11 +100,20 @@ pub enum Action {
 }
 
 impl Rule {
+    /// A rule outside the NAT chain.
+    fn new(chain: Chain, matches: Match, action: Action) -> Self {
+        Self { owner: chain.owner().to_owned(), matches, action }
+    }
+
     /// The rule in nft's syntax, without the comment.
     #[must_use]
     pub fn text(&self) -> String {
         let action = match (&self.matches, self.action) {
-            (Match::Service(_, clients), action) if clients.has_low_port => services::with_all_ports(action),
+            (Match::Service(_, clients) | Match::MarkedService(_, clients), action)
+                if clients.has_low_port =>
+            {
+                services::with_all_ports(action)
+            }
             (_, action) => action.text(),
         };
         format!("{} {action}", self.matches.text())
@@ -106,19 +141,34 @@ impl fmt::Display for Rule {
                 }
             }
             Match::Service(id, clients) => write!(f, "clients of {id}{clients}")?,
+            Match::MarkedService(group, clients) => write!(f, "clients of {group}{clients}")?,
+            Match::Ports(group) => write!(f, "packets to {group}")?,
+            Match::Marks(marks) => write!(f, "packets with the mark {}", listed(marks, 5))?,
+            Match::ForeignSource => f.write_str("packets of other hosts")?,
+            Match::ErrorsAbout(protocol, address, ports) => {
+                write!(f, "ICMP errors about {protocol} {address} {}", port_text(ports))?
+            }
+            Match::TcpWithoutSyn => f.write_str("open TCP connections")?,
             Match::Direct(packets) => packets.fmt(f)?,
             Match::Heartbeat(to, port) => write!(f, "heartbeats to {to} port {port}")?,
+            Match::CheckMarks if self.action == Action::KeepMark => f.write_str("checks through a vip")?,
             Match::CheckMarks => f.write_str("arriving packets with the mark of a check")?,
             Match::ForLocalNode(None) => f.write_str("packets for this realserver")?,
             Match::ForLocalNode(Some(mark)) => write!(f, "packets for this realserver with the mark {mark}")?,
-            Match::OwnClient(protocol, endpoint) => {
-                write!(f, "clients of {} {endpoint} on this machine", protocol.name())?
+            Match::OwnClient(group) => {
+                write!(f, "clients of {} on this machine", listed(&group.starts().collect::<Vec<_>>(), 5))?
             }
         }
         match self.action {
             Action::Snat(address) => write!(f, ", source {address}"),
             Action::Masquerade => f.write_str(", masqueraded"),
             Action::Accept | Action::KeepSource(_) => f.write_str(", source unchanged"),
+            Action::ChangePort(_) => f.write_str(", source address unchanged"),
+            Action::FtpHelper => f.write_str(", followed as FTP"),
+            Action::KeepMark => f.write_str(", mark unchanged"),
+            Action::SaveMark(_) => f.write_str(", former mark saved"),
+            Action::SetMark(mark) => write!(f, ", mark {mark}"),
+            Action::RestoreMark(_) => f.write_str(", former mark restored"),
             Action::Notrack => f.write_str(", not tracked"),
             Action::ClearMark => f.write_str(", mark cleared"),
             Action::ToLocalNode => f.write_str(", for this realserver"),
@@ -133,6 +183,12 @@ impl Match {
         match self {
             Self::Traffic(family, traffic) => traffic_text(*family, traffic),
             Self::Service(id, clients) => clients.text(*id),
+            Self::MarkedService(group, clients) => clients.text_at(group),
+            Self::Ports(group) => destination_text(group),
+            Self::Marks(marks) => format!("meta mark {{ {} }}", listed(marks, usize::MAX)),
+            Self::ForeignSource => "fib saddr type != local".to_owned(),
+            Self::ErrorsAbout(protocol, address, ports) => marks::errors_text(*protocol, *address, ports),
+            Self::TcpWithoutSyn => "tcp flags & syn == 0".to_owned(),
             Self::Direct(packets) => packets.text(),
             Self::Heartbeat(to, port) => {
                 format!("{} daddr {to} udp dport {port}", ip_keyword(Family::from(*to)))
@@ -145,24 +201,37 @@ impl Match {
                 format!("meta priority {} meta l4proto {{ tcp, udp, sctp }}", priority())
             }
             Self::ForLocalNode(Some(mark)) => format!("meta priority {} meta mark {mark}", priority()),
-            Self::OwnClient(protocol, endpoint) => {
-                format!(
-                    "{} saddr {} {}",
-                    ip_keyword(endpoint.family()),
-                    endpoint.address(),
-                    destination_text(*protocol, *endpoint)
-                )
-            }
+            Self::OwnClient(group) => format!(
+                "{} saddr {} {}",
+                ip_keyword(group.address.into()),
+                group.address,
+                destination_text(group)
+            ),
         }
     }
 }
 
-/// The match for packets to a service's address and port. Port 0 stands for all ports.
-fn destination_text(protocol: Protocol, endpoint: Endpoint) -> String {
-    let (ip, address, protocol) = (ip_keyword(endpoint.family()), endpoint.address(), protocol.name());
-    match endpoint.port() {
-        0 => format!("{ip} daddr {address} meta l4proto {protocol}"),
-        port => format!("{ip} daddr {address} {protocol} dport {port}"),
+/// The match for packets to a service's address and ports.
+fn destination_text(PortGroup { address, ports }: &PortGroup) -> String {
+    let (to, ranges) = (
+        format!("{} daddr {address}", ip_keyword((*address).into())),
+        set_text(ports.ranges.iter().map(port_text)),
+    );
+    match ports.protocols.as_slice() {
+        [protocol] if ports.first() == 0 => format!("{to} meta l4proto {protocol}"),
+        [protocol] => format!("{to} {protocol} dport {ranges}"),
+        protocols => format!(
+            "{to} meta l4proto {} th dport {ranges}",
+            set_text(protocols.iter().map(ToString::to_string))
+        ),
+    }
+}
+
+/// A single value, or an anonymous set.
+fn set_text(values: impl Iterator<Item = String>) -> String {
+    match values.collect::<Vec<_>>().as_slice() {
+        [one] => one.clone(),
+        many => format!("{{ {} }}", many.join(", ")),
     }
 }
 
@@ -188,8 +257,26 @@ impl Action {
         match self {
             Self::Snat(address) => format!("snat {} to {address}", ip_keyword(Family::from(address))),
             Self::Masquerade => "masquerade".to_owned(),
-            Self::Accept => "accept".to_owned(),
+            Self::Accept | Self::KeepMark => "accept".to_owned(),
             Self::KeepSource(family) => format!("snat {0} to {0} saddr", ip_keyword(family)),
+            Self::ChangePort(family) => format!("snat {0} to {0} saddr : tcp sport ^ 1", ip_keyword(family)),
+            Self::FtpHelper => "ct helper set \"ftp\"".to_owned(),
+            Self::SaveMark(family) => {
+                format!(
+                    "meta mark != 0 update @saved_marks_{} {{ {} : meta mark }}",
+                    ip_keyword(family),
+                    marks::key(family)
+                )
+            }
+            Self::SetMark(mark) => format!("meta mark set {mark} accept"),
+            // Without an element in the map, the rule ends after its first statement.
+            Self::RestoreMark(family) => {
+                format!(
+                    "meta mark set 0 meta mark set {} map @saved_marks_{}",
+                    marks::key(family),
+                    ip_keyword(family)
+                )
+            }
             Self::Notrack => "notrack".to_owned(),
             Self::ClearMark => "meta mark set 0".to_owned(),
             Self::ToLocalNode => format!("meta priority set {}", priority()),
@@ -227,6 +314,9 @@ fn nfproto(family: Family) -> &'static str {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleSet {
     notrack: Notrack,
+    /// The marks of configured and of draining services.
+    marks: Marks,
+    marking: Vec<Rule>,
     checks: Option<Rule>,
     local_node: Vec<Rule>,
     /// The rules that exempt cluster heartbeats from the source NAT of VIPs and of the host.
@@ -243,12 +333,12 @@ pub struct RuleSet {
 impl RuleSet {
     #[must_use]
     pub fn new(config: &Config) -> Self {
-        Self::with_sources(config, &ServiceSource::list(config, Vec::new()))
+        Self::with_sources(config, &ServiceSource::list(config, Vec::new()), &config.marks())
     }
 
-    /// The rules of a configuration, with those of the draining services in `sources`.
+    /// The rules of a configuration, with those of the draining services in `sources` and `marks`.
     #[must_use]
-    pub fn with_sources(config: &Config, sources: &[ServiceSource]) -> Self {
+    pub fn with_sources(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
         let vips = config.vips.iter().filter(|vip| !vip.snat.is_empty());
         let addresses = config
             .vips
@@ -256,16 +346,18 @@ impl RuleSet {
             .filter(|_| config.cluster.is_some() && !config.is_witness)
             .flat_map(|vip| vip.addresses.iter().map(|net| (VipId::of(vip.name.as_str()), net.addr())));
         Self {
-            checks: config.services.iter().any(VirtualService::checks_via_vip).then(|| Rule {
-                owner: Chain::Checks.owner().to_owned(),
-                matches: Match::CheckMarks,
-                action: Action::ClearMark,
-            }),
-            notrack: Notrack::new(config, sources),
+            checks: config
+                .services
+                .iter()
+                .any(VirtualService::checks_via_vip)
+                .then(|| Rule::new(Chain::Checks, Match::CheckMarks, Action::ClearMark)),
+            notrack: Notrack::new(config, sources, marks),
+            marks: marks.clone(),
+            marking: marks::rules(config, marks),
             addresses: addresses.collect(),
             local_node: Vec::new(),
             heartbeats: heartbeat_rules(config),
-            services: sources.iter().flat_map(ServiceSource::rules).collect(),
+            services: sources.iter().flat_map(|it| it.rules(marks)).collect(),
             vips: vips.map(|vip| (VipId::of(vip.name.as_str()), snat_rules(vip))).collect(),
             host: config.host.masquerade.iter().flat_map(masquerade_rules).collect(),
             standalone: config.cluster.is_none(),
@@ -274,7 +366,7 @@ impl RuleSet {
 
     /// Sets the services of the local node; `None` if this machine is not a realserver. Returns whether the rules change.
     pub fn set_local_node(&mut self, services: Option<&BTreeSet<ServiceId>>) -> bool {
-        let rules = services.map(local_node::rules).unwrap_or_default();
+        let rules = services.map(|it| local_node::rules(it, &self.marks)).unwrap_or_default();
         std::mem::replace(&mut self.local_node, rules) != self.local_node
     }
 
@@ -300,16 +392,20 @@ impl RuleSet {
         let vips = self.vips.iter().filter(|(vip, _)| self.standalone || vips.contains(vip));
         let broad: Vec<&Rule> = vips.flat_map(|(_, rules)| rules).chain(&self.host).collect();
         let heartbeats = self.heartbeats.iter().filter(|_| !broad.is_empty());
-        self.notrack
+        let mut rules: Vec<Rule> = self
+            .notrack
             .rules
             .iter()
             .chain(&self.checks)
             .chain(&self.local_node)
+            .chain(&self.marking)
             .chain(heartbeats)
             .chain(&self.services)
             .chain(broad.iter().copied())
             .cloned()
-            .collect()
+            .collect();
+        rules.sort_by_cached_key(|rule| Chain::of(Some(&rule.owner)));
+        rules
     }
 
     /// The NAT rules that this node has only while it has the VIP.
@@ -337,6 +433,7 @@ impl RuleSet {
     pub fn is_empty(&self) -> bool {
         self.notrack.rules.is_empty()
             && self.checks.is_none()
+            && self.marking.is_empty()
             && self.services.is_empty()
             && self.vips.is_empty()
             && self.host.is_empty()

@@ -230,6 +230,7 @@ impl<'a, T: Table> Worker<'a, T> {
     fn delete_flows(&mut self, rules: Vec<Rule>) {
         let services = rules.iter().filter_map(|rule| match &rule.matches {
             Match::Service(ipvs::ServiceId::Address { endpoint, .. }, _) => Some(endpoint.address()),
+            Match::MarkedService(group, _) => Some(group.address),
             _ => None,
         });
         let local = services.chain(self.former_sources.iter().copied()).collect();

@@ -37,7 +37,9 @@ impl HealthTracker {
             for (configured, _) in service.servers() {
                 endpoints.remove(&configured);
             }
-            endpoints.extend(service.ids.iter().filter_map(|id| by_id.get(id)).flatten());
+            for id in &service.ids {
+                endpoints.extend(by_id.get(id).into_iter().flatten().map(|it| service.server(*id, *it)));
+            }
             (!endpoints.is_empty()).then(|| (service.name.clone(), endpoints))
         });
         let draining: BTreeMap<_, _> = draining.collect();

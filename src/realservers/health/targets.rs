@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
-use ipvs::{Endpoint, Protocol, ServiceId};
+use ipvs::{Endpoint, Protocol};
 
 use super::HealthTracker;
 use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
@@ -90,8 +90,7 @@ fn realserver_target(
 
 fn service_target(service: &VirtualService, endpoint: Endpoint, monitors: Vec<Arc<Monitor>>) -> Target {
     let address = SocketAddr::from(endpoint);
-    let is_tcp = matches!(service.ids.first(), Some(ServiceId::Address { protocol: Protocol::Tcp, .. }))
-        && address.port() != 0;
+    let is_tcp = service.ports.protocols == [Protocol::Tcp] && address.port() != 0;
     Target { group: Some(Arc::from(&service.name)), is_tcp, ..Target::new(address, monitors) }
 }
 

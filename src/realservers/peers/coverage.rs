@@ -71,7 +71,11 @@ impl PeerHealth {
     pub fn serves_more(&self, peer: NodeId, services: &[&VirtualService]) -> bool {
         let Some((theirs, _)) = self.recent.get(&peer) else { return false };
         let unserved = |report: &HealthReport| {
-            services.iter().flat_map(|it| &it.ids).filter(|id| report.unserved.contains(id)).count()
+            // All ports of an address fail together, and count once.
+            let ids = services.iter().flat_map(|it| {
+                it.ids.iter().filter(|id| id.endpoint().is_none() || it.first_ids.contains(id))
+            });
+            ids.filter(|id| report.unserved.contains(id)).count()
         };
         let lacking = services
             .iter()

@@ -47,6 +47,7 @@ enum Kind {
     RoutingProblem(IpAddr, Discriminant<RoutingProblemKind>),
     BrokenPath,
     Handshakes,
+    Ftp,
     Unserved,
     NotAdvertised,
     OnLink(IpAddr),
@@ -86,6 +87,7 @@ pub(super) fn find(
     list.routed_vips(&status.routed_vips, &context);
     list.services(&status.services);
     list.handshakes(snapshot);
+    list.ftp(snapshot);
     list.services_at_owners(status);
     if !findings::doubts_paths(snapshot.config, status, &snapshot.host) {
         status.services.iter().for_each(|service| list.paths(service));

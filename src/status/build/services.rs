@@ -1,6 +1,6 @@
 //! Builds the status of services, their realservers and their checks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, format_compact};
@@ -9,7 +9,7 @@ use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics};
 use rustc_hash::FxHashMap;
 
 use super::snapshot::Snapshot;
-use crate::config::{Name, Realserver, VirtualService, has_address};
+use crate::config::{Name, PortGroup, Realserver, VirtualService, port_text};
 use crate::kernel::{DestinationCounters, Overload};
 use crate::realservers::health::{Key, monitors};
 use crate::realservers::overrides::{Action, Override};
@@ -17,8 +17,8 @@ use crate::status::summary::Traffic;
 use crate::status::{self, Check, CheckCounters, Histogram, RealserverState, ServiceState};
 use crate::support::format::span;
 
-/// An IPVS service that still has a removed realserver, and the remaining drain time, or `None` if the realserver still serves.
-type LeavingEntry = (ServiceId, Option<Duration>);
+/// An IPVS service, its destination for a removed realserver, and the remaining drain time, or `None` if the realserver still serves.
+type LeavingEntry = (ServiceId, Endpoint, Option<Duration>);
 
 impl Snapshot<'_> {
     pub(super) fn services(&self) -> Vec<status::Service> {
@@ -78,15 +78,18 @@ impl Snapshot<'_> {
         let sum = |count: fn(&Statistics) -> u64| -> u64 {
             ids.iter().filter_map(|id| self.counters.get(id)).map(|it| count(&it.statistics)).sum()
         };
-        let addresses: Vec<String> = ids.iter().map(address).collect();
+        let mut addresses: Vec<String> = ids.iter().map(|id| self.address(*id)).collect();
+        addresses.dedup();
+        let groups: Vec<_> = ids.iter().filter_map(|id| self.group(*id)).collect();
+        let protocols: BTreeSet<_> = groups.iter().flat_map(|it| &it.ports.protocols).collect();
         status::Service {
             name: name.to_owned(),
             address: if addresses.is_empty() { "none".to_owned() } else { addresses.join(", ") },
-            vip: self.vip_of(ids).map(ToString::to_string),
-            protocol: match ids.first() {
-                Some(ServiceId::Address { protocol, .. }) => protocol.name().to_owned(),
-                Some(ServiceId::Mark { .. }) => "fwm".to_owned(),
-                None => String::new(),
+            vip: self.vip_of(&groups).map(ToString::to_string),
+            protocol: if protocols.is_empty() && !ids.is_empty() {
+                "fwm".to_owned()
+            } else {
+                protocols.iter().map(|it| it.name()).collect::<Vec<_>>().join(",")
             },
             scheduler: definition.scheduler.to_string(),
 
@@ -106,13 +109,35 @@ impl Snapshot<'_> {
         }
     }
 
+    pub(super) fn group(&self, id: ServiceId) -> Option<PortGroup> {
+        PortGroup::of(id, &self.owned.marks)
+    }
+
+    /// Where clients reach an IPVS service, such as `192.0.2.1:80, 192.0.2.1:8000-8099`.
+    pub(super) fn address(&self, id: ServiceId) -> String {
+        match (id, self.owned.marks.get(&id)) {
+            (_, Some(PortGroup { address, ports })) => {
+                let host = if address.is_ipv6() { format!("[{address}]") } else { address.to_string() };
+                ports
+                    .ranges
+                    .iter()
+                    .map(|it| format!("{host}:{}", port_text(it)))
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            }
+            (ServiceId::Address { endpoint, .. }, _) => endpoint.to_string(),
+            (ServiceId::Mark { mark, .. }, _) => format!("fwmark {mark}"),
+        }
+    }
+
     /// The VIP with the address of a service.
-    fn vip_of(&self, ids: &[ServiceId]) -> Option<&Name> {
+    fn vip_of(&self, groups: &[PortGroup]) -> Option<&Name> {
+        let has_address = |address| groups.iter().any(|it| it.address == address);
         let config = self.config;
         let owned = config.vips.iter();
-        let owned = owned.filter(|vip| vip.addresses.iter().any(|net| has_address(ids, net.addr())));
+        let owned = owned.filter(|vip| vip.addresses.iter().any(|net| has_address(net.addr())));
         let routed = config.routed_vips.iter();
-        let routed = routed.filter(|vip| vip.addresses.iter().any(|it| has_address(ids, *it)));
+        let routed = routed.filter(|vip| vip.addresses.iter().any(|it| has_address(*it)));
         owned.map(|vip| &vip.name).chain(routed.map(|vip| &vip.name)).next()
     }
 
@@ -121,13 +146,16 @@ impl Snapshot<'_> {
         let mut leaving: BTreeMap<(&str, Endpoint), Vec<LeavingEntry>> = BTreeMap::new();
         for &(id, endpoint, left) in &self.leaving {
             if let Some(service) = self.owned.services.get(&id) {
-                leaving.entry((&service.name, endpoint)).or_default().push((id, left));
+                // A realserver without a port of its own is one realserver at all ports of its service.
+                let has_default_port = id.endpoint().is_some_and(|it| it.port() == endpoint.port());
+                let server = if has_default_port { endpoint.any_port() } else { endpoint };
+                leaving.entry((&service.name, server)).or_default().push((id, endpoint, left));
             }
         }
         let mut positions: FxHashMap<String, usize> =
             services.iter().enumerate().map(|(position, service)| (service.name.clone(), position)).collect();
-        for ((name, endpoint), entries) in leaving {
-            let Some(mut realserver) = self.leaving_realserver(endpoint, &entries) else { continue };
+        for ((name, server), entries) in leaving {
+            let Some(mut realserver) = self.leaving_realserver(server, &entries) else { continue };
             let Some((position, service)) =
                 positions.get(name).and_then(|&it| Some((it, services.get_mut(it)?)))
             else {
@@ -137,9 +165,8 @@ impl Snapshot<'_> {
             };
             // A realserver that drains at a former address of the service may also still be configured, so make its name unique.
             let current = self.config.services.get(position).map(|it| &it.ids);
-            let is_former =
-                |former: &String| current.is_some_and(|ids| ids.iter().all(|id| address(id) != *former));
-            let former = entries.iter().map(|(id, _)| address(id)).find(is_former);
+            let former = entries.iter().find(|(id, ..)| current.is_some_and(|ids| !ids.contains(id)));
+            let former = former.map(|(id, ..)| self.address(*id));
             if let Some(former) = former {
                 realserver.name = format_compact!("{} at {former}", realserver.name);
             }
@@ -148,12 +175,13 @@ impl Snapshot<'_> {
     }
 
     /// A realserver that left the configuration, with its entry at each address of its service.
-    fn leaving_realserver(&self, endpoint: Endpoint, entries: &[LeavingEntry]) -> Option<status::Realserver> {
+    fn leaving_realserver(&self, server: Endpoint, entries: &[LeavingEntry]) -> Option<status::Realserver> {
         let table = &self.kernel.table;
-        let destination = entries.iter().find_map(|(id, _)| table.get(id)?.destinations.get(&endpoint))?;
-        let seen = || entries.iter().filter_map(|(id, _)| self.destination(*id, endpoint));
+        let (endpoint, destination) =
+            entries.iter().find_map(|(id, it, _)| table.get(id)?.destinations.get_key_value(it))?;
+        let seen = || entries.iter().filter_map(|(id, it, _)| self.destination(*id, *it));
         // The realserver can still serve at one address of the service while it drains at another address.
-        let left = entries.iter().map(|(_, left)| *left).collect::<Option<Vec<_>>>();
+        let left = entries.iter().map(|(.., left)| *left).collect::<Option<Vec<_>>>();
         let (state, reason) = match left.and_then(|left| left.into_iter().max()) {
             None => (RealserverState::Up, "deleted from the file; serves until enough others do".into()),
             Some(left) => {
@@ -163,13 +191,9 @@ impl Snapshot<'_> {
                 (RealserverState::Draining, reason)
             }
         };
-        let is_default_port = entries.iter().any(|(id, _)| match id {
-            ServiceId::Address { endpoint: service, .. } => service.port() == endpoint.port(),
-            ServiceId::Mark { .. } => endpoint.port() == 0,
-        });
         Some(status::Realserver {
             // Use the default name that the configuration gives an unnamed realserver.
-            name: if is_default_port {
+            name: if server.port() == 0 {
                 endpoint.address().to_compact_string()
             } else {
                 endpoint.to_compact_string()
@@ -212,9 +236,12 @@ impl Snapshot<'_> {
         let member = self.health.realserver(&service.name, &realserver.name);
         let target = self.targets.get(&key);
         let last_check = target.and_then(|target| target.last_check.as_ref());
-        let seen = || service.ids.iter().filter_map(|id| self.destination(*id, realserver.endpoint));
+        let seen =
+            || service.destinations(realserver.endpoint).filter_map(|(id, it)| self.destination(id, it));
         let table = &self.kernel.table;
-        let held = service.ids.iter().find_map(|id| table.get(id)?.destinations.get(&realserver.endpoint));
+        let held = service
+            .destinations(realserver.endpoint)
+            .find_map(|(id, it)| table.get(&id)?.destinations.get(&it));
         let (state, reason) = realserver_state(member, target, monitors(service, realserver).is_empty());
         let in_force = self.overrides.get(service, realserver);
         let set_by = in_force.notable().map(|it| {
@@ -339,13 +366,6 @@ fn histogram(times: &healthcheck::Histogram) -> Histogram {
         count: times.count,
         sum_seconds: times.sum.as_secs_f64(),
         buckets: times.buckets().map(|(bound, count)| (bound.as_secs_f64(), count)).collect(),
-    }
-}
-
-pub(super) fn address(id: &ServiceId) -> String {
-    match id {
-        ServiceId::Address { endpoint, .. } => endpoint.to_string(),
-        ServiceId::Mark { mark, .. } => format!("fwmark {mark}"),
     }
 }
 

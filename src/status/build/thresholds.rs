@@ -2,7 +2,6 @@
 
 use ipvs::{ServiceId, Weight};
 
-use super::services::address;
 use super::snapshot::Snapshot;
 use crate::kernel::Overload;
 use crate::status::{Service, ServiceState};
@@ -14,7 +13,7 @@ impl Snapshot<'_> {
         for &id in ids {
             match self.overload(id).filter(|_| !self.is_standby_for(id)) {
                 Some(Overload::Reached { since, .. }) => {
-                    refusing.push(address(&id));
+                    refusing.push(self.address(id));
                     latest = latest.max(Some(since));
                 }
                 overload => may_refuse |= overload.is_some(),
@@ -53,9 +52,8 @@ impl Snapshot<'_> {
 
     /// Whether the service's address belongs to a VIP that this director does not own, so that its connections are only copies.
     fn is_standby_for(&self, id: ServiceId) -> bool {
-        let ServiceId::Address { endpoint, .. } = id else { return false };
+        let Some(group) = self.group(id) else { return false };
         let mut addresses = self.config.vips.iter().flat_map(|vip| &vip.addresses);
-        addresses.any(|net| net.addr() == endpoint.address())
-            && !self.kernel.owns(self.config, endpoint.address())
+        addresses.any(|net| net.addr() == group.address) && !self.kernel.owns(self.config, group.address)
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn findings(config: &Config, host: &Host) -> Vec<Finding> {
         return Vec::new();
     }
     let mut findings = arp_ignore(config, host);
-    let ids = || config.services.iter().flat_map(|service| &service.ids);
+    let ids = || config.services.iter().flat_map(|service| &service.first_ids);
     // lvsd resets `backup_only` itself if it synchronises connections.
     if host.sysctl("ipv4/vs/backup_only") == Some(1) && ids().next().is_some() && !config.syncs_connections()
     {

@@ -11,7 +11,7 @@ use crate::support::object::Object;
 /// Finds a scheduler that selects the same realserver for all clients.
 pub(crate) fn scheduler(config: &Config, service: &VirtualService) -> Option<Finding> {
     let scheduler = service.definition.scheduler.as_str();
-    let by = match (scheduler, service.ids.first().filter(|_| service.realservers.len() > 1)?) {
+    let by = match (scheduler, service.first_ids.first().filter(|_| service.realservers.len() > 1)?) {
         // Firewall-mark services are exempt, since their packets can have many destination addresses.
         ("dh" | "lblc" | "lblcr", ServiceId::Address { .. }) => {
             "the destination, which is the vip for all clients"

@@ -38,10 +38,15 @@ fn only_repeated_syns_cause_a_sample_which_then_decides() {
                 ..Default::default()
             };
             let counters = ServiceCounters { statistics, destinations: [(endpoint, destination)].into() };
-            handshakes.update(start + step * INTERVAL, [id].into_iter(), &[(id, counters)].into(), || {
-                is_sampled = true;
-                [(endpoint, SampledConnections { half_open, idle: idle.map(Duration::from_secs) })].into()
-            });
+            handshakes.update(
+                start + step * INTERVAL,
+                [(id, id)].into_iter(),
+                &[(id, counters)].into(),
+                || {
+                    is_sampled = true;
+                    [(endpoint, SampledConnections { half_open, idle: idle.map(Duration::from_secs) })].into()
+                },
+            );
         }
         assert_eq!(is_sampled.then(|| handshakes.fail_at(id)), expected, "{name}");
     }

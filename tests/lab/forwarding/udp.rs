@@ -1,8 +1,11 @@
 //! UDP services: the datagrams of one client port belong to one connection.
 
+use std::net::UdpSocket;
+use std::time::Duration;
+
 use super::schedulers::assert_cycle;
 use crate::harness::realserver::{Forward, Realserver};
-use crate::harness::topology::{Topology, service};
+use crate::harness::topology::{Topology, VIP, config, service};
 
 const SERVER: &str = "192.168.71.205:80";
 const DATAGRAMS: &str = "vip = 'web'\nport = 80\nprotocol = 'udp'\nscheduler = 'rr'";
@@ -45,4 +48,48 @@ fn one_packet_scheduling_is_ignored_with_nat() {
     assert!(
         director.events().iter().any(|event| event.kind == "warned" && event.what.contains("one_packet"))
     );
+}
+
+#[test]
+fn one_packet_scheduling_works_by_nat_for_sip_and_on_demand() {
+    let topology = Topology::new();
+    let realservers: [Realserver; 2] = topology.realservers(Forward::Nat);
+    let director = topology.start_director("");
+    let cases = [
+        (5060, "one_packet = true\npersistent = { timeout = '5m', engine = 'sip' }"),
+        (514, "one_packet = 'always'"),
+        (515, "one_packet = 'always'\nsource_nat = true"),
+    ];
+    for (port, keys) in cases {
+        let keys = format!("vip = 'web'\nport = {port}\nprotocol = 'udp'\nscheduler = 'rr'\n{keys}");
+        assert!(
+            director
+                .reload(&config(&service(&keys, realservers.iter().map(Realserver::toml))))
+                .status
+                .success()
+        );
+        let [client, servers @ ..] =
+            [&topology.client, &realservers[0].node, &realservers[1].node].map(|node| {
+                let socket = node.enter(|| UdpSocket::bind(("0.0.0.0", port))).unwrap();
+                socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+                socket
+            });
+        client.connect((VIP, port)).unwrap();
+        for call in 0..4 {
+            client
+                .send(
+                    format!("INVITE sip:a@example.com SIP/2.0\r\nCall-ID: {call}@example.com\r\n\r\n")
+                        .as_bytes(),
+                )
+                .unwrap();
+        }
+        for server in servers.iter().chain(&servers) {
+            let mut message = [0; 200];
+            let (length, from) = server.recv_from(&mut message).expect(&keys);
+            if port == 5060 {
+                server.send_to(&message[..length], from).unwrap();
+                assert_eq!(client.recv(&mut message).unwrap(), length);
+            }
+        }
+    }
 }

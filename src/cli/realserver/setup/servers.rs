@@ -43,7 +43,7 @@ impl<'a> Servers<'a> {
             format!("{path} has no service {name:?}; its services are: {names}")
         })?;
         let place = format!("service {name} in {path}");
-        match service.ids.first() {
+        match service.first_ids.first() {
             None => bail!("{place} has no address and forwards nothing; name another service"),
             Some(ServiceId::Address { .. }) => {
                 ensure!(options.vips.is_empty(), "{place} has its addresses in the file; take --vip out");

@@ -1,4 +1,4 @@
-//! Transfers the flows of services with `source_nat` to the next owner of their VIP.
+//! Transfers the flows of services with `source_nat` or `ftp` to the next owner of their VIP.
 //!
 //! Without the conntrack entry of a connection, the new owner does not recognise packets that the realserver sends, and can
 //! give the connection another source port.
@@ -12,10 +12,10 @@ use netlink_packet_core::parse_u32_be;
 use netlink_sys::protocols::NETLINK_NETFILTER;
 use nix::libc;
 
+use super::ftp::FtpFlow;
 use super::{
-    CTA_IP_V4_DST, CTA_IP_V4_SRC, CTA_IP_V6_DST, CTA_IP_V6_SRC, CTA_PROTO_DST_PORT, CTA_PROTO_NUM,
-    CTA_PROTO_SRC_PORT, CTA_TUPLE_IP, CTA_TUPLE_ORIG, CTA_TUPLE_PROTO, CTA_TUPLE_REPLY, DELETE, GET, HEADER,
-    NESTED, append_attribute, attribute, parse_flow,
+    CTA_TUPLE_ORIG, CTA_TUPLE_REPLY, DELETE, GET, HEADER, NESTED, append_attribute, attribute, nested,
+    parse_flow, tuple,
 };
 use crate::config::IpProtocol;
 use crate::kernel::netlink::{NetlinkClient, malformed};
@@ -31,6 +31,7 @@ const CTA_STATUS: u16 = 3;
 const CTA_PROTOINFO: u16 = 4;
 const CTA_NAT_SRC: u16 = 6;
 const CTA_TIMEOUT: u16 = 7;
+const CTA_NAT_DST: u16 = 13;
 const CTA_PROTOINFO_TCP: u16 = 1;
 const CTA_PROTOINFO_TCP_STATE: u16 = 1;
 const CTA_PROTOINFO_TCP_FLAGS: [u16; 2] = [4, 5];
@@ -46,7 +47,7 @@ const TCP_ESTABLISHED: u8 = 3;
 /// `IP_CT_TCP_FLAG_BE_LIBERAL`: accepts all sequence numbers. Its value, and a mask with the same bit.
 const LIBERAL: [u8; 2] = [8, 8];
 
-/// A flow from a client through a service with `source_nat`.
+/// A flow from a client through a service with `source_nat` or `ftp`. In an active transfer of FTP, client and realserver change roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServiceFlow {
     /// The IP protocol number of TCP or UDP.
@@ -59,27 +60,43 @@ pub struct ServiceFlow {
     pub source: SocketAddr,
     /// The remaining lifetime of the conntrack entry, in seconds.
     pub timeout: u32,
+    pub ftp: Option<FtpFlow>,
 }
 
 impl ServiceFlow {
-    /// Whether the flow is plausible, and both its service address and its SNAT source are in `vips`. Other sources do not move with the
-    /// VIP.
+    /// Whether the flow is plausible, and this director's addresses in it are in `vips`. Other addresses do not move with the VIP.
     #[must_use]
     pub fn is_valid(&self, vips: &BTreeSet<IpAddr>) -> bool {
-        let Self { protocol, client, service, realserver, source, .. } = self;
-        let is_ipv4 = service.is_ipv4();
-        [IpProtocol::Tcp, IpProtocol::Udp].iter().any(|it| it.number() == *protocol)
-            && [service, source].iter().all(|address| vips.contains(&address.ip()))
-            && [client, realserver, source].iter().all(|address| address.is_ipv4() == is_ipv4)
-            && client != source
-            && realserver != service
+        let Self { protocol, client, service, realserver, source, ftp, .. } = *self;
+        let is_vip = |address: SocketAddr| vips.contains(&address.ip());
+        let has_source = is_vip(source) || ftp.is_some() && source.ip() == client.ip();
+        let is_of_service = match self.control_connection() {
+            Some((from, to)) => {
+                is_vip(to) && from.is_ipv4() == to.is_ipv4() && (is_vip(service) || is_vip(source))
+            }
+            None => is_vip(service) && client != source && realserver != service,
+        };
+        [IpProtocol::Tcp, IpProtocol::Udp].iter().any(|it| it.number() == protocol)
+            && [client, realserver, source].iter().all(|address| address.is_ipv4() == service.is_ipv4())
+            && has_source
+            && is_of_service
+    }
+
+    /// For a transfer of FTP, the client and the service of its control connection.
+    const fn control_connection(&self) -> Option<(SocketAddr, SocketAddr)> {
+        match self.ftp {
+            Some(FtpFlow::Data { client, service }) => Some((client, service)),
+            _ => None,
+        }
     }
 
     fn parse(body: &[u8]) -> io::Result<Option<Self>> {
         let Some(flow) = parse_flow(body)? else { return Ok(None) };
-        let timeout = attribute(body.get(HEADER..).unwrap_or_default(), CTA_TIMEOUT)?;
+        let attributes = body.get(HEADER..).unwrap_or_default();
+        let timeout = attribute(attributes, CTA_TIMEOUT)?;
         Ok(Some(Self {
             protocol: flow.protocol,
+            ftp: FtpFlow::parse(attributes)?,
             client: flow.original.source,
             service: flow.original.destination,
             realserver: flow.reply.source,
@@ -90,18 +107,16 @@ impl ServiceFlow {
 
     /// The attributes of the ctnetlink request that creates this flow.
     fn attributes(&self) -> io::Result<Vec<u8>> {
-        // The kernel itself puts the SNAT source into the conntrack entry's reply tuple.
+        // The kernel itself puts the translated addresses into the conntrack entry's reply tuple.
         let mut attributes = tuple(CTA_TUPLE_ORIG, self.protocol, self.client, self.service)?;
-        attributes.extend(tuple(CTA_TUPLE_REPLY, self.protocol, self.realserver, self.client)?);
-        let port = self.source.port().to_be_bytes();
-        let ports = nested(CTA_NAT_PROTO, &CTA_PROTONAT_PORTS.map(|kind| (kind, &port[..])))?;
-        let mut source = Vec::new();
-        match self.source.ip() {
-            IpAddr::V4(address) => append_attribute(&mut source, CTA_NAT_V4_MINIP, &address.octets())?,
-            IpAddr::V6(address) => append_attribute(&mut source, CTA_NAT_V6_MINIP, &address.octets())?,
+        if self.control_connection().is_some() {
+            attributes.extend(tuple(CTA_TUPLE_REPLY, self.protocol, self.service, self.client)?);
+            attributes.extend(nat(CTA_NAT_DST, self.realserver)?);
+        } else {
+            attributes.extend(tuple(CTA_TUPLE_REPLY, self.protocol, self.realserver, self.client)?);
         }
-        source.extend(ports);
-        append_attribute(&mut attributes, CTA_NAT_SRC | NESTED, &source)?;
+        attributes.extend(nat(CTA_NAT_SRC, self.source)?);
+        attributes.extend(self.ftp.map(FtpFlow::attributes).transpose()?.unwrap_or_default());
         append_attribute(&mut attributes, CTA_TIMEOUT, &self.timeout.to_be_bytes())?;
         append_attribute(&mut attributes, CTA_STATUS, &ESTABLISHED_STATUS.to_be_bytes())?;
         if self.protocol == IpProtocol::Tcp.number() {
@@ -109,6 +124,18 @@ impl ServiceFlow {
         }
         Ok(attributes)
     }
+}
+
+/// The attribute that translates the source or the destination of a flow to this address.
+fn nat(kind: u16, to: SocketAddr) -> io::Result<Vec<u8>> {
+    let (mut parts, mut attribute, port) = (Vec::new(), Vec::new(), to.port().to_be_bytes());
+    match to.ip() {
+        IpAddr::V4(address) => append_attribute(&mut parts, CTA_NAT_V4_MINIP, &address.octets())?,
+        IpAddr::V6(address) => append_attribute(&mut parts, CTA_NAT_V6_MINIP, &address.octets())?,
+    }
+    parts.extend(nested(CTA_NAT_PROTO, &CTA_PROTONAT_PORTS.map(|kind| (kind, &port[..])))?);
+    append_attribute(&mut attribute, kind | NESTED, &parts)?;
+    Ok(attribute)
 }
 
 /// The attribute that makes a TCP entry accept all sequence numbers, and optionally sets its state.
@@ -120,41 +147,12 @@ pub(super) fn liberal_tcp(state: Option<u8>) -> io::Result<Vec<u8>> {
     Ok(attribute)
 }
 
-fn nested(kind: u16, parts: &[(u16, &[u8])]) -> io::Result<Vec<u8>> {
-    let (mut inner, mut attribute) = (Vec::new(), Vec::new());
-    for (kind, value) in parts {
-        append_attribute(&mut inner, *kind, value)?;
-    }
-    append_attribute(&mut attribute, kind | NESTED, &inner)?;
-    Ok(attribute)
-}
-
-fn tuple(kind: u16, protocol: u8, from: SocketAddr, to: SocketAddr) -> io::Result<Vec<u8>> {
-    let ip = match (from.ip(), to.ip()) {
-        (IpAddr::V4(from), IpAddr::V4(to)) => {
-            nested(CTA_TUPLE_IP, &[(CTA_IP_V4_SRC, &from.octets()), (CTA_IP_V4_DST, &to.octets())])
-        }
-        (IpAddr::V6(from), IpAddr::V6(to)) => {
-            nested(CTA_TUPLE_IP, &[(CTA_IP_V6_SRC, &from.octets()), (CTA_IP_V6_DST, &to.octets())])
-        }
-        _ => Err(malformed("addresses of different families")),
-    }?;
-    let [source, destination] = [from, to].map(|address| address.port().to_be_bytes());
-    let transport = nested(
-        CTA_TUPLE_PROTO,
-        &[(CTA_PROTO_NUM, &[protocol]), (CTA_PROTO_SRC_PORT, &source), (CTA_PROTO_DST_PORT, &destination)],
-    )?;
-    let mut attribute = Vec::new();
-    append_attribute(&mut attribute, kind | NESTED, &[ip, transport].concat())?;
-    Ok(attribute)
-}
-
 pub(super) fn header(address: IpAddr) -> [u8; HEADER] {
     let family = if address.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
     [u8::try_from(family).unwrap_or_default(), 0, 0, 0]
 }
 
-/// Lists the flows whose service address and SNAT source are both in `vips`.
+/// Lists the [valid](ServiceFlow::is_valid) flows of `vips`. The transfers of FTP come last.
 pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
     let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
     let mut flows = Vec::new();
@@ -166,6 +164,10 @@ pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
             ControlFlow::Continue(())
         })?;
     }
+    let controls = flows.iter().filter(|it| matches!(it.ftp, Some(FtpFlow::Control(_))));
+    let controls: BTreeSet<_> = controls.map(|it| (it.client, it.service)).collect();
+    flows.retain(|it| it.control_connection().is_none_or(|control| controls.contains(&control)));
+    flows.sort_by_key(|it| it.control_connection().is_some());
     Ok(flows)
 }
 

@@ -8,27 +8,25 @@ use std::collections::BTreeSet;
 use ipvs::{Family, ServiceId};
 
 use super::{Action, Match, Rule};
+use crate::config::{Marks, PortGroup};
 use crate::kernel::nat::chain::Chain;
 
 /// The nftables rules that let the local node's packets for `services` bypass IPVS, in the order of the table.
-pub(super) fn rules(services: &BTreeSet<ServiceId>) -> Vec<Rule> {
-    let rule = |chain: Chain, matches, action| Rule { owner: chain.owner().to_owned(), matches, action };
+pub(super) fn rules(services: &BTreeSet<ServiceId>, own_marks: &Marks) -> Vec<Rule> {
     let invert = |chain| {
-        [Family::V4, Family::V6].map(|family| rule(chain, Match::ForLocalNode(None), Action::Invert(family)))
+        [Family::V4, Family::V6]
+            .map(|family| Rule::new(chain, Match::ForLocalNode(None), Action::Invert(family)))
     };
     let (mut marks, mut own_clients) = (Vec::new(), Vec::new());
     for id in services {
-        match *id {
-            ServiceId::Mark { mark, .. } => {
-                marks.push(rule(Chain::InputBeforeIpvs, Match::ForLocalNode(Some(mark)), Action::ClearMark));
-            }
-            ServiceId::Address { protocol, endpoint } => {
-                own_clients.push(rule(
-                    Chain::OutputBeforeIpvs,
-                    Match::OwnClient(protocol, endpoint),
-                    Action::ToLocalNode,
-                ));
-            }
+        if let Some(group) = PortGroup::of(*id, own_marks) {
+            own_clients.push(Rule::new(
+                Chain::OutputBeforeIpvs,
+                Match::OwnClient(group),
+                Action::ToLocalNode,
+            ));
+        } else if let ServiceId::Mark { mark, .. } = *id {
+            marks.push(Rule::new(Chain::InputBeforeIpvs, Match::ForLocalNode(Some(mark)), Action::ClearMark));
         }
     }
     marks.dedup();

@@ -9,11 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 
 use super::{Action, Match, Rule, ServiceSource, destination_text, ip_keyword, nfproto};
-use crate::config::Config;
+use crate::config::{Config, MAX_UNMARKED_PORTS, Marks, PortGroup};
 use crate::kernel::nat::chain::Chain;
 use crate::kernel::{KernelState, is_path_check};
 use crate::support::format::listed;
@@ -30,7 +31,9 @@ pub enum DirectPackets {
         except_from: Vec<Endpoint>,
     },
     /// The packets to this service that conntrack has found invalid.
-    Invalid(ServiceId),
+    Invalid(ServiceId, PortGroup),
+    /// The same for a mark that an operator sets.
+    InvalidWithMark(Family, NonZeroU32),
     /// ICMP errors to these addresses about untracked connections. IPVS passes them on, which path MTU discovery needs.
     Errors(Family, Vec<IpAddr>),
 }
@@ -68,11 +71,11 @@ impl DirectPackets {
                     listed(vips, usize::MAX)
                 )
             }
-            Self::Invalid(ServiceId::Mark { mark, family }) => {
+            Self::InvalidWithMark(family, mark) => {
                 format!("meta nfproto {} meta mark {mark} ct state invalid", nfproto(*family))
             }
-            Self::Invalid(ServiceId::Address { protocol, endpoint }) => {
-                format!("{} ct state invalid", destination_text(*protocol, *endpoint))
+            Self::Invalid(_, group) => {
+                format!("{} ct state invalid", destination_text(group))
             }
         }
     }
@@ -85,7 +88,10 @@ impl fmt::Display for DirectPackets {
             Self::Errors(_, vips) => {
                 write!(f, "ICMP errors to {} that conntrack cannot follow", listed(vips, 5))
             }
-            Self::Invalid(id) => write!(f, "packets to {id} that conntrack cannot follow"),
+            &Self::InvalidWithMark(family, mark) => {
+                write!(f, "packets to {} that conntrack cannot follow", ServiceId::Mark { mark, family })
+            }
+            Self::Invalid(id, _) => write!(f, "packets to {id} that conntrack cannot follow"),
         }
     }
 }
@@ -100,20 +106,23 @@ pub(super) struct Notrack {
     shared: BTreeSet<ServiceId>,
     /// The services with source NAT.
     translated: Vec<ServiceId>,
+    marks: Marks,
 }
 
 impl Notrack {
-    pub(super) fn new(config: &Config, sources: &[ServiceSource]) -> Self {
+    pub(super) fn new(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
         let mut notrack = Self::default();
-        let translated: Vec<_> =
-            sources.iter().filter(|it| it.source.is_translated()).map(|it| it.id).collect();
+        let translated: Vec<_> = sources.iter().filter(|it| it.is_translated()).map(|it| it.id).collect();
         if !config.host.notrack.unwrap_or_else(|| config.tracks_connections() || !translated.is_empty()) {
             return notrack;
         }
         for service in &config.services {
-            notrack.servers.extend(service.ids.iter().map(|id| (*id, service.servers().collect())));
+            let servers =
+                |id| service.servers().map(|(server, it)| (service.destination(id, server), it)).collect();
+            notrack.servers.extend(service.ids.iter().map(|id| (*id, servers(*id))));
         }
         notrack.translated = translated;
+        notrack.marks.clone_from(marks);
         notrack.shared = notrack.servers.keys().copied().filter(|id| gets_replies(config, *id)).collect();
         notrack.observe([].into_iter(), &KernelState::default());
         notrack
@@ -148,21 +157,29 @@ impl Notrack {
             if !servers.clone().any(is_direct) {
                 continue;
             }
-            vips.extend(id.endpoint().map(Endpoint::address));
+            let group = PortGroup::of(id, &self.marks);
+            vips.extend(group.as_ref().map(|it| it.address));
             // Firewall marks are set after conntrack, and a service for all ports overlaps other services.
             let has_port = id.endpoint().is_some_and(|it| it.port() != 0);
             if has_port && !self.shared.contains(&id) && servers.all(is_direct) {
                 complete.push(id);
-            } else {
-                partial.push(rule(Chain::AfterConntrack, DirectPackets::Invalid(id)));
+            } else if let Some(group) = group {
+                partial.push(rule(Chain::AfterConntrack, DirectPackets::Invalid(id, group)));
+            } else if let ServiceId::Mark { mark, family } = id {
+                partial.push(rule(Chain::AfterConntrack, DirectPackets::InvalidWithMark(family, mark)));
             }
         }
-        let with_source_nat: BTreeSet<_> = self
-            .translated
-            .iter()
-            .flat_map(|id| self.servers_of(*id, kernel))
-            .map(|(server, _)| server)
-            .collect();
+        let mut with_source_nat = BTreeSet::new();
+        for id in &self.translated {
+            for (server, _) in self.servers_of(*id, kernel) {
+                match self.marks.get(id) {
+                    // The limit keeps the set small. Clients with a fixed source port, such as those of NTP, use no ranges.
+                    Some(group) => with_source_nat
+                        .extend(group.ports.each().take(MAX_UNMARKED_PORTS).map(|it| server.with_port(it))),
+                    None => with_source_nat.extend([server]),
+                }
+            }
+        }
         let complete = [Family::V4, Family::V6].into_iter().filter_map(|family| {
             let services: Vec<_> = complete.iter().copied().filter(|it| it.family() == family).collect();
             let except_from = with_source_nat.iter().copied().filter(|it| it.family() == family).collect();
@@ -179,7 +196,7 @@ impl Notrack {
 }
 
 fn rule(chain: Chain, packets: DirectPackets) -> Rule {
-    Rule { owner: chain.owner().to_owned(), matches: Match::Direct(packets), action: Action::Notrack }
+    Rule::new(chain, Match::Direct(packets), Action::Notrack)
 }
 
 /// Whether a VIP's `snat` rule can give a flow the address and port of this service. TCP clients do not use ports below 1024.

@@ -7,12 +7,13 @@ use std::fmt;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use ipvs::{Forward, Protocol, ServiceId};
+use ipvs::{Family, Forward, Protocol, ServiceId};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_with::{DisplayFromStr, serde_as};
 
-use super::{Action, Match, Rule, ip_keyword, nfproto};
-use crate::config::{Config, Name, VirtualService};
+use super::{Action, Match, Rule, ip_keyword, nfproto, set_text};
+use crate::config::{Config, Marks, Name, PortGroup, VirtualService, port_text};
+use crate::kernel::nat::chain::Chain;
 
 /// Which clients of a service a rule matches. By default, all of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,18 +28,28 @@ pub struct Clients {
 
 impl Clients {
     pub(super) fn text(self, id: ServiceId) -> String {
-        let ip = ip_keyword(id.family());
-        let mut matches = Vec::new();
         match id {
-            ServiceId::Address { protocol, endpoint } => {
-                let (address, port) = (endpoint.address(), endpoint.port());
-                matches.push(format!("meta l4proto {} ct original {ip} daddr {address}", protocol.name()));
-                matches.extend((port != 0).then(|| format!("ct original proto-dst {port}")));
-            }
+            ServiceId::Address { protocol, endpoint } => self.text_at(&PortGroup::single(protocol, endpoint)),
             ServiceId::Mark { mark, family } => {
-                matches.push(format!("meta nfproto {} meta mark {mark}", nfproto(family)))
+                self.restrict(vec![format!("meta nfproto {} meta mark {mark}", nfproto(family))], family)
             }
         }
+    }
+
+    pub(super) fn text_at(self, PortGroup { address, ports }: &PortGroup) -> String {
+        let (family, protocols) =
+            (Family::from(*address), set_text(ports.protocols.iter().map(ToString::to_string)));
+        let mut matches =
+            vec![format!("meta l4proto {protocols} ct original {} daddr {address}", ip_keyword(family))];
+        matches.extend(
+            (ports.first() != 0)
+                .then(|| format!("ct original proto-dst {}", set_text(ports.ranges.iter().map(port_text)))),
+        );
+        self.restrict(matches, family)
+    }
+
+    fn restrict(self, mut matches: Vec<String>, family: Family) -> String {
+        let ip = ip_keyword(family);
         matches.extend(self.is_direct.then(|| "fib daddr type local".to_owned()));
         matches.extend(self.has_low_port.then(|| "udp sport < 1024".to_owned()));
         // With a fixed seed, all directors give a client the same source.
@@ -99,11 +110,6 @@ impl Source {
             Self::Unchanged
         }
     }
-
-    #[must_use]
-    pub const fn is_translated(&self) -> bool {
-        matches!(self, Self::Translated(_))
-    }
 }
 
 /// A service that needs rules. The state file has these, since a deleted service needs its rules until its drain ends.
@@ -115,41 +121,80 @@ pub struct ServiceSource {
     #[serde(deserialize_with = "name")]
     name: String,
     pub source: Source,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    ftp: bool,
 }
 
 impl ServiceSource {
     /// The services of `config` that need rules, followed by the deleted services that are `draining`.
     #[must_use]
     pub fn list(config: &Config, draining: Vec<Self>) -> Vec<Self> {
-        if !config.tracks_connections()
-            && !config.keeps_source()
-            && !draining.iter().any(|it| it.source.is_translated())
+        if !config.tracks_connections() && !config.keeps_source() && !draining.iter().any(Self::is_translated)
         {
             return Vec::new();
         }
-        let ids = config.services.iter().flat_map(|service| service.ids.iter().map(move |id| (service, *id)));
+        // The rule of a service for all ports would also match the other services of its address.
+        let (all_ports, others): (Vec<_>, Vec<_>) =
+            config.services.iter().partition(|it| it.ports.ranges == [0..=0]);
+        let ids = others
+            .into_iter()
+            .chain(all_ports)
+            .flat_map(|service| service.ids.iter().map(move |id| (service, *id)));
         ids.map(|(service, id)| Self {
             id,
             name: service.name.to_string(),
             source: Source::of(config, service, id),
+            ftp: service.ftp,
         })
         .chain(draining)
         .collect()
     }
 
-    pub(super) fn rules(&self) -> impl Iterator<Item = Rule> {
+    /// Whether netfilter translates the service's connections, which then depend on their conntrack entries.
+    #[must_use]
+    pub const fn is_translated(&self) -> bool {
+        self.ftp || matches!(self.source, Source::Translated(_))
+    }
+
+    pub(super) fn rules(&self, marks: &Marks) -> Vec<Rule> {
+        let rule = |matches, action| Rule { owner: format!("service {}", self.name), matches, action };
+        let mut rules = Vec::new();
+        if let Some(group) = marks.get(&self.id) {
+            // The packets have lost lvsd's mark by now.
+            for &protocol in &group.ports.protocols {
+                let mut group = group.clone();
+                group.ports.protocols = vec![protocol];
+                let actions = self.actions(protocol == Protocol::Udp).into_iter();
+                rules.extend(
+                    actions
+                        .map(|(clients, action)| rule(Match::MarkedService(group.clone(), clients), action)),
+                );
+            }
+        } else {
+            let has_udp = matches!(
+                self.id,
+                ServiceId::Mark { .. } | ServiceId::Address { protocol: Protocol::Udp, .. }
+            );
+            rules.extend(
+                self.actions(has_udp)
+                    .into_iter()
+                    .map(|(clients, action)| rule(Match::Service(self.id, clients), action)),
+            );
+        }
+        let control = PortGroup::of(self.id, marks).filter(|_| self.ftp);
+        rules.extend(control.map(|it| Rule::new(Chain::Helpers, Match::Ports(it), Action::FtpHelper)));
+        rules
+    }
+
+    fn actions(&self, has_udp: bool) -> Vec<(Clients, Action)> {
         let (all, keep) = (Clients::default(), Action::KeepSource(self.id.family()));
-        let actions = match &self.source {
-            Source::Translated(addresses) => translate(addresses, self.id),
+        match &self.source {
+            Source::Translated(addresses) => translate(addresses, has_udp),
+            _ if self.ftp => vec![(all, Action::ChangePort(self.id.family()))],
             Source::Client => vec![(all, keep)],
             Source::ClientIfDirect => vec![(Clients { is_direct: true, ..all }, keep), (all, Action::Accept)],
             Source::Unchanged => vec![(all, Action::Accept)],
-        };
-        actions.into_iter().map(|(clients, action)| Rule {
-            owner: format!("service {}", self.name),
-            matches: Match::Service(self.id, clients),
-            action,
-        })
+        }
     }
 }
 
@@ -161,12 +206,11 @@ fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
 }
 
 /// The actions for a service with `source_nat`.
-fn translate(addresses: &[IpAddr], id: ServiceId) -> Vec<(Clients, Action)> {
+fn translate(addresses: &[IpAddr], has_udp: bool) -> Vec<(Clients, Action)> {
     let mut sources: Vec<Action> = addresses.iter().copied().map(Action::Snat).collect();
     if sources.is_empty() {
         sources.push(Action::Masquerade);
     }
-    let has_udp = matches!(id, ServiceId::Mark { .. } | ServiceId::Address { protocol: Protocol::Udp, .. });
     let mut actions = Vec::new();
     for (index, &action) in sources.iter().enumerate() {
         let clients =
@@ -180,7 +224,7 @@ fn translate(addresses: &[IpAddr], id: ServiceId) -> Vec<(Clients, Action)> {
 /// In a cluster, SNAT to an address of the VIP whose network has all realservers, so that their replies also reach the VIP's next owner.
 /// Without such an address, the service is masqueraded.
 fn default_source(config: &Config, service: &VirtualService, id: ServiceId) -> Option<IpAddr> {
-    let endpoint = id.endpoint()?;
+    let endpoint = service.entry_points(id).next()?.endpoint()?;
     let fallback = service.fallback.filter(|fallback| fallback.serves(id)).map(|fallback| fallback.endpoint);
     let servers = || service.realservers_of(id).map(|server| server.endpoint).chain(fallback);
     let is_reachable = |net: &&IpNet| servers().all(|server| net.contains(&server.address()));

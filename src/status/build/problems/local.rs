@@ -7,7 +7,6 @@ use super::{Kind, List, SHOW_LOG};
 use crate::config::text::shell_word;
 use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
-use crate::status::build::services::address;
 use crate::status::build::snapshot::Snapshot;
 use crate::status::findings::Code;
 use crate::status::findings::host::full_table;
@@ -102,11 +101,23 @@ impl List<'_> {
         }
     }
 
+    /// Reports the services for whose FTP transfers the kernel has the wrong modules.
+    pub(super) fn ftp(&mut self, snapshot: &Snapshot<'_>) {
+        for service in &snapshot.config.services {
+            if let Some((what, command)) = snapshot.host.ftp_modules.obstacle(service) {
+                self.degraded(Kind::Ftp, Object::Service(service.name.to_string()), what, command);
+            }
+        }
+    }
+
     /// Reports the services whose clients do not get connected.
     pub(super) fn handshakes(&mut self, snapshot: &Snapshot<'_>) {
         for service in &snapshot.config.services {
             let Some(id) = service.ids.iter().find(|id| snapshot.handshakes.fail_at(**id)) else { continue };
-            let what = format!("many clients connect to {}, but none completes its handshake", address(id));
+            let what = format!(
+                "many clients connect to {}, but none completes its handshake",
+                snapshot.address(*id)
+            );
             let command = format!("lvsd doctor {}", service.name);
             let finding =
                 Code::HandshakesFail.finding(Object::Service(service.name.to_string()), what, command);

@@ -1,0 +1,68 @@
+//! What conntrack knows about FTP.
+//!
+//! IPVS schedules only the control connection. Netfilter's helper reads the addresses in its commands, replaces them, and translates the
+//! data connections. Unlike the module `ip_vs_ftp`, this works with source NAT, at any port, and for single services.
+
+use std::io;
+use std::net::SocketAddr;
+
+use netlink_packet_core::parse_u32_be;
+
+use super::{CTA_TUPLE_MASTER, attribute, nested, parse_tuple, tuple};
+use crate::config::IpProtocol;
+use crate::kernel::netlink::malformed;
+
+const CTA_HELP: u16 = 5;
+const CTA_HELP_NAME: u16 = 1;
+/// `CTA_SEQ_ADJ_ORIG` and `CTA_SEQ_ADJ_REPLY`
+const CTA_SEQ_ADJ: [u16; 2] = [15, 16];
+const HELPER: &[u8] = b"ftp\0";
+
+/// The role of a connection in an FTP session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FtpFlow {
+    /// A replaced address can have another length, which shifts all later sequence numbers. For each direction: the sequence number of
+    /// the last replacement, and the offsets before and after it.
+    Control([[u32; 3]; 2]),
+    /// A transfer of the control connection between these addresses.
+    Data { client: SocketAddr, service: SocketAddr },
+}
+
+impl FtpFlow {
+    /// Reads the attributes of a conntrack entry. The expected connections of other helpers also count as `Data`.
+    pub(super) fn parse(attributes: &[u8]) -> io::Result<Option<Self>> {
+        if let Some(master) = attribute(attributes, CTA_TUPLE_MASTER)? {
+            return Ok(
+                parse_tuple(master)?.map(|(_, it)| Self::Data { client: it.source, service: it.destination })
+            );
+        }
+        if attribute(attribute(attributes, CTA_HELP)?.unwrap_or_default(), CTA_HELP_NAME)? != Some(HELPER) {
+            return Ok(None);
+        }
+        let mut directions = [[0; 3]; 2];
+        for (kind, values) in CTA_SEQ_ADJ.into_iter().zip(&mut directions) {
+            let parts = attribute(attributes, kind)?.unwrap_or_default();
+            for (kind, value) in (1..).zip(values) {
+                *value = attribute(parts, kind)?.map_or(Ok(0), parse_u32_be).map_err(malformed)?;
+            }
+        }
+        Ok(Some(Self::Control(directions)))
+    }
+
+    /// The further attributes of the request that creates the entry. The control connection must exist before its transfers.
+    pub(super) fn attributes(self) -> io::Result<Vec<u8>> {
+        match self {
+            Self::Data { client, service } => {
+                tuple(CTA_TUPLE_MASTER, IpProtocol::Tcp.number(), client, service)
+            }
+            Self::Control(directions) => {
+                let mut attributes = nested(CTA_HELP, &[(CTA_HELP_NAME, HELPER)])?;
+                for (kind, values) in CTA_SEQ_ADJ.into_iter().zip(directions) {
+                    let [position, before, after] = values.map(u32::to_be_bytes);
+                    attributes.extend(nested(kind, &[(1, &position), (2, &before), (3, &after)])?);
+                }
+                Ok(attributes)
+            }
+        }
+    }
+}

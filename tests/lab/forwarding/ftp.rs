@@ -1,0 +1,164 @@
+//! FTP by NAT, with vsftpd.
+
+use std::fs;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
+use std::time::Duration;
+
+use super::ports::flush_ruleset;
+use crate::harness::guarantee::guarantee;
+use crate::harness::network::{Node, Process};
+use crate::harness::realserver::{Forward, endpoint};
+use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, VIP, VIPS};
+use crate::harness::topology::{Topology, VIP6, service};
+use crate::harness::wait::until;
+
+/// More than the client's buffer holds, so that a transfer waits until the test reads it.
+const SIZE: u64 = 100_000;
+const TIMEOUT: Option<Duration> = Some(Duration::from_secs(20));
+
+fn vsftpd(node: &Node) -> Process {
+    let [root, config] = ["ftp", "vsftpd.conf"].map(|name| node.directory().join(name));
+    fs::create_dir(&root).unwrap();
+    fs::File::create(root.join("file")).unwrap().set_len(SIZE).unwrap();
+    let settings = "listen=NO\nlisten_ipv6=YES\nanonymous_enable=YES\nno_anon_password=YES\nrun_as_launching_user=YES\nseccomp_sandbox=NO\n\
+                    isolate=NO\nisolate_network=NO";
+    fs::write(&config, format!("{settings}\nanon_root={}\n", root.display())).unwrap();
+    let mut command = Command::new("vsftpd");
+    command.arg(config);
+    let process = node.spawn("vsftpd", command);
+    until("vsftpd listens", || node.enter(|| TcpStream::connect("127.0.0.1:21")).is_ok());
+    process
+}
+
+/// A client that can pause within a transfer.
+struct Session<'a> {
+    client: &'a Node,
+    control: BufReader<TcpStream>,
+    is_passive: bool,
+}
+
+impl<'a> Session<'a> {
+    fn open(client: &'a Node, port: u16, is_passive: bool) -> Self {
+        let control = client.enter(|| TcpStream::connect((VIP, port))).unwrap();
+        control.set_read_timeout(TIMEOUT).unwrap();
+        let mut session = Self { client, control: BufReader::new(control), is_passive };
+        session.reply("220");
+        session.command("USER anonymous", "230");
+        session
+    }
+
+    fn reply(&mut self, code: &str) -> String {
+        let mut line = String::new();
+        let result = self.control.read_line(&mut line);
+        assert!(
+            line.starts_with(code),
+            "{line:?} instead of {code}: {result:?} at {:?}",
+            self.control.get_ref()
+        );
+        line
+    }
+
+    fn command(&mut self, command: &str, code: &str) -> String {
+        self.control.get_mut().write_all(format!("{command}\r\n").as_bytes()).unwrap();
+        self.reply(code)
+    }
+
+    fn begin_download(&mut self) -> TcpStream {
+        let data = if self.is_passive {
+            let reply = self.command("PASV", "227");
+            let bytes: Vec<u8> = reply.split(['(', ',', ')']).filter_map(|it| it.parse().ok()).collect();
+            let server = SocketAddr::from((
+                *bytes.first_chunk::<4>().unwrap(),
+                u16::from_be_bytes([bytes[4], bytes[5]]),
+            ));
+            let data = self.client.enter(|| TcpStream::connect(server)).unwrap();
+            self.command("RETR file", "150");
+            data
+        } else {
+            let listener = self.client.enter(|| TcpListener::bind("0.0.0.0:0")).unwrap();
+            let [high, low] = listener.local_addr().unwrap().port().to_be_bytes();
+            self.command(&format!("PORT 192,168,4,100,{high},{low}"), "200");
+            self.command("RETR file", "150");
+            listener.accept().unwrap().0
+        };
+        assert_eq!(data.peer_addr().unwrap().ip().to_string(), VIP);
+        data
+    }
+
+    fn end_download(&mut self, mut data: TcpStream) {
+        data.set_read_timeout(TIMEOUT).unwrap();
+        let size = io::copy(&mut data, &mut io::sink());
+        guarantee(matches!(size, Ok(SIZE)), || {
+            format!("{size:?} from {data:?} of {:?}", self.control.get_ref())
+        });
+        drop(data);
+        self.reply("226");
+    }
+}
+
+/// Downloads the file with curl: by EPSV, PASV, EPRT and PORT. IPv6 has only the extended commands.
+fn download_in_all_modes(client: &Node, server: &str) {
+    for mode in ["--epsv", "--disable-epsv --no-ftp-skip-pasv-ip", "-P -", "-P - --disable-eprt"] {
+        let command =
+            format!("curl -sSg -m 20 -o /dev/null -w %{{size_download}} {mode} ftp://{server}/file");
+        assert_eq!(client.run(command.split(' ')), SIZE.to_string(), "{command}");
+    }
+}
+
+#[test]
+fn active_and_passive_transfers_survive_moves() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    // This address is shorter than the VIP, and so is the client's: their replacement shifts sequence numbers.
+    let server = cluster.add_host("ftp", 7).gateway(VIP);
+    let _vsftpd = vsftpd(&server);
+    server.run(["modprobe", "nf_nat_ftp"]);
+    cluster.client.set_sysctl("ipv4/tcp_rmem", "4096 16384 16384");
+    let services = [(21, false), (2121, true)].map(|(port, source_nat)| {
+        format!(
+            "[[service]]\nname = 'ftp{port}'\nvip = 'web'\nport = {port}\nftp = true\nforward = 'nat'\nsource_nat = {source_nat}\n\
+             realservers = ['192.168.71.7:21']\nmonitor = 'ping'\n"
+        )
+    });
+    cluster.start_with(&format!("{CLUSTER}{VIPS}{}", services.concat()));
+    cluster.until_settled();
+
+    let kinds = [(21, true), (21, false), (2121, true), (2121, false)];
+    let mut sessions = kinds.map(|(port, is_passive)| Session::open(&cluster.client, port, is_passive));
+    for owners in [&[1][..], &[2, 1], &[]] {
+        let downloads = sessions.each_mut().map(Session::begin_download);
+        for &owner in owners {
+            cluster.run(0, ["vip", "move", "web", NAMES[owner]]);
+            cluster.until_owner(owner);
+        }
+        sessions.iter_mut().zip(downloads).for_each(|(session, data)| session.end_download(data));
+    }
+    flush_ruleset(&cluster.nodes[1]);
+    for port in [21, 2121] {
+        download_in_all_modes(&cluster.client, &endpoint(VIP, port));
+    }
+    cluster.run(1, ["doctor"]);
+}
+
+#[test]
+fn a_missing_module_is_reported_and_ipv6_works_with_it() {
+    let topology = Topology::new();
+    let realserver = topology.realserver(Forward::Nat);
+    let _vsftpd = vsftpd(&realserver.node);
+    topology.director.run(["sh", "-c", "[ ! -e /sys/module/nf_nat_ftp ] || rmmod nf_nat_ftp"]);
+    let director =
+        topology.start_director(&service("vip = 'web6'\nport = 21\nftp = true", [realserver.toml6()]));
+    let status = director.lvsd(["status"]);
+    assert!(
+        !status.status.success() && String::from_utf8_lossy(&status.stdout).contains("modprobe nf_nat_ftp"),
+        "{status:?}"
+    );
+    let check =
+        Command::new(env!("CARGO_BIN_EXE_lvsd")).arg("check").arg(director.config()).output().unwrap();
+    assert!(String::from_utf8_lossy(&check.stderr).contains("modprobe nf_nat_ftp"), "{check:?}");
+
+    topology.director.run(["modprobe", "nf_nat_ftp"]);
+    until("the status is OK", || director.lvsd(["status"]).status.success());
+    download_in_all_modes(&topology.client, &endpoint(VIP6, 21));
+}
