@@ -15,6 +15,7 @@ mod operator_commands;
 mod pacemaker;
 mod report;
 mod route;
+mod servers;
 mod status;
 
 use std::path::Path;

@@ -1,7 +1,20 @@
-//! The results that the checks of all database servers have in common.
+//! What the checks of all database servers have in common.
 
-use super::{ProbeResult, Result};
+use tokio::sync::Semaphore;
+
+use super::{ProbeResult, Result, in_background};
 use crate::{Code, Database, DatabaseRole};
+
+/// Runs the slow cryptography of a login in the background. Without a limit, each simultaneous check would start a thread.
+pub(super) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    static THREADS: Semaphore = Semaphore::const_new(4);
+    let permit = THREADS.acquire().await;
+    in_background(move || {
+        let _permit = permit;
+        work()
+    })
+    .await
+}
 
 /// Compares the role of a server with the one that the monitor demands.
 pub(super) fn judge_role(login: &Database, found: DatabaseRole) -> Result {

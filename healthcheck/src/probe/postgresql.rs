@@ -10,9 +10,9 @@ use postgres_protocol::message::backend::{Header, Message};
 use postgres_protocol::message::frontend;
 
 use super::connection::{Connection, MAX_RECEIVED};
-use super::database::{judge_role, no_tls, password_needs_tls};
+use super::database::{compute, judge_role, no_tls, password_needs_tls};
 use super::tls::TlsConfigs;
-use super::{Attempt, ProbeResult, Result, in_background};
+use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Database, DatabaseRole};
 
 pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: &TlsConfigs) -> Result {
@@ -78,7 +78,7 @@ async fn scram(server: &mut Connection, password: &[u8]) -> Result<()> {
         return Err(invalid());
     };
     // The server chooses how often the password is hashed: by default 4,096 times. The library allows 100,000.
-    let hashed = in_background(move || scram.update(challenge.data()).map(|()| scram));
+    let hashed = compute(move || scram.update(challenge.data()).map(|()| scram));
     let mut scram = hashed.await?.map_err(failed)?;
     send(server, |out| frontend::sasl_response(scram.message(), out)).await?;
     let Message::AuthenticationSaslFinal(proof) = receive(server).await? else { return Err(invalid()) };

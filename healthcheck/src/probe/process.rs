@@ -42,7 +42,8 @@ fn find(name: &str) -> io::Result<ProbeResult> {
 /// The letter for the state of a process, as `ps` shows it.
 fn state_if_named(process: &Path, name: &[u8]) -> io::Result<Option<u8>> {
     let own_name = fs::read(process.join("comm"))?;
-    if !own_name.trim_ascii_end().iter().take(MAX_NAME).eq(name.iter().take(MAX_NAME)) {
+    if !own_name.strip_suffix(b"\n").unwrap_or(&own_name).iter().take(MAX_NAME).eq(name.iter().take(MAX_NAME))
+    {
         return Ok(None);
     }
     // The state follows the name, which is in parentheses and can contain some.

@@ -4,12 +4,15 @@
 
 mod agent;
 mod closing;
+mod databases;
 mod dns;
 mod exchange;
+mod grpc;
 mod hostile;
 mod http;
 mod idle;
 mod ping;
+mod process;
 mod server;
 mod smtp;
 mod tcp;

@@ -4,8 +4,8 @@ use mysql_common::auth::plugins::{AuthProc, ChallengeResponsePlugin, Context, Re
 use mysql_common::crypto::der::{PubKeyFileType, pem_to_der};
 use mysql_common::packets::AuthPlugin;
 
-use crate::probe::database::password_needs_tls;
-use crate::probe::{ProbeResult, Result, in_background};
+use crate::probe::database::{compute, password_needs_tls};
+use crate::probe::{ProbeResult, Result};
 use crate::{Code, Database, Secret};
 
 const NONCE_LENGTH: usize = 20;
@@ -53,7 +53,7 @@ impl Authentication {
             };
             Err(ProbeResult::new(Code::L7Response, cause))
         };
-        in_background(encrypt).await?
+        compute(encrypt).await?
     }
 
     fn run(mut self, challenge: &[u8]) -> Result<(Self, Response)> {

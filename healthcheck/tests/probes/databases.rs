@@ -1,0 +1,152 @@
+//! Answers that Debian's database servers do not give: those of MySQL 8, and damaged ones. `tests/host/servers` has the real servers.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use healthcheck::{Check, Code, Database, DatabaseRole, Outcome};
+use proptest::prelude::*;
+use proptest::sample::Index;
+use proptest::test_runner::RngSeed;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio::runtime::Builder;
+
+use crate::check;
+use crate::server::{Step, serve};
+
+type Kind = fn(Box<Database>) -> Check;
+
+const PASSWORD: &str = "opensesame";
+
+const GREETING: &[u8] = b"\x0a8.4.0\0\x01\0\0\0abcdefgh\0\xff\xff\xff\x02\0\xff\xdf\x15\0\0\0\0\0\0\0\0\0\0ijklmnopqrst\0caching_sha2_password\0";
+
+/// Created with `openssl genrsa 2048 | openssl rsa -pubout`.
+const KEY: &str = "\
+    MIIBIjANBgkqhkiG9w0BAQEFAAOCAQ8AMIIBCgKCAQEA1/vlZ3w705pBwGtMHpwU\
+    FU2KbWJIhLOaef58Z0csAbsuW3QbCryX4cq8/OsKrmUtRQ4m21I3Zj7uIg/9l3Ud\
+    IpOHwnPqWttqzXLqxL4Y1bYFSma/z8EaDBQIPUNbic/YI5atvhGfxELbqNW7CXZH\
+    8GblQ/Rts9IToHsFd/m5rsSnF137pDbd5MZHkGDrj377B4vBKPvWpAtBYeiPYT0K\
+    4OQuloSwocqaYjn2Ry9XjhZlGfC/YLwRqUkNea4fXSWoDMQRgakKJYS8gtb7TsyV\
+    53PixTu9VBh4w5sVpimsmsuswHUPWwJsk09bjAR0zyDN9jGbgEkJxp0zQBYVf/OD\
+    LwIDAQAB";
+
+const POSTGRESQL: &[u8] =
+    b"R\0\0\0\x0c\0\0\0\x05saltR\0\0\0\x08\0\0\0\0Z\0\0\0\x05ID\0\0\0\x0b\0\x01\0\0\0\x01fZ\0\0\0\x05I";
+const REDIS: &[u8] = b"+OK\r\n+PONG\r\n$13\r\nrole:master\r\n\r\n";
+
+fn login(kind: Kind) -> Check {
+    let role = Some(DatabaseRole::Primary);
+    kind(Box::new(Database {
+        user: Some("lvsd".into()),
+        password: Some(PASSWORD.into()),
+        role,
+        ..Database::default()
+    }))
+}
+
+/// Returns the result of a check that gets these answers, and what it has sent.
+fn converse(kind: Kind, answers: &[u8]) -> (Outcome, Vec<u8>) {
+    Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = async {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let mut received = Vec::new();
+            let _ = client.write_all(answers).await;
+            let _ = client.shutdown().await;
+            let _ = client.read_to_end(&mut received).await;
+            received
+        };
+        tokio::join!(check(listener.local_addr().unwrap(), login(kind), Code::L7Ok), server)
+    })
+}
+
+fn packet(payload: &[u8]) -> Vec<u8> {
+    [&payload.len().to_le_bytes()[..4], payload].concat()
+}
+
+fn mysql(challenges: &[&[u8]], read_only: &[u8]) -> Vec<u8> {
+    let result = [b"\0", b"\x01", &b"\x03def"[..], b"\xfe", read_only, b"\xfe"];
+    [&[GREETING], challenges, &result].concat().into_iter().flat_map(packet).collect()
+}
+
+/// The answers of a MySQL server that does not have the password in its cache.
+fn mysql_with_key(key: &str) -> Vec<u8> {
+    let key = format!("\x01-----BEGIN PUBLIC KEY-----\n{key}\n-----END PUBLIC KEY-----\n");
+    mysql(&[b"\x01\x04", key.as_bytes()], b"\x010")
+}
+
+#[test]
+fn answers_have_their_results_and_only_redis_gets_the_password() {
+    let cases: [(Kind, &[u8], &str); 17] = [
+        (Check::Mysql, &mysql(&[b"\x01\x03"], b"\x010"), "L7OK primary"),
+        (Check::Mysql, &mysql_with_key(KEY), "L7OK primary"),
+        (Check::Mysql, &mysql_with_key(&KEY[..40]), "L7RSP server's RSA key is not supported"),
+        (Check::Mysql, &mysql(&[], b"\x03OFF"), "L7OK primary"),
+        (Check::Mysql, &mysql(&[], b"\x07NO_LOCK"), "L7STS server is a replica, not a primary"),
+        (
+            Check::Mysql,
+            &mysql(&[b"\xfemysql_clear_password\0"], b""),
+            "L7STS server asks for the password in clear",
+        ),
+        (
+            Check::Mysql,
+            &mysql(&[b"\xfeclient_ed25519\0"], b""),
+            "L7STS login with client_ed25519 is not supported",
+        ),
+        (Check::Mysql, &packet(b"\xff\x69\x04Host is blocked"), "L7STS ERROR 1129: Host is blocked"),
+        (Check::Mysql, b"SSH-2.0\r\n", "L7RSP not an answer of MySQL"),
+        (Check::Postgresql, POSTGRESQL, "L7OK primary"),
+        (Check::Postgresql, b"R\0\0\0\x08\0\0\0\x03", "L7STS server asks for the password in clear"),
+        (Check::Postgresql, b"SSH-2.0\r\n", "L7RSP not an answer of PostgreSQL"),
+        (Check::Postgresql, &b"N\0\0\0\x05\0".repeat(20_000), "L7RSP answer is too long"),
+        (Check::Redis, REDIS, "L7OK primary"),
+        (
+            Check::Redis,
+            b"-ERR unknown command AUTH 'opensesame'\r\n",
+            "L7STS ERR unknown command AUTH 'REDACTED'",
+        ),
+        (Check::Redis, &b"*1\r\n".repeat(8000), "L7RSP not an answer of Redis"),
+        (Check::Redis, b"+OK\r\n+PO", "L7RSP closed without a complete answer"),
+    ];
+    for (kind, answers, expected) in cases {
+        let (Outcome { code, detail, .. }, sent) = converse(kind, answers);
+        assert!(format!("{code} {detail}").starts_with(expected), "{code} {detail}, not {expected}");
+        assert!(
+            login(kind).name() == "redis" || !String::from_utf8_lossy(&sent).contains(PASSWORD),
+            "{expected}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_silent_server_times_out() {
+    for kind in [Check::Mysql, Check::Postgresql, Check::Redis] {
+        let outcome = check(serve(&[Step::Hang]).await, login(kind), Code::L7Timeout).await;
+        assert_eq!(outcome.code, Code::L7Timeout);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn damaged_answers_cause_no_panic(place: Index, byte: u8) {
+        let damaged = |valid: &[u8]| {
+            let mut bytes = valid.to_vec();
+            *place.get_mut(&mut bytes) = byte;
+            bytes
+        };
+        // The tags and lengths of a key are at its beginning.
+        let key = BASE64_STANDARD.decode(KEY).unwrap();
+        let key = BASE64_STANDARD.encode([&damaged(&key[..34]), &key[34..]].concat());
+        let switch = b"\xfemysql_native_password\0abcdefghijklmnopqrst\0";
+        let cases: [(Kind, _); 4] = [
+            (Check::Mysql, damaged(&mysql(&[switch], b"\x010"))),
+            (Check::Mysql, mysql_with_key(&key)),
+            (Check::Postgresql, damaged(POSTGRESQL)),
+            (Check::Redis, damaged(REDIS)),
+        ];
+        for (kind, answers) in cases {
+            let (outcome, _) = converse(kind, &answers);
+            prop_assert!(!outcome.detail.contains("panic"), "{outcome:?}");
+        }
+    }
+}
