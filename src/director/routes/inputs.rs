@@ -1,6 +1,7 @@
 //! Derives from the director's components what it can serve of each routed VIP.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use failover::VipId;
 use healthcheck::Health;
@@ -65,7 +66,17 @@ impl Routing<'_> {
         let mut checked = realservers.filter_map(|key| self.health.get(&key)).peekable();
         checked.peek().is_some()
             && checked.all(|record| record.health == Health::Down)
-            && self.services_of(vip).all(|service| service.fallback.is_none())
+            && self
+                .services_of(vip)
+                .all(|service| service.fallback.is_none_or(|it| self.is_unplugged(it.endpoint.address())))
+    }
+
+    /// Whether another host is in a network of this director whose interfaces have no carrier.
+    fn is_unplugged(&self, host: IpAddr) -> bool {
+        let kernel = self.reconciler.observed();
+        let near = kernel.addresses.iter().filter(|own| own.net.contains(&host));
+        let carriers = near.filter_map(|own| Some(kernel.links.get(&own.interface)?.carrier));
+        carriers.max() == Some(false) && !kernel.is_local(host)
     }
 
     fn services_of(&self, vip: &RoutedVip) -> impl Iterator<Item = &VirtualService> {

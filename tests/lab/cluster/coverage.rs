@@ -177,6 +177,8 @@ fn a_director_with_only_the_fallback_withdraws_a_routed_vip() {
     cut(&cluster, 0, "192.168.71.224");
     cluster.run(0, ["node", "online"]);
     until("both serve the fallback", || advertisers() == [true, true]);
+    cluster.cut_off(1);
+    until("a director without a carrier withdraws it", || advertisers() == [true, false]);
 }
 
 #[test]
