@@ -24,7 +24,7 @@
 //! | 16   | `Inventory`    | records                                                       |
 //! | 17   | `Compare`      | VIPs (4 each)                                                 |
 //! | 18   | `Active`       | connections (8)                                               |
-//! | 19   | `FtpFlows`     | flows, each followed by [`FTP_BYTES`]                         |
+//! | 19   | `DetailedFlows` | flows, each followed by [`DETAIL_BYTES`]                     |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -37,14 +37,15 @@ use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 /// The size of an encoded conntrack entry in bytes: protocol (1), client, service, realserver and source (IPv6 or mapped IPv4 address,
 /// port), timeout (4).
 const FLOW_BYTES: usize = 1 + 4 * (16 + 2) + 4;
-/// The size of a flow's role in FTP: 0, six offsets (4 each) and zeros; or 1, and the client and service of the control connection.
-const FTP_BYTES: usize = 1 + 2 * (16 + 2);
+/// The size of a flow's details: whether it is closed (1), its role in FTP (1), and data padded with zeros. Role 1 is a control connection,
+/// with six offsets (4 each). Role 2 is a transfer, with the client and the service of its control connection.
+const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
 const KINDS: u8 = 20;
 /// How many conntrack entries fit into one message between directors.
-pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + FTP_BYTES);
+pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + DETAIL_BYTES);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cluster) enum Message {
@@ -75,8 +76,8 @@ pub(in crate::cluster) enum Message {
     Compare(Vec<VipId>),
     /// The conntrack entries of services with `source_nat`. They belong to a VIP that the sending director does not serve any more.
     Flows(Vec<ServiceFlow>),
-    /// The same for entries with a role in FTP. Needs format level 4.
-    FtpFlows(Vec<ServiceFlow>),
+    /// The same for entries that are closed, or have a role in FTP. Needs format level 4.
+    DetailedFlows(Vec<ServiceFlow>),
     /// Requests summaries of the other director's status instead of its IPVS connections.
     SubscribeSummaries,
     /// Follows `SubscribeSummaries`, and requests peer reports on the same stream. Earlier releases never read a second message.
@@ -101,7 +102,9 @@ impl Message {
             Self::Inventory(records) => [&[16], &records[..]].concat(),
             Self::Compare(vips) => [vec![17], vips.iter().flat_map(vip).collect()].concat(),
             Self::Flows(flows) => [vec![10], flows.iter().flat_map(encode_flow).collect()].concat(),
-            Self::FtpFlows(flows) => [vec![19], flows.iter().flat_map(encode_ftp_flow).collect()].concat(),
+            Self::DetailedFlows(flows) => {
+                [vec![19], flows.iter().flat_map(encode_detailed_flow).collect()].concat()
+            }
             Self::SubscribeSummaries => vec![11],
             Self::Call => vec![13],
             Self::SubscribeReports => vec![14],
@@ -171,13 +174,15 @@ impl Message {
             17 => Self::Compare(reader.vips()?),
             18 => Self::Active(reader.u64()?),
             19 => {
-                let count = reader.0.len() / (FLOW_BYTES + FTP_BYTES);
-                Self::FtpFlows((0..count).map(|_| reader.ftp_flow()).collect::<Option<_>>()?)
+                let count = reader.0.len() / (FLOW_BYTES + DETAIL_BYTES);
+                Self::DetailedFlows((0..count).map(|_| reader.detailed_flow()).collect::<Option<_>>()?)
             }
             _ => return None,
         };
-        let is_list =
-            matches!(message, Self::Owned { .. } | Self::Flows(_) | Self::FtpFlows(_) | Self::Compare(_));
+        let is_list = matches!(
+            message,
+            Self::Owned { .. } | Self::Flows(_) | Self::DetailedFlows(_) | Self::Compare(_)
+        );
         (reader.0.is_empty() || !is_list).then_some(message)
     }
 }
@@ -188,18 +193,19 @@ fn encode_flow(flow: &ServiceFlow) -> Vec<u8> {
     [flow.protocol].into_iter().chain(addresses).chain(flow.timeout.to_be_bytes()).collect()
 }
 
-fn encode_ftp_flow(flow: &ServiceFlow) -> Vec<u8> {
+fn encode_detailed_flow(flow: &ServiceFlow) -> Vec<u8> {
     let mut bytes = encode_flow(flow);
+    bytes.push(flow.is_closed.into());
     match flow.ftp {
         Some(FtpFlow::Control(offsets)) => {
-            bytes.extend([0].into_iter().chain(offsets.into_iter().flatten().flat_map(u32::to_be_bytes)))
+            bytes.extend([1].into_iter().chain(offsets.into_iter().flatten().flat_map(u32::to_be_bytes)))
         }
         Some(FtpFlow::Data { client, service }) => {
-            bytes.extend([1].into_iter().chain(encode_address(client)).chain(encode_address(service)))
+            bytes.extend([2].into_iter().chain(encode_address(client)).chain(encode_address(service)))
         }
         None => {}
     }
-    bytes.resize(FLOW_BYTES + FTP_BYTES, 0);
+    bytes.resize(FLOW_BYTES + DETAIL_BYTES, 0);
     bytes
 }
 
@@ -233,25 +239,30 @@ impl Reader<'_> {
             realserver: self.socket_address()?,
             source: self.socket_address()?,
             timeout: self.array().map(u32::from_be_bytes)?,
+            is_closed: false,
             ftp: None,
         })
     }
 
-    fn ftp_flow(&mut self) -> Option<ServiceFlow> {
-        let flow = self.flow()?;
-        let ftp = match self.array()? {
-            [0] => {
+    fn detailed_flow(&mut self) -> Option<ServiceFlow> {
+        let (flow, details) = (self.flow()?, self.array::<DETAIL_BYTES>()?);
+        let mut details = Reader(&details);
+        let [is_closed, role] = details.array()?;
+        let ftp = match role {
+            0 => None,
+            1 => {
                 let mut offsets = [[0; 3]; 2];
                 for offset in offsets.as_flattened_mut() {
-                    *offset = u32::from_be_bytes(self.array()?);
+                    *offset = u32::from_be_bytes(details.array()?);
                 }
-                self.array().filter(|it| *it == [0; FTP_BYTES - 1 - 6 * 4])?;
-                FtpFlow::Control(offsets)
+                Some(FtpFlow::Control(offsets))
             }
-            [1] => FtpFlow::Data { client: self.socket_address()?, service: self.socket_address()? },
+            2 => {
+                Some(FtpFlow::Data { client: details.socket_address()?, service: details.socket_address()? })
+            }
             _ => return None,
         };
-        Some(ServiceFlow { ftp: Some(ftp), ..flow })
+        Some(ServiceFlow { is_closed: is_closed != 0, ftp, ..flow })
     }
 
     fn socket_address(&mut self) -> Option<SocketAddr> {
@@ -280,7 +291,16 @@ mod tests {
         let (vip, to) = (VipId::of("web"), NodeId::new(2).unwrap());
         let flow = |addresses: [&str; 4]| {
             let [client, service, realserver, source] = addresses.map(|address| address.parse().unwrap());
-            ServiceFlow { protocol: 6, client, service, realserver, source, timeout: 900, ftp: None }
+            ServiceFlow {
+                protocol: 6,
+                client,
+                service,
+                realserver,
+                source,
+                timeout: 900,
+                is_closed: false,
+                ftp: None,
+            }
         };
         let flows = vec![
             flow(["192.0.2.1:1000", "192.0.2.2:80", "192.0.2.3:8080", "192.0.2.2:1001"]),
@@ -302,7 +322,8 @@ mod tests {
             Message::HandedOver(vip),
             Message::Received { vip, connections: 7 },
             Message::Moved { vip, to, synced: 6, total: 7 },
-            Message::FtpFlows(vec![
+            Message::DetailedFlows(vec![
+                ServiceFlow { is_closed: true, ..flows[0] },
                 ServiceFlow { ftp: Some(FtpFlow::Control([[1, 2, 3], [4, 5, u32::MAX]])), ..flows[0] },
                 ServiceFlow {
                     ftp: Some(FtpFlow::Data { client: flows[1].client, service: flows[1].service }),
@@ -330,7 +351,10 @@ mod tests {
             if !is_open {
                 let is_list = matches!(
                     message,
-                    Message::Owned { .. } | Message::Flows(_) | Message::FtpFlows(_) | Message::Compare(_)
+                    Message::Owned { .. }
+                        | Message::Flows(_)
+                        | Message::DetailedFlows(_)
+                        | Message::Compare(_)
                 );
                 assert_eq!(
                     Message::decode([&body[..], &[0]].concat()),

@@ -111,7 +111,7 @@ async fn receive(
                     awaited.extend(removed);
                 }
             }
-            Message::Flows(flows) | Message::FtpFlows(flows) => context.add_service_flows(flows).await?,
+            Message::Flows(flows) | Message::DetailedFlows(flows) => context.add_service_flows(flows).await?,
             Message::Remaining(records) => drop(deliver(context, &records, &BTreeSet::new()).await?),
             Message::Inventory(records) => {
                 if let Some(vip) = handed_over.take() {

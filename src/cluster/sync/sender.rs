@@ -338,16 +338,18 @@ impl Sender<'_> {
         let vips = handovers.iter().map(|handover| handover.vip).collect();
         let (flushed, flows) = tokio::join!(self.context.flush(), self.context.service_flows(&vips));
         let is_flushed = flushed.map_err(PeerError::Backup)?;
-        let (ftp, mut flows): (Vec<_>, Vec<_>) = flows.into_iter().partition(|it| it.ftp.is_some());
+        let (detailed, mut flows): (Vec<_>, Vec<_>) =
+            flows.into_iter().partition(|it| it.is_closed || it.ftp.is_some());
         if self.can_compare {
-            for flows in ftp.chunks(MAX_FLOWS) {
-                self.writer.send(&Message::FtpFlows(flows.to_vec())).await?;
+            for flows in detailed.chunks(MAX_FLOWS) {
+                self.writer.send(&Message::DetailedFlows(flows.to_vec())).await?;
             }
         } else {
-            // A firewall can also assign the helper. Earlier releases get such flows as plain ones.
+            // Earlier releases get the flows without details. A firewall may have assigned the helper for FTP.
             let addresses = self.context.settings.addresses(&vips);
             flows.extend(
-                ftp.into_iter()
+                detailed
+                    .into_iter()
                     .map(|it| ServiceFlow { ftp: None, ..it })
                     .filter(|it| it.is_valid(&addresses)),
             );

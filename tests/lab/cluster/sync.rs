@@ -438,6 +438,24 @@ fn connections_with_source_nat_survive_planned_moves() {
 }
 
 #[test]
+fn a_client_with_source_nat_can_use_its_port_again_after_a_move() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_with(&format!("{CLUSTER}{VIPS}{}", SOURCE_NAT.replace("1080", "80")));
+    cluster.until_settled();
+    let request = || drop(cluster.client.connect_from("192.168.4.100:40000", &format!("{VIP}:80")).unwrap());
+    request();
+    for owner in [1, 0] {
+        cluster.run(2, ["vip", "move", "web", NAMES[owner]]);
+        cluster.until_owner(owner);
+    }
+    let repeated_syns = || cluster.client.run(["nstat", "-asz", "TcpExtTCPSynRetrans"]);
+    cluster.client.request(&format!("{VIP}:80")).unwrap();
+    let before = repeated_syns();
+    request();
+    assert_eq!(repeated_syns(), before);
+}
+
+#[test]
 fn no_request_fails_while_a_vip_moves_many_times() {
     raise_file_limit();
     let mut cluster = ThreeDirectors::new();

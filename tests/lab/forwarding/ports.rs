@@ -180,7 +180,10 @@ fn a_routed_vip_forwards_icmp_errors_of_connections_that_it_does_not_know() {
     let topology = Topology::new();
     let realserver = topology.realserver(Forward::Dr);
     Forward::Dr.prepare(&realserver.node, &ROUTED);
-    let service = service("vip = 'routed'\nport = [80, '400-600']", [realserver.toml(), realserver.toml6().replace("rs1", "ipv6")]);
+    let service = service(
+        "vip = 'routed'\nport = [80, '400-600']",
+        [realserver.toml(), realserver.toml6().replace("rs1", "ipv6")],
+    );
     let _director = topology.start_director(&format!(
         "[[vip]]\nname = 'routed'\nrouted = true\naddresses = {ROUTED:?}\n{service}"
     ));

@@ -44,8 +44,13 @@ const CTA_PROTONAT_PORTS: [u16; 2] = [1, 2];
 const ESTABLISHED_STATUS: u32 = 1 << 1 | 1 << 2 | 1 << 3;
 /// `TCP_CONNTRACK_ESTABLISHED`
 const TCP_ESTABLISHED: u8 = 3;
-/// `IP_CT_TCP_FLAG_BE_LIBERAL`: accepts all sequence numbers. Its value, and a mask with the same bit.
-const LIBERAL: [u8; 2] = [8, 8];
+/// `TCP_CONNTRACK_TIME_WAIT` and `TCP_CONNTRACK_CLOSE`
+const TCP_TIME_WAIT: u8 = 7;
+const TCP_CLOSE: u8 = 8;
+/// `IP_CT_TCP_FLAG_CLOSE_INIT`: lets a SYN replace an entry in `TIME_WAIT`.
+const CLOSE_INIT: u8 = 4;
+/// `IP_CT_TCP_FLAG_BE_LIBERAL`: accepts all sequence numbers.
+const LIBERAL: u8 = 8;
 
 /// A flow from a client through a service with `source_nat` or `ftp`. In an active transfer of FTP, client and realserver change roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +65,9 @@ pub struct ServiceFlow {
     pub source: SocketAddr,
     /// The remaining lifetime of the conntrack entry, in seconds.
     pub timeout: u32,
+    /// Whether a TCP connection has ended. Its entry still reserves the source port, but must give way if the client uses its port again:
+    /// otherwise IPVS drops the first SYN.
+    pub is_closed: bool,
     pub ftp: Option<FtpFlow>,
 }
 
@@ -94,7 +102,10 @@ impl ServiceFlow {
         let Some(flow) = parse_flow(body)? else { return Ok(None) };
         let attributes = body.get(HEADER..).unwrap_or_default();
         let timeout = attribute(attributes, CTA_TIMEOUT)?;
+        let tcp = attribute(attribute(attributes, CTA_PROTOINFO)?.unwrap_or_default(), CTA_PROTOINFO_TCP)?;
+        let state = attribute(tcp.unwrap_or_default(), CTA_PROTOINFO_TCP_STATE)?;
         Ok(Some(Self {
+            is_closed: matches!(state, Some([TCP_TIME_WAIT | TCP_CLOSE])),
             protocol: flow.protocol,
             ftp: FtpFlow::parse(attributes)?,
             client: flow.original.source,
@@ -120,7 +131,11 @@ impl ServiceFlow {
         append_attribute(&mut attributes, CTA_TIMEOUT, &self.timeout.to_be_bytes())?;
         append_attribute(&mut attributes, CTA_STATUS, &ESTABLISHED_STATUS.to_be_bytes())?;
         if self.protocol == IpProtocol::Tcp.number() {
-            attributes.extend(liberal_tcp(Some(TCP_ESTABLISHED))?);
+            attributes.extend(liberal_tcp(Some(if self.is_closed {
+                TCP_TIME_WAIT
+            } else {
+                TCP_ESTABLISHED
+            }))?);
         }
         Ok(attributes)
     }
@@ -140,7 +155,9 @@ fn nat(kind: u16, to: SocketAddr) -> io::Result<Vec<u8>> {
 
 /// The attribute that makes a TCP entry accept all sequence numbers, and optionally sets its state.
 pub(super) fn liberal_tcp(state: Option<u8>) -> io::Result<Vec<u8>> {
-    let mut parts = CTA_PROTOINFO_TCP_FLAGS.map(|kind| (kind, &LIBERAL[..])).to_vec();
+    // The value of the flags, and a mask with the same bits.
+    let flags = [if state == Some(TCP_TIME_WAIT) { LIBERAL | CLOSE_INIT } else { LIBERAL }; 2];
+    let mut parts = CTA_PROTOINFO_TCP_FLAGS.map(|kind| (kind, &flags[..])).to_vec();
     parts.extend(state.is_some().then_some((CTA_PROTOINFO_TCP_STATE, state.as_slice())));
     let mut attribute = Vec::new();
     append_attribute(&mut attribute, CTA_PROTOINFO | NESTED, &nested(CTA_PROTOINFO_TCP, &parts)?)?;
