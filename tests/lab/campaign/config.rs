@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::model::Model;
-use super::scenario::{NODES, Scenario};
+use super::scenario::{Form, NODES, Scenario};
 use crate::harness::shared_host::Way;
 use crate::harness::three_directors::NAMES;
 
@@ -85,13 +85,22 @@ fn service(scenario: &Scenario, index: usize) -> Vec<String> {
         1 => format!("vip = 'vip{}'", service.vip),
         _ => format!("address = '{}'", scenario.service_address(service)),
     });
-    lines.push(format!("port = {}\nscheduler = '{}'", service.port, service.scheduler));
+    let (port, further) = (service.port, 8100 + 100 * index);
+    lines.push(match service.form {
+        Form::List => format!("port = [{port}, {further}]"),
+        Form::Range => format!("port = [{port}, '{further}-{}']", further + 99),
+        Form::Single | Form::Protocols => format!("port = {port}"),
+    });
+    lines.push(format!("scheduler = '{}'", service.scheduler));
+    let has_protocols = service.form == Form::Protocols;
     let keys = [
         (service.way == Way::Dr, "forward = 'dr'"),
         (service.way == Way::Tunnel, "forward = 'tun'"),
         (service.way == Way::Nat, "forward = 'nat'"),
         (service.way == Way::SourceNat, "forward = 'nat'\nsource_nat = true"),
-        (service.is_udp, "protocol = 'udp'"),
+        (service.is_udp && !has_protocols, "protocol = 'udp'"),
+        (service.is_udp && has_protocols, "protocol = ['tcp', 'udp']"),
+        (!service.is_udp && has_protocols && service.way == Way::SourceNat, "ftp = true"),
         (service.is_persistent, "persistent = '1h'"),
         (service.quiesces, "on_failure = 'quiesce'"),
         (service.drains, "drain_timeout = '1h'"),

@@ -47,6 +47,7 @@ pub(super) fn prepare_node(scenario: &Scenario, index: usize, node: &Node) {
             .rtnl
             .set_mac(&format!("eth{link}"), [6, 0, 0, 0, link, u8::try_from(index).unwrap()]);
     }
+    node.run(["modprobe", "nf_nat_ftp"]);
     if scenario.has_firewall {
         firewall::stateful(node, "meta l4proto { tcp, udp } th dport { 694, 8000-9999 }");
         // The manual asks for these rules in "The network" and in "Checks through the VIP".

@@ -37,6 +37,7 @@ pub(super) struct Service {
     pub(super) is_in_file: bool,
     pub(super) vip: usize,
     pub(super) port: u16,
+    pub(super) form: Form,
     pub(super) health_port: Option<u16>,
     pub(super) way: Way,
     pub(super) scheduler: &'static str,
@@ -47,6 +48,16 @@ pub(super) struct Service {
     pub(super) quiesces: bool,
     /// Whether deleted realservers drain for longer than a run lasts. Otherwise `drain_timeout` is 0.
     pub(super) drains: bool,
+}
+
+/// What a service takes besides the port and the protocol of its clients.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Form {
+    Single,
+    List,
+    Range,
+    /// TCP beside UDP, or FTP for TCP with source NAT.
+    Protocols,
 }
 
 #[derive(Clone)]
@@ -108,6 +119,7 @@ impl Scenario {
             is_in_file: true,
             vip,
             port,
+            form: [Form::Single, Form::List, Form::Range, Form::Protocols][(index + self.hosts) % 4],
             health_port: (random.once_in(3)).then_some(port + 1000),
             way,
             scheduler: if is_routed { "mh" } else { random.pick(&SCHEDULERS) },
