@@ -74,7 +74,7 @@ groups:
           summary: "The cluster {{ $labels.job }} has no quorum."
           runbook: /usr/share/doc/lvsd/docs/runbooks/no-quorum.md
 
-      # This also concerns a VIP that only one director may own, because of `prefer` or a constraint. Silence the alert for it.
+      # This also concerns a VIP that only one director may own, because of `prefer`, a constraint or a required monitor. Silence the alert for it.
       - alert: LvsdNoStandby
         expr: sum by (job, vip) (lvsd_takeover_ready) < 2
         for: 5m

@@ -298,6 +298,7 @@ impl Director {
         let mut coverage = self.realservers.peers().coverage(&self.config, health);
         coverage.retain(|it| *it != Coverage::without_deficits(it.vip, connectivity.realservers));
         let status = LocalStatus { not_ready, connectivity, routed_vips, coverage, ..LocalStatus::default() };
+        member.report_monitors(self.realservers.checks().vip_results(&self.config, health));
         member.report_readiness(status, self.realservers.checks());
         member.report_to_peers(
             &self.config,

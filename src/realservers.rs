@@ -5,6 +5,7 @@
 //! - `overrides` holds the operators' commands (`Overrides`): drain, disable, enable and weight.
 //! - `health` combines check results and overrides into `Decisions`. Its `HealthTracker` runs in the director's thread and does no I/O.
 //! - `peers` compares the results with those of the other directors, before connections end or a VIP moves.
+//! - `vip_monitors` passes the results of the monitors of VIPs to the cluster thread, and lets them expire.
 //!
 //! When a check has failed `fall` times, the `checks` thread tells the director. `HealthTracker` records the change, and the service's
 //! `ServingSet` decides whether the realserver is removed, quiesced or held in service. The `reconcile` module derives the IPVS table from
@@ -19,5 +20,6 @@ pub mod health;
 pub mod overrides;
 pub mod peers;
 mod service_state;
+pub mod vip_monitors;
 
 pub use service_state::ServiceState;

@@ -223,6 +223,23 @@ pub struct Vip {
     pub conflicts_total: u64,
     /// The VIP's source NAT rules. Null if no configured rule uses the VIP as a source address.
     pub snat: Option<Snat>,
+    /// The VIP that this VIP stays with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub with: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub monitors: Vec<VipMonitor>,
+}
+
+/// A monitor of a VIP. A director that is in neither list has no result yet, is not heard, or has another file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VipMonitor {
+    /// What the monitor checks, such as `process haproxy`.
+    pub name: String,
+    pub required: bool,
+    pub passes_on: Vec<String>,
+    pub fails_on: Vec<String>,
+    /// The code and the detail of this director's last check.
+    pub last_check: Option<String>,
 }
 
 /// A director to which a VIP moves later.

@@ -15,10 +15,12 @@ mod document;
 mod duration;
 mod text;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::types::{NoQuorumPolicy, Role};
+use crate::verdicts::Verdicts;
 use serde::{Deserialize, Serialize};
 
 use crate::score::Score;
@@ -26,6 +28,9 @@ use crate::score::Score;
 pub use document::{Digest, Document, DocumentId, InvalidVersion, Version};
 pub use duration::Time;
 pub use text::{MAX_BYTES, Problems};
+
+/// The lowest [format level](crate::wire) at which nodes know `with` and the monitors of VIPs.
+pub const MONITORS_LEVEL: u8 = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cib {
@@ -117,6 +122,35 @@ pub struct Declaration {
     pub vips: Vec<Resource>,
 }
 
+impl Declaration {
+    /// The VIP that `with` of this VIP names, or else the VIP itself.
+    #[must_use]
+    pub fn leader_of<'a>(&'a self, vip: &'a str) -> &'a str {
+        self.vips.iter().find(|it| it.name == vip).and_then(|it| it.with.as_deref()).unwrap_or(vip)
+    }
+
+    /// The declared VIPs that stay together with this VIP, itself included.
+    pub fn group_of<'a>(&'a self, vip: &'a str) -> impl Iterator<Item = &'a str> {
+        let leader = self.leader_of(vip);
+        self.vips
+            .iter()
+            .filter(move |it| it.with.as_ref().unwrap_or(&it.name) == leader)
+            .map(|it| it.name.as_str())
+    }
+
+    /// The declaration as far as nodes of this [format level](crate::wire) can read it.
+    #[must_use]
+    pub fn at_level(&self, level: u8) -> Cow<'_, Self> {
+        if level >= MONITORS_LEVEL
+            || self.vips.iter().all(|vip| vip.with.is_none() && vip.monitors.is_empty())
+        {
+            return Cow::Borrowed(self);
+        }
+        let vips = self.vips.iter().map(|vip| Resource { with: None, monitors: Vec::new(), ..vip.clone() });
+        Cow::Owned(Self { vips: vips.collect(), ..self.clone() })
+    }
+}
+
 impl Default for Declaration {
     fn default() -> Self {
         Self { policy: NoQuorumPolicy::default(), multiplier: 1, nodes: Vec::new(), vips: Vec::new() }
@@ -144,6 +178,27 @@ pub struct Resource {
     /// For how long another node has to be preferred before the VIP leaves an owner that works.
     #[serde(default, deserialize_with = "duration::deserialize")]
     pub preempt_delay: Duration,
+    /// The VIP on whose owner this VIP always is. That VIP is the leader of a group, and this VIP a follower.
+    pub with: Option<String>,
+    #[serde(default)]
+    pub monitors: Vec<DeclaredMonitor>,
+}
+
+impl Resource {
+    /// Names the monitors in a set of [`Verdicts`]. A node with another file can report monitors that are not declared.
+    pub fn monitor_names(&self, set: u8) -> impl Iterator<Item = &str> {
+        Verdicts::positions(set)
+            .map(|position| self.monitors.get(position).map_or("of the vip", |it| &it.name))
+    }
+}
+
+/// A monitor of a VIP, as far as the placement and its explanations need it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeclaredMonitor {
+    /// What the monitor checks, such as `process haproxy`.
+    pub name: String,
+    pub required: bool,
 }
 
 /// A rule for the placement of VIPs that an operator added.

@@ -27,6 +27,7 @@ mod fail_counts;
 mod heartbeat;
 mod lease;
 mod membership;
+mod monitors;
 mod placements;
 mod proposals;
 mod quorum;
@@ -517,8 +518,15 @@ impl Core {
         let reports = self.membership.reports(&self.env, &own, fail_count, &requests);
         if self.replica.is_writable(&self.env, leadership) {
             let committed = self.replica.committed().cib();
-            let revised =
-                self.coordinator.revise(&self.env, &reports, &self.constraints, committed, &mut self.out);
+            let declaration = self.env.settings.declaration.at_level(self.membership.format_level(&self.env));
+            let revised = self.coordinator.revise(
+                &self.env,
+                &reports,
+                &self.constraints,
+                committed,
+                &declaration,
+                &mut self.out,
+            );
             if let Some(document) = revised {
                 self.replica.write(&self.env, &document, leadership.term, &mut self.out);
             }
@@ -539,8 +547,10 @@ impl Core {
         let (me, lease) = (self.env.settings.me, self.env.settings.deadtime);
         // A node that is leaving waits for the cluster leader (DC) to place its VIPs elsewhere, if there is one.
         let may_own = !self.leaving || self.leadership().leader.is_some();
+        let barred: BTreeSet<VipId> = self.barred_by_monitors().collect();
         let is_wanted = |vip: &VipId| {
             self.configured.contains(vip)
+                && !barred.contains(vip)
                 && !self.status.faults.contains_key(vip)
                 && !self.fail_counts.blocks(&self.env, *vip)
         };

@@ -47,6 +47,8 @@ pub enum Guard {
     LostConnectivity,
     /// Prevents a VIP from leaving a working owner for a node that lacks one of its services. In `core/coordinator.rs`.
     Coverage,
+    /// Prevents a node from having a VIP against its monitors until the DC learns their results. In `core/monitors.rs`.
+    Monitors,
     /// Prevents a node that hears no majority from taking a VIP from a working owner. In `core/reach.rs`.
     Majority,
     /// Prevents a node that returns from getting a VIP before it has the connections of the owner. In `core/recovery.rs`.

@@ -35,6 +35,7 @@ pub mod placement;
 mod score;
 pub mod stream;
 mod types;
+mod verdicts;
 pub mod wire;
 
 pub use boot_time::BootTime;
@@ -43,3 +44,4 @@ pub use coverage::{Coverage, Deficit};
 pub use guard::Guard;
 pub use score::Score;
 pub use types::*;
+pub use verdicts::{MAX_MONITORS, Verdicts};

@@ -10,6 +10,7 @@ use crate::coverage::Coverage;
 use crate::types::{
     Connectivity, LinkId, NodeId, NodeSet, NotReady, Placements, RoutedVip, Term, VipFault, VipId,
 };
+use crate::verdicts::Verdicts;
 
 /// The origin of a cluster message: its sender, heartbeat link, session and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +90,7 @@ pub struct NodeStatus {
     pub connectivity: Connectivity,
     pub faults: Vec<(VipId, VipFault)>,
     pub routed_vips: Vec<RoutedVip>,
+    pub verdicts: Vec<Verdicts>,
     pub coverage: Vec<Coverage>,
 }
 

@@ -4,8 +4,8 @@
 //! computation on both, without I/O or a clock. It takes each VIP after the VIPs that its colocations and orders refer to, and gives it to
 //! the eligible node with the greatest `Priority`. An `Allocation` holds the result and explains it.
 //!
-//! Readiness, coverage and connectivity rank above the Pacemaker-style score, so a mere preference never moves a VIP from a working owner
-//! to a node that serves less. A score of minus infinity makes a node ineligible. A reservation overrides the ranking.
+//! Monitors, readiness, coverage and connectivity rank above the Pacemaker-style score, so a mere preference never moves a VIP from a working
+//! owner to a node that serves less. A score of minus infinity makes a node ineligible. A reservation overrides the ranking.
 
 mod constraints;
 mod priority;
@@ -18,7 +18,7 @@ use crate::types::{MAX_NODES, NodeId};
 use crate::types::{Placement, PlacementReason, Placements, VipFault};
 
 pub use constraints::{Constraints, Vip};
-pub use priority::Priority;
+pub use priority::{Fitness, Priority};
 pub use scores::{AllocationInput, NodeFacts, Readiness, Reason, ScoreTerm};
 
 /// Which node gets a VIP, and how all nodes compare.
@@ -109,6 +109,16 @@ impl Constraints {
                 Some(placement) if it.node.is_some() && it.node == it.owner => *placement,
                 _ => Placement { vip: it.vip.id, owner: it.node, reason: it.reason() },
             });
+        // A follower that moves with its leader has the same reason.
+        for (index, (vip, owner)) in self.vips.iter().zip(&owners).enumerate() {
+            let leader = vip.leader.filter(|leader| owners.get(*leader) == Some(owner));
+            if let Some(leader) = leader.and_then(|leader| placements.get(leader).copied())
+                && let Some(own) =
+                    placements.get_mut(index).filter(|it| it.owner == leader.owner && it.owner != *owner)
+            {
+                own.reason = leader.reason;
+            }
+        }
         placements.sort_unstable_by_key(|placement| placement.vip);
         placements
     }
@@ -123,16 +133,27 @@ impl<'a> Allocation<'a> {
     fn choose(&mut self, starting: bool) {
         let eligible = || self.candidates.iter().filter(|it| it.is_eligible());
         let Some(best) = eligible().max() else { return };
-        if starting && self.owner.is_none() && eligible().any(|it| it.readiness < Readiness::Config) {
+        if starting
+            && self.owner.is_none()
+            && (eligible().any(|it| it.readiness < Readiness::Config) || self.awaits_monitors())
+        {
             return;
         }
-        let ready = || eligible().filter(|it| it.readiness == best.readiness);
+        let ready = || eligible().filter(|it| (it.fitness, it.readiness) == (best.fitness, best.readiness));
         let pings = |it: &Priority| self.input.nodes.get(it.node.0.index()).and_then(|node| node.pings);
         let unconnected =
             ready().all(|it| pings(it) == Some(0)) || ready().all(|it| it.connectivity.realservers == 0);
         let may_stay = |it: &&Priority| it.is_owner && (it.moved || self.vip.moved_to.is_none());
         let owner = ready().find(may_stay).filter(|_| unconnected);
         (self.node, self.unconnected) = (Some(owner.unwrap_or(best).node.0), owner.is_some());
+    }
+
+    /// Whether a director still lacks the first result of one of the VIP's monitors.
+    fn awaits_monitors(&self) -> bool {
+        self.candidates
+            .iter()
+            .flat_map(|it| self.terms(it.node.0))
+            .any(|term| matches!(term.reason, Reason::NoResult { .. }))
     }
 
     /// The node that takes the VIP from a working owner by preference alone, if any.
@@ -157,7 +178,13 @@ impl<'a> Allocation<'a> {
             Reason::Standby => Some(PlacementReason::Standby(from)),
             Reason::Fault(fault) => Some(PlacementReason::Fault(from, fault)),
             Reason::Failed(_) => Some(PlacementReason::Fault(from, VipFault::FailedTooOften)),
+            Reason::MonitorFails { .. } => Some(PlacementReason::Fault(from, VipFault::Monitor)),
             _ => None,
+        });
+        let fitness = |node: NodeId| self.candidates.get(node.index()).map(|it| it.fitness);
+        let fault = fitness(from).zip(fitness(to)).and_then(|(from, to)| {
+            let follower = (from.faulty_followers < to.faulty_followers).then_some(VipFault::Follower);
+            follower.or_else(|| (from.failing_monitors < to.failing_monitors).then_some(VipFault::Monitor))
         });
         let connectivity = |node: NodeId| {
             self.candidates.get(node.index()).map(|it| (it.serves, it.services, it.connectivity))
@@ -165,6 +192,8 @@ impl<'a> Allocation<'a> {
         reasons.next().unwrap_or_else(|| {
             if self.vip.moved_to == Some(to) {
                 PlacementReason::Moved
+            } else if let Some(fault) = fault {
+                PlacementReason::Fault(from, fault)
             } else if connectivity(from) < connectivity(to) {
                 PlacementReason::Connectivity(from)
             } else {

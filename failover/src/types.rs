@@ -239,6 +239,12 @@ pub enum VipFault {
     /// The node's configuration does not declare the VIP.
     #[strum(to_string = "its file does not declare the vip")]
     NotConfigured,
+    /// A monitor of the VIP fails on the node, or has no result.
+    #[strum(to_string = "a monitor of the vip does not pass")]
+    Monitor,
+    /// A VIP that stays with this VIP has a fault on the node.
+    #[strum(to_string = "a vip of the same group has a fault")]
+    Follower,
     /// The node cannot own the VIP, because of a fault that only a later release of lvsd knows.
     #[strum(to_string = "only a later version of lvsd knows the reason")]
     Other,

@@ -27,9 +27,17 @@ package_files() {
     find /etc -xdev -path /etc/alternatives/\* -prune -o -print 2>/dev/null || true
 }
 
+# postgresql_files: lists what a PostgreSQL server needs. The dependencies of its package would add all of LLVM to each guest.
+postgresql_files() {
+    local programs=(/usr/lib/postgresql/15/{bin/{initdb,pg_ctl,postgres,psql},lib/{dict_snowball,libpqwalreceiver,plpgsql}.so})
+    find "${programs[@]}" /usr/share/postgresql/15 -name man -prune -o -print
+    ldd "${programs[@]}" | sed -nE 's,.* => (/usr)?(/[^ ]+) .*,/usr\2,p'
+}
+
 # test_files: lists the files of this machine that packet tests use.
 test_files() {
     package_files
+    postgresql_files
     project_files | while IFS= read -r file; do printf '%s\n' "$PWD/$file"; done
     find "$PWD"/target/lab "$PWD"/target/samples/{firewalld,keepalived,ldirectord,mon,ufw}
     jq -r '."rust-binaries"[] | select(."binary-name" | IN("lab", "kernel", "lvsd")) | ."binary-path"' target/lab/binaries.json

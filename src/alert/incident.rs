@@ -6,7 +6,7 @@ use crate::support::events::Kind;
 use crate::support::object::Object;
 
 /// The pairs of alert triggers that start and end a problem, and whether lvsd always notices the end.
-const PAIRS: [(Occasion, Occasion, bool); 11] = [
+const PAIRS: [(Occasion, Occasion, bool); 12] = [
     (Occasion::Down, Occasion::Up, true),
     events(Kind::NodeDead, Kind::NodeUp, true),
     events(Kind::NodeStandby, Kind::NodeOnline, false),
@@ -16,6 +16,7 @@ const PAIRS: [(Occasion, Occasion, bool); 11] = [
     events(Kind::RulesError, Kind::RulesChanged, true),
     events(Kind::RealserverDown, Kind::RealserverUp, true),
     events(Kind::VipFault, Kind::VipFault, true),
+    events(Kind::VipMonitorFailed, Kind::VipMonitorPassed, false),
     events(Kind::PathBroken, Kind::PathRestored, false),
     events(Kind::SyncFailed, Kind::SyncComplete, false),
 ];

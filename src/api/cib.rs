@@ -112,7 +112,7 @@ async fn query(
         Form::Pacemaker => (control.xml.write_pacemaker)(state.committed()),
     };
     let timing = timing.iter().map(ToString::to_string).collect();
-    Ok(Json(Committed { quorate: state.view().quorate, ping_hosts: state.ping_hosts, timing, text }))
+    Ok(Json(Committed { quorate: state.view().quorate, ping_hosts: state.checks.count(), timing, text }))
 }
 
 async fn explain(

@@ -8,6 +8,7 @@
 //! - `replace` combines these steps to check a `Replacement` for the committed document.
 
 mod cluster_state;
+mod connectivity_checks;
 pub mod diff;
 pub mod explanation;
 pub mod lint;
@@ -18,5 +19,6 @@ pub(crate) mod sample;
 mod simulate;
 
 pub use cluster_state::ClusterState;
+pub use connectivity_checks::ConnectivityChecks;
 pub use replace::{ReadError, ReplaceError, Replacement, Source, Xml, match_declaration, read};
 pub use simulate::{Candidate, MoveError, PredictedPlacement};

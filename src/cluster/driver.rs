@@ -31,6 +31,7 @@ use super::takeover::{self, Reply, Takeover, TakeoverThread};
 use crate::kernel::lease_filter::{LeaseFilter, Leases};
 use crate::kernel::nat::Rules;
 use crate::kernel::{error_text, random};
+use crate::realservers::vip_monitors::MonitorResults;
 use crate::support::watchdog::{Component, Watchdog};
 
 /// The minimum interval between the cluster thread's state reports while nothing happens.
@@ -69,6 +70,7 @@ pub(super) struct Driver {
     foreign: BTreeSet<NodeId>,
     watchdog: Watchdog,
     director_status: LocalStatus,
+    monitors: MonitorResults,
     /// This node's status as last passed to the failover core, kept to detect changes.
     reported_status: Option<LocalStatus>,
     /// The reply channels of pending CIB proposals, by ticket number.
@@ -168,6 +170,7 @@ impl Driver {
                 recovery: Recovery { checked: Some(BootTime::default()), ..Recovery::default() },
                 ..LocalStatus::default()
             },
+            monitors: MonitorResults::default(),
             reported_status: None,
             proposals: BTreeMap::new(),
             last_ticket: 0,
@@ -406,6 +409,7 @@ impl Driver {
         loop {
             match self.commands.try_recv() {
                 Ok(Command::SetStatus(status)) => self.director_status = status,
+                Ok(Command::SetMonitors(results)) => self.monitors = results,
                 Ok(Command::Propose { base, document, reply }) => {
                     self.last_ticket += 1;
                     let ticket = self.last_ticket;
@@ -444,6 +448,7 @@ impl Driver {
     fn update_status(&mut self) {
         let mut status = self.director_status.clone();
         status.not_ready = self.watchdog.hung().map(|_| NotReady::Hung).or(status.not_ready);
+        status.verdicts = self.monitors.verdicts(now());
         status.config_digest = self.settings.config_digest;
         status.faults.extend(self.takeover_status.faults.iter().copied());
         status.recovery.is_untested = self.takeover_status.has_untested_link;

@@ -11,6 +11,7 @@ use super::settings::ClusterSettings;
 use crate::kernel::InterfaceAddress;
 use crate::kernel::neighbour::MacAddr;
 use crate::kernel::neighbour::conflicts::Conflict;
+use crate::realservers::vip_monitors::MonitorResults;
 
 /// A command to the cluster thread.
 #[derive(Debug)]
@@ -18,6 +19,8 @@ pub enum Command {
     /// Replaces the status that this node sends in heartbeats. The cluster thread adds the digest of the configuration, and what it knows
     /// of the interfaces.
     SetStatus(LocalStatus),
+    /// Replaces the results of the monitors of VIPs.
+    SetMonitors(MonitorResults),
     /// Proposes a new version of the CIB to the cluster.
     Propose {
         /// The CIB version that the proposal replaces. The proposal fails if another version is committed.

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use failover::core::Settings;
 use failover::keys::{self, KeyRing};
-use failover::{NodeId, PlacementReason, Role, VipId};
+use failover::{NodeId, PlacementReason, Role, VipFault, VipId};
 use sha2::{Digest, Sha256};
 
 use super::peers;
-use crate::config::{Config, Name, Server, VirtualService};
+use crate::config::{Config, Name, Server, VipMonitor, VirtualService};
 use crate::kernel::InterfaceAddress;
 
 /// The configuration of the cluster thread.
@@ -67,6 +67,8 @@ pub struct Names {
     nodes: Vec<String>,
     vips: Vec<(VipId, String)>,
     routed_vips: Vec<(VipId, String)>,
+    /// The monitors that decide about each VIP: its own, or those of its leader.
+    monitors: Vec<(VipId, VipMonitor)>,
 }
 
 impl Names {
@@ -74,7 +76,12 @@ impl Names {
     pub fn of(config: &Config) -> Self {
         let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes);
         let vip = |name: &Name| (VipId::of(name.as_str()), name.to_string());
+        let monitors = config.vips.iter().flat_map(|vip| {
+            let leader = config.vips.iter().find(|it| vip.with.as_ref() == Some(&it.name)).unwrap_or(vip);
+            leader.monitors.iter().map(|it| (VipId::of(vip.name.as_str()), it.clone()))
+        });
         Self {
+            monitors: monitors.collect(),
             nodes: nodes.map(|node| node.name.to_string()).collect(),
             vips: config.vips.iter().map(|it| vip(&it.name)).collect(),
             routed_vips: config.routed_vips.iter().map(|it| vip(&it.name)).collect(),
@@ -117,8 +124,17 @@ impl Names {
 
     /// Describes why the cluster has placed a VIP on its node.
     #[must_use]
-    pub fn reason(&self, reason: PlacementReason) -> String {
+    pub fn reason(&self, vip: VipId, reason: PlacementReason) -> String {
+        let monitors = || self.monitors.iter().filter(|(id, _)| *id == vip).map(|(_, it)| it);
+        let all: Vec<_> = monitors().map(VipMonitor::name).collect();
+        let required: Vec<_> = monitors().filter(|it| it.required).map(VipMonitor::name).collect();
         match reason {
+            PlacementReason::Fault(node, VipFault::Monitor) if !all.is_empty() => {
+                format!("the monitor {} failed on {}", all.join(" or "), self.node(node))
+            }
+            PlacementReason::NoCandidate if !required.is_empty() => {
+                format!("no director can own it; it requires the monitor {}", required.join(" and "))
+            }
             PlacementReason::Unowned => "it had no owner".to_owned(),
             PlacementReason::Dead(node) => format!("{} has no connection to the DC", self.node(node)),
             PlacementReason::Left(node) => format!("{} was stopped", self.node(node)),

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::{Cause, MoveTarget, RequestError};
 use crate::alert::{DirectorState, Directors, Reach};
+use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
 use crate::cluster::peers::PeerReport;
 use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names};
@@ -26,6 +27,7 @@ use crate::config::{Config, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
 use crate::realservers::peers::PeerHealth;
+use crate::realservers::vip_monitors::MonitorResults;
 use crate::support::events::{Events, Kind, Subkind};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, Watchdog};
@@ -49,13 +51,13 @@ pub(super) struct ClusterMember {
     node: String,
     pub(super) me: Option<NodeId>,
     deadtime: Duration,
-    /// The number of ping hosts and monitors of the cluster.
-    connectivity_checks: u32,
+    connectivity_checks: ConnectivityChecks,
     pub(super) history: History,
     /// How often other nodes have restarted without being declared dead in between.
     restarts: BTreeMap<NodeId, u32>,
     /// This director's readiness to take VIPs over, as last sent to the cluster thread.
     reported_status: Option<LocalStatus>,
+    reported_monitors: MonitorResults,
     /// The object named in the event that reported each ongoing VIP fault. The recovery event must name the same object, even if a reload
     /// has removed the VIP.
     fault_objects: BTreeMap<VipId, Object>,
@@ -137,10 +139,11 @@ impl ClusterMember {
             handle,
             node: node.to_owned(),
             deadtime: Duration::ZERO,
-            connectivity_checks: 0,
+            connectivity_checks: ConnectivityChecks::default(),
             history: History::new(Timestamp::now()),
             restarts: BTreeMap::new(),
             reported_status: None,
+            reported_monitors: MonitorResults::default(),
             fault_objects: BTreeMap::new(),
             recovery: RecoveryTracker::default(),
             overrides: SharedOverrides::default(),
@@ -168,8 +171,15 @@ impl ClusterMember {
     fn read_config(&mut self, config: &Config) {
         let Some(cluster) = &config.cluster else { return };
         self.deadtime = cluster.deadtime;
-        let hosts = cluster.ping.as_ref().map_or(0, |ping| ping.hosts.len());
-        self.connectivity_checks = (hosts + cluster.monitors.len()).try_into().unwrap_or(u32::MAX);
+        self.connectivity_checks = ConnectivityChecks::of(config);
+    }
+
+    /// Reports the results of the monitors of VIPs, if they have changed.
+    pub(super) fn report_monitors(&mut self, results: MonitorResults) {
+        if self.reported_monitors != results {
+            self.reported_monitors = results.clone();
+            self.handle.send(Command::SetMonitors(results));
+        }
     }
 
     /// Reports whether this director can take VIPs over, if that has changed.
@@ -383,7 +393,7 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, Stri
         Notice::Placed { vip: id, from, to, reason } => {
             let from = from.map(|from| format!("from {} ", names.node(from))).unwrap_or_default();
             let to = to.map_or_else(|| "to no node".to_owned(), |to| format!("to {}", names.node(to)));
-            (Kind::VipMoved, vip(id), format!("moved {from}{to}: {}", names.reason(reason)))
+            (Kind::VipMoved, vip(id), format!("moved {from}{to}: {}", names.reason(id, reason)))
         }
         Notice::Acquired(id) => (Kind::VipAcquired, vip(id), format!("acquired by {me}")),
         Notice::Released(id) => (Kind::VipReleased, vip(id), format!("released by {me}")),

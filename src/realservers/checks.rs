@@ -9,12 +9,14 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use failover::BootTime;
 use healthcheck::{Check, Code, HealthChange, Monitor, Outcome, Prober};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::sync::mpsc;
 
 use self::local_drops::LocalDrops;
 use super::health::{HealthTracker, Key, PathMonitors, neighbours, targets};
+use super::vip_monitors::{MonitorResults, Passes};
 use crate::config::Config;
 use crate::kernel::KernelState;
 use crate::support::threads;
@@ -34,6 +36,7 @@ pub struct Checks {
     pub(crate) changes: mpsc::Receiver<Vec<HealthChange<Key>>>,
     pub(crate) local_drops: Arc<LocalDrops>,
     prober: Arc<Mutex<Arc<Prober>>>,
+    passes: Arc<Mutex<Passes>>,
     /// The forwarding paths to realservers that the owners of VIPs report as broken. An owner's checks detect failures that other directors
     /// cannot see.
     broken_at_owners: Arc<Mutex<BrokenPaths>>,
@@ -46,6 +49,8 @@ impl Checks {
         let files = state_directory.join("mon");
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(MAX_PROGRAMS))));
         let current = Arc::clone(&prober);
+        let passes = Arc::<Mutex<Passes>>::default();
+        let shared_passes = Arc::clone(&passes);
         let broken_at_owners = Arc::<Mutex<BrokenPaths>>::default();
         let broken = Arc::clone(&broken_at_owners);
         let local_drops = Arc::<LocalDrops>::default();
@@ -57,6 +62,7 @@ impl Checks {
         let (checker, changes, run) =
             healthcheck::CheckerHandle::new(seed, max_checks(), move |address, monitor, held| {
                 let prober = Arc::clone(&threads::lock(&current));
+                let (passes, configured) = (Arc::clone(&shared_passes), Arc::clone(&monitor));
                 let monitor = with_state_directory(monitor, &files);
                 // Each check also feeds the watchdog: on a busy thread, the periodic task below waits behind all checks.
                 let report = report_check.clone();
@@ -73,6 +79,9 @@ impl Checks {
                     outcome.is_inconclusive |= outcome.may_be_packet_loss(&monitor)
                         && Box::pin(drops.occurred_within(monitor.timeout, address.ip())).await;
                     report();
+                    if outcome.code.passed() && !outcome.is_inconclusive {
+                        threads::lock(&passes).record(&configured, BootTime::now);
+                    }
                     match broken.filter(|_| outcome.code.passed()) {
                         Some((vip, _)) => Outcome::new(
                             Code::L4Connection,
@@ -96,7 +105,7 @@ impl Checks {
             }
         });
         threads::spawn("checks", move || runtime.block_on(run))?;
-        Ok(Self { checker, changes, local_drops, prober, broken_at_owners })
+        Ok(Self { checker, changes, local_drops, prober, passes, broken_at_owners })
     }
 
     /// A stand-in that runs no health checks, so that tests determine the results.
@@ -106,7 +115,14 @@ impl Checks {
             healthcheck::CheckerHandle::new(0, NonZeroUsize::MIN, |_, _, _| std::future::pending());
         tokio::spawn(run);
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(0))));
-        Self { checker, changes, local_drops: Arc::default(), prober, broken_at_owners: Arc::default() }
+        Self {
+            checker,
+            changes,
+            local_drops: Arc::default(),
+            prober,
+            passes: Arc::default(),
+            broken_at_owners: Arc::default(),
+        }
     }
 
     /// Replaces the running checks by the checks that `config` requires.
@@ -118,6 +134,7 @@ impl Checks {
         paths: &PathMonitors,
     ) {
         self.replace_prober(Prober::with_same_authorities);
+        threads::lock(&self.passes).configure(config, BootTime::now());
         let local = kernel.own_addresses();
         let mut targets = targets(config, health, paths);
         for (_, target) in &mut targets {
@@ -131,6 +148,11 @@ impl Checks {
     /// Makes the checks read their CA certificates again. Only a reload may do this, since only a reload validates these files.
     pub fn reload_authorities(&self) {
         self.replace_prober(|_| Prober::new(MAX_PROGRAMS));
+    }
+
+    #[must_use]
+    pub fn vip_results(&self, config: &Config, health: &HealthTracker) -> MonitorResults {
+        threads::lock(&self.passes).results(config, health)
     }
 
     fn replace_prober(&self, new: impl FnOnce(&Prober) -> Prober) {

@@ -9,7 +9,7 @@ use super::cluster::{Cluster, Node};
 use super::history::realserver_name;
 use super::summary::Traffic;
 use super::wording::Level;
-use super::{Finding, Realserver, RoutedVip, Service, Status, Vip};
+use super::{Finding, Realserver, RoutedVip, Service, Status, Vip, VipMonitor};
 use crate::config::text::shell_word;
 use crate::support::format::{connection_count, duration, rate, short_age};
 use crate::support::object::Object;
@@ -224,6 +224,12 @@ impl Vip {
         let (level, state) = self.location();
         let mut facts = vec![("addresses", self.addresses.join(", ")), ("interface", self.interface.clone())];
         facts.extend(self.lease_remaining_seconds.map(|left| ("lease", format!("{left:.1}s left"))));
+        facts.extend(self.with.clone().map(|leader| ("stays with", leader)));
+        facts.extend(
+            self.monitors
+                .iter()
+                .map(|it| (if it.required { "required monitor" } else { "monitor" }, it.explain())),
+        );
         let directors = cluster.into_iter().flat_map(Cluster::directors);
         let others = directors.filter(|node| self.owner.as_ref() != Some(&node.name));
         facts.extend(others.map(|node| {
@@ -231,6 +237,17 @@ impl Vip {
             (node.name.as_str(), obstacle.unwrap_or_else(|| "can take it over".to_owned()))
         }));
         Explanation::new(level, &state, self.since, &self.remark(), facts)
+    }
+}
+
+impl VipMonitor {
+    fn explain(&self) -> String {
+        let on =
+            |verb, nodes: &[String]| (!nodes.is_empty()).then(|| format!("{verb} on {}", nodes.join(", ")));
+        let last = self.last_check.as_ref().map(|it| format!("last check here: {it}"));
+        let parts =
+            [Some(self.name.clone()), on("passes", &self.passes_on), on("fails", &self.fails_on), last];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 }
 

@@ -210,6 +210,8 @@ fn vips() -> Vec<Vip> {
         reserved_for: None,
         unmanaged_at: None,
         obstacles: [("litsha23".into(), "it is a witness".into())].into(),
+        with: None,
+        monitors: Vec::new(),
         awaits: None,
         announced: None,
         conflicts: Vec::new(),

@@ -226,6 +226,7 @@ impl Vip {
     #[must_use]
     pub fn remark(&self) -> String {
         let mut remarks = vec![self.reason.clone()];
+        remarks.extend(self.with.iter().map(|leader| format!("stays with {leader}")));
         if let Some(node) = &self.moved_to {
             let effect = if self.owner.as_ref() == Some(node) {
                 "stays".into()

@@ -108,6 +108,9 @@ const DEFAULT_EVENTS: [Kind; 18] = [
     Kind::RulesError,
 ];
 
+/// Further default events in a file whose VIPs have monitors.
+const MONITOR_EVENTS: [Kind; 2] = [Kind::VipMonitorFailed, Kind::VipMonitorPassed];
+
 /// An `[[alert]]` table: who is notified of which events, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Alert {
@@ -234,13 +237,18 @@ pub enum Compare {
 pub(crate) fn alerts(
     root: &Section<'_>,
     services: Option<&[VirtualService]>,
+    has_vip_monitors: bool,
 ) -> Result<Vec<Alert>, Reported> {
     let sections = root.tables("alert", &ALERT);
-    collect_all(sections.iter().map(|section| alert(section, services)))
+    collect_all(sections.iter().map(|section| alert(section, services, has_vip_monitors)))
 }
 
-fn alert(section: &Section<'_>, services: Option<&[VirtualService]>) -> Result<Alert, Reported> {
-    let on = occasions(section);
+fn alert(
+    section: &Section<'_>,
+    services: Option<&[VirtualService]>,
+    has_vip_monitors: bool,
+) -> Result<Alert, Reported> {
+    let on = occasions(section, has_vip_monitors);
     let action = action(section);
     let services = service_names(section, services);
     let after = after(section);
@@ -271,7 +279,7 @@ fn alert(section: &Section<'_>, services: Option<&[VirtualService]>) -> Result<A
     })
 }
 
-fn occasions(section: &Section<'_>) -> Result<BTreeSet<Occasion>, Reported> {
+fn occasions(section: &Section<'_>, has_vip_monitors: bool) -> Result<BTreeSet<Occasion>, Reported> {
     const HELP: &str = "write on = [\"down\", \"up\"]";
     let occasion = |value: &DeValue<'_>| {
         let text = value::text(value, HELP)?;
@@ -283,7 +291,9 @@ fn occasions(section: &Section<'_>) -> Result<BTreeSet<Occasion>, Reported> {
     };
     match section.each("on", HELP, occasion)? {
         None => {
-            let events = DEFAULT_EVENTS.into_iter().filter(|_| section.get("services").is_none());
+            let further = MONITOR_EVENTS.into_iter().filter(|_| has_vip_monitors);
+            let events =
+                DEFAULT_EVENTS.into_iter().chain(further).filter(|_| section.get("services").is_none());
             Ok([Occasion::Down, Occasion::Up].into_iter().chain(events.map(Occasion::Event)).collect())
         }
         Some(occasions) if occasions.is_empty() => {

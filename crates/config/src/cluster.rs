@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use failover::cib::{Cib, Declaration, MAX_BYTES, Resource, Time};
 use failover::{NoQuorumPolicy, Role};
-use healthcheck::{Check, Hosts, Monitor};
+use healthcheck::Monitor;
 
-use crate::monitor::{MonitorContext, MonitorSpec, monitors};
+use crate::director_monitor::{self, VipMonitor};
+use crate::monitor::MonitorContext;
 use crate::name::Name;
 use crate::node::{self, ClusterContext, Node};
 use crate::report::{Reported, quoted};
@@ -128,6 +129,8 @@ impl Cluster {
             migration_threshold: vip.migration_threshold,
             failure_timeout: vip.failure_timeout,
             preempt_delay: vip.preempt_delay,
+            with: vip.with.as_ref().map(Name::to_string),
+            monitors: vip.monitors.iter().map(VipMonitor::declared).collect(),
         };
         let multiplier =
             self.ping.as_ref().map_or_else(|| Declaration::default().multiplier, |ping| ping.multiplier);
@@ -167,7 +170,7 @@ fn read_cluster(
     let times = times(section);
     let policy = section.optional("no_quorum_policy", value::word(&POLICIES.map(|it| (it.name(), it))));
     let ping = ping(section, context);
-    let monitors = monitors_of_directors(section, monitors);
+    let monitors = director_monitor::of_cluster(section, monitors);
     let tie_break = tie_break(section, &nodes, &ping);
     let [keepalive, warntime, deadtime, initdead] = times?;
     Ok(Cluster {
@@ -184,31 +187,6 @@ fn read_cluster(
         ping: ping?,
         monitors: monitors?,
     })
-}
-
-/// Reads `monitor` of `[cluster]`. These monitors have no realserver from which to inherit an address and a port.
-fn monitors_of_directors(
-    section: &Section<'_>,
-    context: &MonitorContext,
-) -> Result<Vec<Arc<Monitor>>, Reported> {
-    let specs = monitors(section, context)?.unwrap_or_default();
-    collect_all(specs.into_iter().map(|MonitorSpec { mut monitor, span, .. }| {
-        let kind = monitor.check.name();
-        let needs_port = !matches!(monitor.check, Check::Ping | Check::Exec(_));
-        match &mut monitor.check {
-            Check::Exec(exec) if monitor.address.is_none() => exec.hosts = Hosts::None,
-            Check::Exec(exec) if exec.hosts != Hosts::None => exec.hosts = Hosts::Own,
-            Check::Exec(_) | Check::Process(_) | Check::Systemd(_) => {}
-            _ if monitor.address.is_none() || needs_port && monitor.port.is_none() => {
-                let (and_port, port) = if needs_port { (" and a port", ", port = 80") } else { ("", "") };
-                let what = format!("a monitor of type {kind:?} needs an address{and_port} here");
-                let help = format!("write {{ type = \"{kind}\", address = \"192.0.2.1\"{port} }}");
-                return Err(section.problems.add(span, what, help));
-            }
-            _ => {}
-        }
-        Ok(context.share(&monitor))
-    }))
 }
 
 fn keys(section: &Section<'_>, nodes: &[Node]) -> Result<PathBuf, Reported> {

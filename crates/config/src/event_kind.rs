@@ -93,6 +93,9 @@ pub enum Kind {
     VipConflict,
     /// `on_acquire` or `on_release` failed.
     VipProgramFailed,
+    /// A monitor of a VIP began to fail on this director.
+    VipMonitorFailed,
+    VipMonitorPassed,
     /// A majority of the nodes has committed a new version of the cluster document.
     CibChanged,
     /// This node cannot read or write a cluster document.
@@ -147,6 +150,7 @@ impl Kind {
             | Self::VipFault
             | Self::VipConflict
             | Self::VipProgramFailed
+            | Self::VipMonitorFailed
             | Self::SyncFailed
             | Self::Warned => Level::WARN,
             _ => Level::INFO,

@@ -26,6 +26,7 @@ mod certificate;
 mod cluster;
 mod credentials;
 mod diagnostic;
+mod director_monitor;
 mod discovered;
 mod event_kind;
 mod file_cache;
@@ -79,6 +80,7 @@ pub use alert::{Action, After, Alert, Compare, Mail, Occasion, Webhook, WebhookF
 pub use certificate::{CertificateError, CertificateFiles};
 pub use cluster::{Cluster, Ping, TieBreak};
 pub use diagnostic::{Diagnostic, Location, Place, Severity, Span};
+pub use director_monitor::{VipMonitor, describe_monitor};
 pub use discovered::{Discovered, Preference, Server, Source};
 pub use event_kind::Kind;
 pub use failover::{NoQuorumPolicy, Role};
@@ -226,10 +228,11 @@ impl Config {
         let sources = Sources::new(directory, known);
         size::check(&root, &sources)?;
         let (cluster, cluster_context) = cluster::cluster(&root, &monitors);
-        let (vips, vip_index) = vip::vips(&root, &cluster_context);
+        let (vips, vip_index) = vip::vips(&root, &cluster_context, &monitors);
         let realservers = RealserverReader { vips: &vip_index, monitors: &monitors, sources: &sources };
         let services = service::services(&root, &realservers);
-        let alerts = alert::alerts(&root, services.as_deref().ok());
+        let has_vip_monitors = vips.iter().flat_map(|it| &it.owned).any(|vip| !vip.monitors.is_empty());
+        let alerts = alert::alerts(&root, services.as_deref().ok(), has_vip_monitors);
         let downtime_log = alert::downtime_log(&root);
         let host = host::host(&root);
         // A witness also serves the status page, so even a witness needs the page's password file.

@@ -83,7 +83,7 @@ const WITH_PAYLOAD: &[Kind] = &[Tcp, Tls, Udp, Agent];
 const WITH_ANSWER: &[Kind] = &[Tcp, Tls, Http, Https, Udp];
 
 /// Each key of a monitor, with the monitor types that accept the key.
-const KEYS: [(&str, &[Kind]); 43] = [
+const KEYS: [(&str, &[Kind]); 44] = [
     ("type", Kind::VARIANTS),
     ("address", WITH_ADDRESS),
     ("port", WITH_PORT),
@@ -102,6 +102,7 @@ const KEYS: [(&str, &[Kind]); 43] = [
         ],
     ),
     ("fall", CHECKS),
+    ("required", CHECKS),
     ("path", WITH_HTTP),
     ("method", WITH_HTTP),
     ("host", &[Http, Https, Grpc]),
@@ -188,6 +189,8 @@ pub(crate) struct MonitorSpec {
     pub(crate) span: Span,
     /// The monitor's `address` and `source` with their spans, for reporting a mismatch of address families.
     pub(crate) addresses: Vec<At<IpAddr>>,
+    /// Only the monitors of a VIP can be required.
+    pub(crate) required: bool,
 }
 
 /// Reads `monitor` of a service or a realserver.
@@ -236,6 +239,10 @@ fn monitor(
             let kind = section.required("type", "add type = \"http\"", value::variant)?;
             let allowed = check_keys(&section, kind);
             let spec = spec(&section, kind, context);
+            if let Some(span) = section.key_span("required").filter(|_| parent.schema.title != "[[vip]]") {
+                let help = "take it out, or move the monitor to the [[vip]] that needs it";
+                return Err(problems.add(span, "only a monitor of a [[vip]] can be required", help));
+            }
             allowed.and(spec)
         }
         DeValue::String(_) => {
@@ -274,6 +281,7 @@ fn spec(
     let interface = section.optional("interface", value::interface);
     let via = section.optional("via", value::word(&WAYS));
     let timeout = section.optional("timeout", value::duration_between("10ms", "60s"));
+    let required = section.optional("required", value::boolean);
     let pace = pace(section, kind);
     let check = check(section, kind, context);
     let (address, source) = (address?, source?);
@@ -304,7 +312,7 @@ fn spec(
     local::warn_of_hidden_processes(section, &monitor.check);
     warn_of_unfinished_logins(section.problems, section.span, &monitor, []);
     let addresses = [address, source].into_iter().flatten().collect();
-    Ok(Some(MonitorSpec { monitor, span: section.span, addresses }))
+    Ok(Some(MonitorSpec { monitor, span: section.span, addresses, required: required?.unwrap_or_default() }))
 }
 
 /// Records a monitor's inline passwords as secrets in the file, and warns about passwords sent without TLS.

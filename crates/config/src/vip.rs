@@ -9,6 +9,8 @@ use ipnet::IpNet;
 use ipvs::{Family, ServiceId};
 use toml::de::DeValue;
 
+use crate::director_monitor::{self, VipMonitor};
+use crate::monitor::MonitorContext;
 use crate::name::{Interface, Name};
 use crate::nat::{self, Snat};
 use crate::node::{ClusterContext, Node};
@@ -32,6 +34,8 @@ const VIP: Schema = Schema {
         "preempt_delay",
         "migration_threshold",
         "failure_timeout",
+        "monitor",
+        "with",
         "snat",
         "on_acquire",
         "on_release",
@@ -55,8 +59,11 @@ const ON_RELEASE: Schema = Schema {
 const PROGRAM_KEYS: [&str; 4] = ["run", "args", "user", "timeout"];
 
 /// The keys of `[[vip]]` that control placement, and so require a `[cluster]`.
-const PLACEMENT_KEYS: [&str; 5] =
-    ["prefer", "stickiness", "preempt_delay", "migration_threshold", "failure_timeout"];
+const PLACEMENT_KEYS: [&str; 7] =
+    ["prefer", "stickiness", "preempt_delay", "migration_threshold", "failure_timeout", "monitor", "with"];
+
+/// The keys that a VIP with `with` leaves to the VIP that it names.
+const LEADER_KEYS: [&str; 4] = ["prefer", "stickiness", "preempt_delay", "monitor"];
 
 const DEFAULT_MIGRATION_THRESHOLD: u32 = 3;
 const DEFAULT_FAILURE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -80,6 +87,10 @@ pub struct Vip {
     pub failure_timeout: Duration,
     /// How long another director must have the higher score before the VIP leaves a working owner.
     pub preempt_delay: Duration,
+    /// The checks by which each director finds out whether it should own the VIP. A witness only declares them.
+    pub monitors: Vec<VipMonitor>,
+    /// The VIP on whose owner this VIP always is. That VIP has no `with` itself.
+    pub with: Option<Name>,
     /// Source NAT rules for traffic that the owner sends from an address of the VIP.
     pub snat: Vec<Snat>,
     /// The program to run when this director has acquired the VIP.
@@ -165,6 +176,7 @@ pub(crate) struct Vips {
 pub(crate) fn vips<'a>(
     root: &Section<'a>,
     cluster: &ClusterContext,
+    monitors: &MonitorContext,
 ) -> (Result<Vips, Reported>, VipIndex<'a>) {
     let mut names = Unique::new();
     let mut ids = Unique::new();
@@ -189,7 +201,7 @@ pub(crate) fn vips<'a>(
             let addresses = addresses(section, &mut index.addresses, cluster, value::network_address);
             let single = addresses.as_ref().map(|nets| nets.iter().map(IpNet::addr).collect());
             index.add(section, single.map_err(Reported::from));
-            vips.owned.push(vip(section, name, addresses, cluster)?);
+            vips.owned.push(vip(section, name, addresses, cluster, monitors, &sections)?);
         }
         Ok(())
     }));
@@ -202,6 +214,8 @@ fn vip(
     name: Result<Name, Reported>,
     addresses: Result<Vec<IpNet>, Reported>,
     cluster: &ClusterContext,
+    monitors: &MonitorContext,
+    all: &[Section<'_>],
 ) -> Result<Vip, Reported> {
     if let Some(span) = section.key_span("withdraw_delay") {
         let what = "only a routed vip has a route to withdraw";
@@ -212,6 +226,8 @@ fn vip(
     let on_acquire = vip_program(section, "on_acquire", &ON_ACQUIRE, cluster);
     let on_release = vip_program(section, "on_release", &ON_RELEASE, cluster);
     check_placement_keys(section, cluster)?;
+    let with = with(section, all);
+    let monitors = director_monitor::of_vip(section, addresses.as_deref().unwrap_or_default(), monitors);
     let prefer = prefer(section, cluster);
     let stickiness = section.optional("stickiness", stickiness);
     let migration_threshold = section.optional("migration_threshold", value::integer(1..=1000));
@@ -227,10 +243,48 @@ fn vip(
         migration_threshold: migration_threshold?.unwrap_or(DEFAULT_MIGRATION_THRESHOLD),
         failure_timeout: failure_timeout?.unwrap_or(DEFAULT_FAILURE_TIMEOUT),
         preempt_delay: preempt_delay?.unwrap_or_default(),
+        monitors: monitors?,
+        with: with?,
         snat: snat?,
         on_acquire: on_acquire?,
         on_release: on_release?,
     })
+}
+
+/// Reads `with`, which names one of `all` VIPs.
+fn with(section: &Section<'_>, all: &[Section<'_>]) -> Result<Option<Name>, Reported> {
+    let Some(At { value: name, span }) = section.optional_at("with", value::name)? else { return Ok(None) };
+    let problems = section.problems;
+    let Some(leader) = all.iter().find(|it| it.raw_text("name") == Some(name.as_str())) else {
+        let known = all.iter().filter_map(|it| it.raw_text("name"));
+        return Err(section.unknown("vip", At { value: name.as_str(), span }, known));
+    };
+    let own = section.raw_text("name");
+    if own == Some(name.as_str()) {
+        return Err(problems.add(span, "this is the vip's own name", "name another vip, or take `with` out"));
+    }
+    if leader.get("routed").is_some_and(|it| it.get_ref().as_bool() == Some(true)) {
+        let what = format!("{name} is routed, and has no owner to stay with");
+        return Err(problems.add(span, what, "name a vip that is not routed, or take `with` out"));
+    }
+    if let Some(next) = leader.raw_text("with").filter(|next| *next != name.as_str()) {
+        let help = if own == Some(next) {
+            "take `with` out of one of the two".to_owned()
+        } else {
+            format!("write with = {}", quoted(next))
+        };
+        return Err(problems.add(span, format!("{name} has `with` itself"), help));
+    }
+    let misplaced = LEADER_KEYS.iter().filter_map(|key| Some((key, section.key_span(key)?)));
+    collect_all::<(), ()>(misplaced.map(|(key, span)| {
+        let what = format!("this vip stays with {name}, so it has no `{key}` of its own");
+        Err(problems.add(
+            span,
+            what,
+            format!("take it out, or move it to the vip {name}, where it applies to both"),
+        ))
+    }))?;
+    Ok(Some(name))
 }
 
 fn vip_program(

@@ -14,7 +14,7 @@ use itertools::Itertools;
 
 use crate::document::ipvs_keys::{forwarding, scheduling, timeouts};
 use crate::document::{Keys, Section, Value};
-use monitor::{credentials, monitors};
+use monitor::{credentials, monitor, monitors};
 
 #[must_use]
 pub fn print(config: &Config) -> String {
@@ -109,6 +109,8 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
         migration_threshold,
         failure_timeout,
         preempt_delay,
+        monitors: own,
+        with,
         snat,
         on_acquire,
         on_release,
@@ -127,9 +129,14 @@ fn vip(vip: &Vip, is_cluster: bool) -> Keys {
     let hook =
         |VipProgram { program, timeout }: &VipProgram| self::program(program).with("timeout", *timeout);
     let prefer: Keys = prefer.iter().map(|(node, score)| (node.as_str(), *score)).collect();
-    keys.with("prefer", prefer)
-        .with("stickiness", *stickiness)
-        .with("preempt_delay", *preempt_delay)
+    let own = own.iter().map(|it| monitor(&it.monitor).with("required", it.required));
+    let keys = match with {
+        Some(leader) => keys.with("with", leader.as_str()),
+        None => {
+            keys.with("prefer", prefer).with("stickiness", *stickiness).with("preempt_delay", *preempt_delay)
+        }
+    };
+    keys.with_some("monitor", list(own))
         .with("migration_threshold", *migration_threshold)
         .with("failure_timeout", *failure_timeout)
         .with_some("on_acquire", on_acquire.as_ref().map(hook))

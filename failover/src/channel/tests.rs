@@ -40,6 +40,7 @@ fn message(term: u64) -> Message {
         leader: None,
         lease: Duration::from_secs(2),
         status: NodeStatus {
+            verdicts: Vec::new(),
             coverage: Vec::new(),
             leaving: false,
             not_ready: None,

@@ -87,6 +87,7 @@ fn vip() -> impl Strategy<Value = Resource> {
                 migration_threshold,
                 failure_timeout: Duration::from_millis(milliseconds),
                 preempt_delay: Duration::ZERO,
+                ..Resource::default()
             },
         )
 }

@@ -223,7 +223,8 @@ impl Reader<'_> {
         }
         for section in text.vip {
             let vip = self.enter(section);
-            self.strings(NAME, vip.prefer.keys().chain([&vip.name]));
+            self.strings(NAME, vip.prefer.keys().chain([&vip.name]).chain(&vip.with));
+            self.strings(VALUE, vip.monitors.iter().map(|it| &it.name));
             if vip.addresses.is_empty() || !vip.addresses.iter().all(|it| is_address(it)) {
                 let given = &vip.addresses;
                 self.problem(format_args!("{given:?} is not a list of addresses as in [\"192.0.2.1/24\"]"));
@@ -364,6 +365,12 @@ impl Display for Cib {
             writeln!(f, "failure_timeout = \"{}\"", Time(vip.failure_timeout))?;
             if !vip.preempt_delay.is_zero() {
                 writeln!(f, "preempt_delay = \"{}\"", Time(vip.preempt_delay))?;
+            }
+            if let Some(with) = &vip.with {
+                writeln!(f, "with = {}", Toml(with))?;
+            }
+            if !vip.monitors.is_empty() {
+                writeln!(f, "monitors = {}", Toml(&vip.monitors))?;
             }
         }
         for (id, Location { vip, score, rule }) in self.locations() {

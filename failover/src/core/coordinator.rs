@@ -8,7 +8,7 @@ use super::reach::Reach;
 use super::settings::Env;
 use super::trust::FlapDamping;
 use crate::boot_time::BootTime;
-use crate::cib::{Cib, Document};
+use crate::cib::{Cib, Declaration, Document};
 use crate::guard::Guard;
 use crate::message::NodeStatus;
 use crate::placement::{Constraints, NodeFacts, Readiness, file_digest, majority_config};
@@ -130,6 +130,7 @@ impl Coordinator {
                     coverage: reach.filter(|_| env.guards(Guard::Coverage)).map_or(&[], |it| &it.coverage),
                     is_dc: report.node == env.settings.me,
                     faults: status.map_or(&[], |status| &status.faults),
+                    verdicts: status.map_or(&[], |status| &status.verdicts),
                     readiness: nodes.readiness(env, &self.reach, report, config, owner),
                 }
             });
@@ -161,11 +162,11 @@ impl Coordinator {
         reports: &[Report<'_>],
         constraints: &Constraints,
         committed: &Cib,
+        declaration: &Declaration,
         out: &mut Outbox,
     ) -> Option<Document> {
         let (own, majority) = config_digests(env, reports)?;
         let failures = self.uncommitted_failures(env, reports, constraints);
-        let declaration = &env.settings.declaration;
         let is_declared = committed.declaration == *declaration || majority != own;
         // Keep zeroed fail counts in the CIB document for `deadtime`, so that all nodes see the operator's reset.
         let is_reset = committed.failures.values().any(|count| *count == 0);

@@ -11,6 +11,7 @@ use crate::message::{Message, Origin};
 use crate::types::{
     Connectivity, LinkId, NodeId, NotReady, PlacementReason, RoutedVip, Term, VipFault, VipId,
 };
+use crate::verdicts::Verdicts;
 use crate::wire::SEQUENCE_START;
 
 #[derive(Clone, Debug)]
@@ -142,6 +143,7 @@ pub struct LocalStatus {
     pub connectivity: Connectivity,
     pub faults: BTreeMap<VipId, VipFault>,
     pub routed_vips: Vec<RoutedVip>,
+    pub verdicts: Vec<Verdicts>,
     pub coverage: Vec<Coverage>,
     pub recovery: Recovery,
 }
@@ -154,6 +156,7 @@ impl Default for LocalStatus {
             connectivity: Connectivity::default(),
             faults: BTreeMap::new(),
             routed_vips: Vec::new(),
+            verdicts: Vec::new(),
             coverage: Vec::new(),
             recovery: Recovery::default(),
         }

@@ -3,6 +3,7 @@
 mod documents;
 mod faults;
 mod heartbeats;
+mod monitors;
 mod net;
 mod returns;
 

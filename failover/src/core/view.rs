@@ -7,7 +7,7 @@ use super::election::Leadership;
 use super::lease::State;
 use super::recovery::Missing;
 use crate::boot_time::BootTime;
-use crate::cib::Document;
+use crate::cib::{Document, MONITORS_LEVEL};
 use crate::message::{Heartbeat, NodeStatus, ReplicaStatus};
 use crate::types::{MAX_VIPS, NodeId, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId};
 
@@ -245,6 +245,7 @@ impl Core {
             connectivity: self.status.connectivity,
             coverage: coverage.copied().collect(),
             faults,
+            verdicts: self.status.verdicts.clone(),
             routed_vips: self.status.routed_vips.clone(),
         }
     }
@@ -272,6 +273,10 @@ impl Core {
         faults.extend(self.fail_counts.exceeded().map(|vip| (vip, VipFault::FailedTooOften)));
         let unknown = known.filter(|vip| !self.configured.contains(vip));
         faults.extend(unknown.map(|vip| (vip, VipFault::NotConfigured)));
+        if self.membership.format_level(&self.env) < MONITORS_LEVEL {
+            // A DC with an earlier release reads no verdicts.
+            faults.extend(self.barred_by_monitors().map(|vip| (vip, VipFault::Monitor)));
+        }
         faults.sort_by_key(|(vip, _)| *vip);
         faults.dedup_by_key(|(vip, _)| *vip);
         faults.truncate(MAX_VIPS);

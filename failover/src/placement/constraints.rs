@@ -37,6 +37,10 @@ pub struct Vip {
     /// Whether the VIP is unmanaged: the lease of the node for which it is reserved does not expire, even if the daemon there stops.
     pub unmanaged: bool,
     fail_counts: BTreeMap<NodeId, u32>,
+    /// The VIP that `with` names, as an index into [`Constraints::vips`].
+    pub(super) leader: Option<usize>,
+    /// The VIPs that name this VIP in `with`.
+    pub(super) followers: Vec<VipId>,
     pub(super) locations: Vec<(String, Location)>,
     pub(super) colocations: Vec<Colocation>,
     pub(super) orders: Vec<Order>,
@@ -145,14 +149,19 @@ impl Vip {
         let index = |name: &String| cib.declaration.vips.iter().position(|vip| vip.name == *name);
         let failures = cib.failures.iter().filter(|((vip, _), _)| vip == name);
         let locations = cib.locations().filter(|(_, it)| it.vip == *name);
-        let colocations = cib.colocations().filter(|(_, it)| it.vip == *name && it.with != *name);
-        let orders = cib.orders().filter(|(_, it)| it.then == *name && it.first != *name);
+        let followers = || cib.declaration.vips.iter().filter(|it| it.with.as_ref() == Some(name));
+        // A VIP that waited for itself or for one of its followers would never get an owner.
+        let is_other = |other: &String| other != name && followers().all(|it| it.name != *other);
+        let colocations = cib.colocations().filter(|(_, it)| it.vip == *name && is_other(&it.with));
+        let orders = cib.orders().filter(|(_, it)| it.then == *name && is_other(&it.first));
         let reservation = cib.reservations.get(name);
         Self {
             id: VipId::of(name),
             declared: vip.clone(),
             moved_to: cib.moves.get(name).and_then(&node_id),
             is_moving: false,
+            leader: vip.with.as_ref().and_then(index),
+            followers: followers().map(|it| VipId::of(&it.name)).collect(),
             reserved_for: reservation.and_then(|it| node_id(&it.node)),
             unmanaged: reservation.is_some_and(|it| it.unmanaged),
             fail_counts: failures.filter_map(|((_, node), count)| Some((node_id(node)?, *count))).collect(),
@@ -187,7 +196,7 @@ impl Vip {
 /// A step of a topological sort: appends a VIP after the VIPs that its constraints refer to. A cycle is cut where it is entered.
 fn visit(vip: usize, vips: &[Vip], visited: &mut BTreeSet<usize>, sequence: &mut Vec<usize>) {
     let Some(it) = vips.get(vip).filter(|_| visited.insert(vip)) else { return };
-    let colocated = it.colocations.iter().map(|colocation| colocation.with);
+    let colocated = it.colocations.iter().map(|colocation| colocation.with).chain(it.leader);
     let references: BTreeSet<usize> = colocated.chain(it.orders.iter().map(|order| order.first)).collect();
     for reference in references {
         visit(reference, vips, visited, sequence);

@@ -6,7 +6,7 @@ use super::constraints::{Constraints, Vip};
 use super::scores::{AllocationInput, Readiness};
 use crate::coverage::Deficit;
 use crate::score::Score;
-use crate::types::{Connectivity, MAX_NODES, NodeId, NodeSet};
+use crate::types::{Connectivity, MAX_NODES, NodeId, NodeSet, VipFault};
 
 /// A node's rank for a VIP, compared field by field. The eligible node with the greatest priority gets the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,6 +14,7 @@ use crate::types::{Connectivity, MAX_NODES, NodeId, NodeSet};
 pub struct Priority {
     /// The node has its virtual services in IPVS, and reaches clients and realservers.
     pub serves: bool,
+    pub fitness: Fitness,
     /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs or gets no lease, so that it keeps the VIP when it
     /// reloads its configuration or restarts its checks.
     pub readiness: Readiness,
@@ -34,6 +35,19 @@ pub struct Priority {
     pub node: Reverse<NodeId>,
 }
 
+/// How well a node meets `with` and the monitors of a VIP, compared field by field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Fitness {
+    /// The node can get a lease and has its virtual services in IPVS. Otherwise, the other fields are of no use.
+    pub works: bool,
+    /// How many followers of the VIP have a fault on the node.
+    pub faulty_followers: Reverse<usize>,
+    /// The VIP has required monitors, and the node owns it or an operator is moving it there. The monitors can also pass on another node,
+    /// such as a database's former primary.
+    pub keeps: bool,
+    pub failing_monitors: Reverse<u32>,
+}
+
 impl Priority {
     #[must_use]
     pub fn is_eligible(&self) -> bool {
@@ -43,7 +57,12 @@ impl Priority {
     /// The rank as a VIP's owner that the node will have once it is ready and able to serve.
     #[must_use]
     pub const fn once_ready(self) -> Self {
-        Self { serves: true, readiness: Readiness::Ready, ..self }
+        Self {
+            serves: true,
+            fitness: Fitness { works: true, ..self.fitness },
+            readiness: Readiness::Ready,
+            ..self
+        }
     }
 }
 
@@ -94,8 +113,21 @@ impl Constraints {
             let moved = vip.moved_to == Some(node) && (is_owner || vip.is_moving || deficit == Deficit::None);
             let reaches_realservers = coverage.realservers > 0 || moved && facts.realservers > 0;
             let pings = facts.pings.filter(|_| !uses_pingd).map_or(0, |it| it.try_into().unwrap_or(u8::MAX));
+            let verdicts = facts.verdicts_of(vip);
+            // A follower's other faults move no group: an address is in use for all nodes, and files differ during each reload.
+            let faults = facts
+                .faults
+                .iter()
+                .filter(|(_, it)| matches!(it, VipFault::LinkDown | VipFault::FailedTooOften));
+            let fitness = Fitness {
+                works: readiness > Readiness::Ipvs,
+                faulty_followers: Reverse(faults.filter(|(id, _)| vip.followers.contains(id)).count()),
+                keeps: verdicts.required != 0 && (is_owner || vip.is_moving_to(node)),
+                failing_monitors: Reverse(verdicts.failing.count_ones()),
+            };
             Priority {
-                serves: readiness > Readiness::Ipvs && facts.pings != Some(0) && reaches_realservers,
+                serves: fitness.works && facts.pings != Some(0) && reaches_realservers,
+                fitness,
                 readiness,
                 moved,
                 services,

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use super::constraints::Constraints;
+use super::constraints::{Constraints, Vip};
 use crate::cib::LocationScore;
 use crate::coverage::Coverage;
 use crate::score::Score;
 use crate::types::{NodeId, NodeState, NotReady, Role, VipFault, VipId};
+use crate::verdicts::Verdicts;
 
 /// The current state of the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -31,10 +32,33 @@ pub struct NodeFacts<'a> {
     pub coverage: &'a [Coverage],
     pub is_dc: bool,
     pub faults: &'a [(VipId, VipFault)],
+    pub verdicts: &'a [Verdicts],
     pub readiness: Readiness,
 }
 
 impl NodeFacts<'_> {
+    pub(super) fn verdicts_of(&self, vip: &Vip) -> Verdicts {
+        Verdicts::find(self.verdicts, vip.id, &vip.declared)
+    }
+
+    /// What the monitors of a VIP have against this node. A term of 0 only explains the node's priority.
+    fn monitor_terms<'a>(
+        &self,
+        vip: &'a Vip,
+        is_owner: bool,
+    ) -> impl Iterator<Item = ScoreTerm<'a>> + use<'a> {
+        let Verdicts { required, failing, unknown, .. } = self.verdicts_of(vip);
+        let names = |set| vip.declared.monitor_names(set);
+        let term = |reason, is_veto| {
+            if is_veto { never(reason) } else { ScoreTerm { reason, score: Score::default() } }
+        };
+        let fails = move |set, required| {
+            names(set).map(move |name| term(Reason::MonitorFails { name, required }, required))
+        };
+        let unknown = names(unknown).map(move |name| term(Reason::NoResult { name }, !is_owner));
+        fails(failing & required, true).chain(fails(failing & !required, false)).chain(unknown)
+    }
+
     pub(super) fn coverage_of(&self, vip: VipId) -> Coverage {
         Coverage::find(self.coverage, vip, self.realservers)
     }
@@ -111,6 +135,18 @@ pub enum Reason<'a> {
     Offline,
     Fault(VipFault),
     Failed(u32),
+    MonitorFails {
+        name: &'a str,
+        required: bool,
+    },
+    /// A monitor of the VIP has no result yet.
+    NoResult {
+        name: &'a str,
+    },
+    /// The VIP follows another VIP, which the node does not get.
+    Follows {
+        leader: &'a str,
+    },
     Preferred {
         node: &'a str,
     },
@@ -148,6 +184,10 @@ impl fmt::Display for ScoreTerm<'_> {
             Reason::Failed(count) => write!(f, "failed {count} times"),
             Reason::Preferred { node } if unwanted => write!(f, "avoids {node}"),
             Reason::Preferred { node } => write!(f, "prefers {node}"),
+            Reason::MonitorFails { name, required: true } => write!(f, "the required monitor {name} fails"),
+            Reason::MonitorFails { name, required: false } => write!(f, "the monitor {name} fails"),
+            Reason::NoResult { name } => write!(f, "the monitor {name} has no result yet"),
+            Reason::Follows { leader } => write!(f, "the vip stays with {leader}"),
             Reason::Stickiness => f.write_str("stickiness"),
             Reason::Moved => f.write_str("moved there"),
             Reason::Location { id, counted: None } => write!(f, "location {id}"),
@@ -249,7 +289,12 @@ impl Constraints {
             let orders = it.orders.iter().filter(move |it| place(it.first).is_none());
             let orders = orders.map(move |it| never(Reason::Ordered { id: &it.id, first: name(it.first) }));
 
-            let node = role.into_iter().chain(state).chain(faults).map(never);
+            let leader = it.leader.filter(|leader| role.is_none() && place(*leader) != Some(node));
+            let leader = leader.map(|leader| Reason::Follows { leader: name(leader) });
+            let checked = facts.filter(|facts| role.is_none() && facts.state.is_heard());
+            let monitors = checked.into_iter().flat_map(move |facts| facts.monitor_terms(it, is_owner));
+
+            let node = role.into_iter().chain(state).chain(faults).chain(leader).map(never).chain(monitors);
             node.chain(failures).chain(wishes).chain(locations).chain(colocations).chain(orders)
         })
     }

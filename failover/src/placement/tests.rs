@@ -19,6 +19,7 @@ const ONLINE: NodeFacts<'static> = NodeFacts {
     realservers: 2,
     is_dc: false,
     faults: &[],
+    verdicts: &[],
     readiness: Readiness::Ready,
 };
 

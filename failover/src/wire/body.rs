@@ -27,6 +27,7 @@
 //! | `wants_ack`      | 1          | 0 or 1                                                                        |
 //! | `ack`            | 1 or 10+4n | 0 none; 1: sequence (8), n (1), VIPs (4)                                      |
 //! | `routed_vips`    | 0 or 1+10n | n; for each VIP (4), advertised (1), serving (1), selection (4)               |
+//! | `verdicts`       | 0 or 1+7n  | n; for each VIP (4), required (1), failing (1), unknown (1)                   |
 //! | `coverage`       | 0 or 1+7n  | n; for each VIP (4), realservers (6 bits), deficits (9 × 2 bits, node 0 last) |
 //!
 //! | document message | bytes   | value                                                                        |
@@ -44,7 +45,9 @@
 //! | 1     | `AddressInUse`   | 1 to 4  | `Dead`, `Left`, `Standby`, `Connectivity`       | 1        | `PreVoteRequest` |
 //! | 2     | `FailedTooOften` | 5 to 7  | `Preferred`, `Moved`, `NoCandidate`             | 2        | `PreVote`        |
 //! | 3     | `NotConfigured`  | 8 to 15 | 8 + fault: `Fault`                              | 3        | `VoteRequest`    |
-//! | 4+    | `Other`          |         |                                                 | 4        | `Vote`           |
+//! | 4     | `Monitor`        |         |                                                 | 4        | `Vote`           |
+//! | 5     | `Follower`       |         |                                                 |          |                  |
+//! | 6+    | `Other`          |         |                                                 |          |                  |
 //!
 //! Reasons 1 to 4 and 8 to 15 have a node. Lists have at most [`MAX_VIPS`] items, and placements are sorted by VIP. A version
 //! is three numbers of 4 bytes. A chunk has 1 to [`CHUNK_BYTES`] bytes and lies within its document, which has 1 to
@@ -67,12 +70,14 @@ use crate::types::{
     Connectivity, MAX_VIPS, NodeId, NotReady, Placement, PlacementReason, PlacementRevision, Placements,
     RoutedVip, Term, VipFault, VipId,
 };
+use crate::verdicts::Verdicts;
 
 const NO_NODE: u8 = 15;
 
 /// The bytes that one VIP can take in a heartbeat: a fault, a placement, a lease request and an acknowledgement.
 const VIP_BYTES: usize = 5 + 6 + 4 + 4;
 const ROUTED_VIP_BYTES: usize = 10;
+const VERDICTS_BYTES: usize = 7;
 const COVERAGE_BYTES: usize = 7;
 pub(super) const MAX_HEARTBEAT_BYTES: usize = 107 + VIP_BYTES * MAX_VIPS;
 // A cluster has at most `MAX_VIPS` VIPs, and a routed one is in no other list. So the longest heartbeat has no routed VIPs.
@@ -165,6 +170,9 @@ pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
         heartbeat.status.routed_vips = reader.list(read_routed_vip)?;
     }
     if !reader.0.is_empty() {
+        heartbeat.status.verdicts = reader.list(read_verdicts)?;
+    }
+    if !reader.0.is_empty() {
         heartbeat.status.coverage = reader.list(read_coverage)?;
     }
     Ok(heartbeat)
@@ -205,24 +213,39 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
         },
         faults: reader.list(|reader| Ok((reader.vip()?, fault(reader.u8()?))))?,
         routed_vips: Vec::new(),
+        verdicts: Vec::new(),
         coverage: Vec::new(),
     })
 }
 
 /// Writes the lists after `ack`, as far as they fit into the datagram. They fit except for moments: during a rolling reload that replaces
-/// VIPs, a heartbeat can list both the old and the new VIPs.
+/// VIPs, a heartbeat can list both the old and the new VIPs. With more than 50 VIPs, verdicts can also displace a part of the coverage.
 fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     fn fitting<T>(list: &[T], start: usize, item_bytes: usize) -> &[T] {
         list.get(..MAX_BODY_BYTES.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
     }
     let routed = fitting(&status.routed_vips, out.len(), ROUTED_VIP_BYTES);
-    let coverage = fitting(&status.coverage, out.len() + 1 + routed.len() * ROUTED_VIP_BYTES, COVERAGE_BYTES);
-    if !routed.is_empty() || !coverage.is_empty() {
+    let start = out.len() + 1 + routed.len() * ROUTED_VIP_BYTES;
+    let verdicts = fitting(&status.verdicts, start, VERDICTS_BYTES);
+    let coverage = fitting(&status.coverage, start + 1 + verdicts.len() * VERDICTS_BYTES, COVERAGE_BYTES);
+    if !routed.is_empty() || !verdicts.is_empty() || !coverage.is_empty() {
         write_list(out, routed, write_routed_vip);
+    }
+    if !verdicts.is_empty() || !coverage.is_empty() {
+        write_list(out, verdicts, write_verdicts);
     }
     if !coverage.is_empty() {
         write_list(out, coverage, write_coverage);
     }
+}
+
+fn write_verdicts(out: &mut Vec<u8>, Verdicts { vip, required, failing, unknown }: Verdicts) {
+    write_vip(out, vip);
+    out.extend([required, failing, unknown]);
+}
+
+fn read_verdicts(reader: &mut Reader<'_>) -> Result<Verdicts> {
+    Ok(Verdicts { vip: reader.vip()?, required: reader.u8()?, failing: reader.u8()?, unknown: reader.u8()? })
 }
 
 fn write_coverage(out: &mut Vec<u8>, Coverage { vip, realservers, deficits }: Coverage) {
@@ -312,6 +335,8 @@ const fn fault_byte(fault: VipFault) -> u8 {
         VipFault::AddressInUse | VipFault::Other => 1,
         VipFault::FailedTooOften => 2,
         VipFault::NotConfigured => 3,
+        VipFault::Monitor => 4,
+        VipFault::Follower => 5,
     }
 }
 
@@ -321,6 +346,8 @@ const fn fault(byte: u8) -> VipFault {
         1 => VipFault::AddressInUse,
         2 => VipFault::FailedTooOften,
         3 => VipFault::NotConfigured,
+        4 => VipFault::Monitor,
+        5 => VipFault::Follower,
         _ => VipFault::Other,
     }
 }

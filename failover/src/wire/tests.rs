@@ -10,7 +10,7 @@ use crate::types::{
     Connectivity, NotReady, Placement, PlacementReason, PlacementRevision, Placements, RoutedVip, Term,
     VipFault,
 };
-use crate::{Coverage, Deficit};
+use crate::{Coverage, Deficit, Verdicts};
 use proptest::prelude::*;
 
 use super::{Body, HEADER_BYTES, Header, Hello, MAX_DATAGRAM, Unverified, WireError, body, encode};
@@ -52,6 +52,7 @@ fn small() -> Heartbeat {
         leader: None,
         lease: Duration::from_secs(2),
         status: NodeStatus {
+            verdicts: Vec::new(),
             coverage: Vec::new(),
             leaving: false,
             not_ready: None,
@@ -295,4 +296,17 @@ fn the_coverage_of_all_vips_fits_beside_their_placements_and_leases() {
     let body = body::write_heartbeat(&heartbeat);
     assert!(body.ends_with(&[0, 0, 0, 7, 0b111, 0, 1]));
     assert_eq!(decode(&malformed::signed(1, &body)), Ok((header(), Body::Message(heartbeat.into()))));
+}
+
+#[test]
+fn the_verdicts_of_all_vips_fit_and_displace_coverage() {
+    let (mut heartbeat, vip) = (with_vips(64, 0), VipId::from_bits(7));
+    heartbeat.status.faults.clear();
+    heartbeat.lease_requests.clear();
+    heartbeat.status.verdicts = vec![Verdicts { vip, required: 1, failing: 2, unknown: 4 }; 64];
+    assert!(body::write_heartbeat(&heartbeat).ends_with(&[0, 0, 0, 7, 1, 2, 4]));
+    heartbeat.status.coverage = vec![Coverage::without_deficits(vip, 1); 64];
+    let read = decode(&malformed::signed(1, &body::write_heartbeat(&heartbeat)));
+    let Ok((_, Body::Message(Message::Heartbeat(read)))) = read else { panic!("{read:?}") };
+    assert_eq!(read.status.verdicts, heartbeat.status.verdicts);
 }

@@ -23,11 +23,11 @@ const HARMLESS: &str = "\
     fallback family fast_interval flags format forward fwmark hello host hosts initdead interface interval ip_forward \
     keepalive limit links listen log lower_threshold masquerade max_body method migration_threshold \
     min_serving monitor multiplier name names netmask no_quorum_policy nodes on on_acquire on_failure on_release one_packet out period \
-    persistent ping pool port preempt_delay prefer protocol realservers record redirects rise role routed scheduler \
+    persistent ping pool port preempt_delay prefer protocol realservers record redirects required rise role routed scheduler \
     send_redirects service services slow_start snat sni source source_nat status stickiness sync tie_break \
     conntrack ftp keep_source notrack source_addresses \
     conn_reuse_mode expire_after expire_nodest_conn expire_quiesced_after prepare_realserver tcp_fin_timeout tcp_timeout udp_timeout \
-    timeout tls to tunnel type unit up_after upper_threshold verify version vip warntime weight withdraw_delay within";
+    timeout tls to tunnel type unit up_after upper_threshold verify version vip warntime weight with withdraw_delay within";
 
 /// Tables whose keys are names chosen by the user, and so cannot be listed in `HARMLESS`.
 const WITH_NAMES: [&str; 1] = ["prefer"];

@@ -7,13 +7,13 @@ use failover::core::{NodeView, View};
 use failover::placement::{Constraints, NodeFacts, Readiness, file_digest, majority_config};
 use failover::{NodeId, NodeState};
 
+use super::connectivity_checks::ConnectivityChecks;
 use crate::cluster::Report;
 
 #[derive(Clone, Debug)]
 pub struct ClusterState {
     pub report: Arc<Report>,
-    /// How many ping hosts are configured.
-    pub ping_hosts: u32,
+    pub checks: ConnectivityChecks,
     /// A node whose failure is simulated when predicting VIP placement.
     pub without: Option<NodeId>,
 }
@@ -58,7 +58,7 @@ impl ClusterState {
     }
 
     fn pings(&self, id: NodeId, node: &NodeView) -> Option<u32> {
-        let known = self.ping_hosts > 0 && self.state(id, node).is_heard();
+        let known = self.checks.count() > 0 && self.state(id, node).is_heard();
         known.then(|| node.status.connectivity.pings.into())
     }
 
@@ -72,6 +72,7 @@ impl ClusterState {
             coverage: &node.status.coverage,
             is_dc: self.view().leader == Some(id),
             faults: &node.status.faults,
+            verdicts: &node.status.verdicts,
             readiness: self.readiness(node, config, owner),
         });
         facts.collect()

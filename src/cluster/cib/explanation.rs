@@ -28,6 +28,9 @@ pub struct CandidateScores {
     pub pings: u8,
     /// 0 if no realservers are up, 1 if fewer than half are up, otherwise 2.
     pub realservers: u8,
+    /// `pings` and `realservers` in words.
+    #[serde(default)]
+    pub reaches: Option<String>,
     /// A number, "always" or "never".
     pub score: String,
     /// The terms whose sum is the score.
@@ -72,7 +75,9 @@ impl fmt::Display for Explanation {
             let vetoed = node.terms.iter().any(|term| term.score == "never");
             why.extend(node.obstacle.iter().filter(|_| !vetoed).map(|it| format!("cannot own it: {it}")));
             why.extend(node.not_ready.iter().map(|it| format!("is not ready: {it}")));
-            let reaches = reached(Connectivity { pings: node.pings, realservers: node.realservers });
+            let reaches = node.reaches.clone().unwrap_or_else(|| {
+                reached(Connectivity { pings: node.pings, realservers: node.realservers })
+            });
             [node.node.clone(), reaches, node.score.clone(), why.join(", ")]
         };
         let head = ["node", "reaches", "score", "why"].map(str::to_owned);

@@ -105,7 +105,10 @@ fn circles(cib: &Cib) -> Vec<Diagnostic> {
         to: &it.first,
         apart: false,
     });
-    let edges: Vec<Edge<'_>> = colocations.chain(orders).collect();
+    let groups = cib.declaration.vips.iter().filter_map(|it| {
+        Some(Edge { place: format!("vip {}", it.name), from: &it.name, to: it.with.as_ref()?, apart: false })
+    });
+    let edges: Vec<Edge<'_>> = colocations.chain(orders).chain(groups).collect();
     let finding = |edge: &Edge<'_>| {
         let Edge { place, from, to, apart } = edge;
         if !apart && reaches(to, from, &edges, |edge| !edge.apart) {
@@ -303,5 +306,6 @@ const ONLINE: NodeFacts<'static> = NodeFacts {
     realservers: 2,
     is_dc: false,
     faults: &[],
+    verdicts: &[],
     readiness: Readiness::Ready,
 };

@@ -1,10 +1,10 @@
 //! Finds the reasons for a predicted placement.
 
-use failover::Score;
 use failover::placement::Readiness;
+use failover::{Score, VipFault};
 
 use super::cluster_state::ClusterState;
-use super::explanation::{CandidateScores, ExplainedTerm, Explanation, reached};
+use super::explanation::{CandidateScores, ExplainedTerm, Explanation};
 use super::simulate::{Candidate, PredictedPlacement};
 use crate::support::format::span;
 
@@ -51,6 +51,7 @@ impl CandidateScores {
             node: candidate.name.clone(),
             pings: candidate.priority.connectivity.pings,
             realservers: candidate.priority.connectivity.realservers,
+            reaches: Some(candidate.reaches.clone()),
             score: text(candidate.priority.score),
             terms: candidate.terms.iter().map(term).collect(),
             obstacle: candidate.obstacle.clone(),
@@ -103,6 +104,9 @@ impl PredictedPlacement {
         let Some(best) = self.then.and_then(|node| self.candidate(node)) else {
             return format!("because no node can own it ({})", obstacles());
         };
+        if let Some(leader) = &self.leader {
+            return format!("because it stays with {leader}");
+        }
         if self.unconnected {
             return "because no node has connectivity, so it does not move".to_owned();
         }
@@ -122,6 +126,15 @@ impl PredictedPlacement {
 fn advantage(best: &Candidate, other: &Candidate) -> String {
     let ((best_name, it), (name, than)) = ((&best.name, best.priority), (&other.name, other.priority));
     let differs_in_reach = it.serves != than.serves && than.readiness > Readiness::Ipvs;
+    if it.fitness != than.fitness && than.fitness.works && !differs_in_reach {
+        return if it.fitness.faulty_followers != than.fitness.faulty_followers {
+            format!("{} on {name}", VipFault::Follower)
+        } else if it.fitness.keeps == than.fitness.keeps {
+            format!("the monitor {} fails on {name}", other.failing.join(" and "))
+        } else {
+            "an owner keeps it while its required monitors pass".to_owned()
+        };
+    }
     if it.readiness != than.readiness && !differs_in_reach {
         return format!("{name} is not ready: {}", than.readiness);
     }
@@ -129,14 +142,17 @@ fn advantage(best: &Candidate, other: &Candidate) -> String {
         return "an operator moved it there".to_owned();
     }
     if differs_in_reach && it.connectivity == than.connectivity {
-        return format!("{name} reaches no ping host");
+        return other.cluster_failure.clone().unwrap_or_else(|| format!("{name} reaches no ping host"));
     }
     if it.services != than.services && !differs_in_reach {
         return format!("{best_name} serves a service that {name} does not");
     }
     if it.connectivity != than.connectivity {
-        let [more, less] = [it, than].map(|priority| reached(priority.connectivity));
-        return format!("{best_name} reaches {more}, and {name} reaches {less}");
+        let failure =
+            other.cluster_failure.clone().filter(|_| it.connectivity.pings > than.connectivity.pings);
+        return failure.unwrap_or_else(|| {
+            format!("{best_name} reaches {}, and {name} reaches {}", best.reaches, other.reaches)
+        });
     }
     if it.has_realservers != than.has_realservers {
         return format!("{best_name} reaches a realserver that {name} does not");

@@ -162,7 +162,7 @@ impl ClusterState {
         }
         refuse_declaration(committed, &cib)?;
         refuse_reservations(committed, &cib)?;
-        let findings = lint(&cib, Some(self.ping_hosts));
+        let findings = lint(&cib, Some(self.checks.count()));
         let (wrong, odd): (Vec<_>, Vec<_>) = findings.into_iter().partition(Diagnostic::is_error);
         if !wrong.is_empty() {
             return Err(ReplaceError::Wrong(wrong.iter().map(ToString::to_string).collect()));

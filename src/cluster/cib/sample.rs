@@ -9,6 +9,7 @@ use failover::message::NodeStatus;
 use failover::{BootTime, Connectivity, NodeId, NodeState, Role, Term, VipId};
 
 use super::ClusterState;
+use super::connectivity_checks::ConnectivityChecks;
 use crate::cluster::Report;
 
 /// A sample cluster document for tests: the VIP `web` prefers node `a`, and the VIP `mail` is on node `b`.
@@ -73,5 +74,5 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         enforcement_error: None,
         left: false,
     };
-    ClusterState { report: Arc::new(report), ping_hosts: 1, without: None }
+    ClusterState { report: Arc::new(report), checks: ConnectivityChecks::pinging(1), without: None }
 }

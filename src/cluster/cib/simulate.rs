@@ -10,6 +10,7 @@ use failover::placement::{Allocation, Constraints, Priority, Readiness, Reason, 
 use failover::{BootTime, NodeId, Score, VipFault, VipId};
 
 use super::cluster_state::ClusterState;
+use super::connectivity_checks::ConnectivityChecks;
 
 const SAME_FILE: &str = "give all directors the same lvsd.toml";
 const FROM_DOCUMENT: &str = "from the document (`lvsd cib query`, `lvsd cib replace`)";
@@ -24,6 +25,8 @@ pub struct PredictedPlacement {
     pub unconnected: bool,
     /// How each node ranks as an owner of the VIP, indexed by node ID.
     pub candidates: Vec<Candidate>,
+    /// The VIP that this VIP stays with.
+    pub(super) leader: Option<String>,
 }
 
 /// How a node ranks as a possible owner of a VIP.
@@ -39,6 +42,12 @@ pub struct Candidate {
     pub obstacle: Option<String>,
     /// Why an operator cannot move the VIP to this node: the node cannot own it, or could not serve clients.
     pub move_error: Option<MoveError>,
+    /// The names of the VIP's monitors that fail on the node.
+    pub(super) failing: Vec<String>,
+    /// The node's connectivity in words.
+    pub(super) reaches: String,
+    /// Why the node may have less connectivity than another, if the cluster has monitors.
+    pub(super) cluster_failure: Option<String>,
 }
 
 /// Why a VIP cannot be moved to a node.
@@ -50,6 +59,23 @@ pub struct MoveError {
 }
 
 impl MoveError {
+    /// Whether the chosen node meets `with` or the VIP's monitors better than the node with this priority.
+    fn unfit(
+        allocation: &Allocation<'_>,
+        Priority { fitness, .. }: Priority,
+        failing: &[String],
+    ) -> Option<Self> {
+        let best = allocation.candidates.get(allocation.node?.index())?.fitness;
+        let why = if fitness.faulty_followers < best.faulty_followers {
+            VipFault::Follower.to_string()
+        } else if fitness.failing_monitors < best.failing_monitors {
+            format!("the monitor {} fails", failing.join(" and "))
+        } else {
+            return None;
+        };
+        Some(Self { why, help: Vec::new() })
+    }
+
     fn not_ready(readiness: Readiness) -> Option<Self> {
         let help = match readiness {
             Readiness::Ready => return None,
@@ -98,11 +124,14 @@ impl ClusterState {
                 let candidates = allocation.candidates.iter().zip(&self.view().nodes);
                 PredictedPlacement {
                     vip: allocation.vip.declared.name.clone(),
+                    leader: allocation.vip.declared.with.clone(),
                     now: allocation.owner,
                     then: allocation.node,
                     unconnected: allocation.unconnected,
                     candidates: candidates
-                        .map(|(priority, node)| Candidate::new(allocation, *priority, node, self.report.at))
+                        .map(|(priority, node)| {
+                            Candidate::new(allocation, *priority, node, &self.checks, self.report.at)
+                        })
                         .collect(),
                 }
             },
@@ -169,7 +198,13 @@ impl PredictedPlacement {
 }
 
 impl Candidate {
-    fn new(allocation: &Allocation<'_>, priority: Priority, node: &NodeView, now: BootTime) -> Self {
+    fn new(
+        allocation: &Allocation<'_>,
+        priority: Priority,
+        node: &NodeView,
+        checks: &ConnectivityChecks,
+        now: BootTime,
+    ) -> Self {
         let name = &node.name;
         let vip = &allocation.vip.declared.name;
         let terms: Vec<ScoreTerm<'_>> = allocation.terms(priority.node.0).collect();
@@ -178,20 +213,44 @@ impl Candidate {
             [] => "the sum of its scores is \"never\"".to_owned(),
             vetoes => vetoes.iter().map(|veto| words(veto)).collect::<Vec<_>>().join(", "),
         };
+        let failing = terms.iter().filter_map(|term| match term.reason {
+            Reason::MonitorFails { name, .. } => Some(name.to_owned()),
+            _ => None,
+        });
+        let failing: Vec<_> = failing.collect();
+        let cluster_failure = checks.failure(name);
         let other_serves = allocation.candidates.iter().any(|it| it.is_eligible() && it.serves);
         let (obstacle, move_error) = if priority.is_eligible() {
             let unconnected = (other_serves && !priority.serves).then(|| MoveError {
-                why: "it reaches no realserver or no ping host".to_owned(),
+                why: cluster_failure
+                    .clone()
+                    .filter(|_| node.status.connectivity.pings == 0)
+                    .unwrap_or_else(|| "it reaches no realserver or no ping host".to_owned()),
                 help: Vec::new(),
             });
-            (None, MoveError::not_ready(priority.readiness).or(unconnected))
+            (
+                None,
+                MoveError::not_ready(priority.readiness)
+                    .or(unconnected)
+                    .or_else(|| MoveError::unfit(allocation, priority, &failing)),
+            )
         } else {
             let help = vetoes.iter().filter_map(|veto| remedy(vip, name, veto.reason)).collect();
             (Some(why(|veto| veto.to_string())), Some(MoveError { why: why(sentence), help }))
         };
         let terms = terms.iter().map(|term| (term.to_string(), term.score)).collect();
         let trusted_in = node.distrusted_until.map(|until| until.since(now));
-        Self { name: name.to_owned(), priority, trusted_in, terms, obstacle, move_error }
+        Self {
+            name: name.to_owned(),
+            priority,
+            trusted_in,
+            terms,
+            obstacle,
+            move_error,
+            failing,
+            reaches: checks.reached(priority.connectivity),
+            cluster_failure,
+        }
     }
 
     /// Why the node gets the VIP only if no other can own it.
@@ -234,7 +293,12 @@ fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
             format!("find out why {first} has no owner, or remove order {id} {FROM_DOCUMENT}")
         }
         Reason::Fault(VipFault::NotConfigured) | Reason::Undeclared => SAME_FILE.to_owned(),
-        Reason::Fault(VipFault::LinkDown | VipFault::AddressInUse | VipFault::Other)
+        Reason::Follows { leader } => format!("move {leader} there"),
+        Reason::MonitorFails { .. } | Reason::Fault(VipFault::Monitor) => {
+            format!("`lvsd explain vip {vip}` on {node} shows the last check")
+        }
+        Reason::Fault(VipFault::LinkDown | VipFault::AddressInUse | VipFault::Follower | VipFault::Other)
+        | Reason::NoResult { .. }
         | Reason::Witness
         | Reason::Left
         | Reason::Offline

@@ -45,7 +45,7 @@ impl ClusterMember {
 
     /// The current CIB and state of the cluster.
     pub(in crate::director) fn cluster_state(&self) -> ClusterState {
-        ClusterState { report: self.report(), ping_hosts: self.connectivity_checks, without: None }
+        ClusterState { report: self.report(), checks: self.connectivity_checks.clone(), without: None }
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
-use crate::cluster::cib::ClusterState;
+use crate::cluster::cib::{ClusterState, ConnectivityChecks};
 use crate::cluster::{Proposer, Report, sync};
 use crate::support::object::Object;
 
@@ -46,8 +46,7 @@ pub(in crate::director) struct PendingCommand {
     me: Option<NodeId>,
     report: watch::Receiver<Arc<Report>>,
     sync: watch::Receiver<Arc<sync::Report>>,
-    /// The number of configured ping hosts.
-    ping_hosts: u32,
+    checks: ConnectivityChecks,
     /// How long the operator's command waits to take effect in the cluster.
     timeout: Duration,
 }
@@ -104,6 +103,13 @@ impl ClusterMember {
         let vip = self.vip_name(vip)?;
         let (state, names) = (self.cluster_state(), &self.handle.names);
         let nowhere = |node: String, why| RequestError::Nowhere { vip: vip.clone(), node, why };
+        let leader = state.committed().declaration.leader_of(&vip);
+        if leader != vip && !matches!(target, MoveTarget::Anywhere) {
+            return Err(nowhere(
+                "another node".to_owned(),
+                format!("it stays with {leader}; `lvsd vip move {leader}` moves both"),
+            ));
+        }
         let to = match target {
             MoveTarget::Anywhere => None,
             MoveTarget::Node(node) => {
@@ -162,7 +168,7 @@ impl ClusterMember {
             me: self.me,
             report: self.handle.report.clone(),
             sync: self.handle.sync.report.clone(),
-            ping_hosts: self.cluster_state().ping_hosts,
+            checks: self.connectivity_checks.clone(),
             timeout: TIMEOUT,
         }
     }
@@ -218,7 +224,7 @@ impl PendingCommand {
             }
         }
         self.proposer.edit(&self.change).await?;
-        let Self { effect, names, me, report, sync, ping_hosts, timeout: limit, .. } = &mut self;
+        let Self { effect, names, me, report, sync, checks, timeout: limit, .. } = &mut self;
         let reached = async {
             let report = report.wait_for(|report| effect.is_reached(&report.view, *me)).await;
             report.map(|report| Arc::clone(&report))
@@ -233,8 +239,8 @@ impl PendingCommand {
                     && let Some(connections) = moved_connections(sync, vip, start, deadline).await
                 {
                     let vip = match effect {
-                        ExpectedEffect::Standby { .. } => format!("{}: ", names.vip(vip)),
-                        _ => String::new(),
+                        ExpectedEffect::Move { vip: name, .. } if VipId::of(name) == vip => String::new(),
+                        _ => format!("{}: ", names.vip(vip)),
                     };
                     result = format!("{result}; {vip}{connections}");
                 }
@@ -245,7 +251,7 @@ impl PendingCommand {
             return Ok(format!("{}: {result}; it took {seconds:.2} s", effect.object(names)));
         }
         let state =
-            ClusterState { report: Arc::clone(&report.borrow()), ping_hosts: *ping_hosts, without: None };
+            ClusterState { report: Arc::clone(&report.borrow()), checks: checks.clone(), without: None };
         Err(RequestError::Pending { object: effect.object(names), why: effect.obstacle(names, &state, *me) })
     }
 }
@@ -284,7 +290,11 @@ impl ExpectedEffect {
     /// The VIPs that the operator's command moves, each with its current owner.
     fn moving(&self, view: &View) -> Vec<(VipId, NodeId)> {
         let leaves = |vip: VipId, owner: NodeId| match self {
-            Self::Move { vip: name, to } => vip == VipId::of(name) && *to != Some(owner),
+            Self::Move { vip: name, to } => {
+                *to != Some(owner)
+                    && (vip == VipId::of(name)
+                        || view.document.cib().declaration.group_of(name).any(|it| VipId::of(it) == vip))
+            }
             Self::Standby { node, standby } => *standby && *node == owner,
             Self::CleanUp { .. } => false,
         };
@@ -358,7 +368,7 @@ impl ExpectedEffect {
                     Some(node) => format!("on {}", names.node(node)),
                     None => "without an owner".to_owned(),
                 };
-                let reason = known.and_then(|vip| vip.reason).map(|reason| names.reason(reason));
+                let reason = known.and_then(|vip| vip.reason).map(|reason| names.reason(id, reason));
                 format!("released; it is {place} ({})", reason.as_deref().unwrap_or("not placed yet"))
             }
         }

@@ -96,7 +96,7 @@ impl Maintenance {
         self.proposer.committed().cib().reservations.get(&self.vip).cloned()
     }
 
-    /// Replaces the CIB entry that reserves a VIP for one node, unless another command has changed it.
+    /// Replaces the CIB entries that reserve a VIP and its group for one node, unless another command has changed them.
     async fn replace(
         &mut self,
         before: Option<Reservation>,
@@ -104,9 +104,12 @@ impl Maintenance {
     ) -> Result<Version, RequestError> {
         let (vip, new) = (self.vip.clone(), after.clone());
         let change = move |cib: &mut Cib| {
-            if cib.reservations.get(&vip) == before.as_ref() {
-                cib.reservations.remove(&vip);
-                cib.reservations.extend(new.iter().map(|it| (vip.clone(), it.clone())));
+            let group = cib.declaration.group_of(&vip).filter(|it| *it != vip);
+            for vip in group.chain([vip.as_str()]) {
+                if cib.reservations.get(vip) == before.as_ref() {
+                    cib.reservations.remove(vip);
+                    cib.reservations.extend(new.iter().map(|it| (vip.to_owned(), it.clone())));
+                }
             }
         };
         let version = self.proposer.edit(change).await?;

@@ -45,6 +45,8 @@ impl ClusterMember {
             self.routes.elsewhere.get(&id).filter(|_| !is_here)?.keys().next().copied()
         };
         let colocations = view.document.cib().colocations().filter(|(_, it)| it.score == Score::INFINITY);
+        let groups = config.vips.iter().filter_map(|it| Some((it.name.as_str(), it.with.as_ref()?.as_str())));
+        let colocated = colocations.map(|(_, it)| (it.vip.as_str(), it.with.as_str())).chain(groups);
         Some(DirectorSet {
             me,
             peers: view
@@ -59,7 +61,7 @@ impl ClusterMember {
                 .map(|vip| view.vip(VipId::of(vip.name.as_str())).is_some_and(is_pinned))
                 .collect(),
             advertisers: config.routed_vips.iter().map(advertiser).collect(),
-            colocated: colocations.map(|(_, it)| (VipId::of(&it.vip), VipId::of(&it.with))).collect(),
+            colocated: colocated.map(|(vip, with)| (VipId::of(vip), VipId::of(with))).collect(),
         })
     }
 

@@ -97,6 +97,13 @@ impl Realservers {
                     (kind, effect(before, self.health.realserver(service, realserver)))
                 }
                 (_, Health::Up) if change.from == Health::Unknown => continue,
+                (Key::VipMonitor { .. }, Health::Up) => (Kind::VipMonitorPassed, "up"),
+                // A required monitor fails at each start of a database's replica, which deserves no alert.
+                (Key::VipMonitor { required, .. }, Health::Down)
+                    if !required || change.from == Health::Up =>
+                {
+                    (Kind::VipMonitorFailed, "down")
+                }
                 (_, Health::Up) => (Kind::ConnectivityChanged, "up"),
                 (_, Health::Down) => (Kind::ConnectivityChanged, "down"),
             };

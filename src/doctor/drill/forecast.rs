@@ -31,13 +31,13 @@ pub(crate) fn obstacle(config: &Config, cib: &Cib, name: &str) -> Option<String>
 }
 
 fn follows(cib: &Cib, gateway: &str, vip: &str) -> bool {
-    cib.colocations().any(|(_, it)| it.vip == gateway && it.with == vip && it.score == Score::INFINITY)
+    cib.declaration.group_of(vip).any(|it| it == gateway)
+        || cib.colocations().any(|(_, it)| it.vip == gateway && it.with == vip && it.score == Score::INFINITY)
 }
 
 fn gateway_stays(service: &VirtualService, gateway: &Vip, vip: &str) -> String {
     format!(
-        "the realservers of {} answer through vip {1}, which would stay behind; the document needs a [[colocation]] with \
-         vip = \"{1}\", with = \"{vip}\" and score = \"always\"",
+        "the realservers of {} answer through vip {1}, which would stay behind; add with = \"{vip}\" to the [[vip]] {1} in lvsd.toml",
         service.name, gateway.name
     )
 }

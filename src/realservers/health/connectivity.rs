@@ -90,7 +90,7 @@ impl HealthTracker {
                     unknown |= *health == Health::Unknown;
                 }
                 Key::Monitor(..) => known_monitors += usize::from(*health != Health::Unknown),
-                Key::Ping(_) | Key::Draining(..) => {}
+                Key::Ping(_) | Key::Draining(..) | Key::VipMonitor { .. } => {}
             }
         }
         unknown |= known_monitors < cluster.map_or(0, |cluster| cluster.monitors.len());

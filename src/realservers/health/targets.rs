@@ -10,7 +10,9 @@ use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
 use ipvs::{Endpoint, Protocol};
 
 use super::HealthTracker;
-use crate::config::{Cluster, Config, Dependency, Name, Realserver, VirtualService};
+use crate::config::{
+    Cluster, Config, Dependency, Name, Realserver, Vip, VipMonitor, VirtualService, describe_monitor,
+};
 use crate::support::object::Object;
 
 /// Identifies the target of a health check.
@@ -24,6 +26,8 @@ pub enum Key {
     Ping(IpAddr),
     /// A monitor of `[cluster]` by its position, with a description.
     Monitor(usize, String),
+    /// A monitor of a VIP. The description names both.
+    VipMonitor { position: u8, required: bool, description: Box<str> },
 }
 
 /// Each realserver's monitors of the forwarding path through the VIP. They replace the configured monitors with `via = "vip"`.
@@ -33,7 +37,7 @@ impl Key {
     pub(super) const fn service(&self) -> Option<&Name> {
         match self {
             Self::Realserver(service, _) | Self::Draining(service, _) => Some(service),
-            Self::Ping(_) | Self::Monitor(..) => None,
+            Self::Ping(_) | Self::Monitor(..) | Self::VipMonitor { .. } => None,
         }
     }
 
@@ -43,27 +47,29 @@ impl Key {
             Self::Draining(service, endpoint) => Object::Member(service.to_string(), endpoint.to_string()),
             Self::Ping(address) => Object::Named(format!("ping {address}")),
             Self::Monitor(_, description) => Object::Named(description.clone()),
+            Self::VipMonitor { description, .. } => Object::Named(description.to_string()),
         }
     }
 }
 
 /// The monitors of `[cluster]`, which check this director.
 fn director_monitors(cluster: &Cluster) -> impl Iterator<Item = (Key, &Arc<Monitor>)> {
-    cluster.monitors.iter().enumerate().map(|(index, monitor)| {
-        let description = match (&monitor.check, monitor.address, monitor.port) {
-            // Omit the program's arguments, which may contain secrets.
-            (Check::Exec(exec), ..) => exec.program.display().to_string(),
-            (check @ (Check::Process(name) | Check::Systemd(name)), ..) => format!("{} {name}", check.name()),
-            (check, Some(address), Some(port)) => {
-                format!("{} {}", check.name(), SocketAddr::new(address, port))
-            }
-            (check, address, _) => format!("{} {}", check.name(), address.unwrap_or(THIS_DIRECTOR.ip())),
-        };
-        (Key::Monitor(index, description), monitor)
+    cluster
+        .monitors
+        .iter()
+        .enumerate()
+        .map(|(index, monitor)| (Key::Monitor(index, describe_monitor(monitor)), monitor))
+}
+
+/// The monitors of a VIP, which check this director.
+pub fn vip_monitors(vip: &Vip) -> impl Iterator<Item = (Key, &VipMonitor)> {
+    (0..).zip(&vip.monitors).map(|(position, it)| {
+        let description = format!("monitor {} of vip {}", it.name(), vip.name).into();
+        (Key::VipMonitor { position, required: it.required, description }, it)
     })
 }
 
-/// The target address for cluster monitors without an `address`.
+/// The target address for a director's monitors without an `address`.
 const THIS_DIRECTOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// The monitors of a realserver: its own, or the service's.
@@ -131,7 +137,9 @@ pub fn targets(config: &Config, health: &HealthTracker, paths: &PathMonitors) ->
     let host =
         |address| (Key::Ping(address), Target::new(SocketAddr::new(address, 0), vec![Arc::clone(&ping)]));
     targets.extend(hosts.into_iter().map(host));
-    let monitors = config.cluster.iter().flat_map(director_monitors);
+    let of_vips = config.vips.iter().filter(|_| !config.is_witness).flat_map(vip_monitors);
+    let monitors =
+        config.cluster.iter().flat_map(director_monitors).chain(of_vips.map(|(key, it)| (key, &it.monitor)));
     targets
         .extend(monitors.map(|(key, monitor)| (key, Target::new(THIS_DIRECTOR, vec![Arc::clone(monitor)]))));
     for (key, target) in &mut targets {

@@ -19,7 +19,7 @@ pub struct DirectorSet {
     pub pinned: Vec<bool>,
     /// For each routed VIP that this director does not advertise, the first director that does.
     pub advertisers: Vec<Option<NodeId>>,
-    /// The pairs of VIPs that a colocation always keeps together.
+    /// The pairs of VIPs that `with` or a colocation always keeps together.
     pub colocated: Vec<(VipId, VipId)>,
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use failover::cib::{Digest, DocumentId, Time};
 use failover::core::{self, Missing, NodeView, VipView};
 use failover::placement::{Readiness, file_digest};
-use failover::{BootTime, LinkId, NodeId, NodeState, Role, VipId};
+use failover::{BootTime, LinkId, NodeId, NodeState, Role, Verdicts, VipId};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
@@ -19,7 +19,7 @@ use crate::status::cluster::{
     Announced, Cib, Cluster, LeaseState, Link, LinkState, Node, PlannedMove, Sync, SyncDirection, SyncState,
 };
 use crate::status::summary::{Summary, Traffic};
-use crate::status::{Awaited, Vip};
+use crate::status::{Awaited, Vip, VipMonitor};
 
 pub(crate) struct ClusterSnapshot<'a> {
     pub(crate) names: &'a Names,
@@ -102,8 +102,36 @@ impl ClusterSnapshot<'_> {
             announced: announced.map(|(_, announced)| self::announced(announced)),
             moves_total: self.history.changes(Subject::Vip(id)),
             last_move: self.last_move(id),
+            with: vip.with.as_ref().map(ToString::to_string),
+            monitors: self.monitors(id, vip),
             ..Vip::default()
         }
+    }
+
+    fn monitors(&self, id: VipId, vip: &config::Vip) -> Vec<VipMonitor> {
+        let view = &self.report.view;
+        let file = |node: &NodeView| file_digest(node.status.config_digest);
+        let nodes = |position, set: fn(&Verdicts) -> u8| {
+            // In another file, the same position can belong to another monitor.
+            let alike = view
+                .nodes
+                .iter()
+                .filter(|node| node.state.is_heard() && view.node(self.me).map(file) == Some(file(node)));
+            let is_listed =
+                |it: &Verdicts| it.vip == id && Verdicts::positions(set(it)).any(|it| it == position);
+            alike
+                .filter(|node| node.status.verdicts.iter().any(is_listed))
+                .map(|node| node.name.clone())
+                .collect()
+        };
+        let monitors = vip.monitors.iter().enumerate().map(|(position, it)| VipMonitor {
+            name: it.name(),
+            required: it.required,
+            passes_on: nodes(position, |it| !(it.failing | it.unknown)),
+            fails_on: nodes(position, |it| it.failing),
+            last_check: None,
+        });
+        monitors.collect()
     }
 
     fn last_move(&self, vip: VipId) -> Option<PlannedMove> {
@@ -169,21 +197,30 @@ impl ClusterSnapshot<'_> {
     /// Why the other nodes cannot take over a VIP from its owner.
     fn obstacles(&self, vip: &config::Vip, owner: Option<NodeId>) -> BTreeMap<String, String> {
         let nodes = self.report.view.nodes().map(|(id, _)| id);
-        let takeover = self.takeovers.iter().find(|takeover| takeover.vip == vip.name.as_str());
+        // The prediction for a follower excludes all nodes but the next owner of its leader, although others could take the group over.
+        let deciding = vip.with.as_ref().filter(|_| owner.is_some()).unwrap_or(&vip.name);
+        let takeover = self.takeovers.iter().find(|takeover| takeover.vip == deciding.as_str());
+        let id = VipId::of(vip.name.as_str());
+        let fault = |node| {
+            let mut faults = self.report.view.node(node).filter(|_| vip.with.is_some())?.status.faults.iter();
+            faults.find(|(vip, _)| *vip == id).map(|(_, fault)| fault.to_string())
+        };
         let obstacle = |node| match takeover {
             Some(takeover) if takeover.now == Some(node) => None,
             Some(takeover) => Some(takeover.candidate(node)?.move_error.as_ref()?.why.clone()),
             None => Some("the active document does not declare it".to_owned()),
         };
         let others = nodes.filter(|node| Some(*node) != owner);
-        others.filter_map(|node| Some((self.names.node(node), obstacle(node)?))).collect()
+        others
+            .filter_map(|node| Some((self.names.node(node), obstacle(node).or_else(|| fault(node))?)))
+            .collect()
     }
 
     fn reason(&self, seen: Option<&VipView>, mine: bool) -> String {
-        match seen.and_then(|seen| seen.reason) {
+        match seen.and_then(|seen| Some((seen.id, seen.reason?))) {
             _ if !self.report.view.quorate && !mine => "no quorum, so the owner is unknown".to_owned(),
             None => "not placed yet".to_owned(),
-            Some(cause) => self.names.reason(cause),
+            Some((vip, cause)) => self.names.reason(vip, cause),
         }
     }
 

@@ -5,6 +5,7 @@ mod cluster;
 mod local;
 mod owners;
 mod routed_vips;
+mod vip_monitors;
 
 use std::cmp::Reverse;
 use std::mem::Discriminant;
@@ -41,6 +42,9 @@ enum Kind {
     NotReady,
     /// A fault that keeps a node from owning VIPs, identified by its reason and not by the affected VIPs.
     Fault(String),
+    /// A monitor of a VIP, by its position.
+    Monitor(usize),
+    EarlierRelease,
     Unmanaged,
     Reserved,
     Interface,
@@ -71,6 +75,7 @@ pub(super) fn find(
         Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),
         None => list.standalone_vips(&status.vips, snapshot.kernel),
     }
+    list.vip_monitors(snapshot, status);
     list.overflows(snapshot);
     list.shortage(snapshot);
     list.routing_problems(snapshot.routing_problems);

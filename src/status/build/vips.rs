@@ -6,6 +6,7 @@ use super::routed_vip::{ClusterView, Route, routed_vip};
 use super::snapshot::Snapshot;
 use crate::config;
 use crate::kernel::{ADVERTISED_INTERFACE, InterfaceAddress, mac_text};
+use crate::realservers::health::vip_monitors;
 use crate::reconcile::routed_vips::{self, RouteInputs};
 use crate::status::cluster::{Conflict, LeaseState};
 use crate::status::{RouteState, RoutedVip, Snat, Vip};
@@ -15,6 +16,10 @@ impl Snapshot<'_> {
         let vips = zip(&self.config.vips, &self.nat_rules).map(|(vip, (rules, active))| {
             let mut status = self.cluster.as_ref().map_or_else(|| self.standalone_vip(vip), |it| it.vip(vip));
             status.snat = (!rules.is_empty()).then(|| Snat { rules: rules.clone(), active: *active });
+            for (monitor, (key, _)) in zip(&mut status.monitors, vip_monitors(vip)) {
+                let last = self.targets.get(&key).and_then(|it| it.last_check.as_ref());
+                monitor.last_check = last.map(|it| format!("{} {}", it.outcome.code, it.outcome.detail));
+            }
             for address in vip.addresses.iter().map(ipnet::IpNet::addr) {
                 let conflict = |(mac, at)| Conflict { address: address.to_string(), mac: mac_text(mac), at };
                 status.conflicts.extend(self.conflicts.current(address, self.now).map(conflict));

@@ -8,6 +8,7 @@ use regex::Regex;
 use serde_json::Value;
 
 use super::sync::raise_file_limit;
+use super::vip_monitors::{monitor, program, until_printed};
 use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
 use crate::harness::constant_rate::ConstantRateClient;
@@ -15,7 +16,7 @@ use crate::harness::director::{LVSD, release_program};
 use crate::harness::guarantee::guarantee;
 use crate::harness::held::{Connections, Server};
 use crate::harness::three_directors::{
-    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets,
+    CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
 };
 use crate::harness::wait::until;
 use crate::repetitions;
@@ -230,4 +231,25 @@ fn upgrade_and_downgrade(release: &Release) {
         }
     }
     (0..NAMES.len()).for_each(|index| stop(&mut cluster, index));
+}
+
+#[test]
+fn a_required_monitor_works_beside_a_witness_that_awaits_its_upgrade() {
+    let mut cluster = ThreeDirectors::with_realservers(0);
+    let primary = program(&cluster, 1, 80);
+    let former = with_witness() + VIPS;
+    cluster.prepare(3, &(former.clone() + &monitor(80, "required = true")));
+    cluster.directors[2].install(&release_program("4222e03"));
+    cluster.directors[2].write(&former);
+    cluster.launch();
+    cluster.until_owner(1);
+    until_printed(&cluster, 0, "status", "a node has an earlier version of lvsd");
+    drop(primary);
+    let _primary = program(&cluster, 0, 80);
+    cluster.until_owner(0);
+    // This change needs the witness to accept the document.
+    cluster.stop(1, Signal::SIGTERM);
+    until("the document is changed", || {
+        cluster.directors[0].lvsd(["node", "standby", NAMES[1]]).status.success()
+    });
 }

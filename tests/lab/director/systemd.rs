@@ -93,8 +93,44 @@ fn the_units_start_restart_reload_and_stop_lvsd() {
     run("systemctl stop lvsd").unwrap();
     assert_eq!(main_pid(), None);
     assert_eq!(table(), reloaded, "the kernel must keep the services");
+    monitors_see_other_units();
     units_of_releases_start_programs();
     become_witness();
+}
+
+/// The sandbox lets the monitors of VIPs see a unit, and the process of another user.
+fn monitors_see_other_units() {
+    let node = run("uname -n").unwrap();
+    let cluster = format!(
+        "[cluster]\nname = 'web'\nno_quorum_policy = 'ignore'\n\
+         nodes = [{{ name = 'other', links = ['127.0.0.2'] }}, {{ name = '{node}', links = ['127.0.0.1'] }}]\n"
+    );
+    let vips = [(1, "type = 'process', name = 'lab-proxy'"), (2, "type = 'systemd', unit = 'lab-proxy'")]
+        .map(|(number, keys)| {
+            format!(
+                "[[vip]]\nname = 'v{number}'\naddresses = ['198.51.100.{number}/32']\ninterface = 'unit0'\n\
+             monitor = {{ {keys}, required = true, interval = '1s' }}\n"
+            )
+        });
+    fs::write(FILE_PATH, cluster + FILE + &vips.concat()).unwrap();
+    write_keys();
+    fs::copy("/bin/sleep", "/usr/sbin/lab-proxy").unwrap();
+    fs::write(
+        "/etc/systemd/system/lab-proxy.service",
+        "[Service]\nUser=daemon\nExecStart=/usr/sbin/lab-proxy 1h\n",
+    )
+    .unwrap();
+    run("systemctl start lab-proxy lvsd").unwrap();
+    let owned = || run("ip address show unit0").unwrap().matches("198.51.100.").count();
+    until("both monitors pass", || owned() == 2);
+    run("systemctl stop lab-proxy").unwrap();
+    until("both monitors fail", || owned() == 0);
+    run("systemctl stop lvsd").unwrap();
+}
+
+fn write_keys() {
+    fs::write(KEYS_PATH, "auth 1\n1 sha256 the laboratory's own secret\n").unwrap();
+    fs::set_permissions(KEYS_PATH, Permissions::from_mode(0o600)).unwrap();
 }
 
 /// Units in `/etc/systemd/system` stay there when lvsd is upgraded.
@@ -134,9 +170,8 @@ fn become_witness() {
          {{ name = '{node}', links = ['127.0.0.1'], role = 'witness' }},\n]\n"
     );
     fs::write(FILE_PATH, cluster + FILE).unwrap();
-    fs::write(KEYS_PATH, "auth 1\n1 sha256 the laboratory's own secret\n").unwrap();
+    write_keys();
     run("useradd --system _lvsd-witness").unwrap();
-    run(&format!("chmod 600 {KEYS_PATH}")).unwrap();
     run(&format!("chown _lvsd-witness {KEYS_PATH}")).unwrap();
 
     run("lvsd check").expect("root accepts the keys of a witness");

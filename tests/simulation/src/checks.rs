@@ -11,6 +11,7 @@ use failover::{
     Score, Term, VipId,
 };
 
+use crate::monitors;
 use crate::node::Node;
 use crate::setup;
 use crate::world::Datagram;
@@ -49,6 +50,7 @@ pub(crate) fn is_ready(view: &View, dc: NodeId, id: NodeId, vip: VipId) -> bool 
         && node.status.peers_heard.len() >= view.needed
         && node.status.not_ready.is_none()
         && node.status.faults.is_empty()
+        && monitors::are_met(vip, &node.status.verdicts)
         && node.status.connectivity.serves()
         && preference > Score::NEG_INFINITY
         && !cib.failures.contains_key(&(vip.name.clone(), node.name.clone()))
@@ -328,6 +330,7 @@ impl Checks {
         message: &Heartbeat,
         view: &View,
     ) -> Result<(), Violation> {
+        monitors::check_group(view, &message.placements)?;
         for grant in &message.placements.vips {
             let Some(owner) = grant.owner else { continue };
             let vip = grant.vip;
@@ -346,6 +349,7 @@ impl Checks {
                 && matches!(grant.reason, PlacementReason::Preferred | PlacementReason::Connectivity(_))
                 && !self.unsafe_policy
             {
+                monitors::check_move(view, vip, grant.reason)?;
                 self.moves(id, vip, owner, from, view)?;
             }
             let was_placed = self.nodes.iter().any(|history| history.table.owner(vip) == Some(owner));

@@ -10,6 +10,7 @@ use failover::{Connectivity, NodeId, NodeSet, NotReady, Role, Score, VipFault, V
 
 use crate::checks::Violation;
 use crate::maintenance;
+use crate::monitors;
 use crate::scenario::{Kind, REACH};
 use crate::setup;
 use crate::world::{Occurrence, World};
@@ -120,6 +121,7 @@ fn any_vip_name(world: &mut World) -> String {
 
 fn any_fault(world: &mut World, id: u64) -> Fault {
     let node = any(world);
+    world.ids().for_each(|node| monitors::change(world, node));
     match world.random.below(34) {
         0 | 1 => {
             world.crash(node, false);
@@ -306,6 +308,7 @@ fn leave(world: &mut World, node: NodeId) -> Fault {
 /// Changes the configuration. Nodes reload it one after the other.
 fn new_config(world: &mut World) -> Fault {
     world.config.declaration.vips = setup::vips(&mut world.random, world.nodes.len(), true);
+    monitors::declare(world);
     if world.random.once_in(2) {
         world.config.deadtime = world.config.warntime * 2 * world.random.pick(&[3, 4, 5]) / 4;
         let longest = world.config.deadtime;
@@ -409,6 +412,7 @@ pub(crate) fn end_all(world: &mut World) -> Result<(), Violation> {
         end(world, &Fault::BrokenInterface(node))?;
         end(world, &Fault::OldRelease(node))?;
         world.after(Duration::ZERO, Occurrence::Reload(node));
+        monitors::change(world, node);
         end(world, &Fault::NoCarrier(node))?;
         end(world, &Fault::Connectivity(node))?;
         world.node_mut(node).not_ready = world.random.once_in(4).then_some(NotReady::Ipvs);
@@ -434,5 +438,6 @@ pub(crate) fn can_own(world: &World, id: NodeId, vip: VipId) -> bool {
     let name = setup::name(id.index());
     let preference = vip.and_then(|vip| vip.prefer.get(&name)).copied().unwrap_or_default();
     let director = world.config.role(id) == Role::Director;
-    director && !is_standby(world, id) && !node.had_fault && preference > Score::NEG_INFINITY
+    let is_fit = vip.is_none_or(|vip| monitors::are_met(vip, &node.local_status.verdicts));
+    director && is_fit && !is_standby(world, id) && !node.had_fault && preference > Score::NEG_INFINITY
 }

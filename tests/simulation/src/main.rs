@@ -9,6 +9,7 @@ mod checks;
 mod clock;
 mod faults;
 mod maintenance;
+mod monitors;
 mod network;
 mod node;
 mod random;

@@ -8,6 +8,7 @@ use failover::{Connectivity, NodeId, NodeState, Term, VipId};
 use crate::checks::{Violation, ensure, is_ready};
 use crate::faults::{self, Fault};
 use crate::maintenance;
+use crate::monitors;
 use crate::world::{ADD_LIMIT, Occurrence, World};
 
 /// The connectivity of a node without faults.
@@ -277,11 +278,13 @@ pub(crate) fn settled(world: &World) -> Result<Settled, String> {
     Ok(Settled { leader, term, owners, document })
 }
 
-/// Checks I18: no ready node serves all services of a VIP's owner and one more, unless an operator has moved the VIP.
+/// Checks I18: no ready node serves all services of a VIP's owner and one more, unless an operator or a required monitor holds the VIP.
 fn check_services(world: &World, settled: &Settled) -> Result<(), Violation> {
     let dc = world.node(settled.leader);
     let Some(view) = dc.process.as_ref().map(|it| it.core.view(dc.now(world.now))) else { return Ok(()) };
-    for vip in view.vips.iter().filter(|vip| vip.moved_to != vip.owner) {
+    for vip in
+        view.vips.iter().filter(|vip| vip.moved_to != vip.owner && !monitors::is_required(&view, vip.id))
+    {
         let Some(owner) = vip.owner else { continue };
         for other in world.ids().filter(|it| is_ready(&view, settled.leader, *it, vip.id)) {
             let [here, there] = [owner, other].map(|it| world.node(it).unserved);

@@ -9,6 +9,7 @@ use failover::{Guard, NoQuorumPolicy, NodeId, Role, Score};
 
 use crate::attacker::Attacker;
 use crate::clock::Clock;
+use crate::monitors;
 use crate::network::Network;
 use crate::node::{Disk, Node};
 use crate::random::Random;
@@ -40,6 +41,9 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
     };
     let fault_period = random.time(config.deadtime * deadtimes.start..config.deadtime * deadtimes.end);
     let mut world = World::new(config, nodes, network, attacker, random.clone());
+    if kind == Kind::AllFaults && seed % 8 == 7 {
+        monitors::set_up(&mut world);
+    }
     world.without = without;
     world.nodes.iter_mut().for_each(|node| node.enforces_leases = without != Some(Guard::KernelLease));
     world.checks.hold_off = without != Some(Guard::HoldOff);
@@ -100,6 +104,7 @@ pub(crate) fn vips(random: &mut Random, nodes: usize, never: bool) -> Vec<Resour
         migration_threshold: 3,
         failure_timeout: Duration::from_secs(600),
         preempt_delay: Duration::ZERO,
+        ..Resource::default()
     };
     (1..=count).map(vip).collect()
 }

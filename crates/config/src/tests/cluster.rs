@@ -445,3 +445,50 @@ fn a_director_that_is_a_realserver_needs_direct_routing() {
         );
     }
 }
+
+/// A file with the VIPs `a` and `b`, which have these further keys, and the routed VIP `r`.
+fn two_vips(a: &str, b: &str) -> String {
+    let vip = |name, host| {
+        format!("[[vip]]\nname = '{name}'\naddresses = ['192.0.2.{host}/24']\ninterface = 'eth0'")
+    };
+    let routed = "[[vip]]\nname = 'r'\naddresses = ['203.0.113.1']\nrouted = true";
+    file(&format!("{NODES}\n{}\n{a}\n{}\n{b}\n{routed}", vip('a', 1), vip('b', 2)))
+}
+
+#[test]
+fn a_witness_declares_the_same_monitors_and_groups_as_a_director() {
+    let monitors = "monitor = [{ type = 'process', name = 'db', required = true }, { type = 'exec', command = ['/bin/true', 'x'] }]";
+    let config = parse(&two_vips("with = 'b'", monitors)).unwrap();
+    let declared = |config: &Config| config.cluster.as_ref().unwrap().declares(&config.vips);
+    let document = Document::write(&Cib { declaration: declared(&config), ..Cib::default() }).unwrap();
+    assert_eq!(document.cib().declaration, declared(&config.for_witness()));
+    let monitors =
+        r#"monitors = [{ name = "process db", required = true }, { name = "exec true", required = false }]"#;
+    assert!(
+        document.text().contains(monitors) && document.text().contains("with = \"b\""),
+        "{}",
+        document.text()
+    );
+}
+
+#[test]
+fn monitors_and_groups_that_cannot_work_are_refused() {
+    let nine = format!("monitor = [{}]", "{ type = 'process', name = 'db' }, ".repeat(9));
+    for (a, b, expected) in [
+        ("with = 'a'", "", "own name"),
+        ("with = 'wbe'", "", "wbe"),
+        ("with = 'r'", "", "r is routed"),
+        ("with = 'b'", "with = 'web'", "b has `with` itself"),
+        ("with = 'b'\nstickiness = 1", "", "no `stickiness` of its own"),
+        ("monitor = 'tcp'", "", "needs an address and a port"),
+        ("monitor = { type = 'tcp', address = '192.0.2.1', port = 1 }", "", "reaches its owner"),
+        ("monitor = { type = 'idle', address = '::1', port = 1, required = true }", "", "cannot be required"),
+        (&nine, "", "8 monitors at most"),
+    ] {
+        let refusal = refusal(&two_vips(a, b));
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+    let monitor = "monitor = { type = 'process', name = 'db', required = true }";
+    assert!(refusal(&file(&format!("{NODES}\n{monitor}"))).contains("only a monitor of a [[vip]]"));
+    assert!(refusal(&format!("{}{monitor}", super::VIP)).contains("without a [cluster]"));
+}

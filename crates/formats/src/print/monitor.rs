@@ -18,7 +18,7 @@ pub(super) fn monitors(monitors: &[Arc<Monitor>]) -> Value {
     }
 }
 
-fn monitor(Monitor { check, address, port, origin, timeout, pace }: &Monitor) -> Keys {
+pub(super) fn monitor(Monitor { check, address, port, origin, timeout, pace }: &Monitor) -> Keys {
     let CheckTiming { interval, fast_interval, down_interval, rise, fall } = *pace;
     let keys = Keys::default().with("type", check.name());
     let keys = match check {

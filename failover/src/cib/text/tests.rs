@@ -59,6 +59,7 @@ fn everything() -> Cib {
                 migration_threshold: 3,
                 failure_timeout: Duration::from_secs(600),
                 preempt_delay: Duration::ZERO,
+                ..Resource::default()
             }],
         },
         standby: BTreeSet::from([name("litsha22")]),

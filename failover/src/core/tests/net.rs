@@ -56,6 +56,7 @@ fn declared(nodes: usize) -> Declaration {
         migration_threshold: 3,
         failure_timeout: Duration::from_secs(600),
         preempt_delay: Duration::ZERO,
+        ..Resource::default()
     };
     Declaration {
         policy: NoQuorumPolicy::Stop,

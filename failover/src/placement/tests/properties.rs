@@ -34,6 +34,7 @@ impl Input {
         let nodes = self.statuses.iter().zip(&self.connectivity).enumerate();
         nodes
             .map(|(node, (status, connectivity))| NodeFacts {
+                verdicts: &[],
                 coverage: &[],
                 state: match status {
                     None => NodeState::Dead,
@@ -111,6 +112,7 @@ fn status() -> impl Strategy<Value = Option<NodeStatus>> {
     let not_ready = select(vec![None, None, Some(NotReady::Checks)]);
     let faults = select(vec![vec![], vec![], vec![(VipId::of("1"), VipFault::LinkDown)]]);
     let known = (leaving, not_ready, faults).prop_map(|(leaving, not_ready, faults)| NodeStatus {
+        verdicts: Vec::new(),
         coverage: Vec::new(),
         leaving,
         not_ready,
@@ -135,7 +137,7 @@ fn vip(id: u32) -> impl Strategy<Value = Resource> {
         stickiness,
         migration_threshold: 3,
         failure_timeout: Duration::from_secs(600),
-        preempt_delay: Duration::ZERO,
+        ..Resource::default()
     })
 }
 

@@ -144,6 +144,7 @@ fn status() -> impl Strategy<Value = NodeStatus> {
                     connectivity,
                     faults,
                     routed_vips,
+                    verdicts: Vec::new(),
                     coverage: Vec::new(),
                 }
             },

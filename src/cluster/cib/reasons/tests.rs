@@ -5,8 +5,9 @@ use std::time::Duration;
 use failover::core::View;
 use failover::{BootTime, NodeState, NotReady, VipFault, VipId};
 
-use crate::cluster::cib::ClusterState;
 use crate::cluster::cib::sample::{TEXT, cluster_state, id};
+use crate::cluster::cib::{ClusterState, ConnectivityChecks};
+use crate::config::Config;
 
 fn sentence(state: &ClusterState, vip: &str) -> String {
     let all = state.explain();
@@ -172,5 +173,23 @@ fn the_table_has_every_term_and_its_sum() {
     );
     assert!(
         explanation(&standby).contains("b     1 ping host and most realservers  never  is in standby never")
+    );
+}
+
+#[test]
+fn a_monitor_of_the_cluster_is_not_called_a_ping_host() {
+    let file = "[cluster]\nname = 'c'\nnodes = [{ name = 'a', links = ['192.0.2.1'] }, { name = 'b', links = ['192.0.2.2'] }]\n\
+                monitor = { type = 'process', name = 'haproxy' }\n\
+                [[vip]]\nname = 'web'\naddresses = ['192.0.2.205/24']\ninterface = 'eth0'";
+    let mut state = cluster_state(TEXT, |view| view.nodes[0].status.connectivity.pings = 0);
+    state.checks = ConnectivityChecks::of(&Config::parse("f".as_ref(), file.as_bytes()).unwrap());
+    assert_eq!(
+        sentence(&state, "web"),
+        "web moves from a to b, because the monitor process haproxy fails on a"
+    );
+    let text = state.explain()[0].to_string();
+    assert!(
+        text.contains("1 of 1 monitors") && !text.contains("ping") && !text.contains("realservers"),
+        "{text}"
     );
 }

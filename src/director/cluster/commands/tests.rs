@@ -7,6 +7,7 @@ use failover::message::NodeStatus;
 use failover::{BootTime, NotReady, PlacementReason, Role, RoutedVip, Term};
 
 use super::*;
+use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::cib::sample::TEXT;
 use crate::cluster::{Command, proposer};
 use crate::config::Config;
@@ -113,7 +114,7 @@ fn command(effect: ExpectedEffect, view: View, timeout: Duration) -> (ClusterCha
             me: Some(id(0)),
             report,
             sync: watch::channel(Arc::default()).1,
-            ping_hosts: 0,
+            checks: ConnectivityChecks::pinging(0),
             timeout,
         },
     )

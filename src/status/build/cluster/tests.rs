@@ -11,6 +11,7 @@ use failover::{Connectivity, NodeSet, NotReady, PlacementReason, Role, Term, Vip
 use super::*;
 use crate::cluster::ClusterEvent;
 use crate::cluster::cib::ClusterState;
+use crate::cluster::cib::ConnectivityChecks;
 use crate::config::Config;
 use crate::status::sample::{before, now};
 
@@ -142,7 +143,11 @@ fn cluster_status(report: &Report, history: &History) -> (Cluster, Vec<Vip>) {
     let config = Config::parse(Path::new("f"), FILE.as_bytes()).unwrap();
     let names = Names::of(&config);
     let moment = report.at + Duration::from_millis(50);
-    let state = ClusterState { report: Arc::new(report.clone()), ping_hosts: 0, without: None };
+    let state = ClusterState {
+        report: Arc::new(report.clone()),
+        checks: ConnectivityChecks::pinging(0),
+        without: None,
+    };
     let takeovers = state.takeovers();
     let snapshot = ClusterSnapshot {
         names: &names,

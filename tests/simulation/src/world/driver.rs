@@ -13,6 +13,7 @@ use failover::{BootTime, LinkId, NodeId, VipId};
 
 use super::{ADD_LIMIT, Datagram, Occurrence, World};
 use crate::checks::Violation;
+use crate::monitors;
 use crate::network::Path;
 use crate::node::Process;
 use crate::trace::trace;
@@ -95,6 +96,9 @@ impl World {
         }
         process.core.handle(node.clock.shows(now), event);
         let outputs: Vec<Output> = std::iter::from_fn(|| process.core.poll_output()).collect();
+        if node.local_status.verdicts.iter().any(|it| it.failing | it.unknown != 0) {
+            monitors::check_leases(&process.core, id, node.clock.shows(now), &outputs)?;
+        }
         let wake = process.core.poll_timeout().map(|at| node.clock.real(at));
         process.timer += 1;
         let (incarnation, timer, left) = (node.incarnation, process.timer, process.core.has_left());

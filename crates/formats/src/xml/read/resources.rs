@@ -117,6 +117,7 @@ impl Reader {
             migration_threshold: meta.migration_threshold.unwrap_or(3),
             failure_timeout: meta.failure_timeout.unwrap_or(Duration::from_secs(600)),
             preempt_delay: Duration::ZERO,
+            ..Resource::default()
         });
         self.finish(settings);
         self.vips.extend(ids.into_iter().map(|id| (id, Some(name.clone()))));

@@ -1,0 +1,142 @@
+//! The monitors of a VIP, and VIPs that stay together.
+
+use super::LONG;
+use super::net::{Net, VIP, ms, node, three};
+use crate::cib::{Colocation, Constraint, DeclaredMonitor, Resource};
+use crate::core::Settings;
+use crate::{PlacementReason, Score, Verdicts, VipFault, VipId};
+
+const OPTIONAL: Verdicts = Verdicts { vip: VIP, required: 0, failing: 0, unknown: 0 };
+const REQUIRED: Verdicts = Verdicts { required: 1, ..OPTIONAL };
+
+/// `web` has one monitor, and `gateway` stays with it.
+fn settings(monitor: Verdicts) -> Settings {
+    let mut settings = three();
+    let vips = &mut settings.declaration.vips;
+    vips.push(Resource {
+        name: "gateway".into(),
+        with: Some("web".into()),
+        prefer: [].into(),
+        ..vips[0].clone()
+    });
+    vips[0].monitors = vec![DeclaredMonitor { name: "process db".into(), required: monitor.required != 0 }];
+    settings
+}
+
+/// Sets the result on each node: `+` passes, `-` fails, and `?` is missing.
+fn report(net: &mut Net, monitor: Verdicts, results: &str) {
+    for (id, result) in results.chars().enumerate() {
+        let verdicts =
+            Verdicts { failing: (result == '-').into(), unknown: (result == '?').into(), ..monitor };
+        net.change_status(id, |status| status.verdicts = vec![verdicts]);
+    }
+    net.run(LONG);
+}
+
+fn started(monitor: Verdicts, results: &str) -> Net {
+    let mut net = Net::new(&settings(monitor));
+    report(&mut net, monitor, results);
+    net
+}
+
+#[track_caller]
+fn assert_both_on(net: &Net, owner: Option<usize>) {
+    assert_eq!(net.owners(), owner.as_slice());
+    assert_eq!(net.view(2).vips.iter().map(|it| it.owner).collect::<Vec<_>>(), [owner.map(node); 2]);
+}
+
+#[test]
+fn a_vip_prefers_nodes_on_which_its_monitor_passes() {
+    let mut net = started(OPTIONAL, "+++");
+    for (results, owner) in
+        [("?++", 0), ("-+-", 1), ("?+-", 1), ("++-", 0), ("+--", 0), ("---", 0), ("--+", 2)]
+    {
+        report(&mut net, OPTIONAL, results);
+        assert_both_on(&net, Some(owner));
+    }
+    let reason = Some(PlacementReason::Fault(node(0), VipFault::Monitor));
+    assert!(net.view(1).vips.iter().all(|vip| vip.reason == reason));
+}
+
+#[test]
+fn a_failing_monitor_outranks_an_operators_move() {
+    let mut net = started(OPTIONAL, "+++");
+    net.move_vip(0, Some(1));
+    net.run(LONG);
+    assert_both_on(&net, Some(1));
+    report(&mut net, OPTIONAL, "+-+");
+    assert_both_on(&net, Some(0));
+}
+
+#[test]
+fn a_vip_is_only_where_its_required_monitor_passes_and_does_not_return() {
+    let mut net = started(REQUIRED, "+--");
+    net.move_vip(0, Some(0));
+    for (results, owner) in
+        [("+--", Some(0)), ("---", None), ("-?-", None), ("-+-", Some(1)), ("++-", Some(1))]
+    {
+        report(&mut net, REQUIRED, results);
+        assert_both_on(&net, owner);
+    }
+    report(&mut net, REQUIRED, "+++");
+    net.move_vip(0, Some(2));
+    net.run(LONG);
+    assert_both_on(&net, Some(2));
+}
+
+#[test]
+fn a_node_that_reports_no_required_monitor_does_not_get_the_vip() {
+    assert_both_on(&started(REQUIRED, "-"), None);
+}
+
+#[test]
+fn an_owner_keeps_the_vip_during_a_restart_without_a_result() {
+    let mut net = started(REQUIRED, "-+-");
+    report(&mut net, REQUIRED, "+?+");
+    let lease = net.lease(1);
+    net.kill(1);
+    net.start_with(1, lease);
+    net.run(LONG);
+    assert_both_on(&net, Some(1));
+}
+
+#[test]
+fn an_owner_releases_the_vip_without_waiting_for_the_dc() {
+    let mut net = started(REQUIRED, "+--");
+    net.cut(0, 1);
+    net.cut(0, 2);
+    net.change_status(0, |status| status.verdicts[0].failing = 1);
+    net.run(ms(5));
+    assert!(net.owners().is_empty());
+}
+
+#[test]
+fn a_followers_fault_moves_the_group_if_another_node_can_own_all_of_it() {
+    let mut net = started(REQUIRED, "+--");
+    net.change_status(0, |status| status.faults.extend([(VipId::of("gateway"), VipFault::LinkDown)]));
+    net.run(LONG);
+    assert_eq!((net.owners(), net.view(2).vips[1].owner), (vec![0], None));
+    report(&mut net, REQUIRED, "++-");
+    assert_both_on(&net, Some(1));
+}
+
+#[test]
+fn a_colocation_in_the_opposite_direction_is_no_deadlock() {
+    let mut net = started(OPTIONAL, "+++");
+    let colocation = Colocation { vip: "web".into(), with: "gateway".into(), score: Score::INFINITY };
+    net.edit(0, |cib| cib.constraints.extend([("both".into(), Constraint::Colocation(colocation))]));
+    net.run(LONG);
+    report(&mut net, OPTIONAL, "-+-");
+    assert_both_on(&net, Some(1));
+}
+
+#[test]
+fn an_earlier_release_can_read_the_document_and_learns_of_failures_as_faults() {
+    let mut net = Net::new(&settings(REQUIRED));
+    net.first_release.extend([1, 2]);
+    report(&mut net, REQUIRED, "-+-");
+    assert_both_on(&net, Some(1));
+    let view = net.view(2);
+    assert!(!view.document.text().contains("with") && !view.document.text().contains("monitors"));
+    assert!(view.nodes[0].status.faults.contains(&(VIP, VipFault::Monitor)));
+}

@@ -1,0 +1,63 @@
+//! Describes the connectivity of a node by what the configuration checks.
+
+use failover::Connectivity;
+
+use super::explanation::reached;
+use crate::config::{Config, describe_monitor};
+
+/// What counts in the [`Connectivity`] of directors.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConnectivityChecks {
+    ping_hosts: usize,
+    /// The descriptions of the monitors of `[cluster]`.
+    monitors: Vec<String>,
+    /// Whether the directors are known to have no services. A witness does not know that.
+    lacks_services: bool,
+}
+
+impl ConnectivityChecks {
+    #[must_use]
+    pub fn of(config: &Config) -> Self {
+        let cluster = || config.cluster.iter();
+        Self {
+            ping_hosts: cluster().flat_map(|it| &it.ping).map(|ping| ping.hosts.len()).sum(),
+            monitors: cluster().flat_map(|it| &it.monitors).map(|it| describe_monitor(it)).collect(),
+            lacks_services: config.services.is_empty() && !config.is_witness,
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn pinging(ping_hosts: usize) -> Self {
+        Self { ping_hosts, ..Self::default() }
+    }
+
+    /// The number of ping hosts and monitors.
+    #[must_use]
+    pub fn count(&self) -> u32 {
+        (self.ping_hosts + self.monitors.len()).try_into().unwrap_or(u32::MAX)
+    }
+
+    /// What a node with this connectivity reaches.
+    pub(super) fn reached(&self, connectivity: Connectivity) -> String {
+        let counted = match (self.ping_hosts, self.monitors.len()) {
+            (_, 0) if !self.lacks_services => return reached(connectivity),
+            (0, 0) => return "-".to_owned(),
+            (_, 0) => "ping hosts",
+            (0, _) => "monitors",
+            _ => "ping hosts and monitors",
+        };
+        let counted = format!("{} of {} {counted}", connectivity.pings, self.count());
+        if self.lacks_services {
+            counted
+        } else {
+            format!("{counted}, {}", reached(Connectivity { pings: 0, ..connectivity }))
+        }
+    }
+
+    /// Why a node has fewer [`Connectivity::pings`] than another, if monitors count. Heartbeats do not say which check fails.
+    pub(super) fn failure(&self, node: &str) -> Option<String> {
+        let ping = if self.ping_hosts > 0 { "a ping or " } else { "" };
+        (!self.monitors.is_empty())
+            .then(|| format!("{ping}the monitor {} fails on {node}", self.monitors.join(" or ")))
+    }
+}

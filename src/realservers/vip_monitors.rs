@@ -1,0 +1,150 @@
+//! The results of the monitors of VIPs, and their expiry.
+//!
+//! The director knows whether a monitor is up or down. The check thread also notes the time of each pass where the cluster thread can read
+//! it without a lock. So the pass of a required monitor expires even if the check thread or the director hangs.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use failover::{BootTime, Verdicts, VipId};
+use healthcheck::{Health, Monitor};
+
+use super::health::{HealthTracker, vip_monitors};
+use crate::config::{Config, Vip};
+
+/// Jitter and the alignment of timers delay a check by at most this fraction of its interval.
+const DELAY_DIVISOR: u32 = 8;
+
+/// When each monitor of a VIP last passed.
+#[derive(Debug, Default)]
+pub(super) struct Passes(HashMap<Arc<Monitor>, Arc<LastPass>>);
+
+#[derive(Debug)]
+struct LastPass {
+    /// When the monitor was added.
+    added: BootTime,
+    /// How long a pass counts, and how long the first result may take.
+    validity: Duration,
+    /// Milliseconds on the boot clock; 0 before the first pass.
+    at: AtomicU64,
+}
+
+impl PartialEq for LastPass {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+impl LastPass {
+    fn new(Monitor { pace, timeout, .. }: &Monitor, added: BootTime) -> Self {
+        let validity = pace.interval * pace.fall.get() + pace.interval / DELAY_DIVISOR + *timeout;
+        Self { added, validity, at: AtomicU64::new(0) }
+    }
+
+    fn get(&self) -> Option<BootTime> {
+        let at = self.at.load(Ordering::Relaxed);
+        (at > 0).then(|| BootTime::from_origin(Duration::from_millis(at)))
+    }
+}
+
+impl Passes {
+    /// Follows a new configuration. Unchanged monitors keep their passes.
+    pub(super) fn configure(&mut self, config: &Config, now: BootTime) {
+        let monitors = config.vips.iter().flat_map(|vip| &vip.monitors).map(|it| &it.monitor);
+        let pass = |it: &Monitor| self.0.get(it).cloned().unwrap_or_else(|| Arc::new(LastPass::new(it, now)));
+        self.0 = monitors.map(|it| (Arc::clone(it), pass(it))).collect();
+    }
+
+    pub(super) fn record(&self, monitor: &Monitor, now: impl FnOnce() -> BootTime) {
+        if let Some(pass) = self.0.get(monitor) {
+            pass.at.store(now().since_origin().as_millis().try_into().unwrap_or_default(), Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn results(&self, config: &Config, health: &HealthTracker) -> MonitorResults {
+        let of_vip = |vip: &Vip| {
+            let results = vip_monitors(vip).map(|(key, it)| {
+                let health = health.get(&key).map(|record| record.health).unwrap_or_default();
+                Some(MonitorResult {
+                    required: it.required,
+                    health,
+                    pass: Arc::clone(self.0.get(&it.monitor)?),
+                })
+            });
+            Some((VipId::of(vip.name.as_str()), results.collect::<Option<_>>()?))
+        };
+        let monitored = config.vips.iter().filter(|vip| !vip.monitors.is_empty() && !config.is_witness);
+        MonitorResults(monitored.filter_map(of_vip).collect())
+    }
+}
+
+/// What the director tells the cluster thread about the monitors of all VIPs. Further passes reach that thread without a new value.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MonitorResults(Vec<(VipId, Vec<MonitorResult>)>);
+
+#[derive(Clone, Debug, PartialEq)]
+struct MonitorResult {
+    required: bool,
+    health: Health,
+    pass: Arc<LastPass>,
+}
+
+impl MonitorResult {
+    fn health_at(&self, now: BootTime) -> Health {
+        let passed = self.pass.get();
+        match self.health {
+            Health::Up if !self.required => Health::Up,
+            _ if passed.unwrap_or(self.pass.added) + self.pass.validity <= now => Health::Down,
+            // A monitor that a reload has changed inherits its health, but has proved nothing yet.
+            Health::Up if passed.is_none() => Health::Unknown,
+            health => health,
+        }
+    }
+}
+
+impl MonitorResults {
+    #[must_use]
+    pub fn verdicts(&self, now: BootTime) -> Vec<Verdicts> {
+        let verdicts = self.0.iter().map(|(vip, results)| {
+            let all: Vec<_> = results.iter().map(|it| it.health_at(now)).collect();
+            let with = |health| Verdicts::set(all.iter().map(|it| *it == health));
+            let required = Verdicts::set(results.iter().map(|it| it.required));
+            Verdicts { vip: *vip, required, failing: with(Health::Down), unknown: with(Health::Unknown) }
+        });
+        verdicts.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use healthcheck::Health::{Down, Unknown, Up};
+
+    use super::*;
+
+    #[test]
+    fn a_required_pass_and_the_wait_for_a_first_result_expire() {
+        let at = |seconds| BootTime::from_origin(Duration::from_secs(seconds));
+        for (name, required, health, passed, now, expected) in [
+            ("recent pass", true, Up, 120, 129, Up),
+            ("old pass", true, Up, 120, 130, Down),
+            ("old pass, not required", false, Up, 120, 130, Up),
+            ("fewer passes than `rise`", true, Down, 120, 121, Down),
+            ("changed by a reload", true, Up, 0, 109, Unknown),
+            ("no result yet", false, Unknown, 0, 109, Unknown),
+            ("no result for too long", false, Unknown, 0, 110, Down),
+        ] {
+            let pass = LastPass {
+                added: at(100),
+                validity: Duration::from_secs(10),
+                at: AtomicU64::new(passed * 1000),
+            };
+            assert_eq!(
+                MonitorResult { required, health, pass: Arc::new(pass) }.health_at(at(now)),
+                expected,
+                "{name}"
+            );
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Finds the problems that the monitors of VIPs show, and what keeps monitors and `with` from working.
+
+use failover::cib::MONITORS_LEVEL;
+
+use super::{Kind, List};
+use crate::status::build::snapshot::Snapshot;
+use crate::status::cluster::{Cluster, NodeState};
+use crate::status::{Health, Status, Vip};
+use crate::support::object::Object;
+
+impl List<'_> {
+    pub(super) fn vip_monitors(&mut self, snapshot: &Snapshot<'_>, status: &Status) {
+        let Some((cluster, seen)) = status.cluster.as_ref().zip(snapshot.cluster.as_ref()) else { return };
+        status.vips.iter().for_each(|vip| self.failing_monitors(cluster, vip));
+        let needs_level = status.vips.iter().any(|vip| vip.with.is_some() || !vip.monitors.is_empty());
+        if needs_level && seen.report.view.format_level < MONITORS_LEVEL {
+            let what = "a node has an earlier version of lvsd, which ignores `with` and `monitor` of vips; upgrade all nodes";
+            self.degraded(Kind::EarlierRelease, "cluster".into(), what, "lvsd --version");
+        }
+    }
+
+    fn failing_monitors(&mut self, cluster: &Cluster, vip: &Vip) {
+        let is_online =
+            |name: &String| cluster.nodes.iter().any(|it| it.name == *name && it.state == NodeState::Online);
+        for (position, monitor) in vip.monitors.iter().enumerate() {
+            let severity = if vip.owner.as_ref().is_some_and(|owner| monitor.fails_on.contains(owner)) {
+                Health::Critical
+            } else if !monitor.required && monitor.fails_on.iter().any(is_online) {
+                Health::Degraded
+            } else {
+                // A required monitor fails on all replicas of a database that works.
+                continue;
+            };
+            let what = format!("the monitor {} fails on {}", monitor.name, monitor.fails_on.join(", "));
+            let command = format!("lvsd explain vip {}", vip.name);
+            self.discover(Kind::Monitor(position), severity, Object::Vip(vip.name.clone()), what, command);
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Clusters in which the first VIP has a monitor, and the second stays with it.
+
+use std::time::Duration;
+
+use failover::cib::{DeclaredMonitor, Resource};
+use failover::core::{Core, Output, View};
+use failover::{BootTime, NodeId, PlacementReason, Placements, Score, Verdicts, VipId};
+
+use crate::checks::{Violation, ensure};
+use crate::world::{Occurrence, World};
+
+const LEADER: &str = "v1";
+const FOLLOWER: &str = "v2";
+
+/// Adds the monitor to a new cluster. It passes on all nodes.
+pub(crate) fn set_up(world: &mut World) {
+    let verdicts =
+        Verdicts { vip: VipId::of(LEADER), required: world.random.pick(&[0, 1]), failing: 0, unknown: 0 };
+    world.nodes.iter_mut().for_each(|node| node.local_status.verdicts = vec![verdicts]);
+    declare(world);
+}
+
+/// Adds the monitor and `with` to a new configuration, if the nodes have a monitor.
+pub(crate) fn declare(world: &mut World) {
+    let Some(verdicts) = world.nodes.first().and_then(|node| node.local_status.verdicts.first()) else {
+        return;
+    };
+    for vip in &mut world.config.declaration.vips {
+        match vip.name.as_str() {
+            LEADER => {
+                vip.monitors =
+                    vec![DeclaredMonitor { name: "program".into(), required: verdicts.required != 0 }]
+            }
+            FOLLOWER => {
+                (vip.with, vip.prefer, vip.stickiness) = (Some(LEADER.into()), [].into(), Score::default())
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Lets the monitor of a node pass, fail or lose its result, if it has one.
+pub(crate) fn change(world: &mut World, node: NodeId) {
+    let Some(before) = world.node(node).local_status.verdicts.first().copied() else { return };
+    let (failing, unknown) = world.random.pick(&[(0, 0), (0, 0), (1, 0), (0, u8::from(!world.faults_ended))]);
+    world.node_mut(node).local_status.verdicts = vec![Verdicts { failing, unknown, ..before }];
+    world.after(Duration::ZERO, Occurrence::ReportStatus(node));
+}
+
+/// Whether neither a monitor nor `with` counts against a node with these verdicts.
+pub(crate) fn are_met(vip: &Resource, verdicts: &[Verdicts]) -> bool {
+    vip.with.is_none() && (vip.monitors.is_empty() || verdicts.iter().any(|it| it.failing | it.unknown == 0))
+}
+
+/// Whether a VIP has a required monitor in the committed document.
+pub(crate) fn is_required(view: &View, vip: VipId) -> bool {
+    let mut vips = view.document.cib().declaration.vips.iter();
+    vips.any(|it| it.monitors.iter().any(|it| it.required) && VipId::of(&it.name) == vip)
+}
+
+/// Checks I19: a node acquires no VIP of the group without a result, and has none while the required monitor fails.
+pub(crate) fn check_leases(
+    core: &Core,
+    id: NodeId,
+    now: BootTime,
+    outputs: &[Output],
+) -> Result<(), Violation> {
+    let Some(verdicts) = core.view(now).node(id).and_then(|it| it.status.verdicts.first().copied()) else {
+        return Ok(());
+    };
+    for vip in [LEADER, FOLLOWER].map(VipId::of) {
+        let acquires = outputs.iter().any(|it| matches!(it, Output::Acquire(acquired) if *acquired == vip));
+        let has = core.lease(vip).is_some() && !core.is_unmanaged(vip);
+        ensure!(!acquires || verdicts.unknown == 0, "I19", "{id} acquires {vip:?} without a result");
+        ensure!(
+            !has || verdicts.failing & verdicts.required == 0,
+            "I19",
+            "{id} has {vip:?} against its monitor"
+        );
+    }
+    Ok(())
+}
+
+/// Checks I20: the DC places a follower only on the owner of its leader, unless it is reserved.
+pub(crate) fn check_group(view: &View, placements: &Placements) -> Result<(), Violation> {
+    let cib = view.document.cib();
+    if cib.declaration.leader_of(FOLLOWER) == LEADER && !cib.reservations.contains_key(FOLLOWER) {
+        let [leader, follower] = [LEADER, FOLLOWER].map(|vip| placements.owner(VipId::of(vip)));
+        ensure!(
+            follower.is_none() || follower == leader,
+            "I20",
+            "the group is on {leader:?} and {follower:?}"
+        );
+    }
+    Ok(())
+}
+
+/// Checks I21 for a VIP that leaves a working owner: it has no required monitor.
+pub(crate) fn check_move(view: &View, vip: VipId, reason: PlacementReason) -> Result<(), Violation> {
+    ensure!(
+        !is_required(view, vip),
+        "I21",
+        "{vip:?} leaves an owner whose required monitor passes: {reason:?}"
+    );
+    Ok(())
+}
