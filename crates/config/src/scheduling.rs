@@ -196,7 +196,10 @@ fn one_packet(section: &Section<'_>, protocol: Result<Protocol, Reported>) -> Re
     let parse = |value: &DeValue<'_>| match value {
         DeValue::Boolean(value) => Ok(*value),
         DeValue::String(word) if word == ALWAYS => Ok(true),
-        other => Err(Fault::new(wrong_type("a boolean", other), "write true, false or \"always\"")),
+        other => Err(Fault::new(
+            wrong_type("true or false", other),
+            "write true or false, without quotes, or \"always\"",
+        )),
     };
     let Some(at) = section.optional_at("one_packet", parse)? else {
         return Ok(false);
