@@ -310,6 +310,7 @@ impl Config {
         let unknown = unknown.map(|(source, _)| format!("the realservers of {source} are unknown"));
         warnings.extend(unknown.map(|what| Diagnostic::warning(Place::File, what, "")));
         warnings.extend(self.services.iter().flat_map(VirtualService::warnings));
+        warnings.extend(self.services.iter().flat_map(VirtualService::mistakes));
         warnings.extend(self.routed_vips.iter().flat_map(|vip| vip.warnings(&self.services)));
         warnings.extend(self.status.as_ref().and_then(StatusPage::warning));
         warnings.extend(self.line_warnings.iter().cloned());

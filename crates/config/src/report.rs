@@ -153,7 +153,7 @@ pub struct Report {
 
 impl Report {
     /// How many problems a report shows. Further problems are only counted.
-    const SHOWN: usize = 100;
+    pub(crate) const SHOWN: usize = 100;
 
     /// Returns the number of problems; at least one.
     #[must_use]

@@ -90,6 +90,14 @@ const EQUIVALENTS: [(&str, &[&str]); 10] = [
     ),
 ];
 
+/// Nested tables that users write at the top level, each with the remedy.
+const NESTED: [(&str, &str); 4] = [
+    ("monitor", "write [service.monitor] below its [[service]], or [vip.monitor] below its [[vip]]"),
+    ("realservers", "write [[service.realservers]] below its [[service]]"),
+    ("nodes", "write [[cluster.nodes]]"),
+    ("ping", "write [cluster.ping]"),
+];
+
 /// A TOML table being read against its `Schema`. Creating a `Section` reports the table's unknown keys.
 pub(crate) struct Section<'a> {
     pub(crate) schema: &'static Schema,
@@ -123,6 +131,11 @@ impl<'a> Section<'a> {
     fn report_unknown(&mut self, key: &str, span: Span) {
         let Schema { title, keys, .. } = self.schema;
         let what = format!("{title} has no key {}", quoted(key));
+        let is_file = keys.contains(&"service") && keys.contains(&"cluster");
+        if let Some((_, help)) = NESTED.iter().find(|(nested, _)| is_file && *nested == key) {
+            self.problems.add(span, what, *help);
+            return;
+        }
         let is_equivalent = |(own, others): &&(&str, &[&str])| keys.contains(own) && others.contains(&key);
         if let Some((meant, _)) = EQUIVALENTS.iter().find(is_equivalent) {
             let help = match *meant {

@@ -3,7 +3,9 @@
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::LazyLock;
 
+use regex::{Match, Regex};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Error};
 
@@ -70,6 +72,15 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
     // Each list that is still open at the end of the file has the same error.
     errors.dedup_by(|a, b| (a.span(), a.message()) == (b.span(), b.message()));
     let mut readable = Ok(());
+    for table in joined_tables(text, &errors) {
+        let is_inside = |error: &mut Error| error.message() == DUPLICATE && table.contains(&start(error));
+        if let Some(span) = errors.extract_if(.., is_inside).filter_map(|it| it.span()).map(Span::from).min()
+        {
+            let what = "this table has a second `name`: the header of a new table seems to be missing";
+            let help = "begin each service with a line [[service]], each vip with [[vip]], and each pool with [[pool]]";
+            readable = Err(problems.add(span, what, help));
+        }
+    }
     let mut line_end = 0;
     for error in &errors {
         let fatal = error.message() != DUPLICATE;
@@ -85,6 +96,22 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
         }
     }
     readable.map(|()| file.into_inner())
+}
+
+/// Returns the byte ranges of the `[[tables]]` that have `name` twice, up to as many as a report shows.
+fn joined_tables(text: &str, errors: &[Error]) -> Vec<Range<usize>> {
+    static HEADER: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?m)^[ \t]*\[\[?").expect("a valid pattern"));
+    let headers: Vec<_> = HEADER.find_iter(text).collect();
+    let table = |error: &Error| {
+        let key = error.span().filter(|span| text.get(span.clone()) == Some("name"))?;
+        let begins_line = text.get(..key.start)?.trim_end_matches([' ', '\t']).ends_with('\n');
+        let next = headers.partition_point(|header| header.start() < key.start);
+        let header =
+            headers.get(next.checked_sub(1)?).filter(|it| begins_line && it.as_str().ends_with("[["))?;
+        Some(header.end()..headers.get(next).map_or(text.len(), Match::start))
+    };
+    errors.iter().filter(|error| error.message() == DUPLICATE).filter_map(table).take(Report::SHOWN).collect()
 }
 
 /// Finds a non-UTF-8 byte outside comments, which may have any encoding. Without a parsed `file`, comments are guessed from `#`.
@@ -139,6 +166,9 @@ fn syntax(text: &str, error: &Error, problems: &Problems) -> Reported {
     if let Some((_, what, help)) = outside.find_map(lookalike).filter(|_| !line.contains('#')) {
         return problems.add(span.into(), *what, *help);
     }
+    if let Some((what, help)) = foreign_syntax(&line, error) {
+        return problems.add(span.into(), what, help);
+    }
     let Some((span, word)) = bare_word(before, rest) else {
         return problems.add(span.into(), error.message(), GRAMMAR);
     };
@@ -148,6 +178,26 @@ fn syntax(text: &str, error: &Error, problems: &Problems) -> Reported {
         _ => format!("is it text? then it stands in quotes: {}", quoted(&word)),
     };
     problems.add(span, format!("{} is not a value", quoted(&word)), help)
+}
+
+/// Recognises the syntax of other formats in the line of an error. Returns the problem and the remedy.
+fn foreign_syntax(line: &str, error: &Error) -> Option<(&'static str, &'static str)> {
+    static COMMENT: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"^\s*(!|//)|^([^"'#]|"([^"\\]|\\.)*"|'[^']*')*(;|\s//|\s!)"#).expect("a valid pattern")
+    });
+    if line.trim_start().starts_with("```") {
+        Some(("this line is a code fence of Markdown", "take it out"))
+    } else if line.contains('\\') && ["escape", "unicode"].iter().any(|it| error.message().contains(it)) {
+        Some((
+            "in double quotes, a backslash begins an escape sequence, and this is not one",
+            r"use single quotes, which keep backslashes: matches = '\d+'",
+        ))
+    } else {
+        COMMENT.is_match(line).then_some((
+            "`;`, `//` and `!` have no meaning in this file",
+            "comments begin with `#`, and each key has its own line",
+        ))
+    }
 }
 
 /// What web pages and word processors put in place of ASCII: the characters, the problem and the remedy.

@@ -1,6 +1,7 @@
 //! Parses whole files.
 
 mod cluster;
+mod mistakes;
 mod monitor;
 mod status_page;
 

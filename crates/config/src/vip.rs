@@ -150,8 +150,19 @@ impl<'a> VipIndex<'a> {
         section: &Section<'_>,
         name: At<&str>,
     ) -> Result<Vec<IpAddr>, Reported> {
-        let known = self.by_name.keys().copied();
-        self.by_name.get(name.value).ok_or_else(|| section.unknown("vip", name, known))?.clone()
+        self.by_name.get(name.value).ok_or_else(|| self.unknown(section, name))?.clone()
+    }
+
+    /// Reports a reference to a VIP that the file does not have. Often it is an address instead of a name.
+    fn unknown(&self, section: &Section<'_>, name: At<&str>) -> Reported {
+        let Ok(address) = name.value.split('/').next().unwrap_or_default().parse::<IpAddr>() else {
+            return section.unknown("vip", name, self.by_name.keys().copied());
+        };
+        let help = match self.by_name.iter().find(|(_, own)| own.iter().flatten().any(|it| *it == address)) {
+            Some((vip, _)) => format!("write vip = {}, which has this address", quoted(vip)),
+            None => format!("add a [[vip]] for it, or write address = \"{address}\" if the system adds it"),
+        };
+        section.problems.add(name.span, "`vip` takes the name of a [[vip]], not an address", help)
     }
 
     /// Returns the span at which a VIP declares `address`, if any VIP does.
@@ -373,10 +384,21 @@ fn check_placement_keys(section: &Section<'_>, cluster: &ClusterContext) -> Resu
 fn prefer(section: &Section<'_>, cluster: &ClusterContext) -> Result<BTreeMap<Name, Score>, Reported> {
     let scores = section.entries("prefer", "write prefer = { litsha21 = 200 }")?;
     collect_all(scores.map(|(name, value)| {
+        if let Some(rest) = dotted_rest(value.get_ref()) {
+            let help = format!("put the name in quotes: {}", quoted(&format!("{}.{rest}", name.get_ref())));
+            return Err(section.problems.add(name.span().into(), "in TOML, a dot divides this name", help));
+        }
         let node = cluster.director(section.problems, name.get_ref(), name.span().into());
         let score = read(section.problems, value, score);
         Ok((node?, score?.value))
     }))
+}
+
+/// The parts of a dotted key after the first, which TOML has turned into nested tables.
+fn dotted_rest(value: &DeValue<'_>) -> Option<String> {
+    let (key, inner) = value.as_table()?.iter().next()?;
+    let key = key.get_ref();
+    Some(dotted_rest(inner.get_ref()).map_or_else(|| key.to_string(), |rest| format!("{key}.{rest}")))
 }
 
 fn score(value: &DeValue<'_>) -> Result<Score, Fault> {

@@ -1,4 +1,6 @@
-//! Warnings about clusters that are valid, but unsafe or unreliable.
+//! Warnings about clusters that are valid, but unsafe or unreliable. `service` has those about services that cannot work.
+
+mod service;
 
 use std::time::Duration;
 

@@ -1,0 +1,65 @@
+//! Typical mistakes, and the remedies in their messages.
+
+use super::{VIP, parse};
+
+const SERVICE: &str = "name = 's'\naddress = '192.0.2.205'\nforward = 'nat'\n";
+
+#[test]
+fn a_service_that_cannot_work_gets_a_warning() {
+    let exec = |arguments| format!("{{ type = 'exec', command = [{arguments}] }}");
+    let udp = "53\nprotocol = 'udp'";
+    let table = [
+        ("80", "127.0.0.1:8080", "'tcp'", "write the director's own address"),
+        ("443", "10.0.0.1", "'http'", "did you mean \"https\"?"),
+        ("[443, 80]", "10.0.0.1", "'http'", "did you mean \"https\"?"),
+        ("[80, 443]", "10.0.0.1", "'http'", ""),
+        ("443", "10.0.0.1:80", "'http'", ""),
+        ("443", "10.0.0.1", "{ type = 'http', port = 443 }", ""),
+        ("80", "10.0.0.1", "'https'", "did you mean \"http\"?"),
+        ("53", "10.0.0.1", "'udp'", "its monitor sends UDP"),
+        (udp, "10.0.0.1", "'tcp'", "its monitor connects by TCP"),
+        (udp, "10.0.0.1", "['udp', 'tcp']", ""),
+        (udp, "10.0.0.1", "'ping'", ""),
+        ("53\nprotocol = ['tcp', 'udp']", "10.0.0.1", "'tcp'", ""),
+        ("80", "10.0.0.1", &exec("'/bin/true', '-H', '$HOST'"), "nothing expands"),
+        ("80", "10.0.0.1", &exec("'/bin/true', 'http://${host}/'"), "nothing expands"),
+        ("80", "10.0.0.1", &exec("'/bin/true', '^ok$', 'a$B'"), ""),
+        ("80", "10.0.0.1", &exec("'/bin/sh', '-ec', 'test $PATH'"), ""),
+    ];
+    for (port, server, monitor, expected) in table {
+        let text =
+            format!("[[service]]\n{SERVICE}port = {port}\nrealservers = ['{server}']\nmonitor = {monitor}");
+        let warnings: Vec<_> = parse(&text).unwrap().warnings().iter().map(ToString::to_string).collect();
+        assert_eq!(warnings.len(), usize::from(!expected.is_empty()), "{text}\n{warnings:?}");
+        assert!(warnings.concat().contains(expected), "{text}\n{warnings:?}");
+    }
+}
+
+#[test]
+fn an_error_names_the_correction() {
+    let keys = format!("{SERVICE}port = 80\nrealservers = ['10.0.0.1']\nmonitor = 'tcp'\n");
+    let valid = format!("{VIP}[[service]]\n{keys}");
+    let cluster = "[cluster]\nname = 'c'\nnodes = [{ name = 'lb1.example.com', links = ['10.1.0.1'] }, { name = 'b', links = ['10.1.0.2'] }]";
+    let table = [
+        (valid.replace("address =", "vip ="), "write vip = \"web\""),
+        (valid.replace("address = '192.0.2.205", "vip = '192.0.2.205/24"), "write vip = \"web\""),
+        (valid.replace("address = '192.0.2.205", "vip = '192.0.2.9"), "address = \"192.0.2.9\""),
+        (format!("{valid}\n{keys}"), "a line [[service]]"),
+        (format!("{VIP}\n{keys}"), "a line [[service]]"),
+        (
+            valid.replace("'10.0.0.1'", "{ address = '10.0.0.1', name = 'a', name = 'b' }"),
+            "take one of the two out",
+        ),
+        (format!("{valid}[monitor]\ntype = 'http'"), "[service.monitor]"),
+        (valid.replace("'tcp'", r#"{ type = "tcp", matches = "\d+" }"#), "use single quotes"),
+        (format!("{VIP}prefer = {{ lb1.example.com = 200 }}\n{cluster}"), "quotes: \"lb1.example.com\""),
+        (valid.replace("80", "80 ; web"), "comments begin with `#`"),
+        (valid.replace("'tcp'", "'tcp' // web"), "comments begin with `#`"),
+        (valid.replace("'tcp'", "tcp # a; b"), "it stands in quotes"),
+        (format!("```toml\n{valid}"), "Markdown"),
+    ];
+    for (text, expected) in table {
+        let report = parse(&text).unwrap_err();
+        assert!(report.contains(expected) && report.ends_with(" 1 problem"), "{text}\n{report}");
+    }
+}
