@@ -28,7 +28,7 @@ type HealthByKey = BTreeMap<Key, (Health, String)>;
 
 /// Checks all realservers, and prints where the kernel's table differs from the file and from the results. Changes nothing.
 pub(super) fn compare(path: &Path) -> anyhow::Result<ExitCode> {
-    let config = super::load(&Purpose::Description, path)?;
+    let config = super::load(&Purpose::Any, path)?;
     let health = client::block_on(check_realservers(&config))?;
     let listing = Connection::open().and_then(|mut ipvs| ipvs.list()).context("read the IPVS table")?;
     let differences = differences(&config, &health, &listing.table());

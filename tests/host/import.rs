@@ -118,3 +118,13 @@ fn unusable_files_have_a_clear_error() {
         assert!(output.stdout.is_empty(), "{format} {file}");
     }
 }
+
+#[test]
+fn a_comparison_needs_the_passwords_of_monitors() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = "[[service]]\nname = 's'\naddress = 'none'\nrealservers = [{ file = 'list' }]\n\
+                monitor = { type = 'mysql', port = 3306, user = 'u', password_file = 'missing.password' }";
+    fs::write(directory.path().join("f"), file).unwrap();
+    let output = lvsd(directory.path(), &["import", "--compare=f"]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("f:5:"), "{output:?}");
+}
