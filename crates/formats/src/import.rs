@@ -80,7 +80,7 @@ pub struct Options {
 pub struct Converted {
     /// The content of `lvsd.toml`.
     pub text: String,
-    /// Notes on settings that were changed or left out, sorted by file and line.
+    /// Notes on settings that were changed or left out, sorted by file and line. A note on a missing witness comes first.
     pub notes: Vec<Diagnostic>,
 }
 
@@ -135,11 +135,18 @@ fn convert_sources(format: Format, sources: &[Source], options: Options) -> Resu
         let error = Error::new(&first, "there is neither a service nor an address to import", help);
         return Err(Error { notes: draft.notes.sorted(), ..error });
     }
+    if machine.programs.has_scripts() {
+        draft.comments.insert(
+            "Scripts run within the limits of the unit of lvsd: the file system is read-only, /tmp is private, and /home is hidden. \
+             `systemctl edit lvsd` can add `ReadWritePaths=`.",
+        );
+    }
     draft.finish(&first);
+    let urgent = draft.quorum_notes(&first);
     let names: Vec<String> = sources.iter().map(|source| source.at(0).to_string()).collect();
     let title = format!("Imported from {} by lvsd {}.", names.join(", "), env!("CARGO_PKG_VERSION"));
     let (text, notes) = draft.render(&title, &first);
-    Ok(Converted { text, notes: notes.sorted() })
+    Ok(Converted { text, notes: [urgent.sorted(), notes.sorted()].concat() })
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod keepalived;
 mod ldirectord;
 mod mon;
 mod scripts;
+mod vrrp;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

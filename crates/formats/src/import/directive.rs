@@ -85,6 +85,15 @@ impl Directive {
         self.parse("a valid number", |text| text.parse().ok())
     }
 
+    /// Reads a boolean directive. The name without a value means true.
+    pub(super) fn flag(&self) -> Option<bool> {
+        self.parse("yes or no", |text| match text.to_lowercase().as_str() {
+            "" | "on" | "yes" | "y" | "true" | "1" => Some(true),
+            "off" | "no" | "n" | "false" | "0" => Some(false),
+            _ => None,
+        })
+    }
+
     /// Records how the converted setting differs from the directive.
     pub(super) fn note(&self, advice: impl Into<String>) {
         self.remark(Remark::Changed(advice.into()));
@@ -194,13 +203,8 @@ impl Block {
         self.find(name)?.number()
     }
 
-    /// Reads a boolean directive. The name without a value means true.
     pub(super) fn flag(&self, name: &str) -> Option<bool> {
-        self.find(name)?.parse("yes or no", |text| match text.to_lowercase().as_str() {
-            "" | "on" | "yes" | "y" | "true" | "1" => Some(true),
-            "off" | "no" | "n" | "false" | "0" => Some(false),
-            _ => None,
-        })
+        self.find(name)?.flag()
     }
 }
 

@@ -4,12 +4,14 @@
 //! directors share one `lvsd.toml`, so `merge` forms the union of their files and notes every difference.
 //!
 //! `render` then writes the TOML. On the way, `group` splits each group into one VIP per interface, `vip_services` combines services that
-//! are equal on all addresses of a VIP, `pools` finds shared lists of realservers, and `names` makes names valid and unique.
+//! are equal on all addresses of a VIP, `port_lists` joins the ports of a group, `pools` finds shared lists of realservers, and
+//! `names` makes names valid and unique.
 
 mod group;
 mod merge;
 mod names;
 mod pools;
+mod port_lists;
 mod render;
 mod service;
 mod vip_services;
@@ -34,9 +36,8 @@ pub(super) struct Draft {
     /// The nodes of the cluster. With fewer than two nodes, no `[cluster]` is written.
     pub(super) nodes: Vec<Node>,
     pub(super) ping_hosts: Vec<IpAddr>,
-    /// The keys of the generated `[cluster]` table besides `nodes`, `ping` and `monitor`.
+    /// The keys of the generated `[cluster]` table besides `nodes` and `ping`.
     pub(super) cluster: Keys,
-    pub(super) cluster_monitors: Vec<Monitor>,
     pub(super) groups: Vec<Group>,
     pub(super) services: Vec<Service>,
     /// The global alerts, which cover all services and other events.
@@ -100,13 +101,19 @@ impl Draft {
         merge::merge_lists(&mut self.groups, groups, origin, self.has_read_director, &mut self.notes);
     }
 
+    /// Notes that a pair of directors cannot fail over without a witness or a ping host.
+    pub(super) fn quorum_notes(&self, first: &Location) -> Notes {
+        let mut notes = Notes::default();
+        if self.nodes.len() == 2 && self.ping_hosts.is_empty() {
+            let advice = "they need a witness or a ping host. If either fails, even the backup, the other one has no majority and \
+                          releases its VIPs: add --witness NAME=ADDRESS, or --ping ADDRESS of the router";
+            notes.add(first, "two nodes", advice);
+        }
+        notes
+    }
+
     /// Runs the final checks common to all formats. General notes are attached to `first`, the first imported file.
     pub(super) fn finish(&mut self, first: &Location) {
-        if self.nodes.len() == 2 && self.ping_hosts.is_empty() {
-            let advice = "if one of them fails, the other one has no majority and releases its VIPs: add --witness \
-                          NAME=ADDRESS, or --ping ADDRESS of the router";
-            self.notes.add(first, "two nodes", advice);
-        }
         let vips: HashSet<IpAddr> =
             self.groups.iter().flat_map(|group| &group.addresses).map(|it| it.net.addr()).collect();
         let is_used = |address: &IpAddr| {

@@ -37,10 +37,7 @@ const VOCABULARY: Vocabulary = Vocabulary {
         ),
         ("respawn, failfast", "lvsd starts no such program: use a unit of systemd"),
         ("crm, pacemaker", "the resources of Pacemaker are not in these files: use `lvsd import cib`"),
-        (
-            "use_logd, logfile, debugfile, logfacility, debug",
-            "lvsd writes to the journal; see also `lvsd events`",
-        ),
+        ("logfile, debugfile", "lvsd writes to the journal; see also `lvsd events`"),
         ("include", "import this file as well"),
     ],
     needless: &[
@@ -49,7 +46,8 @@ const VOCABULARY: Vocabulary = Vocabulary {
             "lvsd does this by itself",
         ),
         (
-            "compression, compression_threshold, traditional_compression, msgfmt, hopfudge, apiauth, coredumps, conn_logd_time, uuidfrom",
+            "compression, compression_threshold, traditional_compression, msgfmt, hopfudge, apiauth, coredumps, conn_logd_time, uuidfrom, \
+             use_logd, logfacility, debug",
             "They concern only the processes of Heartbeat",
         ),
     ],

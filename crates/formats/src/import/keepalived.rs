@@ -5,15 +5,18 @@
 //!
 //! - `virtual_server` converts services and realservers, and `checker` their health checks.
 //! - `vrrp` converts VRRP instances and sync groups to VIPs, with priorities as `prefer` scores.
-//! - `scripts` and `routes` convert notify scripts, routes and rules to VIP hooks, and tracked scripts to monitors of the cluster.
+//! - `scripts` and `routes` convert notify scripts, routes and rules to VIP hooks.
+//! - `tracking` converts tracked scripts and processes to monitors of VIPs, and `alert` the mail settings.
 //! - `vocabulary` has the advice for all directives that are not converted.
 
+mod alert;
 mod checker;
 mod group;
 mod preprocess;
 mod routes;
 mod scripts;
 mod syntax;
+mod tracking;
 mod virtual_server;
 mod vocabulary;
 mod vrrp;
@@ -23,9 +26,8 @@ use ipvs::Timeouts;
 use super::directive::{Block, Directive};
 use super::draft::{Draft, Node};
 use super::machine::Machine;
-use super::mail::{self, MailSettings};
 use super::source::{Error, Location, Source};
-use crate::document::{Keys, Value, ipvs_keys};
+use crate::document::{Keys, ipvs_keys};
 use preprocess::preprocess;
 
 /// A parsed keepalived configuration, and the directors that use it.
@@ -49,12 +51,11 @@ impl Director {
 pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result<(), Error> {
     let mut first: Option<(&Director, Keys)> = None;
     let directors = directors(sources, machine, draft)?;
+    let mut priorities = scripts::Priorities::new();
     for director in &directors {
-        let mut shared = globals(director, draft);
+        let shared = globals(director, draft);
         draft.add_services(&director.origin, virtual_server::read(director, machine)?);
-        let monitors = vrrp::read(director, machine, draft)?;
-        shared
-            .set_if_some("monitor", (!monitors.is_empty()).then(|| monitors.into_iter().collect::<Value>()));
+        vrrp::read(director, machine, &mut priorities, draft)?;
         let (other, known) = first.get_or_insert_with(|| (director, shared.clone()));
         for (key, _) in shared.iter().chain(known.iter()).filter(|(key, _)| shared.get(key) != known.get(key))
         {
@@ -73,19 +74,9 @@ pub(super) fn read(sources: &[Source], machine: &Machine, draft: &mut Draft) -> 
 /// Imports keepalived's global mail settings and IPVS timeouts, and returns them for comparison between directors.
 fn globals(director: &Director, draft: &mut Draft) -> Keys {
     let mut added = Keys::default();
-    if let Some(list) = director.global("notification_email") {
-        let lines =
-            list.block.iter().map(|line| (line, line.words_from(0))).chain([(list, list.words_from(1))]);
-        let recipients = lines.flat_map(|(line, words)| words.iter().map(move |word| (line, word.as_str())));
-        let settings = MailSettings {
-            from: director.global("notification_email_from").map(|from| (from, from.word(1))),
-            server: director.global("smtp_server").map(|server| (server.word(1), server.word(2))),
-            every: None,
-        };
-        if let Some(keys) = mail::alert(recipients, settings) {
-            added.set("alert", keys.clone());
-            draft.alerts.push((list.at.clone(), keys));
-        }
+    if let Some((at, keys)) = alert::read(director) {
+        added.set("alert", keys.clone());
+        draft.alerts.push((at, keys));
     }
     if let Some(directive) = director.global("lvs_timeouts") {
         let mut timeouts = Timeouts { tcp: 0, tcp_fin: 0, udp: 0 };
@@ -157,6 +148,9 @@ fn directors(sources: &[Source], machine: &Machine, draft: &mut Draft) -> Result
     if names.is_empty() && directors.len() > 1 {
         let nodes: Option<Vec<Node>> = directors.iter().map(|director| node(director, machine)).collect();
         for (director, node) in directors.iter_mut().zip(nodes.into_iter().flatten()) {
+            if let Some(id) = director.global("router_id") {
+                id.note("it is now the name of the node, which must be what `uname -n` prints there; --node NAME=ADDRESS sets another");
+            }
             director.nodes.push(node.name.clone());
             draft.nodes.push(node);
         }

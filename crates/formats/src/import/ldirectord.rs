@@ -24,6 +24,7 @@ use super::machine::{Machine, is_host_name};
 use super::mail::{self, MailSettings};
 use super::size;
 use super::source::{Error, Source};
+use crate::document::Value;
 use real::Real;
 use syntax::{number, text, word, yes};
 
@@ -108,7 +109,7 @@ impl<'a> Reader<'a> {
                 .filter(|seconds| *seconds > 0)
                 .map(Duration::from_secs),
         };
-        Some((list.0.at.clone(), mail::alert([list], settings)?))
+        Some((list.0.at.clone(), mail::alert([list], settings)?.with("on", Value::texts(mail::REALSERVERS))))
     }
 
     fn service(&self) -> Result<Service, String> {

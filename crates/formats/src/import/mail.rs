@@ -8,6 +8,10 @@ use lettre::message::Mailbox;
 use super::directive::Directive;
 use crate::document::{Keys, Value};
 
+/// The values of `on` for mail about realservers, and about VIPs.
+pub(super) const REALSERVERS: [&str; 2] = ["down", "up"];
+pub(super) const VIPS: [&str; 2] = ["vip_moved", "vip_fault"];
+
 /// The mail settings of an imported configuration.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MailSettings<'a> {

@@ -108,6 +108,11 @@ impl File<'_> {
             watched.leave_out("it has no `monitor`, and lvsd receives no traps");
             return None;
         }
+        if watched.block.peek("interval").is_none() {
+            watched
+                .leave_out("without `interval`, mon never ran its monitor: add one if you want this check");
+            return None;
+        }
         let mut service = Service::new(&watched.at, None, ipvs::Service::new(Scheduler::none()));
         if are_hosts {
             let host = |(line, word): &Member<'_>| {

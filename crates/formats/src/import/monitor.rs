@@ -18,6 +18,10 @@ pub(super) const INTERVALS: RangeInclusive<Duration> =
     Duration::from_millis(10)..=Duration::from_secs(24 * 3600);
 pub(super) const COUNTS: RangeInclusive<u32> = 1..=100;
 
+/// The end of a note about a required monitor that may not work.
+pub(super) const NO_OWNER: &str =
+    "The monitor is required: if it fails on all directors, the VIP has no owner";
+
 pub(super) fn monitor(kind: &str) -> Monitor {
     Keys::default().with("type", kind)
 }

@@ -1,16 +1,21 @@
 //! Programs named in imported files. A program that this machine cannot run becomes a note, because `lvsd check` would refuse it.
 
+mod review;
+
 use std::cell::RefCell;
-use std::collections::HashMap;
-use std::fs::File;
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, File};
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use config::check_program;
+use itertools::Itertools;
 
 use super::directive::{Directive, Remark};
-use super::monitor::{Monitor, monitor};
+use super::monitor::{Monitor, NO_OWNER, monitor};
 use crate::document::{Keys, Value};
+use review::{Finding, Findings};
 
 /// Where a program without a path is searched.
 const SEARCH_PATH: [&str; 6] =
@@ -22,7 +27,7 @@ const INTERPRETERS: [&str; 7] = ["sh", "bash", "dash", "perl", "python", "python
 /// The longest timeout that lvsd allows for `on_acquire` and `on_release`. The source programs have no limit.
 const HOOK_TIMEOUT: &str = "30s";
 
-/// How much of a script is searched for ipvsadm, in bytes.
+/// How much of a script is searched, in bytes.
 const MAX_SCRIPT: u64 = 1024 * 1024;
 
 /// A program with its arguments, and the user that runs it.
@@ -49,6 +54,13 @@ impl<'a> Command<'a> {
         self.words.first().map_or("", String::as_str)
     }
 
+    /// The first argument that is no option, if the program is an interpreter.
+    fn script(&self) -> Option<&String> {
+        let name = self.program().rsplit('/').next().unwrap_or_default();
+        let mut arguments = self.words.iter().skip(1).take_while(|word| *word != "-c");
+        arguments.find(|word| !word.starts_with('-')).filter(|_| INTERPRETERS.contains(&name))
+    }
+
     /// Formats the command as the `run`, `args` and `user` keys of `lvsd.toml`.
     pub(super) fn keys(&self) -> Keys {
         let arguments = self.words.get(1..).filter(|arguments| !arguments.is_empty());
@@ -67,34 +79,89 @@ impl<'a> Command<'a> {
         monitor("exec").with("command", Value::texts(&self.words)).with_some("user", self.user)
     }
 
-    /// Whether the command line, or a script that it names, mentions ipvsadm.
-    fn calls_ipvsadm(&self) -> bool {
-        let script = |path: &str| {
-            let mut bytes = Vec::new();
-            let path = Some(Path::new(path)).filter(|path| path.is_absolute() && path.is_file())?;
-            File::open(path).ok()?.take(MAX_SCRIPT).read_to_end(&mut bytes).ok()?;
-            Some(String::from_utf8_lossy(&bytes).into_owned()).filter(|text| !text.contains('\0'))
-        };
-        let calls = |text: &str| {
-            text.lines().any(|line| line.contains("ipvsadm") && !line.trim_start().starts_with('#'))
-        };
+    /// Searches the command line itself.
+    fn findings(&self) -> Findings {
+        let mut findings = review::search(&self.words.join(" "), self.program().ends_with("sh"));
         // Recognise mon's `lvs.alert` by name, because the file may be missing on this machine.
-        self.program().ends_with("/lvs.alert")
-            || self.words.iter().any(|word| calls(word) || script(word).is_some_and(|text| calls(&text)))
+        findings.extend(self.program().ends_with("/lvs.alert").then_some((Finding::CallsIpvsadm, 1)));
+        findings
+    }
+
+    /// Whether an argument names keepalived for another purpose than to stop it. Other scripts merely live in keepalived's directory.
+    pub(super) fn looks_for_keepalived(&self) -> bool {
+        let words = self.words.iter().skip(1).flat_map(|word| word.split([' ', ')', '`', ';']));
+        let mut names = words.filter_map(|path| path.rsplit('/').next());
+        names.any(|name| ["keepalived", "keepalived.service", "keepalived.pid"].contains(&name))
+            && !self.findings().contains_key(&Finding::Stops("keepalived"))
     }
 }
 
-/// Caches whether and why each program cannot be run. Thousands of realservers can use the same program.
+/// Searches a file if it is a script. Arguments also name data and logs, so those count only if they are executable or `is_interpreted`.
+fn read_script(path: &str, is_interpreted: bool) -> Option<Findings> {
+    fs::metadata(path).ok().filter(|file| file.is_file() && (is_interpreted || file.mode() & 0o111 != 0))?;
+    let mut bytes = Vec::new();
+    File::open(path).ok()?.take(MAX_SCRIPT).read_to_end(&mut bytes).ok()?;
+    (!bytes.contains(&0)).then(|| review::script(&String::from_utf8_lossy(&bytes)))
+}
+
+/// Caches what is known about each program. Thousands of realservers can use the same program.
 #[derive(Default)]
-pub(super) struct Programs(RefCell<HashMap<PathAndUser, Option<String>>>);
+pub(super) struct Programs {
+    obstacles: RefCell<HashMap<PathAndUser, Option<String>>>,
+    /// The findings by path; `None` for a file that is no script.
+    scripts: RefCell<HashMap<String, Option<Findings>>>,
+    /// The notes on script files so far, so that each is given once.
+    noted: RefCell<HashSet<String>>,
+}
 
 type PathAndUser = (String, Option<String>);
 
 impl Programs {
+    /// The findings in a command line and in the scripts that it names; the latter with their places.
+    fn findings(&self, command: &Command<'_>) -> Vec<(Finding, Option<String>)> {
+        let mut all: Vec<_> = command.findings().into_keys().map(|finding| (finding, None)).collect();
+        let mut scripts = self.scripts.borrow_mut();
+        let words = command.words.iter().flat_map(|word| word.split([' ', ';']).chain([word.as_str()]));
+        for path in words.filter(|word| word.starts_with('/')).dedup() {
+            let read = || read_script(path, command.script().is_some_and(|script| script == path));
+            let found = scripts.entry(path.to_owned()).or_insert_with(read).iter().flatten();
+            all.extend(found.map(|(finding, line)| (*finding, Some(format!("line {line} of {path}")))));
+        }
+        all
+    }
+
+    /// Says so if a command starts the program that lvsd replaces.
+    pub(super) fn starts_old_program(&self, command: &Command<'_>) -> Option<String> {
+        let (finding, _) =
+            self.findings(command).into_iter().find(|(it, _)| matches!(it, Finding::Starts(_)))?;
+        Some(format!("this program {}", finding.advice()))
+    }
+
+    /// Whether the imported files name a script that exists here.
+    pub(super) fn has_scripts(&self) -> bool {
+        self.scripts.borrow().values().any(Option::is_some)
+    }
+
+    /// Notes what a converted command can no longer do. `is_required` says that it is a required monitor of a VIP.
+    pub(super) fn review(&self, directive: &Directive, command: &Command<'_>, is_required: bool) {
+        let risk = if is_required { format!(". {NO_OWNER}") } else { String::new() };
+        for (finding, place) in self.findings(command) {
+            // Monitors can call ipvsadm to read the table, and root sees all processes.
+            if finding == Finding::CallsIpvsadm
+                || finding == Finding::ListsProcesses && command.user == Some("root")
+            {
+                continue;
+            }
+            let note = format!("{} {}{risk}", place.as_deref().unwrap_or("this command"), finding.advice());
+            if place.is_none() || self.noted.borrow_mut().insert(note.clone()) {
+                directive.note(note);
+            }
+        }
+    }
+
     /// Why this machine cannot run a command.
     pub(super) fn obstacle(&self, command: &Command<'_>) -> Option<String> {
-        let name = command.program().rsplit('/').next().unwrap_or_default();
-        let script = command.words.get(1).filter(|_| INTERPRETERS.contains(&name));
+        let script = command.script().filter(|script| command.words.get(1) == Some(script));
         if let Some(script) = script.filter(|script| script.starts_with('/') && !Path::new(script).exists()) {
             return Some(format!("there is no script {script:?} here"));
         }
@@ -103,7 +170,7 @@ impl Programs {
             path if path.is_absolute() => check_program(path, command.user).err(),
             _ => Some(format!("there is no program {:?} here", command.program())),
         };
-        self.0.borrow_mut().entry(key).or_insert_with(check).clone()
+        self.obstacles.borrow_mut().entry(key).or_insert_with(check).clone()
     }
 
     /// Returns the `exec` monitor `wanted` if this machine can run `command`. Otherwise adds a note and returns `substitute`.
@@ -114,7 +181,10 @@ impl Programs {
         wanted: Monitor,
         substitute: Monitor,
     ) -> Monitor {
-        let Some(obstacle) = self.obstacle(command) else { return wanted };
+        let Some(obstacle) = self.obstacle(command) else {
+            self.review(directive, command, false);
+            return wanted;
+        };
         // Add only one note per directive and cause, although the program's arguments can differ for each realserver.
         let is_noted =
             |remark: &Remark| matches!(remark, Remark::Substituted(cause, _) if *cause == obstacle);
@@ -126,22 +196,20 @@ impl Programs {
         substitute
     }
 
-    /// Whether a hook or alert command can be run and does not call ipvsadm. If not, a note tells the user what to add `later`.
+    /// Whether a hook or alert command can be run and does not work against lvsd. If not, a note tells the user what to add `later`.
     pub(super) fn accepts(
         &self,
         directive: &Directive,
         command: &Command<'_>,
         later: impl FnOnce() -> String,
     ) -> bool {
-        let advice = if command.calls_ipvsadm() {
-            format!(
-                "this program calls ipvsadm, but lvsd keeps the table itself, and a change would end connections; \
-                 without these calls, add {}",
-                later()
-            )
+        let harmful = self.findings(command).into_iter().find(|(finding, _)| finding.is_harmful());
+        let advice = if let Some((finding, _)) = harmful {
+            format!("this program {}; without these calls, add {}", finding.advice(), later())
         } else if let Some(obstacle) = self.obstacle(command) {
             format!("{obstacle}; later, add {}", later())
         } else {
+            self.review(directive, command, false);
             return true;
         };
         directive.leave_out(advice);

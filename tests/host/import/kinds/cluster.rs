@@ -2,7 +2,7 @@
 
 use super::{Import, NODES, import_files};
 
-fn import(format: &str, files: &[(&str, &str)]) -> Import {
+pub(super) fn import(format: &str, files: &[(&str, &str)]) -> Import {
     import_files(
         format,
         &files.iter().map(|(name, text)| (*name, text.as_bytes())).collect::<Vec<_>>(),
@@ -11,7 +11,7 @@ fn import(format: &str, files: &[(&str, &str)]) -> Import {
 }
 
 /// Five lines.
-fn instance(name: &str, interface: &str, address: &str, line: &str) -> String {
+pub(super) fn instance(name: &str, interface: &str, address: &str, line: &str) -> String {
     format!(
         "vrrp_instance {name} {{\ninterface {interface}\nvirtual_ipaddress {{ {address}/24 }}\n{line}\n}}\n"
     )
@@ -70,7 +70,7 @@ fn the_files_of_several_directors_are_merged() {
 }
 
 #[test]
-fn addresses_that_belong_together_get_different_scores_and_a_colocation() {
+fn addresses_that_belong_together_stay_together() {
     let instances = instance("out", "eth0", "192.0.2.1", "") + &instance("in", "eth1", "10.0.0.1", "");
     let members = address("out", "192.0.2.1", "eth0") + &address("in", "10.0.0.1", "eth1");
     let results = [
@@ -79,33 +79,25 @@ fn addresses_that_belong_together_get_different_scores_and_a_colocation() {
                 "keepalived",
                 &[("f", &format!("vrrp_sync_group g {{ group {{ out in }} }}\n{instances}"))],
             ),
-            "{ lb1 = 101, lb2 = 100 }",
+            "g",
         ),
-        (import("heartbeat", &[("haresources", "lb2 192.0.2.1/24/eth0 10.0.0.1/24/eth1")]), "{ lb2 = 200 }"),
-        (cib("", &format!("<group id=\"g\">{members}</group>"), "", ""), "{ lb1 = 1 }"),
-        (
-            cib(
-                "",
-                &members,
-                "<rsc_colocation id=\"c\" rsc=\"in\" with-rsc=\"out\" score=\"INFINITY\"/>",
-                "",
-            ),
-            "{ lb1 = 1 }",
-        ),
+        (import("heartbeat", &[("haresources", "lb2 192.0.2.1/24/eth0 10.0.0.1/24/eth1")]), "vip1"),
+        (cib("", &format!("<group id=\"g\">{members}</group>"), "", ""), "g"),
     ];
-    for (result, scores) in results {
-        assert_eq!(result.file.matches(&format!("prefer = {scores}")).count(), 2, "{result:?}");
-        result.has(&["interface = \"eth1\""]).notes(&["[[colocation]] with id = ...score = \"always\""]);
+    for (result, first) in results {
+        result.has(&[&format!("interface = \"eth1\"\nwith = \"{first}\"\n")]).notes(&[]);
     }
+    let result =
+        cib("", &members, "<rsc_colocation id=\"c\" rsc=\"in\" with-rsc=\"out\" score=\"INFINITY\"/>", "");
+    assert_eq!(result.file.matches("prefer = { lb1 = 1 }").count(), 2, "{result:?}");
+    result.notes(&["[[colocation]] with id = ...score = \"always\""]);
 }
 
 #[test]
 fn a_vip_stays_only_if_it_stayed_before() {
     let vrrp = |lines| import("keepalived", &[("f", &instance("web", "eth0", "192.0.2.1", lines))]);
     vrrp("state BACKUP\nnopreempt").has(&["stickiness = 1000"]).notes(&[]);
-    vrrp("state MASTER\nnopreempt")
-        .lacks("stickiness")
-        .notes(&["f:5: nopreempt: ...ignores it with `state MASTER`"]);
+    vrrp("state MASTER\nnopreempt").lacks("stickiness").notes(&[]);
     let heartbeat = |line| {
         import(
             "heartbeat",
@@ -159,7 +151,7 @@ fn a_follower_that_can_be_nowhere_does_not_stop_its_leader() {
 }
 
 #[test]
-fn scripts_keep_their_arguments_and_tell_their_reach() {
+fn scripts_keep_their_arguments() {
     let a = instance("a", "eth0", "192.0.2.1", "notify \"/bin/echo >/dev/null\"\ntrack_script { s }");
     import(
         "keepalived",
@@ -169,7 +161,7 @@ fn scripts_keep_their_arguments_and_tell_their_reach() {
         )],
     )
     .has(&["/bin/echo >/dev/null 'INSTANCE' 'a' 'MASTER' '100'"])
-    .notes(&["f:5: ...a shell runs this", "f:8: vrrp_instance b: the scripts that other instances track"]);
+    .notes(&["f:5: ...a shell runs this"]);
 }
 
 #[test]
@@ -183,7 +175,7 @@ fn a_resource_that_lvsd_replaces_is_not_started() {
 fn a_script_with_the_opposite_meaning_is_left_out() {
     let text = "vrrp_script s { script /bin/true }\n".to_owned()
         + &instance("web", "eth0", "192.0.2.1", "track_script { s weight 5 reverse }");
-    import("keepalived", &[("f", &text)]).lacks("monitor").notes(&["f:1: ...`reverse`", "f:5: ...`reverse`"]);
+    import("keepalived", &[("f", &text)]).lacks("monitor").notes(&["f:5: ...`reverse`"]);
 }
 
 #[test]

@@ -139,14 +139,22 @@ fn without_a_result_the_reasons_are_printed() {
 }
 
 #[test]
-fn the_ports_of_a_group_share_a_pool() {
-    let text = "nftables_ipvs\nvirtual_server_group web {\n192.0.2.1 80\n192.0.2.1 443\n}\n\
-                virtual_server group web {\nprotocol TCP\nlb_kind DR\nreal_server 10.0.0.1 { TCP_CHECK { connect_port 80 } }\n}";
-    let result = import("keepalived", text);
-    result.notes(&["f:1: nftables_ipvs: ...its own persistence"]);
-    assert_eq!(
-        (result.file.matches("pool = \"web\"").count(), result.file.matches("10.0.0.1").count()),
-        (2, 1),
-        "{result:?}"
-    );
+fn the_ports_of_a_group_become_a_list() {
+    let group = |global: &str, lines: &str| {
+        let group = "virtual_server_group web {\n192.0.2.1 80\n192.0.2.1 443\n}";
+        let realserver = "real_server 10.0.0.1 80 { TCP_CHECK { } }";
+        import(
+            "keepalived",
+            format!(
+                "{global}\n{group}\nvirtual_server group web {{\nprotocol TCP\n{lines}\n{realserver}\n}}"
+            ),
+        )
+    };
+    let (list, persistent) = ("port = [80, 443]", "lb_kind DR\npersistence_timeout 50");
+    group("", "lb_kind DR").has(&[list, "name = \"web\""]).lacks("pool").notes(&[]);
+    group("nftables_ipvs", persistent).has(&[list]).notes(&["f:1: nftables_ipvs: ...its own marks"]);
+    // A list would join the persistence of the ports, and cannot translate them.
+    for lines in [persistent, "lb_kind NAT"] {
+        group("", lines).has(&["port = 80\n", "port = 443\n", "pool = \"web\""]).notes(&[]);
+    }
 }

@@ -52,11 +52,27 @@ fn checks_log_in() {
     service(21, &[login[0], login[1], "request=\"status\"", "receive=\"up\""])
         .has(&["PASS p", "^230"])
         .notes(&["f:6: ...does not fetch /status"]);
-    service(3306, &login).has(&["\"tcp\""]).notes(&[
-        "f:1: ...no check for mysql",
-        "f:3: login=",
-        "f:4: passwd: left out",
-    ]);
+    service(3306, &[login[0], login[1], "database=\"d\"", "request=\"SELECT * FROM t\""])
+        .has(&[r#""mysql", user = "u", password_file = "mysql-192.0.2.1-3306.password", database = "d""#])
+        .notes(&[
+            "f:4: passwd: write the password of u into /etc/lvsd/mysql-",
+            "f:6: ...does not send this query",
+        ]);
+    service(5432, &[login[0], "request=\"SELECT 1\""])
+        .has(&[r#""postgresql", user = "u", interval"#])
+        .notes(&[]);
+}
+
+#[test]
+fn ftp_is_translated_only_by_nat() {
+    service(21, &[]).has(&["ftp = true"]).notes(&[]);
+    import("ldirectord", "virtual=192.0.2.1:21\n\treal=10.0.0.1:21 gate\n").lacks("ftp =").notes(&[]);
+}
+
+#[test]
+fn the_interval_of_a_service_counts_only_with_fork() {
+    service(80, &["checkinterval=2"]).has(&["interval = \"10s\""]).notes(&[]);
+    service(80, &["checkinterval=2\nfork=yes"]).has(&["interval = \"2s\""]).notes(&[]);
 }
 
 #[test]

@@ -102,3 +102,8 @@ fn with_rules_all_monitors_stay() {
         ])
         .notes(&["rules:3: service ssh: mon does not watch"]);
 }
+
+#[test]
+fn a_monitor_that_mon_never_ran_is_left_out() {
+    service("monitor true\nservice t\nmonitor false").lacks("web-t").notes(&["f:9: ...mon never ran"]);
+}

@@ -1,17 +1,19 @@
 //! Addresses that move together, and the VIPs that they become: one for each interface.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 
-use failover::Score;
+use failover::{MAX_VIPS, Score};
 use indexmap::IndexMap;
 use ipnet::IpNet;
 use itertools::Itertools;
 
 use super::merge::{self, Part};
 use super::names::Names;
+use super::service::monitors;
 use crate::document::Keys;
+use crate::import::monitor::{Monitor, NO_OWNER};
 use crate::import::source::{Location, Notes};
 
 /// A stickiness above any difference between two priorities, so that a VIP never fails back.
@@ -28,6 +30,9 @@ pub(in crate::import) struct Group {
     pub(in crate::import) keys: Keys,
     /// The VIP's `on_acquire` and `on_release` programs.
     pub(in crate::import) hooks: Keys,
+    pub(in crate::import) monitors: Vec<Monitor>,
+    /// By how much each monitor that is not required changed the VRRP priority, with the place of that weight.
+    pub(in crate::import) weights: Vec<(Location, i16)>,
     /// Whether the group is colocated with another group, which has the same scores.
     pub(in crate::import) is_colocated: bool,
 }
@@ -88,33 +93,64 @@ impl Group {
             }
             return vips;
         };
-        let placement = self.placement(directors, vips.len() > 1 || self.is_colocated);
-        for vip in &mut vips {
-            vip.keys = placement.clone();
-        }
         if let Some((first, others)) = vips.split_first_mut() {
-            first.keys.extend(&self.hooks);
-            for Vip { name, .. } in others {
-                let advice = format!(
-                    "the VIPs {with} and {name} belong together, but the fault of an interface would separate them: when lvsd runs, give \
-                     `lvsd cib set` a [[colocation]] with id = \"{name}\", vip = \"{name}\", with = \"{with}\", score = \"always\"",
-                    with = first.name
-                );
-                notes.add(&self.at, self.title(), advice);
+            first.keys = self.vip_keys(directors);
+            for other in others {
+                other.keys.set("with", first.name.as_str());
+                for key in ["migration_threshold", "failure_timeout"] {
+                    other.keys.set_if_some(key, self.keys.get(key).cloned());
+                }
             }
         }
+        self.note_monitors(notes);
         vips
     }
 
-    /// Returns the placement keys. lvsd spreads VIPs over directors with equal scores, so ties are broken for VIPs that `stay_together`.
-    fn placement(&self, directors: &[String], stay_together: bool) -> Keys {
+    fn has_required_monitor(&self) -> bool {
+        self.monitors.iter().any(|monitor| monitor.has("required"))
+    }
+
+    /// Notes where the monitors place the VIP otherwise than VRRP did.
+    fn note_monitors(&self, notes: &mut Notes) {
+        let scores = self.prefer.iter().map(|(_, score)| score.get()).minmax().into_option();
+        let spread = scores.map_or(0, |(low, high)| high - low);
+        if self.has_required_monitor() {
+            if !self.keys.has("stickiness") && (spread > 0 || !self.weights.is_empty()) {
+                let advice = "a tracked script or process without a weight is a required monitor, and an owner on which it passes keeps \
+                              the VIP: for a return to the preferred director, take `required` out, unless the VIP must never be where \
+                              the monitor fails";
+                notes.add(&self.at, self.title(), advice);
+            }
+            return;
+        }
+        let are_equal = self.weights.iter().map(|(_, weight)| weight.unsigned_abs()).all_equal();
+        for (at, weight) in &self.weights {
+            let before = if self.keys.has("stickiness") {
+                "with `nopreempt`, it did not move the VIP".to_owned()
+            } else if i32::from(*weight).abs() <= spread {
+                format!("it did not outweigh the difference of {spread} between the priorities")
+            } else if are_equal {
+                continue;
+            } else {
+                "it differs from the other weights".to_owned()
+            };
+            let advice = format!(
+                "{before}; now each failed monitor counts the same, and moves {}: check its `monitor`",
+                self.title()
+            );
+            notes.add(at, format!("weight {weight}"), advice);
+        }
+    }
+
+    /// Returns the keys of the group's first VIP. lvsd spreads VIPs over directors with equal scores, so ties are broken for colocated VIPs.
+    fn vip_keys(&self, directors: &[String]) -> Keys {
         let score = |name: &String| {
             self.prefer.iter().find(|(node, _)| node == name).map_or(0, |(_, score)| score.get())
         };
         let mut scores: Vec<(&String, i32)> = directors.iter().map(|name| (name, score(name))).collect();
         let is_equal = scores.iter().map(|(_, score)| score).all_equal();
         let mut keys = Keys::default();
-        if stay_together {
+        if self.is_colocated {
             let allowed = scores.iter_mut().filter(|(_, score)| *score != Score::NEG_INFINITY.get());
             let mut lowest = i32::MIN;
             for (_, score) in allowed.sorted_by_key(|(_, score)| Reverse(*score)).rev() {
@@ -122,7 +158,7 @@ impl Group {
                 lowest = *score + 1;
             }
         }
-        if stay_together || !is_equal {
+        if self.is_colocated || !is_equal {
             scores.retain(|(_, score)| *score != 0);
             keys.set(
                 "prefer",
@@ -130,9 +166,37 @@ impl Group {
             );
         }
         // Add stickiness, or the artificial tie-breaking scores would cause a failback that the source did not have.
-        keys.set_if_some("stickiness", (stay_together && is_equal).then_some(STICKINESS));
-        keys.extend(&self.keys);
+        keys.set_if_some("stickiness", (self.is_colocated && is_equal).then_some(STICKINESS));
+        keys.extend(&self.settings());
         keys
+    }
+}
+
+/// Merges groups with equal interfaces and keys if they would be more VIPs than a cluster can have.
+pub(super) fn fit_limit(groups: &mut Vec<Group>, directors: &[String], notes: &mut Notes) {
+    let interfaces =
+        |group: &Group| group.addresses.iter().map(|it| it.interface.clone()).collect::<BTreeSet<_>>();
+    if groups.iter().map(|group| interfaces(group).len()).sum::<usize>() <= MAX_VIPS {
+        return;
+    }
+    let mut sets: IndexMap<_, Vec<Group>> = IndexMap::new();
+    for group in groups.drain(..) {
+        // Constraints refer to colocated groups by name.
+        let name = group.is_colocated.then(|| group.name.clone());
+        sets.entry((interfaces(&group), group.vip_keys(directors), name)).or_default().push(group);
+    }
+    for mut set in sets.into_values().map(Vec::into_iter) {
+        let Some(mut first) = set.next() else { continue };
+        if set.len() > 0 {
+            let advice = format!(
+                "a cluster has at most {MAX_VIPS} VIPs, so this one also has the addresses of {} more with the same settings; they now \
+                 move together",
+                set.len()
+            );
+            notes.add(&first.at, first.title(), advice);
+        }
+        first.addresses.extend(set.flat_map(|group| group.addresses));
+        groups.push(first);
     }
 }
 
@@ -193,7 +257,9 @@ impl Part for Group {
     }
 
     fn settings(&self) -> Keys {
-        self.keys.iter().chain(self.hooks.iter()).map(|(key, value)| (key, value.clone())).collect()
+        let keys: Keys =
+            self.keys.iter().chain(self.hooks.iter()).map(|(key, value)| (key, value.clone())).collect();
+        keys.with_some("monitor", (!self.monitors.is_empty()).then(|| monitors(&self.monitors)))
     }
 
     fn absorb(&mut self, mut other: Self, origin: &str, notes: &mut Notes) {
@@ -211,6 +277,17 @@ impl Part for Group {
             if self.prefer.iter().all(|(known, _)| *known != node) {
                 self.prefer.push((node, score));
             }
+        }
+        let differs = self.monitors != other.monitors;
+        if self.monitors.is_empty() {
+            (self.monitors, self.weights) = (other.monitors, other.weights);
+        }
+        if differs && self.has_required_monitor() {
+            notes.add(
+                &other.at,
+                self.title(),
+                format!("check that its monitor suits every director. {NO_OWNER}"),
+            );
         }
         other.hooks.extend(&self.hooks);
         self.hooks = other.hooks;

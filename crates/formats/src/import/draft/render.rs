@@ -5,13 +5,13 @@ mod service;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 
-use config::{Config, text};
+use config::{Config, Purpose, text};
 use indexmap::IndexMap;
 use itertools::Itertools;
 
-use super::group::Vip;
+use super::group::{self, Vip};
 use super::names::{self, Names};
-use super::{Draft, pools, vip_services};
+use super::{Draft, pools, port_lists, vip_services};
 use crate::document::{Comment, Keys, Section, Value};
 use crate::import::source::{Location, Notes};
 
@@ -47,8 +47,9 @@ impl Draft {
                 "lvsd refuses it, since the limit is 16 MiB: move realservers into a [[pool]] or a `file`";
             self.notes.add(first, "the result", advice);
         }
-        // Validate the generated file: the source program may accept combinations of settings that lvsd refuses.
-        let report = Config::parse(Path::new(PATH), file.as_bytes()).err();
+        // Validate the generated file: the source program may accept combinations of settings that lvsd refuses. Password files do not
+        // exist yet.
+        let report = Config::parse_for(&Purpose::Description, Path::new(PATH), file.as_bytes()).err();
         for (line, problem) in report.iter().flat_map(config::Report::by_line) {
             let origin = origins.range(..line).next_back();
             let (at, header) = origin.map_or((first, "the file"), |(_, &(at, header))| (at, header));
@@ -62,11 +63,15 @@ impl Draft {
         self.nodes.sort_by_key(|node| node.is_witness);
         let directors = self.is_cluster().then(|| self.directors());
         let mut names = Names::default();
+        if let Some(directors) = &directors {
+            group::fit_limit(&mut self.groups, directors, &mut self.notes);
+        }
         let groups = std::mem::take(&mut self.groups).into_iter();
         let vips: Vec<Vip> = groups
             .flat_map(|group| group.into_vips(directors.as_deref(), &mut names, &mut self.notes))
             .collect();
         let vip_names = vip_services::merge(&mut self.services, &vips);
+        port_lists::join(&mut self.services, &vip_names);
 
         let mut sections: Vec<_> =
             self.cluster_section().map(|section| (first.clone(), section)).into_iter().collect();
@@ -121,11 +126,6 @@ impl Draft {
         let keys = Keys::default().with("name", "lvs").with("nodes", nodes.collect::<Value>());
         let mut section = Section { header: "[cluster]", comments: vec![comment.to_owned()], keys };
         section.keys.extend(&self.cluster);
-        if !self.cluster_monitors.is_empty() {
-            let comment = "Each monitor counts for all VIPs, like a ping host. If it fails on all directors, the VIPs stay.";
-            section.comments.push(comment.to_owned());
-            section.keys.set("monitor", self.cluster_monitors.iter().cloned().collect::<Value>());
-        }
         if !self.ping_hosts.is_empty() {
             section.keys.set("ping", Keys::default().with("hosts", Value::texts(&self.ping_hosts)));
             section.keys.set_if_some("tie_break", (self.nodes.len() == 2).then_some("ping"));

@@ -19,6 +19,10 @@ pub(in crate::import) struct Service {
     pub(in crate::import) comments: Vec<String>,
     /// The IPVS service; `None` if the realservers are only health-checked.
     pub(in crate::import) id: Option<ServiceId>,
+    /// How many ports of the same directive one `[[service]]` may list.
+    pub(in crate::import) max_ports: usize,
+    /// The ports that the service has besides that of `id`.
+    pub(in crate::import) more_ports: Vec<u16>,
     pub(in crate::import) settings: ipvs::Service,
     pub(in crate::import) realservers: Vec<Realserver>,
     /// The name of a candidate pool. Services with this name share a `[[pool]]` if their realservers are equal.
@@ -52,6 +56,8 @@ impl Service {
             name: None,
             comments: Vec::new(),
             id,
+            max_ports: 1,
+            more_ports: Vec::new(),
             settings,
             realservers: Vec::new(),
             pool: None,
@@ -86,6 +92,13 @@ impl Service {
 
     pub(in crate::import) fn is(&self, protocol: Protocol) -> bool {
         matches!(self.id, Some(ServiceId::Address { protocol: own, .. }) if own == protocol)
+    }
+
+    /// Whether the service is FTP by NAT, whose data connections have to be translated.
+    pub(super) fn is_ftp_by_nat(&self) -> bool {
+        let mut methods =
+            self.realservers.iter().map(|it| it.destination.forward).chain(self.fallback.map(|(_, it)| it));
+        self.port() == 21 && self.is(Protocol::Tcp) && methods.all(|it| it == Forward::Masquerade)
     }
 
     /// Removes settings that `lvsd.toml` does not allow, with notes. Returns `None` if the service has no realserver.

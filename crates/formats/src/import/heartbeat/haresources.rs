@@ -6,6 +6,7 @@ use std::path::Path;
 use failover::Score;
 use ipnet::IpNet;
 
+use crate::document::Value;
 use crate::import::directive::{Block, Directive};
 use crate::import::draft::{Address, Draft, Group, STICKINESS};
 use crate::import::machine::Machine;
@@ -122,7 +123,7 @@ fn sort<'a>(
                 }
                 draft.alerts.extend(
                     mail::alert([(resource, recipients)], MailSettings::default())
-                        .map(|keys| (resource.at.clone(), keys)),
+                        .map(|keys| (resource.at.clone(), keys.with("on", Value::texts(mail::VIPS)))),
                 );
             }
             name if STORAGE.iter().any(|agent| name.starts_with(agent)) => {

@@ -37,7 +37,12 @@ pub(super) fn read(director: &Director, machine: &Machine) -> Result<Vec<Service
         };
         let new = ids.and_then(|ids| {
             let pool = pool.filter(|_| ids.len() > 1).map(str::to_owned);
-            ids.into_iter().map(|id| Ok(Service { pool: pool.clone(), ..reader.service(id)? })).collect()
+            let service = |id| {
+                let service = reader.service(id)?;
+                let max_ports = if pool.is_some() { reader.max_ports(&service) } else { 1 };
+                Ok(Service { pool: pool.clone(), max_ports, ..service })
+            };
+            ids.into_iter().map(service).collect()
         });
         services.append(&mut new.unwrap_or_else(|reason: String| {
             server.leave_out(reason);
@@ -171,6 +176,22 @@ impl Reader<'_> {
             service.fallback = fallback.map_err(|reason| sorry.leave_out(reason)).ok();
         }
         Ok(service)
+    }
+
+    /// How many ports of a group can be one list. lvsd would give longer lists a firewall mark, which joins their persistence, and could
+    /// not take over keepalived's table as it is.
+    fn max_ports(&self, service: &Service) -> usize {
+        if let Some(marks) = self.director.global("nftables_ipvs") {
+            marks.leave_out(
+                "lvsd chooses its own marks, and each address has its own persistence: after the migration, delete keepalived's \
+                 table of nftables and its marked services",
+            );
+            usize::MAX
+        } else if service.settings.persistence.is_some() {
+            1
+        } else {
+            config::MAX_UNMARKED_PORTS
+        }
     }
 
     /// Reads the `ADDRESS [PORT]` of a `real_server` or `sorry_server`.

@@ -12,31 +12,24 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
                 sni_name, url, path, status_code, digest, regex, regex_no_match, regex_options, helo_name, host, type, name, payload, \
                 require_reply, misc_path, misc_timeout, misc_dynamic, user, vrrp_instance, vrrp_sync_group, group, interface, priority, \
                 nopreempt, preempt_delay, virtual_ipaddress, virtual_ipaddress_excluded, virtual_routes, virtual_rules, notify, \
-                notify_master, notify_backup, notify_stop, script, interval, timeout, rise, fall",
+                notify_master, notify_backup, notify_stop, script, interval, timeout, rise, fall, weight, process, delay, fork_delay, \
+                terminate_delay",
     unsupported: &[
-        ("weight", "each script that fails on a director counts the same, and outweighs its priority"),
         (
-            "vrrp_script, track_script",
-            "no VIP of a cluster tracks this script; `monitor` of [cluster] can run it",
+            "track_script, track_process",
+            "a single director always has its VIPs: add --node NAME=ADDRESS for each director",
         ),
-        ("init_fail", "a monitor of the director counts as passed until its first result"),
         (
             "advert_int, down_timer_adverts",
             "lvsd replaces a dead director after one second; `keepalive` and `deadtime` in [cluster] change that",
-        ),
-        (
-            "authentication, auth_hmac",
-            "lvsd signs heartbeats with the keys in /etc/lvsd/authkeys: create that file",
         ),
         (
             "vrrp_startup_delay, vrrp_delay_after_boot",
             "a director that starts waits 5 s for the others; `initdead` in [cluster] changes that",
         ),
         (
-            "garp_master_delay, garp_master_repeat, garp_master_refresh, garp_master_refresh_repeat, garp_lower_prio_delay, \
-             garp_lower_prio_repeat, garp_group, vrrp_garp_master_delay, vrrp_garp_master_repeat, vrrp_garp_master_refresh, \
-             vrrp_garp_master_refresh_repeat, vrrp_garp_lower_prio_delay, vrrp_garp_lower_prio_repeat, vrrp_garp_interval, \
-             vrrp_gna_interval, vrrp_min_garp",
+            "garp_master_repeat, garp_master_refresh, garp_master_refresh_repeat, garp_group, vrrp_garp_master_repeat, \
+             vrrp_garp_master_refresh, vrrp_garp_master_refresh_repeat, vrrp_garp_interval, vrrp_gna_interval, vrrp_min_garp",
             "lvsd announces a VIP five times in the first 10 s, and then every 30 s",
         ),
         (
@@ -50,10 +43,6 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         (
             "track_interface, dont_track_primary, interface_up_down_delays",
             "a VIP leaves at once if its own interface fails; for others, use --ping ADDRESS",
-        ),
-        (
-            "track_process, vrrp_track_process",
-            "processes do not move VIPs; use `monitor` of [cluster] with a program such as pidof",
         ),
         (
             "track_file, vrrp_track_file",
@@ -81,7 +70,6 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "sorry_server_inhibit",
             "the fallback is removed when a realserver is up, which ends its connections",
         ),
-        ("ha_suspend", "all directors check realservers, so that each can take over"),
         ("FILE_CHECK, BFD_CHECK", "nothing checks this: use `lvsd realserver disable`, or another monitor"),
         (
             "bind_port, fwmark",
@@ -97,17 +85,13 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
             "checks accept any certificate, and have none of their own; `ca` in a monitor verifies the server",
         ),
         (
-            "smtp_alert off, smtp_alert false, smtp_alert no, no_checker_emails, no_email_faults",
+            "no_email_faults",
             "mail is sent for all services and VIPs; `on` and `services` of the [[alert]] limit it",
         ),
-        ("smtp_helo_name, smtp_connect_timeout", "lvsd has its own greeting and time limit for mail"),
+        ("smtp_helo_name", "lvsd has its own greeting for mail"),
         (
             "lvs_flush, lvs_flush_on_stop, lvs_flush_onstop",
             "lvsd keeps the table when it starts and stops; `lvsd release` removes its services",
-        ),
-        (
-            "nftables_ipvs",
-            "each address and port of a virtual_server_group is a service with its own persistence; a firewall mark joins them",
         ),
         (
             "static_ipaddress, static_routes, static_rules",
@@ -125,15 +109,19 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         ),
     ],
     needless: &[
+        ("authentication, auth_hmac", "lvsd signs heartbeats with the keys in the file `authkeys`"),
+        ("vrrp_script, vrrp_track_process", "No VIP uses these definitions"),
         (
             "router_id, lvs_id, state, virtual_router_id, unicast_peer, unicast_src_ip, mcast_src_ip, vrrp_mcast_group4, \
-             vrrp_mcast_group6, version, vrrp_version, vrrp_skip_check_adv_addr, vrrp_check_unicast_src, check_unicast_src, native_ipv6",
+             vrrp_mcast_group6, version, vrrp_version, vrrp_skip_check_adv_addr, vrrp_check_unicast_src, check_unicast_src, native_ipv6, \
+             advert_int 1, garp_lower_prio_delay, garp_lower_prio_repeat, vrrp_garp_lower_prio_delay, vrrp_garp_lower_prio_repeat",
             "The nodes and their links take the place of VRRP",
         ),
         (
             "lvs_sync_daemon, lvs_sync_daemon_interface, preempt, accept, promote_secondaries, smtp_alert, smtp_alert_vrrp, \
              smtp_alert_checker, enable_script_security, warmup, hashed, quorum 1, hysteresis 0, weight 0, \
-             dynamic_interfaces, global_tracking",
+             dynamic_interfaces, global_tracking, sync_group_tracking_weight, init_fail, ha_suspend, no_checker_emails, \
+             smtp_connect_timeout, nftables_ipvs, garp_master_delay, vrrp_garp_master_delay, vrrp_garp_interval 0, vrrp_gna_interval 0",
             "lvsd does this by itself",
         ),
         (

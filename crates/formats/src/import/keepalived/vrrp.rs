@@ -5,25 +5,29 @@ use std::collections::HashMap;
 use failover::Score;
 use ipnet::IpNet;
 
+use super::scripts::{self, Priorities};
 use super::syntax::{self, seconds};
-use super::{Director, routes, scripts};
+use super::{Director, routes, tracking};
 use crate::document::Keys;
 use crate::import::directive::Directive;
 use crate::import::draft::{Address, Draft, Group, STICKINESS};
 use crate::import::machine::Machine;
-use crate::import::monitor::Monitor;
 use crate::import::source::Error;
 
 /// The VRRP priority of an instance without `priority`.
 const DEFAULT_PRIORITY: u8 = 100;
 
-/// Adds a group of addresses for each `vrrp_sync_group` and each ungrouped instance. Also adds the tracked scripts as monitors of the
-/// cluster, and returns these monitors.
-pub(super) fn read(director: &Director, machine: &Machine, draft: &mut Draft) -> Result<Vec<Monitor>, Error> {
+/// Adds a group of addresses for each `vrrp_sync_group` and each ungrouped instance.
+pub(super) fn read(
+    director: &Director,
+    machine: &Machine,
+    priorities: &mut Priorities,
+    draft: &mut Draft,
+) -> Result<(), Error> {
     let instances: Vec<&Directive> = director.tree.all("vrrp_instance").collect();
     let Some(first) = instances.first() else {
         draft.add_groups(&director.origin, Vec::new());
-        return Ok(Vec::new());
+        return Ok(());
     };
     if director.nodes.is_empty() {
         return Err(Error::new(
@@ -40,31 +44,15 @@ pub(super) fn read(director: &Director, machine: &Machine, draft: &mut Draft) ->
         .map(|group| [vec![group], members(group, &mut single)].concat())
         .collect();
     sets.extend(instances.iter().filter_map(|instance| Some(vec![single.remove(instance.word(1))?])));
-    let mut groups = Vec::new();
-    let mut tracked = Vec::new();
-    for blocks in &sets {
-        groups.extend(group(blocks, director, machine, draft.is_cluster()));
-        if draft.is_cluster() {
-            tracked.push((blocks, scripts::tracked(blocks, director, machine)));
-        }
-    }
-    let monitors: Vec<Monitor> = tracked.iter().flat_map(|(_, own)| own.iter().cloned()).collect();
-    for (blocks, _) in tracked.iter().filter(|(_, own)| monitors.iter().any(|monitor| !own.contains(monitor)))
-    {
-        if let Some(owner) = blocks.first() {
-            owner.note("the scripts that other instances track now move its addresses, too: `monitor` of [cluster] applies to all VIPs");
-        }
-    }
+    let groups = sets
+        .iter()
+        .filter_map(|blocks| group(blocks, director, machine, priorities, draft.is_cluster()))
+        .collect();
     draft.add_groups(&director.origin, groups);
-    for monitor in &monitors {
-        if !draft.cluster_monitors.contains(monitor) {
-            draft.cluster_monitors.push(monitor.clone());
-        }
-    }
     for instance in instances {
         note_missing_directors(instance, draft);
     }
-    Ok(monitors)
+    Ok(())
 }
 
 /// Notes signs of a VRRP peer that is not among the nodes. Such a director could hold the VIP at the same time.
@@ -76,7 +64,8 @@ fn note_missing_directors(instance: &Directive, draft: &Draft) {
         .into_iter()
         .flat_map(|list| list.block.iter().map(move |peer| (list, peer)));
     let is_link = |peer: &Directive| {
-        draft.nodes.iter().flat_map(|node| &node.links).any(|link| peer.name().parse() == Ok(*link))
+        let address = peer.name().split('/').next().unwrap_or_default();
+        draft.nodes.iter().flat_map(|node| &node.links).any(|link| address.parse() == Ok(*link))
     };
     let state = instance.block.peek("state").filter(|state| state.peek(1) == "BACKUP" && !draft.is_cluster());
     for (list, peer) in peers.filter(|(_, peer)| !is_link(peer)) {
@@ -108,7 +97,13 @@ fn members<'a>(group: &'a Directive, single: &mut HashMap<&str, &'a Directive>) 
 }
 
 /// The addresses of an instance, or of a `vrrp_sync_group` and its instances.
-fn group(blocks: &[&Directive], director: &Director, machine: &Machine, is_cluster: bool) -> Option<Group> {
+fn group(
+    blocks: &[&Directive],
+    director: &Director,
+    machine: &Machine,
+    priorities: &mut Priorities,
+    is_cluster: bool,
+) -> Option<Group> {
     let owner = blocks.first()?;
     let addresses: Vec<Address> =
         blocks.iter().flat_map(|instance| addresses(instance, director, machine)).collect();
@@ -117,7 +112,8 @@ fn group(blocks: &[&Directive], director: &Director, machine: &Machine, is_clust
         return None;
     }
     let mut group = Group::new(&owner.at, owner.word(1), addresses);
-    group.hooks = scripts::hooks(blocks, director, machine);
+    group.hooks = scripts::hooks(blocks, director, machine, priorities);
+    tracking::excuse_own_interfaces(blocks, &group);
     routes::add_hooks(blocks, &mut group.hooks, machine);
     let lines = |name| blocks.iter().filter_map(move |instance| instance.block.find(name));
     if !is_cluster {
@@ -133,6 +129,7 @@ fn group(blocks: &[&Directive], director: &Director, machine: &Machine, is_clust
     let score = Score::new(priority.map_or(DEFAULT_PRIORITY, |(_, priority)| priority).into());
     group.prefer = director.nodes.iter().map(|node| (node.clone(), score)).collect();
     group.keys = preemption(blocks);
+    tracking::add_monitors(blocks, &mut group, director, machine);
     Some(group)
 }
 
@@ -152,10 +149,7 @@ fn preemption(blocks: &[&Directive]) -> Keys {
         blocks.iter().filter_map(move |instance| {
             let line = instance.block.find(name)?;
             if instance.block.peek("state").is_some_and(|state| state.peek(1) == "MASTER") {
-                line.leave_out(
-                    "keepalived ignores it with `state MASTER`, so the VIP returns to the preferred director at once; lvsd has \
-                     `stickiness` and `preempt_delay`",
-                );
+                line.excuse("keepalived ignores this with `state MASTER`");
                 return None;
             }
             Some(line)

@@ -133,12 +133,12 @@ impl<'a> Reader<'a> {
         };
         let timeouts = [&self.server.block, self.globals]
             .map(|block| names.map(|name| time(block.find(name)?, &TIMEOUTS)));
-        let interval = self.setting("checkinterval", |it| time(it, &INTERVALS));
-        if let Some(own) =
-            self.own("checkinterval").filter(|_| self.globals.find("fork").and_then(yes) != Some(true))
-        {
-            own.note("without fork=yes, ldirectord used the global interval; lvsd uses this one");
+        let mut own = self.own("checkinterval");
+        if let Some(unused) = own.take_if(|_| self.globals.find("fork").and_then(yes) != Some(true)) {
+            unused.excuse("Without fork=yes, ldirectord uses only the global interval");
         }
+        let [own, global] = [own, self.globals.find("checkinterval")].map(|it| time(it?, &INTERVALS));
+        let interval = own.or(global);
         let fall = self.setting("failurecount", |it| Some(limited(it, number(it)?, &COUNTS)));
         let timeout = timeouts.into_iter().flatten().flatten().next().unwrap_or(default);
         Pace { fall: fall.unwrap_or(1), ..Pace::new(interval.unwrap_or(CHECK_INTERVAL), timeout) }

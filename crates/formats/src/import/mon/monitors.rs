@@ -18,7 +18,7 @@ use crate::import::words::{Syntax, split};
 /// The default `mondir`: where Debian's mon package keeps monitor programs.
 const DIRECTORIES: &str = "mon.d:mon-local.d";
 
-/// The check interval for a service without `interval`, whose monitor mon never runs.
+/// The check interval for a service whose `interval` is invalid.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The intervals of a service while it works, and while it fails.
@@ -27,9 +27,6 @@ pub(super) fn intervals(service: &Directive) -> (Duration, Option<Duration>) {
         let directive = service.block.find(name)?;
         Some(limited(directive, directive.parse("a time such as 30s or 5m", time)?, &INTERVALS))
     });
-    if service.block.peek("interval").is_none() {
-        service.note("without `interval`, mon never ran its monitor; lvsd runs it every minute");
-    }
     (interval.unwrap_or(DEFAULT_INTERVAL), failure)
 }
 

@@ -30,7 +30,11 @@ pub(super) fn service(service: &Service, name: &str, vip: Option<&String>, pool:
                 Some(vip) => keys.set("vip", vip.as_str()),
                 None => keys.set("address", endpoint.address().to_string()),
             }
-            keys.set("port", endpoint.port());
+            match service.more_ports.as_slice() {
+                [] => keys.set("port", endpoint.port()),
+                more => keys.set("port", [endpoint.port()].iter().chain(more).copied().collect::<Value>()),
+            }
+            keys.set_if_some("ftp", service.is_ftp_by_nat().then_some(true));
             keys.set_if_some("protocol", (protocol != Protocol::Tcp).then_some(protocol.name()));
         }
     }

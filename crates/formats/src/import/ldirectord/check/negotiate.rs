@@ -43,6 +43,8 @@ impl<'a> Reader<'a> {
                 }
                 None => greeting(kind, r"^\* OK"),
             },
+            "mysql" => self.database("mysql", target),
+            "pgsql" => self.database("postgresql", target),
             "simpletcp" => self.simple(target),
             _ => self.substitute(target, &format!("lvsd has no check for {service}")),
         }
@@ -131,6 +133,31 @@ impl<'a> Reader<'a> {
             .with("name", name)
             .with_some("record", record)
             .with_some("expect", is_exact.then_some(expected))
+    }
+
+    /// Converts a check of MySQL or PostgreSQL. Their monitors take passwords only from files, which the operator has to create.
+    fn database(&self, kind: &str, target: &Target<'a>) -> Monitor {
+        let Some((user, password)) = self.login() else {
+            return self.substitute(target, "without `login`, there is no user to log in");
+        };
+        if let Some(query) =
+            self.own("request").filter(|it| !text(it).trim_end_matches(';').eq_ignore_ascii_case("select 1"))
+        {
+            query.leave_out("lvsd logs in, but does not send this query; `role` of the monitor tests for a primary or a replica");
+        }
+        let file = (kind == "mysql" || !password.is_empty()).then(|| {
+            let service = word(self.server).replace(|it: char| !it.is_ascii_alphanumeric() && it != '.', "-");
+            format!("{kind}-{service}.password")
+        });
+        if let Some(file) = &file {
+            self.own("passwd").unwrap_or(self.server).note(format!(
+                "write the password of {user} into /etc/lvsd/{file} on each director, with mode 600; until then, lvsd refuses the result"
+            ));
+        }
+        monitor(kind)
+            .with("user", user)
+            .with_some("password_file", file)
+            .with_some("database", self.own("database").map(text))
     }
 
     /// Converts an FTP check. Without `receive`, ldirectord accepts a failed login, so only the greeting is checked.

@@ -1,0 +1,47 @@
+//! Joins the services for the ports of a group into one service with a list of ports.
+
+use std::collections::HashMap;
+
+use ipvs::ServiceId;
+use itertools::Itertools;
+
+use super::Service;
+
+/// Joins services from the same directive that differ only in their port. `vips` has the services that are for a whole VIP.
+pub(super) fn join(services: &mut Vec<Service>, vips: &HashMap<ServiceId, String>) {
+    let mut lists = HashMap::new();
+    for service in std::mem::take(services) {
+        if service.max_ports > 1 && keeps_port(&service) {
+            let vip = service.id.and_then(|id| vips.get(&id));
+            let protocol = ipvs::Protocol::ALL.map(|it| service.is(it));
+            let key = (service.at.to_string(), service.pool.clone(), service.address(), protocol, vip);
+            if let Some(first) = lists.get(&key).and_then(|index: &usize| services.get_mut(*index))
+                && first.more_ports.len() + 1 < first.max_ports
+                && has_same_servers(first, &service)
+            {
+                first.more_ports.push(service.port());
+                continue;
+            }
+            lists.insert(key, services.len());
+        }
+        services.push(service);
+    }
+    // A list that is its whole group needs no pool, and takes the name of the group.
+    let users = services.iter().filter_map(|service| service.pool.clone()).counts();
+    for list in services.iter_mut().filter(|service| !service.more_ports.is_empty()) {
+        list.name = list.pool.take_if(|pool| users.get(pool) == Some(&1));
+    }
+}
+
+/// Whether packets reach all servers at the one port of the service, and need no translation for FTP.
+fn keeps_port(service: &Service) -> bool {
+    let mut servers =
+        service.realservers.iter().map(|it| it.endpoint).chain(service.fallback.map(|(it, _)| it));
+    service.port() != 0 && !service.is_ftp_by_nat() && servers.all(|it| it.port() == service.port())
+}
+
+/// The servers of a group's ports can differ after the files of several directors are merged.
+fn has_same_servers(a: &Service, b: &Service) -> bool {
+    let [a, b] = [a, b].map(|it| it.realservers.iter().map(|it| (it.endpoint.address(), it.destination)));
+    a.eq(b)
+}

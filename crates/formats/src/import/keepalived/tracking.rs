@@ -1,0 +1,151 @@
+//! Converts the scripts and processes that VRRP instances track to monitors of their VIP.
+
+use std::time::Duration;
+
+use super::Director;
+use super::scripts::{command, default_user, user};
+use super::syntax::{seconds, time};
+use crate::document::Value;
+use crate::import::directive::Directive;
+use crate::import::draft::Group;
+use crate::import::machine::Machine;
+use crate::import::monitor::{COUNTS, INTERVALS, Monitor, Pace, TIMEOUTS, limited, monitor};
+
+/// Each list of tracked objects, with the directive that defines them.
+const LISTS: [(&str, &str); 2] = [("track_script", "vrrp_script"), ("track_process", "vrrp_track_process")];
+
+/// keepalived's default interval of scripts. lvsd looks for processes as often.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Adds what an instance, or a sync group and its instances, track to their `group`.
+pub(super) fn add_monitors(blocks: &[&Directive], group: &mut Group, director: &Director, machine: &Machine) {
+    let sync_group = blocks.first().filter(|owner| owner.name() == "vrrp_sync_group");
+    let allows_weights = sync_group.is_none_or(|it| {
+        ["sync_group_tracking_weight", "global_tracking"].iter().any(|name| it.block.peek(name).is_some())
+    });
+    for (owner, (list, kind)) in blocks.iter().flat_map(|owner| LISTS.map(|list| (owner, list))) {
+        for line in owner.block.all(list).flat_map(|list| list.block.iter()) {
+            let Some(definition) =
+                director.tree.iter().find(|it| it.name() == kind && it.peek(1) == line.name())
+            else {
+                line.leave_out(format!("there is no such {kind}"));
+                continue;
+            };
+            let Some((source, weight)) = weight(line, definition) else { continue };
+            if weight != 0 && kind == "vrrp_script" && owner.name() == "vrrp_instance" && !allows_weights {
+                line.leave_out("keepalived ignores a script with a weight in an instance of a sync group; `monitor` of the [[vip]] can run it");
+                continue;
+            }
+            definition.word(1);
+            let monitor = match kind {
+                "vrrp_script" => script(definition, weight == 0, director, machine),
+                _ => process(definition, weight == 0),
+            };
+            if let Some(monitor) = monitor.filter(|monitor| !group.monitors.contains(monitor)) {
+                group.monitors.push(monitor);
+                group.weights.extend((weight != 0).then(|| (source.at.clone(), weight)));
+            }
+        }
+    }
+}
+
+/// Excuses each `track_interface` that names only interfaces of the group's addresses.
+pub(super) fn excuse_own_interfaces(blocks: &[&Directive], group: &Group) {
+    let is_own = |line: &Directive| {
+        ["", "weight"].contains(&line.peek(1)) && group.addresses.iter().any(|it| it.interface == line.name())
+    };
+    for list in blocks.iter().filter_map(|owner| owner.block.peek("track_interface")) {
+        if list.peek(1).is_empty() && list.block.iter().all(is_own) {
+            list.excuse("lvsd does this by itself");
+        }
+    }
+}
+
+/// Reads the weight from a `line` of a list, or else from the `definition`, and returns it with its source. `None` if it is reversed.
+fn weight<'a>(line: &'a Directive, definition: &'a Directive) -> Option<(&'a Directive, i16)> {
+    let general = definition.block.find("weight").inspect(|it| _ = it.word(2));
+    let (source, index) = match (line.word(1), general) {
+        ("weight", _) => (line, 2),
+        (other, general) => {
+            if !other.is_empty() {
+                line.note("only the first name of a line is tracked");
+            }
+            let Some(general) = general else { return Some((line, 0)) };
+            (general, 1)
+        }
+    };
+    let direction =
+        Some(source.word(index + 1)).filter(|word| !word.is_empty()).or_else(|| Some(general?.peek(2)));
+    if direction == Some("reverse") {
+        line.leave_out(
+            "with `reverse`, a failure is the good result: add a negated script to `monitor` of the [[vip]]",
+        );
+        return None;
+    }
+    let weight = source
+        .word(index)
+        .parse()
+        .inspect_err(|_| source.note("this is not a weight, so the monitor is required"));
+    Some((source, weight.unwrap_or(0)))
+}
+
+fn script(script: &Directive, is_required: bool, director: &Director, machine: &Machine) -> Option<Monitor> {
+    let block = &script.block;
+    let Some(line) = block.find("script") else {
+        script.leave_out("it has no `script`");
+        return None;
+    };
+    let command = command(line, user(block.find("user"), 1, director).or_else(|| Some(default_user())));
+    let interval = block.find("interval").and_then(|it| time(it, &INTERVALS)).unwrap_or(INTERVAL);
+    let timeout = block.find("timeout").and_then(|it| time(it, &TIMEOUTS));
+    let count = |name| block.find(name).and_then(|it| Some(limited(it, it.number()?, &COUNTS))).unwrap_or(1);
+    let timeout = timeout.unwrap_or_else(|| limited(script, interval, &TIMEOUTS));
+    let monitor = Pace { fall: count("fall"), rise: count("rise"), ..Pace::new(interval, timeout) }
+        .apply(command.monitor())
+        .with_some("required", is_required.then_some(true));
+    if command.looks_for_keepalived() {
+        script.leave_out(
+            "it looks for keepalived, so it would fail for ever; lvsd notices the end of its own daemon",
+        );
+    } else if let Some(obstacle) =
+        machine.programs.starts_old_program(&command).or_else(|| machine.programs.obstacle(&command))
+    {
+        script.leave_out(format!(
+            "{obstacle}; any director can own the VIP until you add {} to its `monitor`",
+            Value::from(monitor)
+        ));
+    } else {
+        machine.programs.review(line, &command, is_required);
+        return Some(monitor);
+    }
+    None
+}
+
+fn process(definition: &Directive, is_required: bool) -> Option<Monitor> {
+    let block = &definition.block;
+    let words = block.find("process").map(|line| line.words_from(1)).unwrap_or_default();
+    let needs_more =
+        ["full_command", "param_match", "quorum_max"].iter().any(|name| block.peek(name).is_some())
+            || block.value("quorum").is_some_and(|count| count != "1");
+    let advice = match words {
+        [] => "it has no `process`",
+        [name] if name == "keepalived" => "keepalived no longer runs; lvsd notices the end of its own daemon",
+        [name] if !needs_more && !name.contains('/') => {
+            // A delay becomes further checks that must agree.
+            let count = |name| {
+                let line = block.find_any(&["delay", name])?;
+                let checks = seconds(line)?.as_millis().div_ceil(INTERVAL.as_millis());
+                Some(limited(line, u32::try_from(checks + 1).unwrap_or(u32::MAX), &COUNTS))
+            };
+            let [fall, rise] = ["terminate_delay", "fork_delay"].map(|name| count(name).unwrap_or(1));
+            let monitor = Pace { fall, rise, ..Pace::new(INTERVAL, INTERVAL) }
+                .apply(monitor("process").with("name", name.as_str()));
+            return Some(monitor.with_some("required", is_required.then_some(true)));
+        }
+        _ => {
+            "type = \"process\" neither compares command lines nor counts: give the [[vip]] a `monitor` that runs pgrep with user = \"root\""
+        }
+    };
+    definition.leave_out(advice);
+    None
+}

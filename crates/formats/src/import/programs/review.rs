@@ -1,0 +1,158 @@
+//! Searches scripts for commands that stop working when lvsd runs them. The search is by patterns, so it cannot find everything.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+/// The programs that lvsd replaces.
+const OLD_PROGRAMS: [&str; 3] = ["keepalived", "ldirectord", "heartbeat"];
+
+/// The directories that `ProtectHome=` and `PrivateTmp=` of the unit hide.
+const HIDDEN: [&str; 4] = ["/tmp/", "/var/tmp/", "/home/", "/root/"];
+
+/// The places to which the unit lets programs write.
+const WRITABLE: [&str; 5] =
+    ["/proc/sys/net/", "/var/spool/", "/var/log/lvsd/", "/var/lib/lvsd/", "/run/lvsd/"];
+
+/// What a line of a script does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Finding {
+    CallsIpvsadm,
+    Starts(&'static str),
+    Stops(&'static str),
+    LooksFor(&'static str),
+    UsesFiles,
+    ListsProcesses,
+    NeedsPrivileges,
+}
+
+/// The findings in a script, each with the number of its first line.
+pub(super) type Findings = BTreeMap<Finding, usize>;
+
+impl Finding {
+    /// Whether the program would work against lvsd, and must not run.
+    pub(super) fn is_harmful(self) -> bool {
+        matches!(self, Self::CallsIpvsadm | Self::Starts(_))
+    }
+
+    /// The effect and the remedy, as the predicate of a sentence.
+    pub(super) fn advice(self) -> String {
+        match self {
+            Self::CallsIpvsadm => "calls ipvsadm, but lvsd keeps the table itself, and a change would end connections".into(),
+            Self::Starts(old) => format!("starts {old}, which would compete with lvsd: take that command out"),
+            Self::Stops(old) => format!(
+                "stops {old}, which no longer moves the VIP: make the script end with status 1 instead, as a `monitor` of the [[vip]]"
+            ),
+            Self::LooksFor(old) => format!("looks for {old}, which no longer runs: take that test out"),
+            Self::UsesFiles => "uses a file that the unit of lvsd may keep from it, since the file system is read-only, /tmp is private, \
+                and /home and /root are hidden: run `systemctl edit lvsd`, and add `ReadWritePaths=`, `PrivateTmp=no` or `ProtectHome=no`".into(),
+            Self::ListsProcesses => "looks for processes, but the unit of lvsd hides those of other users: write user = \"root\", or \
+                give the [[vip]] a monitor with type = \"process\"".into(),
+            Self::NeedsPrivileges => "needs privileges that the unit of lvsd withholds: write `user` instead of sudo or su, and move other \
+                such commands to a unit of their own".into(),
+        }
+    }
+}
+
+/// Searches the text of a script file.
+pub(super) fn script(text: &str) -> Findings {
+    let interpreter = text.lines().next().filter(|line| line.starts_with("#!"));
+    search(text, interpreter.is_none_or(|line| line.split_whitespace().any(|word| word.ends_with("sh"))))
+}
+
+/// Searches lines of commands. Only in a shell does `>` write a file.
+pub(super) fn search(text: &str, is_shell: bool) -> Findings {
+    let mut findings = Findings::new();
+    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#')) {
+        let code = line.split(" # ").next().unwrap_or_default();
+        let commands = code.split(';').flat_map(|it| it.split("&&")).flat_map(|it| it.split("||"));
+        let whole = [
+            (line.contains("ipvsadm"), Finding::CallsIpvsadm),
+            (is_shell && redirects(code), Finding::UsesFiles),
+        ];
+        for finding in commands
+            .flat_map(command)
+            .chain(whole.into_iter().filter_map(|(applies, it)| applies.then_some(it)))
+        {
+            findings.entry(finding).or_insert(number);
+        }
+    }
+    findings
+}
+
+/// Searches one command or pipeline.
+fn command(text: &str) -> Vec<Finding> {
+    let words: Vec<&str> =
+        text.split(|it: char| it.is_whitespace() || "\"'`()[]|<>=,".contains(it)).collect();
+    let names = words.iter().filter_map(|word| word.rsplit('/').next());
+    // The words of a message are no commands.
+    let names: Vec<&str> =
+        names.take_while(|name| !["echo", "printf", "print", "logger", "log"].contains(name)).collect();
+    let has = |wanted: &[&str]| names.iter().any(|name| wanted.contains(name));
+    let lists = has(&["pidof", "pgrep", "pkill", "killall", "ps"]);
+    let is_named = |old: &&str| {
+        names.iter().any(|name| matches!(name.strip_prefix(*old), Some("" | ".service" | ".pid")))
+    };
+    let old = OLD_PROGRAMS.into_iter().find(is_named).and_then(|old| {
+        if has(&["start", "restart"]) {
+            Some(Finding::Starts(old))
+        } else if has(&["stop", "kill", "killall", "pkill"]) && !has(&["-0"]) {
+            Some(Finding::Stops(old))
+        } else {
+            (lists || has(&["kill", "status", "is-active", "reload", "-f", "-e"]))
+                .then_some(Finding::LooksFor(old))
+        }
+    });
+    let is_in = |places: &[&str]| words.iter().any(|word| places.iter().any(|place| word.starts_with(place)));
+    let writes = has(&["touch", "tee", "mkdir", "rm", "mv", "cp", "ln"])
+        || has(&["sed"]) && has(&["-i"])
+        || is_in(&["/var/log/"]);
+    let others = [
+        (is_in(&HIDDEN) || writes && !is_in(&WRITABLE), Finding::UsesFiles),
+        (lists && old.is_none(), Finding::ListsProcesses),
+        (
+            has(&["sudo", "su", "mount", "umount", "modprobe", "drbdadm", "chown", "nsenter"]),
+            Finding::NeedsPrivileges,
+        ),
+    ];
+    others.into_iter().filter_map(|(applies, finding)| applies.then_some(finding)).chain(old).collect()
+}
+
+/// Whether a line of a shell script redirects output to a variable path, or to a place that is not writable.
+fn redirects(line: &str) -> bool {
+    static TARGET: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"[^-=]>\s*["']?([/$~]\S*)"#).expect("a valid pattern"));
+    let mut targets = TARGET.captures_iter(line).filter_map(|found| found.get(1));
+    targets.any(|target| {
+        !target.as_str().starts_with("/dev/")
+            && !WRITABLE.iter().any(|place| target.as_str().starts_with(place))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Finding::{ListsProcesses, LooksFor, NeedsPrivileges, Starts, Stops, UsesFiles};
+
+    #[test]
+    fn commands_are_told_from_messages_and_paths() {
+        let table = [
+            ("systemctl start nginx || systemctl stop keepalived.service", Some(Stops("keepalived"))),
+            ("kill $(cat /run/keepalived.pid)", Some(Stops("keepalived"))),
+            ("/etc/init.d/heartbeat restart", Some(Starts("heartbeat"))),
+            ("killall -0 keepalived", Some(LooksFor("keepalived"))),
+            ("n=`ps -C nginx --no-header | wc -l`", Some(ListsProcesses)),
+            ("echo up >>\"$LOG\"", Some(UsesFiles)),
+            ("touch /run/role 2>/dev/null", Some(UsesFiles)),
+            ("test -f /tmp/down", Some(UsesFiles)),
+            ("sudo -u postgres psql", Some(NeedsPrivileges)),
+            ("logger 'stop keepalived' # killall keepalived", None),
+            ("/etc/keepalived/proxy stop >/dev/null 2>&1", None),
+            ("echo 1 >/proc/sys/net/ipv4/ip_forward", None),
+            ("#!/usr/bin/perl\nexit($a > $b);", None),
+        ];
+        for (text, expected) in table {
+            assert_eq!(super::script(text).into_keys().collect::<Vec<_>>(), expected.as_slice(), "{text}");
+        }
+    }
+}

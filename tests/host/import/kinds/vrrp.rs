@@ -1,0 +1,132 @@
+//! What VRRP instances track, run and report.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+use super::cluster::{import, instance};
+use super::{Import, NODES, import_files};
+
+/// Two directors with the priorities 110 and 100, these `lines` in their instance, and the `rest` below it.
+fn pair(lines: &str, rest: &str) -> Import {
+    let [a, b] = [110, 100].map(|priority| {
+        instance("web", "eth0", "192.0.2.1", &format!("priority {priority}\n{lines}")) + rest
+    });
+    import("keepalived", &[("a", &a), ("b", &b)])
+}
+
+/// Imports a pair in which `SCRIPT` is a shell script with this text.
+fn with_script(text: &str, lines: &str, rest: &str) -> Import {
+    // A script in /tmp would get a note for its place.
+    let directory = tempfile::tempdir_in("/dev/shm").unwrap();
+    let path = directory.path().join("script");
+    fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
+    for path in [&path, directory.path()] {
+        fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
+    }
+    let [lines, rest] = [lines, rest].map(|it| it.replace("SCRIPT", &format!("/bin/sh {}", path.display())));
+    pair(&lines, &rest)
+}
+
+#[test]
+fn each_vip_gets_its_own_monitors() {
+    let text = instance("a", "eth0", "192.0.2.1", "track_script { s }")
+        + &instance("b", "eth0", "192.0.2.2", "track_process { p weight 5 }")
+        + "vrrp_script s { script /bin/true }\nvrrp_track_process p {\nprocess haproxy\nterminate_delay 1.5\n}";
+    import("keepalived", &[("f", &text)])
+        .has(&[
+            "required = true }\n\n[[vip]]\nname = \"b\"",
+            r#"monitor = { type = "process", name = "haproxy", interval = "1s", fast_interval = "1s", timeout = "1s", fall = 3, rise = 1 }"#,
+        ])
+        .notes(&[]);
+    import("keepalived", &[("f", &text.replace("haproxy", "java -jar"))]).lacks("java").notes(&["pgrep"]);
+}
+
+#[test]
+fn a_weight_is_noted_only_if_its_effect_changes() {
+    let track = |lines| pair(lines, "vrrp_script s {\nscript /bin/true\nweight -20\n}");
+    track("track_script { s }").has(&["/bin/true"]).lacks("required").notes(&[]);
+    track("track_script { s weight 2 }").notes(&["a:5: weight 2: ...difference of 10"]);
+    track("track_script { s }\nnopreempt").notes(&["a:10: weight -20: with `nopreempt`"]);
+    track("track_script { s weight 0 }\nnopreempt").has(&["required = true"]).notes(&[]);
+    track("track_script { s weight 0 }").notes(&["a:1: ...for a return to the preferred director"]);
+}
+
+#[test]
+fn a_script_that_keepalived_ignored_stays_off() {
+    let grouped = |line| {
+        let rest = format!(
+            "vrrp_script s {{ script /bin/true }}\nvrrp_sync_group g {{\ngroup {{ web }}\n{line}\n}}"
+        );
+        pair("track_script { s weight 20 }", &rest)
+    };
+    grouped("").lacks("/bin/true").notes(&["keepalived ignores"; 2]);
+    grouped("sync_group_tracking_weight").has(&["/bin/true"]).notes(&[]);
+}
+
+#[test]
+fn a_script_that_cannot_work_as_before_is_noted_once() {
+    let tracked = |text, user| {
+        with_script(
+            text,
+            "nopreempt\ntrack_script { s }",
+            &format!("vrrp_script s {{\nscript \"SCRIPT\"\nuser {user}\n}}"),
+        )
+    };
+    tracked("pidof nginx || systemctl stop keepalived", "root")
+        .has(&["required = true"])
+        .notes(&["a:9: ...line 2 of ...stops keepalived...status 1...the VIP has no owner"]);
+    tracked("systemctl start keepalived", "root").lacks("required").notes(&["starts keepalived"; 2]);
+    pair("track_script { s }", "vrrp_script s { script \"/bin/true keepalived\" }")
+        .notes(&["fail for ever"; 2]);
+    tracked("pidof nginx", "nobody").notes(&["user = \"root\"...the VIP has no owner"]);
+    tracked("pidof nginx", "root").has(&["ReadWritePaths="]).notes(&[]);
+    let notify = |text| with_script(text, "notify_master \"SCRIPT up\"\nnotify_backup \"SCRIPT down\"", "");
+    notify("echo $1 >>/var/log/role\necho $1 >/tmp/role")
+        .has(&["on_release"])
+        .notes(&["a:5: ...`systemctl edit lvsd`...`ReadWritePaths=`"]);
+    notify("service keepalived restart")
+        .lacks("on_acquire")
+        .notes(&["left out: this program starts keepalived"; 4]);
+}
+
+#[test]
+fn directives_that_lose_nothing_are_no_notes() {
+    let lines = "advert_int 1\nunicast_peer { 203.0.113.2/24 }\nnotify /bin/true\ntrack_interface { eth0 }\n\
+                 authentication {\nauth_type PASS\nauth_pass hidden\n}";
+    pair(lines, "vrrp_script unused { script /bin/false }").lacks("hidden").lacks("/bin/false").notes(&[]);
+    pair("advert_int 5", "").notes(&["`deadtime`"; 2]);
+    pair("track_interface { eth1 }", "").notes(&["track_interface: left out"; 2]);
+}
+
+#[test]
+fn mail_is_sent_only_where_keepalived_sent_it() {
+    let mail = |lines, rest: &str| pair(lines, &format!("notification_email {{ a@example.com }}\n{rest}"));
+    let server = "smtp_server 192.0.2.25\n";
+    let service = format!("{server}virtual_server 192.0.2.1 80 {{ real_server 10.0.0.1 80 {{ }} }}\n");
+    for result in [mail("smtp_alert", ""), mail("", server), mail("", &format!("{service}smtp_alert off"))] {
+        result.lacks("[[alert]]").notes(&[]);
+    }
+    mail("smtp_alert", server).has(&[r#"on = ["vip_moved", "vip_fault"]"#]).notes(&[]);
+    mail("", &service).has(&[r#"on = ["down", "up"]"#]).notes(&[]);
+}
+
+#[test]
+fn more_instances_than_a_cluster_can_have_are_merged() {
+    let instances = |count: usize| {
+        let one = |it: usize| {
+            instance(&format!("v{it}"), "eth0", &format!("192.0.2.{it}"), ["", "nopreempt"][it % 2])
+        };
+        import("keepalived", &[("f", &(1..=count).map(one).collect::<String>())])
+    };
+    instances(64).has(&["\"v64\""]).notes(&[]);
+    let merged = instances(65);
+    merged.lacks("\"v3\"").notes(&["vip v1: ...32 more", "vip v2: ...31 more"]);
+    assert_eq!(merged.file.matches("/24").count(), 65);
+}
+
+#[test]
+fn a_pair_is_told_first_that_it_needs_a_witness() {
+    let text = instance("web", "eth0", "192.0.2.1", "use_vmac");
+    import_files("keepalived", &[("master", text.as_bytes()), ("backup", text.as_bytes())], &NODES[..4])
+        .notes(&["two nodes: they need a witness or a ping host", "use_vmac", "use_vmac"]);
+}
