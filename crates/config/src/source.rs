@@ -92,7 +92,7 @@ pub(crate) fn document<'a>(text: &'a str, problems: &Problems) -> Result<DeTable
             readable = Err(reported);
             // Skip the rest of the line: further errors there mostly follow from the first error.
             let rest = text.get(start(error)..).unwrap_or_default();
-            line_end = start(error) + rest.find('\n').unwrap_or(rest.len());
+            line_end = start(error) + rest.find('\n').unwrap_or(rest.len()) + 1;
         }
     }
     readable.map(|()| file.into_inner())
