@@ -68,6 +68,10 @@ fn run_seed(seed: u64) {
         // This release lacks the keys of `[host]` that such hosts need.
         (scenario.has_firewall, scenario.has_masquerade) = (false, false);
     }
+    if release.is_none() {
+        // With its own random numbers, this choice changes nothing for the seeds that get neither.
+        scenario.choose_monitor_and_group(&mut Random::new(Random::new(seed + (1 << 24)).number()));
+    }
     let model = Model::new(scenario);
     let mut steps: Vec<(usize, Step)> = (1..).zip(schedule::choose(&model, &mut random)).collect();
     if let Some(selection) = variable("STEPS") {

@@ -27,6 +27,8 @@ pub(super) enum Action {
 pub(super) enum Fault {
     Node(usize, Outage),
     FullDisk(usize),
+    /// The program that the monitors of VIPs check ends on a director.
+    Program(usize),
     /// A host that is not a node answers nothing.
     Host(usize),
     /// The programs end, so that their hosts refuse clients and checks.
@@ -127,6 +129,7 @@ impl fmt::Display for Fault {
         match *self {
             Self::Node(node, outage) => write!(f, "{} is {outage:?}", NAMES[node]),
             Self::FullDisk(node) => write!(f, "the disk of {} is full", NAMES[node]),
+            Self::Program(node) => write!(f, "the program of {} refuses", NAMES[node]),
             Self::Host(host) => write!(f, "{} is silent", host_name(host)),
             Self::Server(target) => write!(f, "{target} refuses"),
             Self::HealthPort(target) => write!(f, "the health port of {target} refuses"),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::model::Model;
-use super::scenario::{Form, NODES, Scenario};
+use super::scenario::{Form, Monitor, NODES, Scenario};
 use crate::harness::shared_host::Way;
 use crate::harness::three_directors::NAMES;
 
@@ -12,6 +12,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const FALL: u32 = 2;
 /// Also the value of `dampen`. The default would need more heartbeats, which are expensive in an emulated guest.
 pub(super) const DEADTIME: Duration = Duration::from_secs(2);
+/// The port of the program that the monitors of VIPs check.
+pub(super) const PROGRAM_PORT: u16 = 7000;
 pub(super) const WEBHOOK_PORT: u16 = 8080;
 
 pub(super) fn file(model: &Model) -> String {
@@ -74,6 +76,12 @@ fn vip(model: &Model, index: usize) -> Vec<String> {
     if !model.is_standalone {
         lines.extend(vip.preferred.map(|node| format!("prefer = {{ {} = 200 }}", NAMES[node])));
         lines.extend(vip.is_sticky.then(|| "stickiness = 1000".to_owned()));
+        lines.extend(vip.with.map(|leader| format!("with = 'vip{leader}'")));
+        lines.extend(model.scenario.monitor.filter(|_| vip.with.is_none()).map(|monitor| {
+let times = format!("interval = '{INTERVAL:?}', timeout = '{TIMEOUT:?}', fall = {FALL}");
+let required = monitor == Monitor::Required;
+format!("monitor = {{ type = 'tcp', address = '127.0.0.1', port = {PROGRAM_PORT}, {times}, required = {required} }}")
+}));
     }
     lines
 }

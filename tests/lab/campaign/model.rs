@@ -129,7 +129,7 @@ impl Model {
         let on_host = |host| all.iter().filter(move |it| it.host == host).map(|it| it.service);
         Some(match action {
             Action::Begin(fault, _) | Action::End(fault) => match fault {
-                Fault::Node(..) | Fault::FullDisk(_) => return None,
+                Fault::Node(..) | Fault::FullDisk(_) | Fault::Program(_) => return None,
                 Fault::Host(host) => on_host(host).collect(),
                 Fault::Server(target) | Fault::HealthPort(target) => {
                     [all[self.members(target)[0]].service].into()
@@ -171,9 +171,13 @@ impl Model {
         (0..self.scenario.directors).filter(|node| self.outage(*node).is_none())
     }
 
-    /// The directors that can own VIPs.
+    pub(super) fn program_runs(&self, node: usize) -> bool {
+        !self.faults.contains(&Fault::Program(node)) && self.outage(node) != Some(Outage::PoweredOff)
+    }
+
+    /// The directors that can own VIPs, and on which their monitors pass.
     pub(super) fn eligible(&self) -> BTreeSet<usize> {
-        self.connected().filter(|node| !self.standby.contains(node)).collect()
+        self.connected().filter(|node| !self.standby.contains(node) && self.program_runs(*node)).collect()
     }
 
     /// The services in the file.

@@ -13,6 +13,7 @@ use super::action::{Action, Fault, Outage};
 use super::config::{DEADTIME, FALL, INTERVAL, TIMEOUT};
 use super::forwarders::Forwarders;
 use super::model::Model;
+use super::scenario::Monitor;
 
 /// The time in which checks notice a change (docs/health.md, "Rise and fall").
 const DETECTION: Duration = INTERVAL.saturating_mul(FALL).saturating_add(TIMEOUT);
@@ -94,6 +95,11 @@ impl History {
         self.phases.iter().any(|phase| match phase.action {
             Some(Action::Begin(Fault::Node(node, outage), _)) => {
                 outage != Outage::Stopped && phase.forwarders[vip].first.contains(&node)
+            }
+            // docs/directors.md, "A VIP that follows a program": the owner releases the VIP at once.
+            Some(Action::Begin(Fault::Program(node), _)) => {
+                phase.model.scenario.monitor == Some(Monitor::Required)
+                    && phase.forwarders[vip].first.contains(&node)
             }
             Some(Action::LoseMajority(_)) | None => true,
             _ => false,

@@ -18,6 +18,8 @@ pub(super) struct Scenario {
     pub(super) has_ping_host: bool,
     pub(super) has_firewall: bool,
     pub(super) has_masquerade: bool,
+    /// The monitor that all VIPs have. It checks one program of the director.
+    pub(super) monitor: Option<Monitor>,
     pub(super) vips: Vec<Vip>,
     pub(super) services: Vec<Service>,
     pub(super) realservers: Vec<Realserver>,
@@ -28,6 +30,13 @@ pub(super) struct Vip {
     pub(super) is_routed: bool,
     pub(super) preferred: Option<usize>,
     pub(super) is_sticky: bool,
+    pub(super) with: Option<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Monitor {
+    Preferred,
+    Required,
 }
 
 #[derive(Clone)]
@@ -79,6 +88,7 @@ impl Scenario {
             has_ping_host: random.once_in(2),
             has_firewall: random.once_in(3),
             has_masquerade: random.once_in(3),
+            monitor: None,
             vips: Vec::new(),
             services: Vec::new(),
             realservers: Vec::new(),
@@ -89,6 +99,7 @@ impl Scenario {
                 is_routed: vip > 0 && random.once_in(3),
                 preferred: (!random.once_in(4)).then(|| random.below(scenario.directors)),
                 is_sticky: random.once_in(4),
+                with: None,
             });
             scenario.add_service(vip, random);
         }
@@ -96,6 +107,21 @@ impl Scenario {
             scenario.add_service(random.below(vips), random);
         }
         scenario
+    }
+
+    /// Gives some scenarios without routed VIPs a monitor of the VIPs, and some a group.
+    pub(super) fn choose_monitor_and_group(&mut self, random: &mut Random) {
+        if self.vips.iter().any(|it| it.is_routed) {
+            return;
+        }
+        self.monitor = random.once_in(4).then(|| random.pick(&[Monitor::Preferred, Monitor::Required]));
+        if self.vips.len() > 1 && random.once_in(if self.monitor.is_some() { 2 } else { 6 }) {
+            self.vips[1] = Vip { is_routed: false, preferred: None, is_sticky: false, with: Some(0) };
+        }
+    }
+
+    pub(super) fn leader(&self, vip: usize) -> usize {
+        self.vips[vip].with.unwrap_or(vip)
     }
 
     fn add_service(&mut self, vip: usize, random: &mut Random) {

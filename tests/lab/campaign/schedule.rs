@@ -62,7 +62,7 @@ fn candidates(model: &Model, random: &mut Random) -> Vec<(usize, Vec<Action>)> {
     let receiver = any(model.connected(), random);
     let command = |command| vec![Action::Command(receiver, command)];
     let reload = |edit| vec![Action::Reload(edit)];
-    vec![
+    let mut candidates = vec![
         (4, command(Command::Move { vip, node: director })),
         (4, command(Command::Standby(director))),
         (4, command(Command::Override(realserver, Override::Drain))),
@@ -88,7 +88,9 @@ fn candidates(model: &Model, random: &mut Random) -> Vec<(usize, Vec<Action>)> {
         (3, fail(Fault::Server(target))),
         (8, fail(Fault::HealthPort(target))),
         (10, fail(Fault::Path(director, target))),
-    ]
+    ];
+    candidates.extend(scenario.monitor.map(|_| (16, fail(Fault::Program(director)))));
+    candidates
 }
 
 /// Returns the actions that undo an earlier one. Faults are listed twice, since they should end sooner than decisions.
@@ -132,7 +134,7 @@ fn allows_fault(model: &Model, fault: Fault) -> bool {
             (0..NODES).all(|it| model.outage(it).is_none()) && model.full_disk().is_none_or(|it| it == node)
         }
         Fault::Host(host) => host >= NODES,
-        Fault::Server(_) => true,
+        Fault::Server(_) | Fault::Program(_) => true,
         Fault::HealthPort(target) => scenario.service_of(model.members(target)[0]).health_port.is_some(),
         Fault::Path(_, target) => {
             model.members(target).iter().all(|it| scenario.realservers[*it].host >= NODES)
@@ -143,7 +145,9 @@ fn allows_fault(model: &Model, fault: Fault) -> bool {
 fn allows_command(model: &Model, command: Command) -> bool {
     let has_owner = |vip: usize| !model.scenario.vips[vip].is_routed;
     match command {
-        Command::Move { vip, node } => has_owner(vip) && model.eligible().contains(&node),
+        Command::Move { vip, node } => {
+            has_owner(vip) && model.scenario.leader(vip) == vip && model.eligible().contains(&node)
+        }
         Command::Release(vip) => model.moved.contains_key(&vip),
         Command::Unmanage(vip) | Command::Manage(vip) => has_owner(vip) && model.full_disk().is_none(),
         Command::Standby(node) => model.eligible().contains(&node),

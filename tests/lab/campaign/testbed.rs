@@ -24,6 +24,8 @@ pub(super) struct Testbed {
     program: PathBuf,
     /// By realserver and port.
     servers: BTreeMap<(usize, u16), Responder>,
+    /// What the monitors of VIPs check, by director.
+    programs: BTreeMap<usize, Responder>,
     disks: [Disk; NODES],
     runtime_disks: [Disk; NODES],
     /// The number of bytes of each log that have been printed.
@@ -36,8 +38,15 @@ impl Testbed {
         let cluster = network::build(&model.scenario);
         let (disks, runtime_disks) =
             (cluster.nodes.each_ref().map(Disk::new), cluster.nodes.each_ref().map(Disk::runtime));
-        let mut testbed =
-            Self { program, servers: BTreeMap::new(), disks, runtime_disks, printed: [0; NODES], cluster };
+        let mut testbed = Self {
+            program,
+            servers: BTreeMap::new(),
+            programs: BTreeMap::new(),
+            disks,
+            runtime_disks,
+            printed: [0; NODES],
+            cluster,
+        };
         testbed.cluster.directors = (0..NODES).map(|node| testbed.install(model, node)).collect();
         testbed.update_servers(model);
         testbed.cluster.launch();
@@ -71,8 +80,8 @@ impl Testbed {
                     );
                 }
             }
-            Action::Begin(Fault::Server(_) | Fault::HealthPort(_), _)
-            | Action::End(Fault::Server(_) | Fault::HealthPort(_)) => {}
+            Action::Begin(Fault::Server(_) | Fault::HealthPort(_) | Fault::Program(_), _)
+            | Action::End(Fault::Server(_) | Fault::HealthPort(_) | Fault::Program(_)) => {}
             Action::Command(node, command) => self.command(model, node, command)?,
             Action::Reload(_) => {
                 for (node, director) in self.cluster.directors.iter().enumerate() {
@@ -151,6 +160,13 @@ impl Testbed {
 
     fn update_servers(&mut self, model: &Model) {
         let scenario = &model.scenario;
+        self.programs.retain(|node, _| model.program_runs(*node));
+        for node in (0..scenario.directors).filter(|it| scenario.monitor.is_some() && model.program_runs(*it))
+        {
+            let start =
+                || Responder::start(&self.cluster.nodes[node], [endpoint("127.0.0.1", config::PROGRAM_PORT)]);
+            self.programs.entry(node).or_insert_with(start);
+        }
         for (index, realserver) in scenario.realservers.iter().enumerate() {
             let (service, host) = (scenario.service_of(index), self.host(realserver.host).clone());
             let addresses = [scenario.realserver_address(index), scenario.service_address(service)];

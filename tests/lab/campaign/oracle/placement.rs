@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{History, Phase, REACTION, Rule, Violation};
 use crate::campaign::action::{Action, Command};
 use crate::campaign::model::Model;
-use crate::campaign::scenario::Vip;
+use crate::campaign::scenario::{Monitor, Vip};
 use crate::harness::shared_host::Way;
 use crate::harness::three_directors::NAMES;
 
@@ -21,7 +21,19 @@ pub(crate) fn owners(history: &History) -> Vec<Violation> {
         let grace =
             history.grace() + if model.scenario.vips[vip].is_routed { WITHDRAWAL } else { Duration::ZERO };
         let mut report = |what| violations.push(Rule::Placement.violated_after(grace, what));
-        if forwarders.last.is_disjoint(&eligible) {
+        let leader = model.scenario.leader(vip);
+        if !forwarders
+            .last
+            .intersection(&eligible)
+            .eq(history.now().forwarders[leader].last.intersection(&eligible))
+        {
+            report(format!("vip{vip} is not with vip{leader}"));
+        }
+        // A realserver that is up comes before a monitor that is not required.
+        let may_ignore_monitor = model.scenario.monitor == Some(Monitor::Preferred)
+            && eligible.iter().all(|it| model.served(*it, &[vip]).is_empty())
+            && model.connected().any(|it| forwarders.last.contains(&it));
+        if forwarders.last.is_disjoint(&eligible) && !may_ignore_monitor {
             report(format!("no eligible director has vip{vip}"));
         }
         for node in model.connected().filter(|it| model.standby.contains(it) && forwarders.last.contains(it))
@@ -31,6 +43,10 @@ pub(crate) fn owners(history: &History) -> Vec<Violation> {
         for &node in eligible.difference(&forwarders.last).filter(|it| must_forward(history.now(), **it, vip))
         {
             report(format!("{} should have vip{vip}", NAMES[node]));
+        }
+        // "A VIP that follows a program": the owner keeps it against directors that serve more.
+        if leader != vip || model.scenario.monitor == Some(Monitor::Required) {
+            continue;
         }
         for &owner in forwarders.last.intersection(&eligible).filter(|it| model.moved.get(&vip) != Some(it)) {
             let group = group(model, vip, owner, |it| history.now().forwarders[it].last.contains(&owner));
@@ -63,7 +79,9 @@ fn must_forward(now: &Phase, director: usize, vip: usize) -> bool {
 /// A VIP leaves an eligible owner only for a reason, and takes no service away from clients.
 pub(crate) fn moves(history: &History) -> Vec<Violation> {
     let (now, mut violations) = (&history.now().model, Vec::new());
-    for (vip, settings) in now.scenario.vips.iter().enumerate().filter(|(_, it)| !it.is_routed) {
+    for (vip, settings) in
+        now.scenario.vips.iter().enumerate().filter(|(_, it)| !it.is_routed && it.with.is_none())
+    {
         let Some(&owner) = history.phases[0].forwarders[vip].first.first() else { continue };
         if !history.models().all(|model| model.eligible().contains(&owner)) {
             continue;
@@ -82,7 +100,13 @@ pub(crate) fn moves(history: &History) -> Vec<Violation> {
                     .any(|it| model.passes(next, it) && !model.passes(owner, it))
             };
             let is_return = settings.preferred == Some(next) && !settings.is_sticky;
-            if history.phases.iter().all(|phase| loses(&phase.model)) {
+            let keeps = |model: &Model| {
+                model.scenario.monitor == Some(Monitor::Required) && !model.served(owner, &[vip]).is_empty()
+            };
+            if history.models().all(keeps) {
+                violations
+                    .push(Rule::Placement.violated(format!("{what}, although its required monitor passes")));
+            } else if history.phases.iter().all(|phase| loses(&phase.model)) {
                 violations.push(Rule::Placement.violated(format!("{what}, which lacks one of its services")));
             } else if history.scope().is_some() && !is_return && !history.models().any(reaches_more) {
                 violations
@@ -122,5 +146,14 @@ fn group(model: &Model, vip: usize, owner: usize, has_same_owner: impl Fn(usize)
         .filter(is_gateway)
         .filter(|it| *it == vip || model.moved.get(it) != Some(&owner))
         .collect();
-    if gateways.contains(&vip) { gateways } else { vec![vip] }
+    let mut group = vec![vip];
+    if gateways.iter().any(|it| scenario.leader(*it) == vip) {
+        group.extend(gateways);
+    }
+    // `with` joins VIPs, too ("VIPs that stay together").
+    let is_joined = |it: &usize| group.iter().any(|other| scenario.leader(*other) == scenario.leader(*it));
+    (0..scenario.vips.len())
+        .filter(is_joined)
+        .filter(|it| *it == vip || model.moved.get(it) != Some(&owner))
+        .collect()
 }
