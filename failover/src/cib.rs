@@ -91,7 +91,7 @@ impl Cib {
         let has_node = |name: &String| declaration.nodes.iter().any(|(known, _)| known == name);
         let has_vip = |name: &String| declaration.vips.iter().any(|known| known.name == *name);
         self.standby.retain(|node| has_node(node));
-        self.moves.retain(|vip, node| has_vip(vip) && has_node(node));
+        self.moves.retain(|vip, node| has_vip(vip) && has_node(node) && declaration.leader_of(vip) == vip);
         self.failures.retain(|(vip, node), _| has_vip(vip) && has_node(node));
         self.declaration = declaration;
     }
@@ -123,6 +123,13 @@ pub struct Declaration {
 }
 
 impl Declaration {
+    /// Whether a VIP or its leader has a required monitor.
+    #[must_use]
+    pub fn has_required_monitor(&self, vip: &str) -> bool {
+        let leader = self.leader_of(vip);
+        self.vips.iter().any(|it| it.name == leader && it.has_required_monitor())
+    }
+
     /// The VIP that `with` of this VIP names, or else the VIP itself.
     #[must_use]
     pub fn leader_of<'a>(&'a self, vip: &'a str) -> &'a str {
@@ -185,6 +192,11 @@ pub struct Resource {
 }
 
 impl Resource {
+    #[must_use]
+    pub fn has_required_monitor(&self) -> bool {
+        self.monitors.iter().any(|it| it.required)
+    }
+
     /// Names the monitors in a set of [`Verdicts`]. A node with another file can report monitors that are not declared.
     pub fn monitor_names(&self, set: u8) -> impl Iterator<Item = &str> {
         Verdicts::positions(set)

@@ -24,6 +24,7 @@ mod coordinator;
 mod election;
 mod event;
 mod fail_counts;
+mod grace;
 mod heartbeat;
 mod lease;
 mod membership;
@@ -531,6 +532,7 @@ impl Core {
                 self.replica.write(&self.env, &document, leadership.term, &mut self.out);
             }
         }
+        self.coordinator.grace.update(&self.env, &reports, &self.placements, &mut self.constraints);
         let majority = self.quorum().acquire;
         let has_uncommitted = self.replica.has_uncommitted();
         let nodes = Nodes { reports: &reports, trust: &self.trust, majority };

@@ -139,12 +139,17 @@ impl<'a> Allocation<'a> {
         {
             return;
         }
-        let ready = || eligible().filter(|it| (it.fitness, it.readiness) == (best.fitness, best.readiness));
+        let ready = || {
+            eligible().filter(|it| {
+                (it.fitness, it.failing_monitors, it.readiness)
+                    == (best.fitness, best.failing_monitors, best.readiness)
+            })
+        };
         let pings = |it: &Priority| self.input.nodes.get(it.node.0.index()).and_then(|node| node.pings);
         let unconnected =
             ready().all(|it| pings(it) == Some(0)) || ready().all(|it| it.connectivity.realservers == 0);
         let may_stay = |it: &&Priority| it.is_owner && (it.moved || self.vip.moved_to.is_none());
-        let owner = ready().find(may_stay).filter(|_| unconnected);
+        let owner = ready().find(may_stay).filter(|_| unconnected && !best.fitness.keeps);
         (self.node, self.unconnected) = (Some(owner.unwrap_or(best).node.0), owner.is_some());
     }
 
@@ -166,7 +171,9 @@ impl<'a> Allocation<'a> {
 
     /// Why the VIP gets another owner.
     fn reason(&self) -> PlacementReason {
-        let Some(to) = self.node else { return PlacementReason::NoCandidate };
+        let Some(to) = self.node else {
+            return self.vip.awaits.map_or(PlacementReason::NoCandidate, PlacementReason::Left);
+        };
         let Some(from) = self.owner else { return PlacementReason::Unowned };
         if !self.input.nodes.get(from.index()).is_some_and(|node| node.state.is_heard()) {
             return PlacementReason::Dead(from);
@@ -178,12 +185,15 @@ impl<'a> Allocation<'a> {
             Reason::Standby => Some(PlacementReason::Standby(from)),
             Reason::Fault(fault) => Some(PlacementReason::Fault(from, fault)),
             Reason::Failed(_) => Some(PlacementReason::Fault(from, VipFault::FailedTooOften)),
-            Reason::MonitorFails { .. } => Some(PlacementReason::Fault(from, VipFault::Monitor)),
+            Reason::MonitorFails { .. } | Reason::NoResult { .. } => {
+                Some(PlacementReason::Fault(from, VipFault::Monitor))
+            }
             _ => None,
         });
-        let fitness = |node: NodeId| self.candidates.get(node.index()).map(|it| it.fitness);
-        let fault = fitness(from).zip(fitness(to)).and_then(|(from, to)| {
-            let follower = (from.faulty_followers < to.faulty_followers).then_some(VipFault::Follower);
+        let priority = |node: NodeId| self.candidates.get(node.index());
+        let fault = priority(from).zip(priority(to)).and_then(|(from, to)| {
+            let follower =
+                (from.fitness.faulty_followers < to.fitness.faulty_followers).then_some(VipFault::Follower);
             follower.or_else(|| (from.failing_monitors < to.failing_monitors).then_some(VipFault::Monitor))
         });
         let connectivity = |node: NodeId| {

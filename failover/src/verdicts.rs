@@ -18,14 +18,19 @@ pub struct Verdicts {
 }
 
 impl Verdicts {
-    /// Looks a VIP up in what a node has reported. A node that reports nothing, perhaps because it has an older file, has no result of the
-    /// required monitors in `declared`.
+    /// Looks a VIP up in what a node has reported. A node that does not run the `declared` monitors has no result of them.
     #[must_use]
     pub fn find(reported: &[Self], vip: VipId, declared: &Resource) -> Self {
-        reported.iter().copied().find(|it| it.vip == vip).unwrap_or_else(|| {
+        Self::complete(reported, vip, declared).unwrap_or_else(|| {
             let required = Self::set(declared.monitors.iter().map(|it| it.required));
-            Self { vip, required, failing: 0, unknown: required }
+            Self { vip, required, failing: 0, unknown: Self::set(declared.monitors.iter().map(|_| true)) }
         })
+    }
+
+    /// What a node has reported about a VIP, unless its file requires fewer monitors than `declared`.
+    pub(crate) fn complete(reported: &[Self], vip: VipId, declared: &Resource) -> Option<Self> {
+        let required = declared.monitors.iter().filter(|it| it.required).count();
+        reported.iter().copied().find(|it| it.vip == vip && Self::positions(it.required).count() >= required)
     }
 
     /// Builds a set from one flag for each monitor.

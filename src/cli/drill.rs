@@ -224,7 +224,10 @@ async fn move_vip(
     let moved = async {
         command(daemon, "/v1/vip/move", &query).await?;
         let status = within(TIMEOUT, daemon.get("/v1/status", &())).await?;
-        let to = find(&status, vip)?.moved_to.clone().context("another command has released the vip")?;
+        let vip = find(&status, vip)?;
+        // The document does not keep the move of a VIP with required monitors.
+        let owner = vip.owner.clone().filter(|_| vip.monitors.iter().any(|it| it.required));
+        let to = vip.moved_to.clone().or(owner).context("another command has released the vip")?;
         anyhow::Ok((to, status))
     };
     let (moved, losses) = drill.measure(moved).await?;

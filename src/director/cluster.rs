@@ -8,7 +8,7 @@ mod peers;
 mod recovery;
 mod routes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failover::core::{LocalStatus, NodeView, Notice, VipView};
@@ -22,7 +22,7 @@ use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
 use crate::cluster::peers::PeerReport;
-use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names};
+use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, now};
 use crate::config::{Config, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
@@ -58,6 +58,7 @@ pub(super) struct ClusterMember {
     /// This director's readiness to take VIPs over, as last sent to the cluster thread.
     reported_status: Option<LocalStatus>,
     reported_monitors: MonitorResults,
+    expired_monitors: BTreeSet<Object>,
     /// The object named in the event that reported each ongoing VIP fault. The recovery event must name the same object, even if a reload
     /// has removed the VIP.
     fault_objects: BTreeMap<VipId, Object>,
@@ -143,6 +144,7 @@ impl ClusterMember {
             history: History::new(Timestamp::now()),
             restarts: BTreeMap::new(),
             reported_status: None,
+            expired_monitors: BTreeSet::new(),
             reported_monitors: MonitorResults::default(),
             fault_objects: BTreeMap::new(),
             recovery: RecoveryTracker::default(),
@@ -174,8 +176,24 @@ impl ClusterMember {
         self.connectivity_checks = ConnectivityChecks::of(config);
     }
 
-    /// Reports the results of the monitors of VIPs, if they have changed.
+    /// Reports the results of the monitors of VIPs if they have changed, and records their expiries.
     pub(super) fn report_monitors(&mut self, results: MonitorResults) {
+        let monitors: Vec<_> = results.expiries(now()).collect();
+        let expired: BTreeSet<_> =
+            monitors.iter().filter(|(_, has_expired)| *has_expired).map(|(it, _)| (*it).clone()).collect();
+        for monitor in expired.difference(&self.expired_monitors) {
+            self.events.record(
+                Kind::VipMonitorFailed,
+                monitor.clone(),
+                "expired: no check has passed for `fall` intervals",
+                Cause::Check,
+            );
+        }
+        for monitor in self.expired_monitors.difference(&expired).filter(|it| monitors.contains(&(it, false)))
+        {
+            self.events.record(Kind::VipMonitorPassed, monitor.clone(), "passes again", Cause::Check);
+        }
+        self.expired_monitors = expired;
         if self.reported_monitors != results {
             self.reported_monitors = results.clone();
             self.handle.send(Command::SetMonitors(results));

@@ -79,8 +79,8 @@ impl Checks {
                     outcome.is_inconclusive |= outcome.may_be_packet_loss(&monitor)
                         && Box::pin(drops.occurred_within(monitor.timeout, address.ip())).await;
                     report();
-                    if outcome.code.passed() && !outcome.is_inconclusive {
-                        threads::lock(&passes).record(&configured, BootTime::now);
+                    if !outcome.is_inconclusive {
+                        threads::lock(&passes).record(&configured, outcome.code.passed());
                     }
                     match broken.filter(|_| outcome.code.passed()) {
                         Some((vip, _)) => Outcome::new(

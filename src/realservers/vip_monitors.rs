@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use failover::{BootTime, Verdicts, VipId};
@@ -13,6 +13,7 @@ use healthcheck::{Health, Monitor};
 
 use super::health::{HealthTracker, vip_monitors};
 use crate::config::{Config, Vip};
+use crate::support::object::Object;
 
 /// Jitter and the alignment of timers delay a check by at most this fraction of its interval.
 const DELAY_DIVISOR: u32 = 8;
@@ -29,6 +30,8 @@ struct LastPass {
     validity: Duration,
     /// Milliseconds on the boot clock; 0 before the first pass.
     at: AtomicU64,
+    /// The passes in a row since `at` has expired.
+    streak: AtomicU32,
 }
 
 impl PartialEq for LastPass {
@@ -40,7 +43,17 @@ impl PartialEq for LastPass {
 impl LastPass {
     fn new(Monitor { pace, timeout, .. }: &Monitor, added: BootTime) -> Self {
         let validity = pace.interval * pace.fall.get() + pace.interval / DELAY_DIVISOR + *timeout;
-        Self { added, validity, at: AtomicU64::new(0) }
+        Self { added, validity, at: AtomicU64::new(0), streak: AtomicU32::new(0) }
+    }
+
+    /// After an expiry, only `rise` passes in a row count, as after any other failure.
+    fn record(&self, passed: bool, rise: u32, now: BootTime) {
+        let has_expired = self.get().is_some_and(|at| at + self.validity <= now);
+        let streak = if passed && has_expired { self.streak.load(Ordering::Relaxed) + 1 } else { 0 };
+        self.streak.store(streak % rise, Ordering::Relaxed);
+        if passed && (!has_expired || streak == rise) {
+            self.at.store(now.since_origin().as_millis().try_into().unwrap_or_default(), Ordering::Relaxed);
+        }
     }
 
     fn get(&self) -> Option<BootTime> {
@@ -57,9 +70,9 @@ impl Passes {
         self.0 = monitors.map(|it| (Arc::clone(it), pass(it))).collect();
     }
 
-    pub(super) fn record(&self, monitor: &Monitor, now: impl FnOnce() -> BootTime) {
+    pub(super) fn record(&self, monitor: &Monitor, passed: bool) {
         if let Some(pass) = self.0.get(monitor) {
-            pass.at.store(now().since_origin().as_millis().try_into().unwrap_or_default(), Ordering::Relaxed);
+            pass.record(passed, monitor.pace.rise.get(), BootTime::now());
         }
     }
 
@@ -68,6 +81,7 @@ impl Passes {
             let results = vip_monitors(vip).map(|(key, it)| {
                 let health = health.get(&key).map(|record| record.health).unwrap_or_default();
                 Some(MonitorResult {
+                    object: key.object(),
                     required: it.required,
                     health,
                     pass: Arc::clone(self.0.get(&it.monitor)?),
@@ -86,6 +100,7 @@ pub struct MonitorResults(Vec<(VipId, Vec<MonitorResult>)>);
 
 #[derive(Clone, Debug, PartialEq)]
 struct MonitorResult {
+    object: Object,
     required: bool,
     health: Health,
     pass: Arc<LastPass>,
@@ -105,6 +120,12 @@ impl MonitorResult {
 }
 
 impl MonitorResults {
+    /// The monitors that are not down by their checks, each with whether it has expired.
+    pub(crate) fn expiries(&self, now: BootTime) -> impl Iterator<Item = (&Object, bool)> {
+        let results = self.0.iter().flat_map(|(_, results)| results).filter(|it| it.health != Health::Down);
+        results.map(move |it| (&it.object, it.health_at(now) == Health::Down))
+    }
+
     #[must_use]
     pub fn verdicts(&self, now: BootTime) -> Vec<Verdicts> {
         let verdicts = self.0.iter().map(|(vip, results)| {
@@ -124,6 +145,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_expired_monitor_needs_rise_passes() {
+        let at = |seconds| BootTime::from_origin(Duration::from_secs(seconds));
+        let pass =
+            LastPass { added: at(0), validity: Duration::from_secs(10), at: 0.into(), streak: 0.into() };
+        for (now, passed, last) in
+            [(1, true, 1), (20, true, 1), (21, false, 1), (22, true, 1), (23, true, 23), (40, true, 23)]
+        {
+            pass.record(passed, 2, at(now));
+            assert_eq!(pass.get(), Some(at(last)), "{now}");
+        }
+    }
+
+    #[test]
     fn a_required_pass_and_the_wait_for_a_first_result_expire() {
         let at = |seconds| BootTime::from_origin(Duration::from_secs(seconds));
         for (name, required, health, passed, now, expected) in [
@@ -139,9 +173,11 @@ mod tests {
                 added: at(100),
                 validity: Duration::from_secs(10),
                 at: AtomicU64::new(passed * 1000),
+                streak: AtomicU32::new(0),
             };
             assert_eq!(
-                MonitorResult { required, health, pass: Arc::new(pass) }.health_at(at(now)),
+                MonitorResult { object: name.into(), required, health, pass: Arc::new(pass) }
+                    .health_at(at(now)),
                 expected,
                 "{name}"
             );

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::event::{Notice, Outbox};
+use super::grace::GracePeriods;
 use super::membership::Report;
 use super::reach::Reach;
 use super::settings::Env;
@@ -17,6 +18,7 @@ use crate::types::{NodeId, NodeState, Placement, PlacementReason, Placements, Vi
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
     reach: Reach,
+    pub(super) grace: GracePeriods,
     /// Until when a new cluster leader (DC) postpones placement, so that the previous DC's uncommitted CIB document can be committed first.
     wait_for_document: Option<BootTime>,
     /// The last revision of the CIB document that was invalid (too large, for example), kept so that it is reported only once.
@@ -172,10 +174,13 @@ impl Coordinator {
         let is_reset = committed.failures.values().any(|count| *count == 0);
         self.reset_since = is_reset.then(|| self.reset_since.unwrap_or(env.now));
         let has_cleaned = self.reset_since.is_some_and(|since| since + env.settings.deadtime <= env.now);
-        if is_declared && failures.is_empty() && !has_cleaned {
+        // The move of a VIP with required monitors happens now or never. Later, it could lead back to a former primary.
+        let is_spent = |vip: &String| committed.declaration.has_required_monitor(vip);
+        if is_declared && failures.is_empty() && !has_cleaned && !committed.moves.keys().any(is_spent) {
             return None;
         }
         let mut cib = committed.clone();
+        cib.moves.retain(|vip, _| !is_spent(vip));
         cib.failures.extend(failures);
         cib.failures.retain(|_, count| *count > 0);
         cib.version = if is_declared { cib.version.next_update() } else { cib.version.next_epoch() };
@@ -233,6 +238,11 @@ impl Coordinator {
             *since + constraints.vip(*vip).map(|vip| vip.declared.preempt_delay).unwrap_or_default()
         });
         let reset = self.reset_since.map(|since| since + env.settings.deadtime);
-        failures.chain(preemptions).chain(self.reach.timeouts(env)).chain(self.wait_for_document).chain(reset)
+        failures
+            .chain(preemptions)
+            .chain(self.reach.timeouts(env))
+            .chain(self.wait_for_document)
+            .chain(reset)
+            .chain(self.grace.timeouts())
     }
 }

@@ -32,6 +32,10 @@ pub struct Vip {
     /// The operator's move of the VIP is still pending. The target node then gets the VIP even if it lacks connections or check results, or
     /// is held back by flap damping.
     pub is_moving: bool,
+    /// The former owner, for whose restart the VIP waits.
+    pub awaits: Option<NodeId>,
+    /// The owner has not run the required monitors for too long, and they pass on another node.
+    pub has_unchecked_owner: bool,
     /// The only node that may own the VIP.
     pub reserved_for: Option<NodeId>,
     /// Whether the VIP is unmanaged: the lease of the node for which it is reserved does not expire, even if the daemon there stops.
@@ -39,8 +43,8 @@ pub struct Vip {
     fail_counts: BTreeMap<NodeId, u32>,
     /// The VIP that `with` names, as an index into [`Constraints::vips`].
     pub(super) leader: Option<usize>,
-    /// The VIPs that name this VIP in `with`.
-    pub(super) followers: Vec<VipId>,
+    /// The VIPs that name this VIP in `with`, as such indices.
+    pub(super) followers: Vec<usize>,
     pub(super) locations: Vec<(String, Location)>,
     pub(super) colocations: Vec<Colocation>,
     pub(super) orders: Vec<Order>,
@@ -160,8 +164,10 @@ impl Vip {
             declared: vip.clone(),
             moved_to: cib.moves.get(name).and_then(&node_id),
             is_moving: false,
+            awaits: None,
+            has_unchecked_owner: false,
             leader: vip.with.as_ref().and_then(index),
-            followers: followers().map(|it| VipId::of(&it.name)).collect(),
+            followers: followers().filter_map(|it| index(&it.name)).collect(),
             reserved_for: reservation.and_then(|it| node_id(&it.node)),
             unmanaged: reservation.is_some_and(|it| it.unmanaged),
             fail_counts: failures.filter_map(|((_, node), count)| Some((node_id(node)?, *count))).collect(),

@@ -3,7 +3,7 @@
 use std::cmp::{Ordering, Reverse};
 
 use super::constraints::{Constraints, Vip};
-use super::scores::{AllocationInput, Readiness};
+use super::scores::{AllocationInput, Readiness, Reason};
 use crate::coverage::Deficit;
 use crate::score::Score;
 use crate::types::{Connectivity, MAX_NODES, NodeId, NodeSet, VipFault};
@@ -12,9 +12,11 @@ use crate::types::{Connectivity, MAX_NODES, NodeId, NodeSet, VipFault};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a criterion of its own")]
 pub struct Priority {
+    pub fitness: Fitness,
     /// The node has its virtual services in IPVS, and reaches clients and realservers.
     pub serves: bool,
-    pub fitness: Fitness,
+    /// How many of the VIP's monitors fail on the node.
+    pub failing_monitors: Reverse<u32>,
     /// How ready the node is to serve the VIP. The owner counts as ready unless it hangs or gets no lease, so that it keeps the VIP when it
     /// reloads its configuration or restarts its checks.
     pub readiness: Readiness,
@@ -35,17 +37,16 @@ pub struct Priority {
     pub node: Reverse<NodeId>,
 }
 
-/// How well a node meets `with` and the monitors of a VIP, compared field by field.
+/// How well a node meets `with` and the required monitors of a VIP, compared field by field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fitness {
     /// The node can get a lease and has its virtual services in IPVS. Otherwise, the other fields are of no use.
     pub works: bool,
-    /// How many followers of the VIP have a fault on the node.
+    /// How many followers of the VIP the node cannot own.
     pub faulty_followers: Reverse<usize>,
     /// The VIP has required monitors, and the node owns it or an operator is moving it there. The monitors can also pass on another node,
     /// such as a database's former primary.
     pub keeps: bool,
-    pub failing_monitors: Reverse<u32>,
 }
 
 impl Priority {
@@ -67,6 +68,18 @@ impl Priority {
 }
 
 impl Constraints {
+    /// Whether a follower cannot be on a node. Its other faults move no group: an address is in use for all nodes, and files differ during
+    /// each reload.
+    fn bars_follower(&self, follower: usize, node: NodeId, input: &AllocationInput<'_>) -> bool {
+        let mut vetoes = self.terms(follower, node, input).filter(|it| it.score == Score::NEG_INFINITY);
+        vetoes.any(|it| {
+            matches!(
+                it.reason,
+                Reason::Location { .. } | Reason::Fault(VipFault::LinkDown | VipFault::FailedTooOften)
+            )
+        }) || self.vips.get(follower).and_then(|it| it.reserved_for).is_some_and(|it| it != node)
+    }
+
     /// The priority of each node for `vip`, which has `index` in [`Constraints::vips`]. `counts` are the VIPs that each node has so far.
     pub(super) fn priorities(
         &self,
@@ -114,20 +127,16 @@ impl Constraints {
             let reaches_realservers = coverage.realservers > 0 || moved && facts.realservers > 0;
             let pings = facts.pings.filter(|_| !uses_pingd).map_or(0, |it| it.try_into().unwrap_or(u8::MAX));
             let verdicts = facts.verdicts_of(vip);
-            // A follower's other faults move no group: an address is in use for all nodes, and files differ during each reload.
-            let faults = facts
-                .faults
-                .iter()
-                .filter(|(_, it)| matches!(it, VipFault::LinkDown | VipFault::FailedTooOften));
+            let faulty = vip.followers.iter().filter(|it| self.bars_follower(**it, node, &input));
             let fitness = Fitness {
                 works: readiness > Readiness::Ipvs,
-                faulty_followers: Reverse(faults.filter(|(id, _)| vip.followers.contains(id)).count()),
+                faulty_followers: Reverse(faulty.count()),
                 keeps: verdicts.required != 0 && (is_owner || vip.is_moving_to(node)),
-                failing_monitors: Reverse(verdicts.failing.count_ones()),
             };
             Priority {
                 serves: fitness.works && facts.pings != Some(0) && reaches_realservers,
                 fitness,
+                failing_monitors: Reverse(verdicts.failing.count_ones()),
                 readiness,
                 moved,
                 services,

@@ -55,7 +55,8 @@ impl NodeFacts<'_> {
         let fails = move |set, required| {
             names(set).map(move |name| term(Reason::MonitorFails { name, required }, required))
         };
-        let unknown = names(unknown).map(move |name| term(Reason::NoResult { name }, !is_owner));
+        let unknown = names(unknown)
+            .map(move |name| term(Reason::NoResult { name }, !is_owner || vip.has_unchecked_owner));
         fails(failing & required, true).chain(fails(failing & !required, false)).chain(unknown)
     }
 
@@ -143,6 +144,10 @@ pub enum Reason<'a> {
     NoResult {
         name: &'a str,
     },
+    /// The VIP waits for the restart of its former owner.
+    Awaits {
+        node: &'a str,
+    },
     /// The VIP follows another VIP, which the node does not get.
     Follows {
         leader: &'a str,
@@ -188,6 +193,7 @@ impl fmt::Display for ScoreTerm<'_> {
             Reason::MonitorFails { name, required: false } => write!(f, "the monitor {name} fails"),
             Reason::NoResult { name } => write!(f, "the monitor {name} has no result yet"),
             Reason::Follows { leader } => write!(f, "the vip stays with {leader}"),
+            Reason::Awaits { node } => write!(f, "the vip waits for lvsd on {node} to restart"),
             Reason::Stickiness => f.write_str("stickiness"),
             Reason::Moved => f.write_str("moved there"),
             Reason::Location { id, counted: None } => write!(f, "location {id}"),
@@ -291,10 +297,22 @@ impl Constraints {
 
             let leader = it.leader.filter(|leader| role.is_none() && place(*leader) != Some(node));
             let leader = leader.map(|leader| Reason::Follows { leader: name(leader) });
+            let awaited =
+                it.awaits.filter(|former| role.is_none() && *former != node && !it.is_moving_to(node));
+            let awaited = awaited
+                .and_then(|former| self.nodes.get(former.index()))
+                .map(|(node, _)| Reason::Awaits { node });
             let checked = facts.filter(|facts| role.is_none() && facts.state.is_heard());
             let monitors = checked.into_iter().flat_map(move |facts| facts.monitor_terms(it, is_owner));
 
-            let node = role.into_iter().chain(state).chain(faults).chain(leader).map(never).chain(monitors);
+            let node = role
+                .into_iter()
+                .chain(state)
+                .chain(faults)
+                .chain(leader)
+                .chain(awaited)
+                .map(never)
+                .chain(monitors);
             node.chain(failures).chain(wishes).chain(locations).chain(colocations).chain(orders)
         })
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use failover::cib::Cib;
 use failover::core::{NodeView, View};
 use failover::placement::{Constraints, NodeFacts, Readiness, file_digest, majority_config};
-use failover::{NodeId, NodeState};
+use failover::{NodeId, NodeState, PlacementReason};
 
 use super::connectivity_checks::ConnectivityChecks;
 use crate::cluster::Report;
@@ -88,7 +88,15 @@ impl ClusterState {
 
     pub(super) fn constraints(&self, cib: &Cib) -> Constraints {
         let nodes: Vec<_> = self.view().nodes.iter().map(|node| (node.name.clone(), node.role)).collect();
-        Constraints::new(cib, &nodes)
+        let mut constraints = Constraints::new(cib, &nodes);
+        for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.has_required_monitor()) {
+            if let Some((None, Some(PlacementReason::Left(node)))) =
+                self.view().vip(vip.id).map(|it| (it.owner, it.reason))
+            {
+                vip.awaits = Some(node);
+            }
+        }
+        constraints
     }
 
     /// The configuration digest that the DC considers to be that of the majority.

@@ -126,14 +126,16 @@ impl PredictedPlacement {
 fn advantage(best: &Candidate, other: &Candidate) -> String {
     let ((best_name, it), (name, than)) = ((&best.name, best.priority), (&other.name, other.priority));
     let differs_in_reach = it.serves != than.serves && than.readiness > Readiness::Ipvs;
-    if it.fitness != than.fitness && than.fitness.works && !differs_in_reach {
-        return if it.fitness.faulty_followers != than.fitness.faulty_followers {
-            format!("{} on {name}", VipFault::Follower)
-        } else if it.fitness.keeps == than.fitness.keeps {
-            format!("the monitor {} fails on {name}", other.failing.join(" and "))
-        } else {
-            "an owner keeps it while its required monitors pass".to_owned()
-        };
+    if than.fitness.works {
+        if it.fitness.faulty_followers != than.fitness.faulty_followers {
+            return format!("{} on {name}", VipFault::Follower);
+        }
+        if it.fitness.keeps != than.fitness.keeps {
+            return "an owner keeps it while its required monitors pass".to_owned();
+        }
+        if it.failing_monitors != than.failing_monitors && !differs_in_reach {
+            return format!("the monitor {} fails on {name}", other.failing.join(" and "));
+        }
     }
     if it.readiness != than.readiness && !differs_in_reach {
         return format!("{name} is not ready: {}", than.readiness);

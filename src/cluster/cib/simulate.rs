@@ -62,13 +62,13 @@ impl MoveError {
     /// Whether the chosen node meets `with` or the VIP's monitors better than the node with this priority.
     fn unfit(
         allocation: &Allocation<'_>,
-        Priority { fitness, .. }: Priority,
+        Priority { fitness, failing_monitors, .. }: Priority,
         failing: &[String],
     ) -> Option<Self> {
-        let best = allocation.candidates.get(allocation.node?.index())?.fitness;
-        let why = if fitness.faulty_followers < best.faulty_followers {
+        let best = allocation.candidates.get(allocation.node?.index())?;
+        let why = if fitness.faulty_followers < best.fitness.faulty_followers {
             VipFault::Follower.to_string()
-        } else if fitness.failing_monitors < best.failing_monitors {
+        } else if failing_monitors < best.failing_monitors {
             format!("the monitor {} fails", failing.join(" and "))
         } else {
             return None;
@@ -299,6 +299,7 @@ fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
         }
         Reason::Fault(VipFault::LinkDown | VipFault::AddressInUse | VipFault::Follower | VipFault::Other)
         | Reason::NoResult { .. }
+        | Reason::Awaits { .. }
         | Reason::Witness
         | Reason::Left
         | Reason::Offline

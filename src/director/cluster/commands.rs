@@ -326,13 +326,15 @@ impl ExpectedEffect {
             }
             Self::Move { vip, to } => {
                 let id = VipId::of(vip);
+                // The DC deletes the move of a VIP with required monitors at once.
+                let is_deleted = view.document.cib().declaration.has_required_monitor(vip);
                 view.vip(id).is_some_and(|vip| {
                     let settled = match vip.lease {
                         LeaseState::Held { .. } => vip.owner == me,
                         LeaseState::None => vip.owner != me,
                         LeaseState::Requested | LeaseState::Releasing => false,
                     };
-                    settled && vip.moved_to == *to && (to.is_none() || vip.owner == *to)
+                    settled && (vip.moved_to == *to || is_deleted) && (to.is_none() || vip.owner == *to)
                 })
             }
         }
@@ -357,6 +359,11 @@ impl ExpectedEffect {
                     none if none.is_empty() => "is in standby and has no vip".to_owned(),
                     lists => format!("is in standby{lists}"),
                 }
+            }
+            Self::Move { vip, to: Some(node) }
+                if view.document.cib().declaration.has_required_monitor(vip) =>
+            {
+                format!("moved to {}", names.node(*node))
             }
             Self::Move { vip, to: Some(node) } => {
                 format!("moved to {}, until `lvsd vip release {vip}`", names.node(*node))

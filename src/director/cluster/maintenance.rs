@@ -15,8 +15,8 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use failover::cib::{Cib, Reservation, Version};
-use failover::core::{LeaseState, View, VipView};
+use failover::cib::{Cib, Declaration, Reservation, Version};
+use failover::core::{LeaseState, View};
 use failover::{NodeId, NodeState, VipId};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -39,7 +39,7 @@ pub(in crate::director) struct Maintenance {
 impl Maintenance {
     pub(in crate::director) async fn unmanage(mut self) -> Result<String, RequestError> {
         self.wait_for_cluster().await;
-        let (owner, before) = (self.owner(), self.reservation());
+        let (owner, before) = (self.owner(), self.reservations());
         let owner = owner.ok_or_else(|| self.refuse("it has no owner"))?;
         if self.is_unenforced() {
             return Err(self.refuse("the kernel here does not enforce its lease; `lvsd status` says why"));
@@ -47,40 +47,51 @@ impl Maintenance {
         let node = self.names.node(owner);
         let reserved = Reservation { node: node.clone(), unmanaged: false };
         let unmanaged = Reservation { unmanaged: true, ..reserved.clone() };
-        if before.as_ref() != Some(&unmanaged) {
-            self.replace(before, Some(reserved.clone())).await?;
+        if let Some(other) = before.iter().flatten().find(|it| it.node != node) {
+            return Err(self.refuse(&format!(
+                "a vip of its group is reserved for {}; run `lvsd vip manage {}` first",
+                other.node, self.vip
+            )));
+        }
+        if before.iter().any(|it| it.as_ref() != Some(&unmanaged)) {
+            self.replace(None, Some(reserved.clone())).await?;
             // Wait for the longest lease to expire, plus a tenth for clock drift.
             sleep(self.deadtime + self.deadtime / 10).await;
             let version = self.replace(Some(reserved), Some(unmanaged)).await?;
             self.wait_for(owner, version).await?;
         }
         let vip = &self.vip;
+        let is_required = self.proposer.committed().cib().declaration.has_required_monitor(vip);
+        let monitor = if is_required { " or a required monitor fails" } else { "" };
         Ok(format!(
-            "vip {vip}: stays on {node}, even while lvsd is stopped there, until `lvsd vip manage {vip}`"
+            "vip {vip}: stays on {node}, even while lvsd is stopped{monitor} there, until `lvsd vip manage {vip}`"
         ))
     }
 
     /// Returns an unmanaged VIP to the cluster's control. `force` confirms that the owner's host is down, and skips waiting for it.
     pub(in crate::director) async fn manage(mut self, force: bool) -> Result<String, RequestError> {
         self.wait_for_cluster().await;
-        let Some(mut before) = self.reservation() else {
+        if self.reservations().iter().all(Option::is_none) {
             return Ok(format!("vip {}: the cluster places it", self.vip));
-        };
-        if let Some(owner) = self.names.node_named(&before.node).filter(|_| !force) {
-            if !self.hears(owner).await {
-                let why = format!(
-                    "{} is not heard, and its kernel may still answer for the vip; start lvsd there, or if that host is off, use \
-                     --force",
-                    before.node
-                );
-                return Err(self.refuse(&why));
-            }
-            let reserved = Reservation { unmanaged: false, ..before.clone() };
-            let version = self.replace(Some(before), Some(reserved.clone())).await?;
-            self.wait_for(owner, version).await?;
-            before = reserved;
         }
-        self.replace(Some(before), None).await?;
+        // The VIPs of a group can have different reservations from the time before `with`.
+        while let Some(mut before) = self.reservations().into_iter().flatten().next() {
+            if let Some(owner) = self.names.node_named(&before.node).filter(|_| !force) {
+                if !self.hears(owner).await {
+                    let why = format!(
+                        "{} is not heard, and its kernel may still answer for the vip; start lvsd there, or if that host is off, use \
+                     --force",
+                        before.node
+                    );
+                    return Err(self.refuse(&why));
+                }
+                let reserved = Reservation { unmanaged: false, ..before.clone() };
+                let version = self.replace(Some(before), Some(reserved.clone())).await?;
+                self.wait_for(owner, version).await?;
+                before = reserved;
+            }
+            self.replace(Some(before), None).await?;
+        }
         Ok(format!("vip {}: the cluster places it again", self.vip))
     }
 
@@ -92,8 +103,12 @@ impl Maintenance {
         drop(timeout(self.deadtime.min(TIMEOUT), self.report.wait_for(is_known)).await);
     }
 
-    fn reservation(&self) -> Option<Reservation> {
-        self.proposer.committed().cib().reservations.get(&self.vip).cloned()
+    /// The reservation of each VIP of the group.
+    fn reservations(&self) -> Vec<Option<Reservation>> {
+        let document = self.proposer.committed();
+        group(&document.cib().declaration, &self.vip)
+            .map(|vip| document.cib().reservations.get(vip).cloned())
+            .collect()
     }
 
     /// Replaces the CIB entries that reserve a VIP and its group for one node, unless another command has changed them.
@@ -104,8 +119,7 @@ impl Maintenance {
     ) -> Result<Version, RequestError> {
         let (vip, new) = (self.vip.clone(), after.clone());
         let change = move |cib: &mut Cib| {
-            let group = cib.declaration.group_of(&vip).filter(|it| *it != vip);
-            for vip in group.chain([vip.as_str()]) {
+            for vip in group(&cib.declaration, &vip) {
                 if cib.reservations.get(vip) == before.as_ref() {
                     cib.reservations.remove(vip);
                     cib.reservations.extend(new.iter().map(|it| (vip.to_owned(), it.clone())));
@@ -118,7 +132,7 @@ impl Maintenance {
         if !matches!(timeout(TIMEOUT, self.report.wait_for(is_known)).await, Ok(Ok(_))) {
             return Err(self.pending("this node"));
         }
-        if self.reservation() == after {
+        if self.reservations().contains(&after) {
             Ok(version)
         } else {
             Err(self.refuse("another command changed this at the same time; repeat it"))
@@ -150,12 +164,12 @@ impl Maintenance {
         vip.owner.filter(|_| report.view.quorate)
     }
 
-    /// Whether this node owns the VIP and its kernel does not enforce the lease. Then stopping the daemon removes the addresses.
+    /// Whether this node owns a VIP of the group and its kernel does not enforce the lease. Then stopping the daemon removes the addresses.
     fn is_unenforced(&self) -> bool {
-        let id = VipId::of(&self.vip);
         let report = self.report.borrow();
-        let is_held = |vip: &VipView| vip.id == id && matches!(vip.lease, LeaseState::Held { .. });
-        report.view.vips.iter().any(is_held) && !report.enforced.contains(&id)
+        let vips = group(&report.view.document.cib().declaration, &self.vip);
+        vips.filter_map(|vip| report.view.vip(VipId::of(vip)))
+            .any(|vip| matches!(vip.lease, LeaseState::Held { .. }) && !report.enforced.contains(&vip.id))
     }
 
     /// Whether a node is heard now or soon. Its daemon may just have started.
@@ -167,4 +181,9 @@ impl Maintenance {
     fn refuse(&self, why: &str) -> RequestError {
         RequestError::Unmanageable { vip: self.vip.clone(), why: why.to_owned() }
     }
+}
+
+/// A VIP, even if it is not declared, and the VIPs that stay together with it.
+fn group<'a>(declaration: &'a Declaration, vip: &'a str) -> impl Iterator<Item = &'a str> {
+    declaration.group_of(vip).filter(move |it| *it != vip).chain([vip])
 }

@@ -43,11 +43,11 @@ impl PeerHealth {
             let counts = |other: &usize| {
                 *other == index || groups.get(*other) == groups.get(index) && !is_pinned(*other)
             };
-            // A VIP without services, such as the address of another program, follows the share of all realservers.
+            // A VIP without services, such as the address of another program, follows the share of all realservers, unless it has monitors.
             let has_services = services.iter().any(|(vips, _)| vips.iter().any(counts));
             let own = services
                 .iter()
-                .filter(|(vips, _)| !has_services || vips.iter().any(counts))
+                .filter(|(vips, _)| !has_services && vip.monitors.is_empty() || vips.iter().any(counts))
                 .map(|(_, it)| it);
             let (reached, lost) = own.clone().fold((0, 0), |sum, it| (sum.0 + it.reached, sum.1 + it.lost));
             let mut coverage =

@@ -45,6 +45,7 @@ enum Kind {
     /// A monitor of a VIP, by its position.
     Monitor(usize),
     EarlierRelease,
+    Primaries,
     Unmanaged,
     Reserved,
     Interface,

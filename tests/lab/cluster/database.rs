@@ -68,7 +68,12 @@ fn the_vip_follows_a_promotion_of_postgresql_and_avoids_the_former_primary() {
     run("pg_ctl promote -D 1");
     cluster.until_owner(1);
     let stale = start(0);
-    until_printed(&cluster, 2, "explain vip web", "postgresql 127.0.0.1:5432; passes on litsha21, litsha22");
+    until_printed(
+        &cluster,
+        2,
+        "status",
+        "postgresql 127.0.0.1:5432 finds a primary on litsha21 and litsha22",
+    );
     throughout(Duration::from_secs(3), "the VIP stays on the new primary", || cluster.owners() == [1]);
     assert!(succeeds(VIP, "INSERT INTO orders VALUES (1)"));
     for mut server in [stale, replica] {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use lvsd::status::Health;
 use nix::sys::signal::Signal;
 
-use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
 use crate::harness::director::error_message;
 use crate::harness::guarantee::{guarantee, guarantee_one_owner};
@@ -56,14 +55,13 @@ fn assert_refused(cluster: &ThreeDirectors, command: &str, expected: &str) {
 #[test]
 fn two_vips_follow_two_programs() {
     let mut cluster = ThreeDirectors::with_realservers(0);
-    let webhook = Webhook::start(&cluster.station, 8080, None);
+    let webhook = Webhook::start(&cluster.client, 8080, None);
     let [proxy, second_proxy, dns, _second_dns] =
         [(0, 80), (1, 80), (0, 53), (1, 53)].map(|(index, port)| program(&cluster, index, port));
     let second = VIPS.replace("web", "dns").replace(VIP, SECOND);
-    let alert = format!("[[alert]]\nwebhook = 'http://{STATION}:8080/lvsd'\n");
+    let alert = "[[alert]]\nwebhook = 'http://192.168.4.100:8080/lvsd'\n";
     cluster.start_with(
-        &[&with_witness(), VIPS, &monitor(80, "fall = 2"), &second, &monitor(53, "fall = 2"), &alert]
-            .concat(),
+        &[&with_witness(), VIPS, &monitor(80, "fall = 2"), &second, &monitor(53, "fall = 2"), alert].concat(),
     );
     cluster.until_settled();
     let watcher = cluster.watch_arp();
@@ -127,11 +125,22 @@ fn a_required_monitor_holds_its_group_through_restarts_and_reloads_until_it_expi
         "the group has moved".to_owned()
     });
 
+    cluster.stop(1, Signal::SIGTERM);
+    until_printed(&cluster, 0, "status", "the vip waits for lvsd on litsha22 to restart");
+    cluster.start_again(1);
+    until("the owner has the group again", || have_group(&cluster, &[1]));
+    guarantee(!cluster.has_event(0, "vip_acquired", ""), || "a restart has moved the group".to_owned());
+    for owner in [0, 1] {
+        cluster.run(2, ["vip", "move", "web", NAMES[owner]]);
+        until("an operator has moved the group", || have_group(&cluster, &[owner]));
+    }
+
     drop(primary);
     until("the group has moved", || have_group(&cluster, &[0]));
     drop_packets(&cluster.nodes[0], "input", "tcp dport 80");
     until("the pass has expired", || have_group(&cluster, &[]));
-    assert!(!cluster.has_event(0, "vip_monitor_failed", ""), "fewer than `fall` checks have failed");
+    assert!(!cluster.has_event(0, "vip_monitor_failed", "in a row"), "fewer than `fall` checks have failed");
+    until("an event reports the expiry", || cluster.has_event(0, "vip_monitor_failed", "expired"));
     until_printed(&cluster, 1, "status", "no owner: litsha21: the required monitor tcp 127.0.0.1:80 fails");
     accept_all(&cluster.nodes[0]);
     until("the group has an owner again", || have_group(&cluster, &[0]));
@@ -171,7 +180,7 @@ fn vips_stay_together_in_moves_faults_and_maintenance() {
     cluster.stop(0, Signal::SIGTERM);
     throughout(STAY, "both VIPs are unmanaged", || have_group(&cluster, &[0]));
     cluster.start_again(0);
-    cluster.run(0, ["vip", "manage", "gateway"]);
+    cluster.run(0, ["vip", "manage", "web"]);
     cluster.run(0, ["node", "standby"]);
     until("both VIPs have moved", || have_group(&cluster, &[1]));
 }

@@ -371,7 +371,11 @@ impl Checks {
             let is_commanded =
                 grant.reason == PlacementReason::Moved && node.status.not_ready == Some(NotReady::Checks);
             ensure!(
-                had || owner == id || node.status.not_ready.is_none() || ready.is_none() || is_commanded,
+                had || owner == id
+                    || node.status.not_ready.is_none()
+                    || ready.is_none()
+                    || is_commanded
+                    || monitors::is_required(view, vip),
                 "I15",
                 "{id} grants {vip:?} to {owner} ({:?}): {:?}, and {ready:?} is ready",
                 grant.reason,

@@ -55,7 +55,7 @@ pub(crate) fn are_met(vip: &Resource, verdicts: &[Verdicts]) -> bool {
 /// Whether a VIP has a required monitor in the committed document.
 pub(crate) fn is_required(view: &View, vip: VipId) -> bool {
     let mut vips = view.document.cib().declaration.vips.iter();
-    vips.any(|it| it.monitors.iter().any(|it| it.required) && VipId::of(&it.name) == vip)
+    vips.any(|it| it.has_required_monitor() && VipId::of(&it.name) == vip)
 }
 
 /// Checks I19: a node acquires no VIP of the group without a result, and has none while the required monitor fails.

@@ -2,7 +2,9 @@
 
 use super::LONG;
 use super::net::{Net, VIP, ms, node, three};
-use crate::cib::{Colocation, Constraint, DeclaredMonitor, Resource};
+use crate::cib::{
+    Colocation, Constraint, DeclaredMonitor, Expression, Location, LocationScore, Operation, Resource, Rule,
+};
 use crate::core::Settings;
 use crate::{PlacementReason, Score, Verdicts, VipFault, VipId};
 
@@ -81,6 +83,7 @@ fn a_vip_is_only_where_its_required_monitor_passes_and_does_not_return() {
     report(&mut net, REQUIRED, "+++");
     net.move_vip(0, Some(2));
     net.run(LONG);
+    assert!(net.view(0).document.cib().moves.is_empty());
     assert_both_on(&net, Some(2));
 }
 
@@ -133,10 +136,77 @@ fn a_colocation_in_the_opposite_direction_is_no_deadlock() {
 #[test]
 fn an_earlier_release_can_read_the_document_and_learns_of_failures_as_faults() {
     let mut net = Net::new(&settings(REQUIRED));
-    net.first_release.extend([1, 2]);
+    for id in [1, 2] {
+        net.first_release.insert(id);
+        net.start(id);
+    }
     report(&mut net, REQUIRED, "-+-");
     assert_both_on(&net, Some(1));
     let view = net.view(2);
     assert!(!view.document.text().contains("with") && !view.document.text().contains("monitors"));
     assert!(view.nodes[0].status.faults.contains(&(VIP, VipFault::Monitor)));
+}
+
+#[test]
+fn neither_lost_connectivity_nor_an_earlier_move_lead_to_a_former_primary() {
+    let mut net = started(REQUIRED, "-+-");
+    net.move_vip(0, Some(0));
+    net.run(LONG);
+    net.change_status(1, |status| status.connectivity.realservers = 0);
+    report(&mut net, REQUIRED, "++-");
+    assert_both_on(&net, Some(1));
+}
+
+#[test]
+fn a_vip_with_a_required_monitor_waits_for_a_stopped_owner_but_not_for_ever() {
+    let mut net = started(REQUIRED, "-+-");
+    let stop = |net: &mut Net| {
+        net.leave(1);
+        net.run(ms(500));
+        assert!(net.has_left(1));
+        net.kill(1);
+        net.run(ms(5_000));
+        assert_both_on(net, None);
+    };
+    report(&mut net, REQUIRED, "+?-");
+    stop(&mut net);
+    net.start(1);
+    net.run(LONG);
+    report(&mut net, REQUIRED, "++-");
+    assert_both_on(&net, Some(1));
+    stop(&mut net);
+    net.run(LONG);
+    assert_both_on(&net, Some(0));
+}
+
+#[test]
+fn a_file_without_the_required_monitor_holds_the_vip_only_for_a_minute() {
+    let mut net = started(REQUIRED, "+--");
+    report(&mut net, REQUIRED, "++-");
+    report(&mut net, OPTIONAL, "-");
+    assert_both_on(&net, Some(0));
+    net.run(LONG * 6);
+    assert_both_on(&net, Some(1));
+    net.kill(1);
+    net.run(LONG);
+    assert_both_on(&net, None);
+}
+
+#[test]
+fn a_node_that_does_not_run_the_monitor_takes_no_vip_from_a_failing_owner() {
+    assert_both_on(&started(OPTIONAL, "-"), Some(0));
+}
+
+#[test]
+fn a_location_constraint_of_a_follower_moves_the_group() {
+    let mut net = started(OPTIONAL, "++-");
+    let rule = Rule::All(vec![Expression {
+        attribute: "#uname".into(),
+        operation: Operation::Eq,
+        value: "a".into(),
+    }]);
+    let location = Location { vip: "gateway".into(), score: LocationScore::Score(Score::NEG_INFINITY), rule };
+    net.edit(0, |cib| cib.constraints.extend([("not-a".into(), Constraint::Location(location))]));
+    net.run(LONG);
+    assert_both_on(&net, Some(1));
 }

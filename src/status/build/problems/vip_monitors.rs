@@ -1,8 +1,10 @@
 //! Finds the problems that the monitors of VIPs show, and what keeps monitors and `with` from working.
 
 use failover::cib::MONITORS_LEVEL;
+use healthcheck::{Check, DatabaseRole};
 
 use super::{Kind, List};
+use crate::config;
 use crate::status::build::snapshot::Snapshot;
 use crate::status::cluster::{Cluster, NodeState};
 use crate::status::{Health, Status, Vip};
@@ -12,10 +14,38 @@ impl List<'_> {
     pub(super) fn vip_monitors(&mut self, snapshot: &Snapshot<'_>, status: &Status) {
         let Some((cluster, seen)) = status.cluster.as_ref().zip(snapshot.cluster.as_ref()) else { return };
         status.vips.iter().for_each(|vip| self.failing_monitors(cluster, vip));
+        status
+            .vips
+            .iter()
+            .zip(&snapshot.config.vips)
+            .for_each(|(vip, configured)| self.several_primaries(vip, configured));
         let needs_level = status.vips.iter().any(|vip| vip.with.is_some() || !vip.monitors.is_empty());
         if needs_level && seen.report.view.format_level < MONITORS_LEVEL {
             let what = "a node has an earlier version of lvsd, which ignores `with` and `monitor` of vips; upgrade all nodes";
             self.degraded(Kind::EarlierRelease, "cluster".into(), what, "lvsd --version");
+        }
+    }
+
+    fn several_primaries(&mut self, vip: &Vip, configured: &config::Vip) {
+        for (monitor, configured) in vip.monitors.iter().zip(&configured.monitors) {
+            // Several primaries are normal for MySQL with Galera or group replication.
+            if let Check::Postgresql(database) | Check::Redis(database) = &configured.monitor.check
+                && database.role == Some(DatabaseRole::Primary)
+                && monitor.required
+                && monitor.passes_on.len() > 1
+            {
+                let what = format!(
+                    "the monitor {} finds a primary on {}; stop the former one",
+                    monitor.name,
+                    monitor.passes_on.join(" and ")
+                );
+                self.degraded(
+                    Kind::Primaries,
+                    Object::Vip(vip.name.clone()),
+                    what,
+                    format!("lvsd explain vip {}", vip.name),
+                );
+            }
         }
     }
 

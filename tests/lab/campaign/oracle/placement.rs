@@ -100,10 +100,7 @@ pub(crate) fn moves(history: &History) -> Vec<Violation> {
                     .any(|it| model.passes(next, it) && !model.passes(owner, it))
             };
             let is_return = settings.preferred == Some(next) && !settings.is_sticky;
-            let keeps = |model: &Model| {
-                model.scenario.monitor == Some(Monitor::Required) && !model.served(owner, &[vip]).is_empty()
-            };
-            if history.models().all(keeps) {
+            if now.scenario.monitor == Some(Monitor::Required) {
                 violations
                     .push(Rule::Placement.violated(format!("{what}, although its required monitor passes")));
             } else if history.phases.iter().all(|phase| loses(&phase.model)) {
