@@ -128,6 +128,11 @@ impl Draft {
         }
         for service in &mut self.services {
             service.serve_fallback_here(&vips);
+            if service.is_ftp_by_nat() {
+                let advice = "it has `ftp = true`, which needs the module nf_nat_ftp instead of ip_vs_ftp; write `ftp = false` if the \
+                              director did not load ip_vs_ftp";
+                self.notes.add(&service.at, "FTP by NAT", advice);
+            }
         }
         if self.monitors().any(|monitor| monitor.has("command") && !monitor.has("user")) {
             self.comments.insert("The programs of monitors run without privileges. Add user = \"root\" to one that needs them.");

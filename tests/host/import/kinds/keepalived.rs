@@ -151,10 +151,20 @@ fn the_ports_of_a_group_become_a_list() {
         )
     };
     let (list, persistent) = ("port = [80, 443]", "lb_kind DR\npersistence_timeout 50");
-    group("", "lb_kind DR").has(&[list, "name = \"web\""]).lacks("pool").notes(&[]);
+    group("", "lb_kind DR").has(&[list, "port = 80 }", "name = \"web\""]).lacks("pool").notes(&[]);
     group("nftables_ipvs", persistent).has(&[list]).notes(&["f:1: nftables_ipvs: ...its own marks"]);
     // A list would join the persistence of the ports, and cannot translate them.
     for lines in [persistent, "lb_kind NAT"] {
         group("", lines).has(&["port = 80\n", "port = 443\n", "pool = \"web\""]).notes(&[]);
     }
+}
+
+#[test]
+fn a_tcp_check_of_a_udp_service_names_its_port() {
+    import(
+        "keepalived",
+        "virtual_server 192.0.2.1 53 {\nprotocol UDP\nreal_server 10.0.0.1 53 { TCP_CHECK { } }\n}",
+    )
+    .has(&[r#""tcp", port = 53"#])
+    .notes(&[]);
 }

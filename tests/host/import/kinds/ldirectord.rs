@@ -51,7 +51,7 @@ fn checks_log_in() {
     service(993, &login).has(&["\"tls\"", r#"a LOGIN \"u\" \"p\"\r\n"#]).notes(&[]);
     service(21, &[login[0], login[1], "request=\"status\"", "receive=\"up\""])
         .has(&["PASS p", "^230"])
-        .notes(&["f:6: ...does not fetch /status"]);
+        .notes(&["f:1: FTP by NAT", "f:6: ...does not fetch /status"]);
     service(3306, &[login[0], login[1], "database=\"d\"", "request=\"SELECT * FROM t\""])
         .has(&[r#""mysql", user = "u", password_file = "mysql-192.0.2.1-3306.password", database = "d""#])
         .notes(&[
@@ -65,7 +65,7 @@ fn checks_log_in() {
 
 #[test]
 fn ftp_is_translated_only_by_nat() {
-    service(21, &[]).has(&["ftp = true"]).notes(&[]);
+    service(21, &[]).has(&["ftp = true"]).notes(&["f:1: ...nf_nat_ftp"]);
     import("ldirectord", "virtual=192.0.2.1:21\n\treal=10.0.0.1:21 gate\n").lacks("ftp =").notes(&[]);
 }
 

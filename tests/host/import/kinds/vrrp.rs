@@ -45,6 +45,7 @@ fn each_vip_gets_its_own_monitors() {
 fn a_weight_is_noted_only_if_its_effect_changes() {
     let track = |lines| pair(lines, "vrrp_script s {\nscript /bin/true\nweight -20\n}");
     track("track_script { s }").has(&["/bin/true"]).lacks("required").notes(&[]);
+    track("track_script {\ns\ns weight 0\n}\nnopreempt").notes(&["weight -20: its failure no longer moves"]);
     track("track_script { s weight 2 }").notes(&["a:5: weight 2: ...difference of 10"]);
     track("track_script { s }\nnopreempt").notes(&["a:10: weight -20: with `nopreempt`"]);
     track("track_script { s weight 0 }\nnopreempt").has(&["required = true"]).notes(&[]);

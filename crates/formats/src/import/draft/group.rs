@@ -115,11 +115,16 @@ impl Group {
         let scores = self.prefer.iter().map(|(_, score)| score.get()).minmax().into_option();
         let spread = scores.map_or(0, |(low, high)| high - low);
         if self.has_required_monitor() {
-            if !self.keys.has("stickiness") && (spread > 0 || !self.weights.is_empty()) {
+            if !self.keys.has("stickiness") && spread > 0 {
                 let advice = "a tracked script or process without a weight is a required monitor, and an owner on which it passes keeps \
                               the VIP: for a return to the preferred director, take `required` out, unless the VIP must never be where \
                               the monitor fails";
                 notes.add(&self.at, self.title(), advice);
+            }
+            for (at, weight) in &self.weights {
+                let advice = "its failure no longer moves the VIP, because an owner stays while its required monitors pass: give \
+                              `required = true` to all monitors of the [[vip]], or to none";
+                notes.add(at, format!("weight {weight}"), advice);
             }
             return;
         }

@@ -19,6 +19,7 @@ pub(super) fn join(services: &mut Vec<Service>, vips: &HashMap<ServiceId, String
                 && first.more_ports.len() + 1 < first.max_ports
                 && has_same_servers(first, &service)
             {
+                name_checked_ports(first, &service);
                 first.more_ports.push(service.port());
                 continue;
             }
@@ -44,4 +45,12 @@ fn keeps_port(service: &Service) -> bool {
 fn has_same_servers(a: &Service, b: &Service) -> bool {
     let [a, b] = [a, b].map(|it| it.realservers.iter().map(|it| (it.endpoint.address(), it.destination)));
     a.eq(b)
+}
+
+/// Writes the `port` that the monitors of a `list` only imply, so that they do not depend on the order of its ports.
+fn name_checked_ports(list: &mut Service, other: &Service) {
+    let pairs = list.realservers.iter_mut().zip(&other.realservers);
+    for (own, other) in pairs.flat_map(|(own, other)| own.monitors.iter_mut().zip(&other.monitors)) {
+        own.set_if_some("port", other.get("port").cloned());
+    }
 }

@@ -123,6 +123,16 @@ impl<'a> Checkers<'a> {
             scopes.iter().map(|scope| scope.block.find("connect_timeout").and_then(|it| time(it, &TIMEOUTS)));
         let inherited = self.setting(self.realserver, "connect_timeout", |it| time(it, &TIMEOUTS));
         let timeout = timeouts.flatten().next().or(inherited).unwrap_or(CONNECT_TIMEOUT);
+        // With its `port`, a check of an unusual protocol gets no warning. A service without `protocol` may be UDP by mistake.
+        let is_unusual = match scopes.last().map(|checker| checker.name()) {
+            Some("HTTP_GET") if port == 443 => true,
+            Some("SSL_GET") if port == 80 => true,
+            Some("TCP_CHECK" | "HTTP_GET" | "SSL_GET") => {
+                !self.is_tcp && self.server.block.peek("protocol").is_some()
+            }
+            _ => false,
+        };
+        let monitor = monitor.with_some("port", (is_unusual && port != 0).then_some(port));
         let monitor =
             at_port(monitor, scopes.first().unwrap_or(&self.realserver), port, self.endpoint.port())
                 .with_some("address", target.map(|address| address.to_string()))

@@ -1,9 +1,10 @@
 //! Searches scripts for commands that stop working when lvsd runs them. The search is by patterns, so it cannot find everything.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 
 /// The programs that lvsd replaces.
 const OLD_PROGRAMS: [&str; 3] = ["keepalived", "ldirectord", "heartbeat"];
@@ -65,7 +66,8 @@ pub(super) fn script(text: &str) -> Findings {
 pub(super) fn search(text: &str, is_shell: bool) -> Findings {
     let mut findings = Findings::new();
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#')) {
-        let code = line.split(" # ").next().unwrap_or_default();
+        let code = if is_shell { without_messages(line) } else { line.into() };
+        let code = code.split(" # ").next().unwrap_or_default();
         let commands = code.split(';').flat_map(|it| it.split("&&")).flat_map(|it| it.split("||"));
         let whole = [
             (line.contains("ipvsadm"), Finding::CallsIpvsadm),
@@ -81,33 +83,55 @@ pub(super) fn search(text: &str, is_shell: bool) -> Findings {
     findings
 }
 
+/// Removes quoted texts of several words, unless the shell runs them.
+fn without_messages(line: &str) -> Cow<'_, str> {
+    static QUOTED: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"(-c\s+)?("([^"\\]|\\.)*"|'[^']*')"#).expect("a valid pattern"));
+    QUOTED.replace_all(line, |found: &Captures<'_>| {
+        let is_code = |text: &&str| {
+            !text.contains(' ') || text.starts_with("-c") || text.contains("$(") || text.contains('`')
+        };
+        found.get(0).map(|it| it.as_str()).filter(is_code).unwrap_or("''").to_owned()
+    })
+}
+
+/// The words of a command, without URLs.
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|it: char| it.is_whitespace() || "\"'`()[]|<>=,".contains(it))
+        .filter(|word| !word.contains("://"))
+}
+
 /// Searches one command or pipeline.
 fn command(text: &str) -> Vec<Finding> {
-    let words: Vec<&str> =
-        text.split(|it: char| it.is_whitespace() || "\"'`()[]|<>=,".contains(it)).collect();
-    let names = words.iter().filter_map(|word| word.rsplit('/').next());
-    // The words of a message are no commands.
-    let names: Vec<&str> =
-        names.take_while(|name| !["echo", "printf", "print", "logger", "log"].contains(name)).collect();
+    let stages = text.split(['|', '`']).flat_map(|it| it.split("$("));
+    let names: Vec<&str> = stages
+        .flat_map(|stage| {
+            let names = words(stage).filter_map(|word| word.rsplit('/').next());
+            // The words of a message are no commands.
+            names.take_while(|name| !["echo", "printf", "print", "logger", "log"].contains(name))
+        })
+        .collect();
     let has = |wanted: &[&str]| names.iter().any(|name| wanted.contains(name));
     let lists = has(&["pidof", "pgrep", "pkill", "killall", "ps"]);
     let is_named = |old: &&str| {
         names.iter().any(|name| matches!(name.strip_prefix(*old), Some("" | ".service" | ".pid")))
     };
     let old = OLD_PROGRAMS.into_iter().find(is_named).and_then(|old| {
-        if has(&["start", "restart"]) {
+        if has(&["start", "restart"])
+            && (has(&["systemctl", "service", "invoke-rc.d"]) || text.contains("/init.d/"))
+        {
             Some(Finding::Starts(old))
         } else if has(&["stop", "kill", "killall", "pkill"]) && !has(&["-0"]) {
             Some(Finding::Stops(old))
         } else {
-            (lists || has(&["kill", "status", "is-active", "reload", "-f", "-e"]))
+            (lists || has(&["kill", "status", "is-active", "reload"]) || text.contains(".pid"))
                 .then_some(Finding::LooksFor(old))
         }
     });
-    let is_in = |places: &[&str]| words.iter().any(|word| places.iter().any(|place| word.starts_with(place)));
+    let is_in = |places: &[&str]| words(text).any(|word| places.iter().any(|place| word.starts_with(place)));
     let writes = has(&["touch", "tee", "mkdir", "rm", "mv", "cp", "ln"])
         || has(&["sed"]) && has(&["-i"])
-        || is_in(&["/var/log/"]);
+        || has(&["open"]) && is_in(&["/var/", "/run/", "/etc/"]);
     let others = [
         (is_in(&HIDDEN) || writes && !is_in(&WRITABLE), Finding::UsesFiles),
         (lists && old.is_none(), Finding::ListsProcesses),
@@ -145,6 +169,11 @@ mod tests {
             ("echo up >>\"$LOG\"", Some(UsesFiles)),
             ("touch /run/role 2>/dev/null", Some(UsesFiles)),
             ("test -f /tmp/down", Some(UsesFiles)),
+            ("echo 'show info' | sudo socat - /run/proxy", Some(NeedsPrivileges)),
+            ("echo \"$(pidof keepalived)\" | grep -q .", Some(LooksFor("keepalived"))),
+            ("sh -c 'service keepalived stop'", Some(Stops("keepalived"))),
+            ("mail -s \"down; systemctl restart keepalived\" root", None),
+            ("curl -f http://localhost/heartbeat && grep -q ok /var/log/app.log", None),
             ("sudo -u postgres psql", Some(NeedsPrivileges)),
             ("logger 'stop keepalived' # killall keepalived", None),
             ("/etc/keepalived/proxy stop >/dev/null 2>&1", None),
