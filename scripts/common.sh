@@ -79,7 +79,7 @@ missing_packages() {
     done
 }
 
-# need_packages PACKAGE...: installs missing Debian packages, without starting their services.
+# need_packages PACKAGE...: installs missing Debian packages, without starting or enabling their services.
 need_packages() {
     local missing
     mapfile -t missing < <(missing_packages "$@")
@@ -98,8 +98,25 @@ install_packages() (
         # The file exists only while apt has its lock, since it would also affect an automatic update.
         hooks=(-o "DPkg::Pre-Invoke::=printf '#!/bin/sh\nexit 101\n' >$policy && chmod 755 $policy" -o "DPkg::Post-Invoke::=rm $policy")
     fi
-    update_lists && apt_get "${hooks[@]}" install -y --no-install-recommends "$@"
+    update_lists
+    # The line of an upgrade has the installed version in brackets after the name.
+    added=$(LC_ALL=C apt-get --simulate install --no-install-recommends "$@" | sed -n 's/^Inst \([^ ]*\) (.*/\1/p') || exit 1
+    status=0
+    apt_get "${hooks[@]}" install -y --no-install-recommends "$@" || status=1
+    for package in $added; do disable_services "$package"; done
+    exit $status
 )
+
+# disable_services PACKAGE: keeps the services of a package from starting at the next boot.
+disable_services() {
+    local file
+    for file in $(dpkg-query --listfiles "$1" 2>/dev/null | grep -E '^(/etc/init\.d|(/usr)?/lib/systemd/system)/[^/@]+$'); do
+        case $file in
+        /etc/*) ! compgen -G "/etc/rc?.d/S??${file##*/}" >/dev/null || as_root update-rc.d "${file##*/}" disable ;;
+        *) [ "$(systemctl is-enabled "${file##*/}" 2>/dev/null)" != enabled ] || as_root systemctl --quiet disable "${file##*/}" ;;
+        esac || say "could not disable ${file##*/}, so it starts at the next boot" 2>&"${terminal:-2}"
+    done
+}
 
 need_cargo() {
     command -v cargo >/dev/null || die "Rust is missing; install it with rustup (https://rustup.rs), 1.88 or newer"
