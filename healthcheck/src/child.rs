@@ -25,7 +25,7 @@ use crate::{User, shortage};
 pub const MAX_OUTPUT: usize = 64 * 1024;
 
 /// The `PATH` environment variable of monitor and alert programs.
-const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 const SETPRIV: &str = "/usr/bin/setpriv";
 const CHOOM: &str = "/usr/bin/choom";

@@ -94,10 +94,12 @@ impl Prober {
         let (Ok(mut result) | Err(mut result)) = result;
         // Servers and programs can echo a password. Layer 4 failures and passed HTTP checks, the most frequent result, quote no server text
         // and need no redaction.
-        if !matches!(
-            (&monitor.check, result.code),
-            (Check::Http(_), Code::L7Ok) | (_, Code::L4Connection | Code::L4Timeout)
-        ) {
+        if result.may_quote
+            && !matches!(
+                (&monitor.check, result.code),
+                (Check::Http(_), Code::L7Ok) | (_, Code::L4Connection | Code::L4Timeout)
+            )
+        {
             let passwords = passwords::in_check(&monitor.check);
             if !passwords.is_empty() {
                 result.detail = redact(&result.detail, &passwords).into();
@@ -112,13 +114,20 @@ impl Prober {
 struct ProbeResult {
     code: Code,
     detail: Cow<'static, str>,
+    /// Whether `detail` can have text from a server or a program.
+    may_quote: bool,
     reply: Option<Reply>,
     error: Option<io::ErrorKind>,
 }
 
 impl ProbeResult {
     fn new(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
-        Self { code, detail: detail.into(), reply: None, error: None }
+        Self { code, detail: detail.into(), may_quote: true, reply: None, error: None }
+    }
+
+    /// A result in lvsd's own words. It is not redacted, because a gap in a known text would disclose a part of the password.
+    fn own(code: Code, detail: impl Into<Cow<'static, str>>) -> Self {
+        Self { may_quote: false, ..Self::new(code, detail) }
     }
 
     fn io_error(code: Code, error: &io::Error) -> Self {

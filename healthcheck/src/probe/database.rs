@@ -20,16 +20,16 @@ pub(super) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send +
 pub(super) fn judge_role(login: &Database, found: DatabaseRole) -> Result {
     match login.role {
         Some(role) if role != found => {
-            Err(ProbeResult::new(Code::L7Status, format!("server is a {found}, not a {role}")))
+            Err(ProbeResult::own(Code::L7Status, format!("server is a {found}, not a {role}")))
         }
-        _ => Ok(ProbeResult::new(Code::L7Ok, <&str>::from(found))),
+        _ => Ok(ProbeResult::own(Code::L7Ok, <&str>::from(found))),
     }
 }
 
 pub(super) fn no_tls() -> ProbeResult {
-    ProbeResult::new(Code::L6Response, "server does not offer TLS; enable it there, or take `tls` out")
+    ProbeResult::own(Code::L6Response, "server does not offer TLS; enable it there, or take `tls` out")
 }
 
 pub(super) fn password_needs_tls() -> ProbeResult {
-    ProbeResult::new(Code::L7Status, "server asks for the password in clear text; add tls = true")
+    ProbeResult::own(Code::L7Status, "server asks for the password in clear text; add tls = true")
 }

@@ -45,6 +45,7 @@ pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: 
     let greeting: HandshakePacket<'_> = ParseBuf(&greeting).parse(()).map_err(|_| invalid())?;
     if let Some(tls) = &login.tls {
         if !greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL) {
+            session.abandon(attempt, &greeting).await;
             return Err(no_tls());
         }
         let request = SslRequest::new(capabilities(login), MAX_PACKET, CollationId::UTF8MB4_GENERAL_CI as u8);
@@ -54,7 +55,11 @@ pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: 
     attempt.step(Code::L7Timeout, "no login", session.log_in(&greeting, login)).await?;
     let role = attempt.step(Code::L7Timeout, "no answer to the query", session.role()).await;
     session.connection.close(attempt, &QUIT).await;
-    judge_role(login, role?)
+    match role? {
+        Some(role) => judge_role(login, role),
+        None if login.role.is_none() => Ok(ProbeResult::own(Code::L7Ok, "role is unknown")),
+        None => Err(ProbeResult::own(Code::L7Response, "`read_only` is neither on nor off")),
+    }
 }
 
 fn capabilities(login: &Database) -> CapabilityFlags {
@@ -115,8 +120,20 @@ impl Session {
         Err(invalid())
     }
 
+    /// Finishes the login without the monitor's account, which wrong passwords could lock.
+    async fn abandon(mut self, attempt: &Attempt<'_>, greeting: &HandshakePacket<'_>) {
+        let nobody = Database {
+            user: Some("lvsd-needs-tls".into()),
+            password: Some("none".into()),
+            ..Database::default()
+        };
+        if attempt.step(Code::L7Timeout, "no login", self.log_in(greeting, &nobody)).await.is_ok() {
+            self.connection.close(attempt, &QUIT).await;
+        }
+    }
+
     /// Reads `read_only`, which needs no privilege, unlike the state of replication.
-    async fn role(&mut self) -> Result<DatabaseRole> {
+    async fn role(&mut self) -> Result<Option<DatabaseRole>> {
         self.sequence = 0;
         self.send(&[&[Command::COM_QUERY as u8], &b"SELECT @@global.read_only"[..]].concat()).await?;
         // The description of the column precedes the row.
@@ -127,8 +144,9 @@ impl Session {
         }
         // Since MariaDB 12, the value is a word.
         match ParseBuf(&row).checked_eat_lenenc_str().ok_or_else(invalid)? {
-            b"0" | b"OFF" => Ok(DatabaseRole::Primary),
-            _ => Ok(DatabaseRole::Replica),
+            b"0" | b"OFF" => Ok(Some(DatabaseRole::Primary)),
+            b"1" | b"ON" | b"NO_LOCK" | b"NO_LOCK_NO_ADMIN" => Ok(Some(DatabaseRole::Replica)),
+            _ => Ok(None),
         }
     }
 
@@ -173,5 +191,5 @@ fn encode(packet: &impl MySerialize) -> Vec<u8> {
 }
 
 fn invalid() -> ProbeResult {
-    ProbeResult::new(Code::L7Response, "not an answer of MySQL")
+    ProbeResult::own(Code::L7Response, "not an answer of MySQL")
 }

@@ -135,5 +135,5 @@ fn take_message(bytes: &mut BytesMut) -> Result<Option<Message>> {
 }
 
 fn invalid() -> ProbeResult {
-    ProbeResult::new(Code::L7Response, "not an answer of PostgreSQL")
+    ProbeResult::own(Code::L7Response, "not an answer of PostgreSQL")
 }

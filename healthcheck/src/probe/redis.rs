@@ -11,6 +11,11 @@ use super::tls::TlsConfigs;
 use super::{Attempt, ProbeResult, Result};
 use crate::{Code, Database, DatabaseRole};
 
+/// The longest first line of a reply. The error about protected mode has about half of this.
+const MAX_LINE: usize = 2048;
+/// The longest line that announces the length of a string.
+const MAX_LENGTH_LINE: usize = 16;
+
 pub(super) async fn check(attempt: &Attempt<'_>, login: &Database, tls_configs: &TlsConfigs) -> Result {
     let mut server = Connection::open(attempt).await?;
     if let Some(tls) = &login.tls {
@@ -33,13 +38,13 @@ async fn converse(server: &mut Connection, login: &Database) -> Result {
     }
     // An account or a proxy may allow no other command.
     if login.role.is_none() {
-        return Ok(ProbeResult::new(Code::L7Ok, "PONG"));
+        return Ok(ProbeResult::own(Code::L7Ok, "PONG"));
     }
     let info = call(server, &["INFO", "replication"]).await?;
     match String::from_utf8_lossy(&info).lines().find_map(|line| line.strip_prefix("role:")) {
         Some("master") => judge_role(login, DatabaseRole::Primary),
         Some("slave" | "replica") => judge_role(login, DatabaseRole::Replica),
-        _ => Err(ProbeResult::new(Code::L7Status, "server is neither a primary nor a replica")),
+        _ => Err(ProbeResult::own(Code::L7Status, "server is neither a primary nor a replica")),
     }
 }
 
@@ -66,11 +71,16 @@ fn take_reply(bytes: &mut BytesMut) -> Result<Option<OwnedFrame>> {
     if bytes.starts_with(b"*") {
         return Err(invalid());
     }
+    // The decoder searches the first line again after each read, which takes quadratic time.
+    let limit = if bytes.starts_with(b"$") { MAX_LENGTH_LINE } else { MAX_LINE };
+    if !bytes.windows(2).take(limit - 1).any(|pair| matches!(pair, [b'\r', b'\n'])) {
+        return if bytes.len() < limit { Ok(None) } else { Err(invalid()) };
+    }
     let Some((reply, length)) = decode(bytes).map_err(|_| invalid())? else { return Ok(None) };
     bytes.advance(length);
     Ok(Some(reply))
 }
 
 fn invalid() -> ProbeResult {
-    ProbeResult::new(Code::L7Response, "not an answer of Redis")
+    ProbeResult::own(Code::L7Response, "not an answer of Redis")
 }

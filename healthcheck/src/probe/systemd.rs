@@ -6,6 +6,8 @@ use super::exec::{self, Programs};
 use super::{Attempt, ProbeResult, Result};
 use crate::{CheckContext, Code, Exec, Hosts};
 
+const EXITED: &str = "active (exited); name the unit that has the process, or use type = \"process\"";
+
 pub(super) async fn check(
     attempt: &Attempt<'_>,
     unit: &str,
@@ -36,6 +38,8 @@ fn judge(output: &str, unit: &str) -> Option<ProbeResult> {
     let property = |name| output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
     let (active, sub) = (property("ActiveState")?, property("SubState")?);
     Some(match (active, property("LoadState")?) {
+        // Such a unit stays active when the server that it has started dies.
+        ("active", _) if sub == "exited" => ProbeResult::new(Code::ExecFail, EXITED),
         ("active" | "reloading" | "refreshing", _) => {
             ProbeResult::new(Code::ExecOk, format!("{active} ({sub})"))
         }
@@ -56,6 +60,8 @@ mod tests {
             ("loaded", "reloading", "reload", true, "reloading (reload)"),
             ("not-found", "active", "running", true, "active (running)"),
             ("loaded", "activating", "auto-restart", false, "activating (auto-restart)"),
+            ("loaded", "active", "mounted", true, "active (mounted)"),
+            ("loaded", "active", "exited", false, EXITED),
             ("masked", "inactive", "dead", false, "inactive (masked)"),
             ("not-found", "inactive", "dead", false, "no unit is named web"),
         ];

@@ -1,7 +1,7 @@
 //! Answers that Debian's database servers do not give: those of MySQL 8, and damaged ones. `tests/host/servers` has the real servers.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use healthcheck::{Check, Code, Database, DatabaseRole, Outcome};
+use healthcheck::{Check, Code, Database, DatabaseRole, Outcome, Tls, Trust};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
@@ -33,17 +33,16 @@ const POSTGRESQL: &[u8] =
 const REDIS: &[u8] = b"+OK\r\n+PONG\r\n$13\r\nrole:master\r\n\r\n";
 
 fn login(kind: Kind) -> Check {
+    kind(Box::new(account()))
+}
+
+fn account() -> Database {
     let role = Some(DatabaseRole::Primary);
-    kind(Box::new(Database {
-        user: Some("lvsd".into()),
-        password: Some(PASSWORD.into()),
-        role,
-        ..Database::default()
-    }))
+    Database { user: Some("lvsd".into()), password: Some(PASSWORD.into()), role, ..Database::default() }
 }
 
 /// Returns the result of a check that gets these answers, and what it has sent.
-fn converse(kind: Kind, answers: &[u8]) -> (Outcome, Vec<u8>) {
+fn converse(login: Check, answers: &[u8]) -> (Outcome, Vec<u8>) {
     Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = async {
@@ -54,7 +53,7 @@ fn converse(kind: Kind, answers: &[u8]) -> (Outcome, Vec<u8>) {
             let _ = client.read_to_end(&mut received).await;
             received
         };
-        tokio::join!(check(listener.local_addr().unwrap(), login(kind), Code::L7Ok), server)
+        tokio::join!(check(listener.local_addr().unwrap(), login, Code::L7Ok), server)
     })
 }
 
@@ -75,7 +74,7 @@ fn mysql_with_key(key: &str) -> Vec<u8> {
 
 #[test]
 fn answers_have_their_results_and_only_redis_gets_the_password() {
-    let cases: [(Kind, &[u8], &str); 17] = [
+    let cases: [(Kind, &[u8], &str); 22] = [
         (Check::Mysql, &mysql(&[b"\x01\x03"], b"\x010"), "L7OK primary"),
         (Check::Mysql, &mysql_with_key(KEY), "L7OK primary"),
         (Check::Mysql, &mysql_with_key(&KEY[..40]), "L7RSP server's RSA key is not supported"),
@@ -92,6 +91,8 @@ fn answers_have_their_results_and_only_redis_gets_the_password() {
             "L7STS login with client_ed25519 is not supported",
         ),
         (Check::Mysql, &packet(b"\xff\x69\x04Host is blocked"), "L7STS ERROR 1129: Host is blocked"),
+        (Check::Mysql, &mysql(&[], b"\xfb"), "L7RSP `read_only` is neither on nor off"),
+        (Check::Mysql, &mysql(&[], b"\0"), "L7RSP `read_only` is neither on nor off"),
         (Check::Mysql, b"SSH-2.0\r\n", "L7RSP not an answer of MySQL"),
         (Check::Postgresql, POSTGRESQL, "L7OK primary"),
         (Check::Postgresql, b"R\0\0\0\x08\0\0\0\x03", "L7STS server asks for the password in clear"),
@@ -103,17 +104,51 @@ fn answers_have_their_results_and_only_redis_gets_the_password() {
             b"-ERR unknown command AUTH 'opensesame'\r\n",
             "L7STS ERR unknown command AUTH 'REDACTED'",
         ),
+        (Check::Redis, &[b"-DENIED", &[b'.'; 1200][..], b"\r\n"].concat(), "L7STS DENIED"),
+        (Check::Redis, &[b"+", &[b'\r'; 4000][..]].concat(), "L7RSP not an answer of Redis"),
+        (Check::Redis, b"$00000000000000000009\r\n", "L7RSP not an answer of Redis"),
         (Check::Redis, &b"*1\r\n".repeat(8000), "L7RSP not an answer of Redis"),
         (Check::Redis, b"+OK\r\n+PO", "L7RSP closed without a complete answer"),
     ];
     for (kind, answers, expected) in cases {
-        let (Outcome { code, detail, .. }, sent) = converse(kind, answers);
+        let (Outcome { code, detail, .. }, sent) = converse(login(kind), answers);
         assert!(format!("{code} {detail}").starts_with(expected), "{code} {detail}, not {expected}");
         assert!(
             login(kind).name() == "redis" || !String::from_utf8_lossy(&sent).contains(PASSWORD),
             "{expected}"
         );
     }
+}
+
+#[test]
+fn a_role_does_not_disclose_a_similar_password() {
+    let login = Database { password: Some("primary".into()), ..account() };
+    for (read_only, detail) in [(b"\x010", "primary"), (b"\x011", "server is a replica, not a primary")] {
+        let (outcome, _) = converse(Check::Mysql(Box::new(login.clone())), &mysql(&[], read_only));
+        assert_eq!(&*outcome.detail, detail);
+    }
+}
+
+#[test]
+fn mysql_needs_no_known_role_unless_the_monitor_has_one() {
+    let login = Check::Mysql(Box::new(Database { role: None, ..account() }));
+    assert_eq!(converse(login, &mysql(&[], b"\xfb")).0.code, Code::L7Ok);
+}
+
+#[test]
+fn mysql_without_tls_gets_a_login_that_does_not_depend_on_the_password() {
+    let mut greeting = GREETING.to_vec();
+    greeting[21] &= !0x08; // CLIENT_SSL
+    let answers = [packet(&greeting), packet(b"\xff\x15\x04Access denied")].concat();
+    let [first, second] = [PASSWORD, "another"].map(|password| {
+        let tls = Some(Tls { server_name: None, trust: Trust::System });
+        let login = Database { tls, password: Some(password.into()), ..account() };
+        let (outcome, sent) = converse(Check::Mysql(Box::new(login)), &answers);
+        assert!(outcome.detail.starts_with("server does not offer TLS"), "{outcome:?}");
+        sent
+    });
+    assert!(String::from_utf8_lossy(&first).contains("lvsd-needs-tls"));
+    assert_eq!(first, second);
 }
 
 #[tokio::test]
@@ -145,7 +180,7 @@ proptest! {
             (Check::Redis, damaged(REDIS)),
         ];
         for (kind, answers) in cases {
-            let (outcome, _) = converse(kind, &answers);
+            let (outcome, _) = converse(login(kind), &answers);
             prop_assert!(!outcome.detail.contains("panic"), "{outcome:?}");
         }
     }

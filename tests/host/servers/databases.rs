@@ -27,16 +27,19 @@ async fn mariadb_tells_its_role_and_counts_no_aborted_connection() {
         "mariadb-install-db {options} --auth-root-authentication-method=normal --skip-test-db"
     ));
     site.write("users.sql", &format!("SET NAMES utf8mb4;\nCREATE USER lvsd IDENTIFIED BY '{PASSWORD}';\n"));
+    let mariadbd = format!(
+        "mariadbd {options} --bind-address=127.0.0.1 --port={port} --socket=$PWD/socket --pid-file=$PWD/pid"
+    );
     site.start(&format!(
-        "mariadbd {options} --bind-address=127.0.0.1 --port={port} --socket=$PWD/socket --pid-file=$PWD/pid \
-         --init-file=$PWD/users.sql --ssl-cert=$PWD/cert.pem --ssl-key=$PWD/key.pem"
+        "{mariadbd} --init-file=$PWD/users.sql --ssl-cert=$PWD/cert.pem --ssl-key=$PWD/key.pem"
     ));
-    let sql =
-        |statement: &str| site.run(&format!("mariadb --no-defaults -S socket -u root -Ne \"{statement}\""));
+    let sql = |site: &Site, statement: &str| {
+        site.run(&format!("mariadb --no-defaults -S socket -u root -Ne \"{statement}\""))
+    };
     let login = format!("type = 'mysql', {LOGIN}");
     site.until(port, &login, "L7OK").await;
     expect_role(&site, port, &login, "primary").await;
-    sql("SET GLOBAL read_only = 1");
+    sql(&site, "SET GLOBAL read_only = 1");
     expect_role(&site, port, &login, "replica").await;
     expect_role(&site, port, &format!("{login}, {TLS}, database = 'information_schema'"), "replica").await;
     for _ in 0..1000 {
@@ -44,14 +47,23 @@ async fn mariadb_tells_its_role_and_counts_no_aborted_connection() {
     }
     let aborted = "SHOW GLOBAL STATUS LIKE 'Aborted%'";
     let none = "Aborted_clients\t0\nAborted_connects\t0\nAborted_connects_preauth\t0\n";
-    assert_eq!(sql(aborted), none);
+    assert_eq!(sql(&site, aborted), none);
 
     site.expect(port, &format!("type = 'mysql', {WRONG_LOGIN}"), "L7STS ERROR 1045").await;
     site.expect(port, &format!("{login}, database = 'mysql'"), "L7STS ERROR 1044").await;
     site.expect(port, &format!("{login}, tls = true, ca = 'cert.pem'"), "L6RSP certificate is for").await;
-    assert_ne!(sql(aborted), none);
+    assert_ne!(sql(&site, aborted), none);
     site.stop();
     site.expect(port, &login, "L4CON").await;
+
+    site.start(&format!("{mariadbd} --skip-ssl"));
+    site.until(port, &login, "L7OK").await;
+    let unfinished = "SHOW GLOBAL STATUS LIKE 'Aborted_connects_preauth'";
+    let before = sql(&site, unfinished);
+    for _ in 0..10 {
+        site.expect(port, &format!("{login}, {TLS}"), "L6RSP server does not offer TLS").await;
+    }
+    assert_eq!(sql(&site, unfinished), before);
 }
 
 #[tokio::test]
