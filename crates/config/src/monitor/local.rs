@@ -1,6 +1,9 @@
 //! Monitors of the types `process` and `systemd`, which check the director itself.
 
+use std::env::split_paths;
+
 use healthcheck::Check;
+use healthcheck::child::SEARCH_PATH;
 
 use crate::report::Reported;
 use crate::section::Section;
@@ -25,6 +28,10 @@ pub(super) fn process(section: &Section<'_>) -> Result<String, Reported> {
 pub(super) fn unit(section: &Section<'_>) -> Result<String, Reported> {
     const HELP: &str =
         "write { type = \"systemd\", unit = \"haproxy\" }, with one name that `systemctl list-units` shows";
+    if !has_systemctl(SEARCH_PATH) {
+        let what = "this monitor always fails here, because systemctl is not installed";
+        section.problems.warn(section.span, what, "use type = \"process\", or check the program's port");
+    }
     section.required("unit", HELP, |value| {
         value::text_if(value, "the name of a unit", HELP, |text| {
             // `systemctl show` takes a number for a job.
@@ -33,6 +40,10 @@ pub(super) fn unit(section: &Section<'_>) -> Result<String, Reported> {
                 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte))
         })
     })
+}
+
+fn has_systemctl(search_path: &str) -> bool {
+    split_paths(search_path).any(|directory| directory.join("systemctl").exists())
 }
 
 /// Warns about a monitor program that looks for processes which `ProtectProc=invisible` hides from its user.
@@ -48,5 +59,19 @@ pub(super) fn warn_of_hidden_processes(section: &Section<'_>, check: &Check) {
         let what = format!("under lvsd.service, {program} does not see the processes of other users");
         let help = "use { type = \"process\", name = \"NAME\" }, or add user = \"root\"";
         section.problems.warn(section.span, &what, help);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn systemctl_is_searched_in_each_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let search_path = format!("/nonexistent:{}", directory.path().display());
+        assert!(!has_systemctl(&search_path));
+        std::fs::write(directory.path().join("systemctl"), "").unwrap();
+        assert!(has_systemctl(&search_path));
     }
 }

@@ -412,3 +412,21 @@ fn a_monitor_through_the_vip_needs_an_answer_from_an_address_of_the_service() {
         assert!(report.contains(expected), "{report}");
     }
 }
+
+#[test]
+fn a_policy_that_leaves_writers_on_a_replica_gets_a_warning() {
+    let cases = [
+        ("primary", "on_failure = 'quiesce'", 1),
+        ("primary", "min_serving = 1", 1),
+        ("primary", "min_serving = '0%'", 0),
+        ("replica", "on_failure = 'quiesce'\nmin_serving = 1", 0),
+    ];
+    for (role, policy, count) in cases {
+        let text = format!(
+            "[[service]]\nname = 'db'\naddress = '192.0.2.1'\nport = 6379\nforward = 'nat'\nrealservers = ['10.0.0.1', '10.0.0.2']\n\
+             monitor = {{ type = 'redis', role = '{role}' }}\n{policy}"
+        );
+        let warnings = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap().warnings();
+        assert_eq!(warnings.iter().filter(|it| it.message.contains("to a replica")).count(), count, "{text}");
+    }
+}

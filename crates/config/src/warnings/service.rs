@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use healthcheck::{Check, Exec, Monitor};
+use healthcheck::{Check, DatabaseRole, Exec, MinServing, Monitor, OnFailure};
 use ipvs::{Forward, Protocol};
 use regex::Regex;
 
@@ -28,6 +28,17 @@ impl VirtualService {
                 "nothing expands variables such as $HOST in `command`",
                 "take it out: lvsd adds the realserver's address as the last argument",
             ));
+        }
+        if !self.ids.is_empty() && self.all_monitors().any(demands_primary) {
+            if self.policy.on_failure == OnFailure::Quiesce {
+                misfits.insert((
+                    "a former primary is quiesced, so its writers stay connected to a replica",
+                    "write on_failure = \"remove\"",
+                ));
+            }
+            if !matches!(self.policy.min_serving, MinServing::Count(0) | MinServing::Percent(0)) {
+                misfits.insert(("`min_serving` can send writers to a replica", "take it out"));
+            }
         }
         self.loopback_warning()
             .into_iter()
@@ -74,6 +85,11 @@ impl VirtualService {
             _ => None,
         }
     }
+}
+
+fn demands_primary(monitor: &Monitor) -> bool {
+    matches!(&monitor.check, Check::Mysql(login) | Check::Postgresql(login) | Check::Redis(login)
+        if login.role == Some(DatabaseRole::Primary))
 }
 
 /// Whether an argument has a variable, although no interpreter gets it.
