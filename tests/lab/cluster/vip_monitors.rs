@@ -67,6 +67,8 @@ fn two_vips_follow_two_programs() {
     let watcher = cluster.watch_arp();
     let are_on = |web, dns| cluster.owners() == [web] && holders(&cluster, "eth0", SECOND) == [dns];
 
+    // Directors send no alerts about events of the cluster in their first 10 s.
+    throughout(Duration::from_secs(10), "both VIPs stay", || are_on(0, 0));
     drop(proxy);
     until("only web has moved", || are_on(1, 0));
     until_printed(&cluster, 2, "vip explain web", "because the monitor tcp 127.0.0.1:80 fails on litsha21");
