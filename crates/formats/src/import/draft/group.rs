@@ -106,7 +106,7 @@ impl Group {
         vips
     }
 
-    fn has_required_monitor(&self) -> bool {
+    pub(super) fn has_required_monitor(&self) -> bool {
         self.monitors.iter().any(|monitor| monitor.has("required"))
     }
 
