@@ -64,7 +64,12 @@ pub fn connections<T>(mut select: impl FnMut(ConnectionEntry<'_>) -> Option<T>) 
 }
 
 /// The client and VIP endpoints of the established TCP connections that were listed within `MAX_LISTING`.
-pub(super) struct Clients(Vec<(Endpoint, Endpoint)>);
+#[derive(Default)]
+pub(super) struct Clients {
+    connections: BTreeSet<(Endpoint, Endpoint)>,
+    /// Whether some connections may belong to other services. The kernel lists neither the mark nor the service of a connection.
+    is_ambiguous: bool,
+}
 
 impl Clients {
     /// Lists the clients of `destinations` only, not of other services: a client answers at most one [`tickle`](Self::tickle) in 500 ms.
@@ -78,7 +83,7 @@ impl Clients {
         };
         let wanted: BTreeSet<_> = destinations.iter().filter_map(with_vip).collect();
         if wanted.is_empty() {
-            return Self(Vec::new());
+            return Self::default();
         }
         let client = |entry: ConnectionEntry<'_>| {
             let (vip, realserver) = (entry.virtual_, entry.destination);
@@ -92,15 +97,23 @@ impl Clients {
             (is_affected && entry.kind == "TCP" && entry.state == "ESTABLISHED")
                 .then_some((entry.source, entry.virtual_))
         };
-        Self(connections(client).collect())
+        let is_ambiguous = wanted.iter().any(|(vip, _)| vip.is_none_or(|it| it.port() == 0));
+        Self { connections: connections(client).collect(), is_ambiguous }
     }
 
     /// Sends each client a "tickle ACK", as CTDB does. A client that waits for an answer sends nothing, and only the client knows the
     /// sequence number that a reset needs. It replies to this segment with an ACK (RFC 9293, 3.10.7.4), and the kernel answers that with
-    /// a reset. A connection that still exists is not affected.
-    pub(super) fn tickle(self) {
+    /// a reset.
+    pub(super) fn tickle(mut self) {
+        // A connection that still exists must get none. With NAT, conntrack gives the segment another port, and the client's reset then
+        // closes the connection in IPVS.
+        if self.is_ambiguous && !self.connections.is_empty() {
+            for remaining in connections(|entry| Some((entry.source, entry.virtual_))) {
+                self.connections.remove(&remaining);
+            }
+        }
         let mut sockets = HashMap::new();
-        for (client, vip) in self.0 {
+        for (client, vip) in self.connections {
             // Binding the socket succeeds only on the director that has the VIP.
             let socket = sockets.entry(vip.address()).or_insert_with(|| socket(vip.address()).ok());
             if let Some(socket) = socket {

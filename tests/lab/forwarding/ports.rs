@@ -218,3 +218,21 @@ fn a_routed_vip_forwards_icmp_errors_of_connections_that_it_does_not_know() {
         });
     }
 }
+
+#[test]
+fn ending_the_connections_of_a_mark_spares_other_services_of_the_realserver() {
+    let topology = Topology::new();
+    let realserver = topology.realserver(Forward::Nat);
+    let [single, range] = ["80", "'400-500'"]
+        .map(|port| service(&format!("vip = 'web'\nport = {port}\nsource_nat = true"), [realserver.toml()]));
+    let director = topology.start_director(&(single + &range.replace("\"web\"", "'range'")));
+    let [_spared, mut ended] = [80, 443].map(|port| topology.client.connect(&endpoint(VIP, port)).unwrap());
+
+    assert_eq!(
+        director.request("POST", "/v1/realserver?service=range&realserver=rs1&override=disable").unwrap().0,
+        200
+    );
+    assert_eq!(ended.wait_for_end(Duration::from_secs(20)).unwrap_err().kind(), ErrorKind::ConnectionReset);
+    let table = topology.director.run(["ipvsadm", "-Lcn"]);
+    guarantee(table.contains("ESTABLISHED"), || table.clone());
+}
