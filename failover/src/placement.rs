@@ -4,8 +4,8 @@
 //! computation on both, without I/O or a clock. It takes each VIP after the VIPs that its colocations and orders refer to, and gives it to
 //! the eligible node with the greatest `Priority`. An `Allocation` holds the result and explains it.
 //!
-//! Monitors, readiness, coverage and connectivity rank above the Pacemaker-style score, so a mere preference never moves a VIP from a working
-//! owner to a node that serves less. A score of minus infinity makes a node ineligible. A reservation overrides the ranking.
+//! Monitors, readiness, coverage and connectivity rank above the Pacemaker-style score, so a mere preference never moves a VIP from a
+//! working owner to a node that serves less. A score of minus infinity makes a node ineligible. A reservation overrides the ranking.
 
 mod constraints;
 mod priority;

@@ -201,7 +201,7 @@ impl Services {
         let [port, all_ports] =
             [endpoint, endpoint.any_port()].map(|endpoint| ServiceId::Address { protocol, endpoint });
         let exists = |id: &ServiceId| self.destinations.contains_key(id);
-        // After a reload, a draining service and its successor can have the same port. A wrong guess in favour of the successor ends nothing.
+        // After a reload, a draining service and its successor can have the same port. Choosing the successor ends nothing.
         marks
             .chain([port])
             .filter(exists)
