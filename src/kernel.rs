@@ -38,6 +38,7 @@ mod null;
 mod overload;
 pub(crate) mod routing;
 pub mod rtnetlink;
+mod sock_diag;
 mod state;
 pub mod sysctl;
 pub mod tables;

@@ -3,8 +3,7 @@
 //! IPVS has no command for this. But if a destination is deleted while `expire_nodest_conn` is 1, the kernel ends the connections and
 //! persistence templates of all deleted destinations, one tick later (`ip_vs_expire_nodest_conn_flush`, since Linux 5.9).
 
-use std::collections::BTreeSet;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -15,7 +14,7 @@ use etherparse::TcpHeader;
 use ipvs::{ConnectionEntry, Destination, Endpoint, Family, Forward, Op, Scheduler, Service, ServiceId};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::{Destinations, KernelState};
+use super::{Destinations, KernelState, sock_diag};
 
 const CONNECTIONS: &str = "/proc/thread-self/net/ip_vs_conn";
 /// The time limit for reading `/proc/net/ip_vs_conn`. In Linux 6.1, the time grows with the square of the number of connections.
@@ -63,10 +62,11 @@ pub fn connections<T>(mut select: impl FnMut(ConnectionEntry<'_>) -> Option<T>) 
     lines.filter_map(move |line| select(ConnectionEntry::parse_bytes(&line)?))
 }
 
-/// The client and VIP endpoints of the established TCP connections that were listed within `MAX_LISTING`.
+/// The established TCP connections that were listed within `MAX_LISTING`.
 #[derive(Default)]
 pub(super) struct Clients {
-    connections: BTreeSet<(Endpoint, Endpoint)>,
+    /// The realserver's address for each pair of client and VIP.
+    connections: BTreeMap<(Endpoint, Endpoint), IpAddr>,
     /// Whether some connections may belong to other services. The kernel lists neither the mark nor the service of a connection.
     is_ambiguous: bool,
 }
@@ -95,25 +95,57 @@ impl Clients {
             ];
             let is_affected = forms.iter().any(|form| wanted.contains(form));
             (is_affected && entry.kind == "TCP" && entry.state == "ESTABLISHED")
-                .then_some((entry.source, entry.virtual_))
+                .then_some(((entry.source, vip), realserver.address()))
         };
         let is_ambiguous = wanted.iter().any(|(vip, _)| vip.is_none_or(|it| it.port() == 0));
         Self { connections: connections(client).collect(), is_ambiguous }
     }
 
-    /// Sends each client a "tickle ACK", as CTDB does. A client that waits for an answer sends nothing, and only the client knows the
-    /// sequence number that a reset needs. It replies to this segment with an ACK (RFC 9293, 3.10.7.4), and the kernel answers that with
-    /// a reset.
-    pub(super) fn tickle(mut self) {
-        // A connection that still exists must get none. With NAT, conntrack gives the segment another port, and the client's reset then
-        // closes the connection in IPVS.
+    /// Makes sure that the clients get a reset, after the kernel has ended their connections.
+    pub(super) fn reset(mut self, state: &KernelState) {
+        // A connection that still exists must not even get a tickle ACK. With NAT, conntrack gives the segment another port, and the
+        // client's reset then closes the connection in IPVS.
         if self.is_ambiguous && !self.connections.is_empty() {
+            let start = Instant::now();
             for remaining in connections(|entry| Some((entry.source, entry.virtual_))) {
                 self.connections.remove(&remaining);
             }
+            if start.elapsed() >= MAX_LISTING {
+                return;
+            }
         }
+        self.reset_local_node(state);
+        self.tickle();
+    }
+
+    /// Without an entry in IPVS, packets for a VIP go to this machine's own server. So the clients of that server would stay connected.
+    fn reset_local_node(&self, state: &KernelState) {
+        let (own, loopback) = (state.own_addresses(), state.loopback());
+        // A director that has the VIP only on `lo` has deleted mere copies, and the VIP's owner may still forward these connections.
+        let owned: BTreeSet<_> = state
+            .addresses
+            .iter()
+            .filter(|it| Some(&it.interface) != loopback)
+            .map(|it| it.net.addr())
+            .collect();
+        let local = self
+            .connections
+            .iter()
+            .filter(|((_, vip), realserver)| own.contains(realserver) && owned.contains(&vip.address()));
+        let local: Vec<_> = local.map(|(connection, _)| *connection).collect();
+        if !local.is_empty()
+            && let Err(error) = sock_diag::reset(&local)
+        {
+            tracing::warn!(%error, "the clients of this director's own server stay connected");
+        }
+    }
+
+    /// Sends each client a "tickle ACK", as CTDB does. A client that waits for an answer sends nothing, and only the client knows the
+    /// sequence number that a reset needs. It replies to this segment with an ACK (RFC 9293, 3.10.7.4), and the kernel answers that with
+    /// a reset.
+    fn tickle(self) {
         let mut sockets = HashMap::new();
-        for (client, vip) in self.connections {
+        for (client, vip) in self.connections.into_keys() {
             // Binding the socket succeeds only on the director that has the VIP.
             let socket = sockets.entry(vip.address()).or_insert_with(|| socket(vip.address()).ok());
             if let Some(socket) = socket {

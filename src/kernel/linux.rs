@@ -368,7 +368,9 @@ impl Kernel for Linux {
         let changed = self.change_table(&trigger, &mut failures);
         thread::sleep(expiry::duration(&self.state, buckets));
         self.write_sysctl(&Sysctl::ExpireNodestConn, &before)?;
-        clients.tickle();
+        if changed.is_ok() && failures.is_empty() {
+            clients.reset(&self.state);
+        }
         failures.into_iter().next().map_or(changed, |(Failure::Raced(it) | Failure::Refused(it))| Err(it))
     }
 

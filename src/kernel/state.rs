@@ -142,6 +142,11 @@ impl KernelState {
         self.addresses.iter().map(|own| own.net.addr()).collect()
     }
 
+    #[must_use]
+    pub fn loopback(&self) -> Option<&Interface> {
+        self.links.iter().find(|(_, link)| link.loopback).map(|(name, _)| name)
+    }
+
     /// Whether any interface has the address.
     #[must_use]
     pub fn is_local(&self, address: IpAddr) -> bool {

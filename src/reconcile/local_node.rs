@@ -33,7 +33,7 @@ impl LocalNode {
     /// missing, as an IPv6 address is while its interface is down.
     pub(super) fn next(&self, config: &Config, kernel: &KernelState) -> Self {
         let mut local_node = Self::default();
-        let (Some(_), Some(loopback)) = (&config.cluster, loopback(kernel)) else { return local_node };
+        let (Some(_), Some(loopback)) = (&config.cluster, kernel.loopback()) else { return local_node };
         // The lease filter works only on Ethernet interfaces.
         let vips = config
             .vips
@@ -81,8 +81,4 @@ impl LocalNode {
     pub(super) fn has_ipv4(&self) -> bool {
         self.addresses.iter().any(|address| address.net.addr().is_ipv4())
     }
-}
-
-fn loopback(kernel: &KernelState) -> Option<&Interface> {
-    kernel.links.iter().find(|(_, link)| link.loopback).map(|(name, _)| name)
 }

@@ -379,3 +379,26 @@ fn a_machine_that_leaves_the_service_drains_and_keeps_nothing() {
     until("it serves alone", || combined.cluster.client.request(SERVICES[0]).is_ok());
     assert!(!combined.cluster.nodes[0].has_address("lo", VIP));
 }
+
+#[test]
+fn disabling_the_owners_own_server_ends_only_its_connections() {
+    let combined = Combined::start(&with_witness(), 3, 2);
+    let mut connections = combined.connections();
+    let servers: Vec<_> = connections.iter_mut().map(|it| it.request().unwrap()).collect();
+    for address in ["192.168.71.21", "fd00:71::21"] {
+        combined.cluster.run(0, ["realserver", "disable", "rr", address]);
+    }
+    // The first half of the connections belongs to the service `rr`.
+    for (index, (connection, server)) in connections.iter_mut().zip(&servers).enumerate() {
+        if index < servers.len() / 2 && server == NAMES[0] {
+            until("the client has a reset", || connection.request().is_err());
+        } else {
+            guarantee(connection.request().is_ok(), || format!("connection {index} to {server} is broken"));
+        }
+    }
+    assert_eq!(
+        combined.cluster.nodes[1].request("192.168.71.21:80").unwrap(),
+        NAMES[0],
+        "the server still listens"
+    );
+}
