@@ -47,6 +47,8 @@ pub struct Fitness {
     /// The VIP has required monitors, and the node owns it or an operator is moving it there. The monitors can also pass on another node,
     /// such as a database's former primary.
     pub keeps: bool,
+    /// An operator is moving such a VIP to the node. The DC considers this move only once, and so cannot wait for `dampen` to end.
+    pub receives: bool,
 }
 
 impl Priority {
@@ -132,6 +134,7 @@ impl Constraints {
                 works: readiness > Readiness::Ipvs,
                 faulty_followers: Reverse(faulty.count()),
                 keeps: verdicts.required != 0 && (is_owner || vip.is_moving_to(node)),
+                receives: verdicts.required != 0 && vip.is_moving_to(node),
             };
             Priority {
                 serves: fitness.works && facts.pings != Some(0) && reaches_realservers,
