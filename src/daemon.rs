@@ -7,18 +7,20 @@
 //! SIGHUP requests a reload. SIGTERM and SIGINT ask the director to stop, and leave it time to hand over its VIPs. The IPVS services stay
 //! in the kernel.
 
-use std::io;
+mod signals;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
+use failover::core::Shutdown;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::api::tls::Certificate;
 use crate::api::{self, Access, Socket, StatusApi};
@@ -37,9 +39,13 @@ use crate::support::events::{Events, Kind};
 use crate::support::heap;
 use crate::support::threads;
 use crate::support::watchdog::Watchdog;
+use signals::Signals;
 
 /// The timeout for delivering the stop request to the director, and again for open API connections to finish.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time for open API connections before a restart. An open status page must not use up the leases that the next process resumes.
+const RESTART_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How often free heap memory is returned to the kernel.
 const TRIM_INTERVAL: Duration = Duration::from_secs(30);
@@ -122,58 +128,23 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
         if let Some(page) = page {
             tasks.spawn(serve_page(page, view.clone(), events, until_end()));
         }
-        tasks.spawn(view.clone().record_history(history, until_end()));
+        let recorder = tokio::spawn(view.clone().record_history(history, until_end()));
         tokio::spawn(trim_heap());
         tasks.spawn(socket.serve(requests.clone(), view, *xml, until_end()));
         notify_manager(&[sd_notify::NotifyState::Ready]);
 
-        signals.until_stop(&requests, &mut tasks).await;
+        let shutdown = signals.until_stop(&requests, &mut tasks).await;
         notify_manager(&[sd_notify::NotifyState::Stopping]);
-        drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, requests.send(Request::Stop)).await);
-        drop(tokio::time::timeout(handover, requests.closed()).await);
+        drop(timeout(SHUTDOWN_TIMEOUT, requests.send(Request::Stop(shutdown))).await);
+        drop(timeout(handover, requests.closed()).await);
         drop((end, requests));
-        drop(tokio::time::timeout(SHUTDOWN_TIMEOUT, tasks.join_all()).await);
+        let limit = if shutdown == Shutdown::Restart { RESTART_TIMEOUT } else { SHUTDOWN_TIMEOUT };
+        drop(tokio::join!(timeout(limit, tasks.join_all()), timeout(SHUTDOWN_TIMEOUT, recorder)));
         Ok::<_, anyhow::Error>(director)
     })?;
     // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
     runtime.shutdown_background();
     join(director)
-}
-
-/// The signal handlers. Signals received during start-up stay pending until the director runs.
-struct Signals {
-    hangup: Signal,
-    terminate: Signal,
-    interrupt: Signal,
-}
-
-impl Signals {
-    fn register() -> io::Result<Self> {
-        Ok(Self {
-            hangup: signal(SignalKind::hangup())?,
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-        })
-    }
-
-    /// Requests a reload at each SIGHUP. Returns at SIGTERM or SIGINT, or when the director has ended.
-    async fn until_stop(&mut self, requests: &mpsc::Sender<Request>, tasks: &mut JoinSet<()>) {
-        loop {
-            tokio::select! {
-                () = requests.closed() => return,
-                _ = self.terminate.recv() => return,
-                _ = self.interrupt.recv() => return,
-                _ = self.hangup.recv() => {
-                    let requests = requests.clone();
-                    tasks.spawn(async move {
-                        // The result of the reload is logged, so the reply is not needed.
-                        let (reply, _) = oneshot::channel();
-                        drop(requests.send(Request::Reload { cut: false, reply }).await);
-                    });
-                }
-            }
-        }
-    }
 }
 
 async fn trim_heap() {

@@ -33,7 +33,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::anyhow;
-use failover::core::LocalStatus;
+use failover::core::{LocalStatus, Shutdown};
 use failover::{Coverage, NotReady};
 use healthcheck::HealthChange;
 use jiff::Zoned;
@@ -204,7 +204,7 @@ impl Director {
                 Wakeup::Timeout => self.on_timeout(Instant::now()).await,
                 Wakeup::ThreadEnd(name) => {
                     // Only a panic ends a thread. Its message is on standard error.
-                    self.hand_over().await;
+                    self.hand_over(Shutdown::Unknown).await;
                     return Err(anyhow!("the thread {name:?} ended unexpectedly, so this director exits"));
                 }
                 Wakeup::Update => {}
@@ -240,7 +240,7 @@ impl Director {
         let routes_change = cluster::routes_change(self.cluster.as_ref());
         tokio::select! {
             // The request queue closes when the API has ended.
-            request = requests.recv() => Wakeup::Request(request.unwrap_or(Request::Stop)),
+            request = requests.recv() => Wakeup::Request(request.unwrap_or(Request::Stop(Shutdown::Unknown))),
             changes = self.realservers.next_changes() => changes.map_or(Wakeup::ThreadEnd("checks"), Wakeup::Health),
             (job, step) = self.loader.next(&self.config) => Wakeup::Loading(job, step),
             event = cluster::next_event(&mut self.cluster) => Wakeup::Cluster(event),
@@ -323,11 +323,11 @@ impl Director {
         }
     }
 
-    /// Gives all VIPs to other directors. Everything else stays in the kernel for the next start.
-    async fn hand_over(&mut self) {
+    /// Gives the VIPs to other directors. Everything else stays in the kernel for the next start.
+    async fn hand_over(&mut self, shutdown: Shutdown) {
         self.realservers.save_health(&self.storage.store);
         self.reconciler.discard_plan();
-        self.leave(false).await;
+        self.leave(shutdown, false).await;
         if let Err(error) = self.reconciler.forget_cluster_addresses() {
             tracing::warn!(%error, "the next start removes the addresses of the cluster's vips again");
         }

@@ -27,6 +27,7 @@ mod fail_counts;
 mod grace;
 mod heartbeat;
 mod lease;
+mod leave;
 mod membership;
 mod monitors;
 mod placements;
@@ -51,7 +52,7 @@ use crate::message::{Ack, Heartbeat, Message, Origin};
 use crate::placement::Constraints;
 use crate::types::{NoQuorumPolicy, NodeId, PlacementReason, PlacementRevision, VipFault, VipId};
 
-pub use event::{Event, HardState, LocalStatus, Notice, Output, ProposalError, Recovery};
+pub use event::{Event, HardState, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown};
 pub use recovery::Missing;
 pub use replica::StoredDocuments;
 pub use settings::Settings;
@@ -75,8 +76,8 @@ use trust::FlapDamping;
 pub struct Core {
     env: Env,
     status: LocalStatus,
-    /// This node is about to stop.
-    leaving: bool,
+    /// Set when this node is about to stop.
+    leaving: Option<Shutdown>,
     /// The VIPs in this node's configuration.
     configured: BTreeSet<VipId>,
     /// The placement rules of the committed CIB document, with the names of nodes and VIPs resolved to ids.
@@ -127,7 +128,7 @@ impl Core {
         let nodes = env.settings.count();
         let mut core = Self {
             status: LocalStatus::default(),
-            leaving: false,
+            leaving: None,
             configured: configured(&env.settings),
             constraints: Constraints::new(replica.committed().cib(), &env.settings.declaration.nodes),
             placements: LatestPlacements::default(),
@@ -199,8 +200,8 @@ impl Core {
             Event::Propose { ticket, base, document } => {
                 self.replica.proposals.push(&self.env, ticket, base, document, &mut self.out);
             }
-            Event::Leave => {
-                self.leaving = true;
+            Event::Leave(shutdown) => {
+                self.leaving = Some(shutdown);
                 self.out.urgent = true;
             }
             Event::Released(vip) => self.leases.released(vip, &mut self.out),
@@ -261,7 +262,7 @@ impl Core {
         Some(if is_frozen { BootTime::MAX } else { end })
     }
 
-    /// Whether a VIP of this node stays on its interface when this process ends.
+    /// Whether a VIP of this node has a lease that never ends.
     #[must_use]
     pub fn is_unmanaged(&self, vip: VipId) -> bool {
         self.leases.is_unmanaged(vip)
@@ -287,12 +288,6 @@ impl Core {
     pub fn successor(&self, vip: VipId) -> Option<NodeId> {
         let is_releasing = self.leases.state(vip) == Some(lease::State::Releasing);
         self.placements.owner(vip).filter(|owner| is_releasing && *owner != self.env.settings.me)
-    }
-
-    /// Whether this stopping node has given up its managed VIPs and the cluster's leadership, so that the daemon can exit.
-    #[must_use]
-    pub fn has_left(&self) -> bool {
-        self.leaving && self.leases.are_unmanaged() && !self.election.is_dc()
     }
 
     /// Whether this node has nothing to do before the next timeout, unless something changes.
@@ -325,21 +320,9 @@ impl Core {
             majority: self.quorum().acquire,
             may_vote: self.grantor.may_grant(self.env.now),
             document: self.replica.accepted(),
-            leaving: self.leaving,
-            handed_over: self.leaving && self.leases.are_unmanaged() && self.is_handed_over(),
+            leaving: self.leaving.is_some(),
+            handed_over: self.is_handed_over(),
         }
-    }
-
-    /// Whether the VIP placements leave this node no managed VIP, and all live nodes have seen these placements.
-    fn is_handed_over(&self) -> bool {
-        let me = self.env.settings.me;
-        let knows = |node: NodeId| {
-            let heartbeat = self.membership.heartbeat(&self.env, node);
-            heartbeat.is_none_or(|it| it.placements.revision >= self.placements.revision)
-        };
-        let stays = |vip| self.leases.is_unmanaged(vip);
-        self.placements.vips.iter().all(|placement| placement.owner != Some(me) || stays(placement.vip))
-            && self.env.settings.others().all(knows)
     }
 
     fn expire(&mut self) {
@@ -547,8 +530,6 @@ impl Core {
     /// own.
     fn update_leases(&mut self) {
         let (me, lease) = (self.env.settings.me, self.env.settings.deadtime);
-        // A node that is leaving waits for the cluster leader (DC) to place its VIPs elsewhere, if there is one.
-        let may_own = !self.leaving || self.leadership().leader.is_some();
         let barred: BTreeSet<VipId> = self.barred_by_monitors().collect();
         let is_wanted = |vip: &VipId| {
             self.configured.contains(vip)
@@ -556,7 +537,7 @@ impl Core {
                 && !self.status.faults.contains_key(vip)
                 && !self.fail_counts.blocks(&self.env, *vip)
         };
-        let placed = self.placements.vips.iter().filter(|it| may_own && it.owner == Some(me));
+        let placed = self.placements.vips.iter().filter(|it| it.owner == Some(me) && !self.abandons(it.vip));
         let mut wanted: Vec<VipId> = placed.map(|placement| placement.vip).collect();
         if self.placements.revision == PlacementRevision::default() {
             // After a restart, keep the VIPs inherited from the previous process until this node knows the cluster's VIP placements.

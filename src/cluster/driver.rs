@@ -12,7 +12,9 @@ use std::time::Duration;
 use anyhow::Context;
 use failover::channel::{Channel, Received};
 use failover::cib::Version;
-use failover::core::{Core, Event, LocalStatus, Notice, Output, ProposalError, Recovery, View, VipView};
+use failover::core::{
+    Core, Event, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown, View, VipView,
+};
 use failover::{BootTime, LinkId, NodeId, NotReady, VipId};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -149,6 +151,7 @@ impl Driver {
             unknown_senders: 0,
             storage_error: None,
             left: false,
+            staying: Vec::new(),
         };
         let (report, reports) = watch::channel(Arc::new(report));
         let driver = Self {
@@ -190,7 +193,7 @@ impl Driver {
     }
 
     /// Runs the cluster thread until its command queue is closed, or until the thread cannot wait for events any more. Then removes the
-    /// addresses of all VIPs.
+    /// addresses of the VIPs that do not stay.
     pub(super) fn run(mut self: Box<Self>) -> anyhow::Result<()> {
         for file in std::mem::take(&mut self.rejected_files) {
             self.send_event(ClusterEvent::StoredFileRejected(file));
@@ -211,7 +214,9 @@ impl Driver {
                 Err(error) => break Err(error),
             }
         };
-        self.leases.end_all(&self.core);
+        let staying = self.staying().collect();
+        self.leases.end_all_except(&staying);
+        self.send_to_takeover(takeover::Command::KeepAtExit(staying));
         result
     }
 
@@ -416,7 +421,11 @@ impl Driver {
                     self.proposals.insert(ticket, reply);
                     self.handle(Event::Propose { ticket, base, document });
                 }
-                Ok(Command::Leave) => self.handle(Event::Leave),
+                // Only the kernel can end a lease while no daemon runs.
+                Ok(Command::Leave(Shutdown::Restart)) if self.enforcement_error().is_some() => {
+                    self.handle(Event::Leave(Shutdown::Unknown))
+                }
+                Ok(Command::Leave(shutdown)) => self.handle(Event::Leave(shutdown)),
                 Ok(Command::Reconfigure(settings)) => {
                     self.channel.set_keys(&settings.keys);
                     self.send_to_takeover(takeover::Command::Configure(
@@ -508,6 +517,17 @@ impl Driver {
         }
     }
 
+    fn enforcement_error(&self) -> Option<&String> {
+        self.lease_filter_error.as_ref().or(self.takeover_status.enforcement_error.as_ref())
+    }
+
+    /// The VIPs that keep their addresses and leases when the daemon ends.
+    fn staying(&self) -> impl Iterator<Item = VipId> {
+        let is_safe =
+            |vip: &VipId| self.core.is_unmanaged(*vip) || self.takeover_status.enforced.contains(vip);
+        self.leases.iter().map(|(vip, _)| vip).filter(|vip| self.core.stays(*vip)).filter(is_safe)
+    }
+
     fn publish(&mut self) {
         let at = now();
         if at < self.next_report {
@@ -522,14 +542,12 @@ impl Driver {
             view: self.core.view(at),
             announced: self.takeover_status.announced.clone(),
             enforced: self.takeover_status.enforced.clone(),
-            enforcement_error: self
-                .lease_filter_error
-                .clone()
-                .or_else(|| self.takeover_status.enforcement_error.clone()),
+            enforcement_error: self.enforcement_error().cloned(),
             rejections: rejections.chain([("overrun", dropped.overrun)]).collect(),
             unknown_senders: dropped.unknown_senders,
             storage_error: self.storage.error(),
             left: self.core.has_left(),
+            staying: self.staying().collect(),
         };
         self.follow_placement(&report.view);
         let steady = Some(report.clone().steady());

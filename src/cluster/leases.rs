@@ -1,6 +1,6 @@
 //! The expiry times of this node's VIP leases, in memory that the takeover thread and the kernel read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failover::core::Core;
@@ -58,9 +58,9 @@ impl HeldLeases {
         self.held.remove(&vip);
     }
 
-    /// Ends all leases but those on unmanaged VIPs, since the process ends.
-    pub(super) fn end_all(&self, core: &Core) {
-        for (_, lease) in self.held.iter().filter(|(vip, _)| !core.is_unmanaged(**vip)) {
+    /// Ends the leases of the VIPs that do not stay, since the process ends.
+    pub(super) fn end_all_except(&self, staying: &BTreeSet<VipId>) {
+        for (_, lease) in self.held.iter().filter(|(vip, _)| !staying.contains(vip)) {
             lease.set_end(BootTime::default());
         }
     }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use failover::cib::{Document, Version};
-use failover::core::{LeaseState, LocalStatus, Notice, ProposalError, View};
+use failover::core::{LeaseState, LocalStatus, Notice, ProposalError, Shutdown, View};
 use failover::{BootTime, VipId};
 use tokio::sync::oneshot;
 
@@ -29,8 +29,8 @@ pub enum Command {
         /// Receives the committed CIB version, or why the proposal failed.
         reply: oneshot::Sender<Result<Version, ProposalError>>,
     },
-    /// Hands all VIPs over to other nodes, since the daemon shuts down. [`Report::left`] says when that is done.
-    Leave,
+    /// Hands the VIPs over to other nodes, since the daemon shuts down. [`Report::left`] says when that is done.
+    Leave(Shutdown),
     /// Applies a reloaded configuration.
     Reconfigure(Box<ClusterSettings>),
 }
@@ -96,6 +96,8 @@ pub struct Report {
     pub storage_error: Option<String>,
     /// Whether this node has left the cluster, after [`Command::Leave`].
     pub left: bool,
+    /// The VIPs that keep their addresses and leases when the daemon ends.
+    pub staying: Vec<VipId>,
 }
 
 impl Report {

@@ -387,10 +387,9 @@ impl<I: Interfaces> Takeover<I> {
         self.neighbours.fds().chain([addresses, rules])
     }
 
-    /// Removes all VIP addresses and then the SNAT rules, since the daemon ends. Unmanaged VIPs keep both.
-    fn clear(&mut self) {
-        let unmanaged = self.addresses.clear();
-        self.rules.retain_vips(&unmanaged);
+    /// Removes all VIP addresses and then the SNAT rules, since the daemon ends. Unmanaged and `staying` VIPs keep both.
+    fn clear(&mut self, staying: BTreeSet<VipId>) {
+        self.rules.retain_vips(&self.addresses.clear(staying));
     }
 }
 

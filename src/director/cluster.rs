@@ -11,7 +11,7 @@ mod routes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use failover::core::{LocalStatus, NodeView, Notice, VipView};
+use failover::core::{LocalStatus, NodeView, Notice, Shutdown};
 use failover::{NodeId, NotReady, Role, VipFault, VipId};
 use jiff::Timestamp;
 use tokio::sync::watch;
@@ -231,13 +231,6 @@ impl ClusterMember {
         self.awaits_document.is_some()
     }
 
-    /// The VIPs that stay on this director when it stops.
-    pub(super) fn unmanaged_vips(&self) -> Vec<VipId> {
-        let report = self.handle.report.borrow();
-        let is_unmanaged = |vip: &&VipView| vip.unmanaged && vip.reserved_for == self.me;
-        report.view.vips.iter().filter(is_unmanaged).map(|vip| vip.id).collect()
-    }
-
     /// The directors that can send alerts: neither witnesses nor directors that hang.
     pub(super) fn directors(&self, config: &Config, peers: &PeerHealth) -> Option<Directors> {
         let report = self.handle.report.borrow();
@@ -277,13 +270,13 @@ impl ClusterMember {
         self.record_event(event);
     }
 
-    /// Hands all VIPs over, and waits until other nodes have them or the time is up. With `hear_others`, waits at least until this
+    /// Hands the VIPs over, and waits until other nodes have them or the time is up. With `hear_others`, waits at least until this
     /// node knows which others leave at the same time.
-    pub(super) async fn leave(&mut self, hear_others: bool, watchdog: &Watchdog) {
+    pub(super) async fn leave(&mut self, shutdown: Shutdown, hear_others: bool, watchdog: &Watchdog) {
         let begin = Instant::now();
         let limit = begin + self.deadtime + HANDOVER;
         let earliest = if hear_others { begin + self.deadtime } else { begin };
-        self.handle.send(Command::Leave);
+        self.handle.send(Command::Leave(shutdown));
         let has_left =
             |handle: &Handle| handle.report.borrow().left && !handle.sync.report.borrow().is_handing_over();
         while Instant::now() < earliest || (!has_left(&self.handle) && Instant::now() < limit) {
@@ -293,6 +286,11 @@ impl ClusterMember {
         while let Ok(event) = self.handle.events.try_recv() {
             self.record_event(event);
         }
+    }
+
+    /// The VIPs that stay on this director when its daemon ends.
+    pub(super) fn staying_vips(&self) -> Vec<VipId> {
+        self.handle.report.borrow().staying.clone()
     }
 
     /// Why the cluster thread ended unexpectedly.

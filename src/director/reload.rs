@@ -9,6 +9,8 @@
 
 use std::collections::BTreeSet;
 
+use failover::core::Shutdown;
+
 use super::loading::{Job, Loaded, Step};
 use super::overrides::shared_overrides;
 use super::plan::{Current, Preview, ReloadPlan, check_interfaces, plan};
@@ -158,7 +160,7 @@ impl Director {
 
     /// Removes everything that lvsd owns from the kernel, addresses first.
     pub(super) async fn release(&mut self) -> Result<String, RequestError> {
-        self.leave(true).await;
+        self.leave(Shutdown::Stop, true).await;
         let summary = self.reconciler.release().await?;
         self.config = Config::default();
         Ok(summary)

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 
 use anyhow::anyhow;
+use failover::core::Shutdown;
 use tokio::sync::oneshot;
 
 use super::cluster::ClusterMember;
@@ -79,7 +80,7 @@ pub enum Request {
         reply: oneshot::Sender<bool>,
     },
     /// Hands the VIPs over, and ends the director. Everything else stays in the kernel.
-    Stop,
+    Stop(Shutdown),
     /// Removes everything that lvsd owns from the kernel, and ends the director.
     Release {
         reply: Reply,
@@ -157,8 +158,8 @@ impl Director {
                 let _ = reply
                     .send(is_passive && self.status.is_current(since, self.loader.file(), &self.reconciler));
             }
-            Request::Stop => {
-                self.hand_over().await;
+            Request::Stop(shutdown) => {
+                self.hand_over(shutdown).await;
                 return ControlFlow::Break(Ok(()));
             }
             Request::Release { reply } => {

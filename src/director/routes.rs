@@ -15,6 +15,7 @@ use crate::support::events::{Cause, Kind};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, REPORT_INTERVAL};
 
+use failover::core::Shutdown;
 use inputs::Routing;
 
 impl Director {
@@ -53,23 +54,27 @@ impl Director {
 
     /// Leaves the cluster, withdraws the routed VIPs that other directors can serve, or `all`, and waits until routers send no more
     /// packets.
-    pub(super) async fn leave(&mut self, all: bool) {
+    pub(super) async fn leave(&mut self, shutdown: Shutdown, all: bool) {
         self.reconciler.renew_routes();
-        let mut unmanaged = Vec::new();
+        let mut staying = Vec::new();
         if let Some(member) = &mut self.cluster {
-            // The kernel goes on to serve unmanaged VIPs.
-            unmanaged = member.unmanaged_vips();
             // If all directors stop at the same time, none of them can rely on the others.
-            member.leave(!self.config.routed_vips.is_empty(), &self.watchdog).await;
+            member.leave(shutdown, !self.config.routed_vips.is_empty(), &self.watchdog).await;
+            staying = member.staying_vips();
             member.update_routes();
         }
         let route_inputs = self.routing().all_inputs();
-        self.cluster = None;
-        self.watchdog.end(Component::Cluster);
+        // Before a restart, the cluster thread renews the remaining leases until the programs have ended and the routers have followed.
+        if shutdown != Shutdown::Restart || staying.is_empty() {
+            self.end_cluster_thread();
+        }
         let changes = self.routed_vips.leave(Instant::now(), all, |vip| inputs(&route_inputs, vip));
         self.apply_routes(&changes, Some("this director stops"));
         loop {
-            self.vip_programs.update(&[], &unmanaged);
+            if let Some(member) = &self.cluster {
+                staying = member.staying_vips();
+            }
+            self.vip_programs.update(&[], &staying);
             let until = self.routed_vips.next_timeout();
             if until.is_none() && self.vip_programs.is_idle() {
                 break;
@@ -87,6 +92,12 @@ impl Director {
         self.apply_routes(&[], None);
         // Give the next daemon the whole lifetime of the advertised addresses to start.
         self.reconciler.renew_routes();
+        self.end_cluster_thread();
+    }
+
+    fn end_cluster_thread(&mut self) {
+        self.cluster = None;
+        self.watchdog.end(Component::Cluster);
     }
 
     fn apply_routes(&mut self, changes: &[Change], reason: Option<&str>) {

@@ -11,6 +11,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use failover::core::Shutdown;
 use ipvs::{Destination, Endpoint, Forward, Op, ServiceId, Table, Weight};
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -934,7 +935,7 @@ async fn a_restart_keeps_routed_vips() {
     let present = || machine.kernel.world().actual.routes();
     let director = machine.start_with(&routed_file(&["web"], 1)).await.unwrap();
     let (requests, inbox) = mpsc::channel(1);
-    requests.send(Request::Stop).await.unwrap();
+    requests.send(Request::Stop(Shutdown::Unknown)).await.unwrap();
     director.run(inbox).await.unwrap();
     assert_eq!(present(), routes(&[1], &[1]));
 

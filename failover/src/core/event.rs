@@ -31,14 +31,25 @@ pub enum Event {
         base: Version,
         document: Document,
     },
-    /// The daemon is about to stop: hand over all VIPs.
-    Leave,
+    /// The daemon is about to end: hand over the VIPs.
+    Leave(Shutdown),
     /// All addresses of a VIP were read back as gone from the interface.
     Released(VipId),
     /// A VIP's addresses cannot be added, and none of them is on the interface.
     AcquireFailed(VipId),
     /// The cluster's configuration was reloaded. Its nodes and heartbeat links are unchanged.
     Reconfigured(Box<Settings>),
+}
+
+/// What follows the end of the daemon. Only VIPs with required monitors, and their followers, depend on this. All others are handed over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shutdown {
+    /// The daemon stays stopped, and hands these VIPs over as well.
+    Stop,
+    /// The next process starts at once, and resumes the leases of these VIPs. The kernel must enforce the leases meanwhile.
+    Restart,
+    /// The node releases these VIPs, and the DC waits for a possible restart.
+    Unknown,
 }
 
 /// An action that the failover state machine requires of the daemon. The actions must be carried out in order.

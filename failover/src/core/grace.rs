@@ -24,7 +24,7 @@ enum Awaited {
 pub(super) struct GracePeriods(BTreeMap<(VipId, Awaited), BootTime>);
 
 impl GracePeriods {
-    /// Sets [`Vip::awaits`] and [`Vip::has_unchecked_owner`].
+    /// Sets [`Vip::awaits`], [`Vip::kept_by`] and [`Vip::has_unchecked_owner`].
     pub(super) fn update(
         &mut self,
         env: &Env,
@@ -34,8 +34,9 @@ impl GracePeriods {
     ) {
         let before = std::mem::take(&mut self.0);
         for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.has_required_monitor()) {
-            (vip.awaits, vip.has_unchecked_owner) = (None, false);
-            let Some(awaited) = awaited(vip, reports, placements) else { continue };
+            (vip.awaits, vip.kept_by, vip.has_unchecked_owner) = (None, None, false);
+            let was_awaited = |node| before.contains_key(&(vip.id, Awaited::Restart(node)));
+            let Some(awaited) = awaited(vip, reports, placements, was_awaited) else { continue };
             let period =
                 if matches!(awaited, Awaited::Restart(_)) { env.settings.initdead * 2 } else { RELOAD };
             let mut end = before.get(&(vip.id, awaited)).copied().unwrap_or(env.now + period);
@@ -48,9 +49,12 @@ impl GracePeriods {
             };
             match awaited {
                 Awaited::Restart(node) => {
-                    let own = reports.get(node.index()).and_then(verdicts);
-                    if own.is_some_and(|it| it.unknown != 0) {
-                        // The node is back. If its first result takes too long, it reports a failure.
+                    let report = reports.get(node.index());
+                    let keeps = |it: &Report<'_>| it.is_connected && it.lease_requests.contains(&vip.id);
+                    vip.kept_by = placements.owner(vip.id).filter(|_| report.is_some_and(keeps));
+                    let own = report.and_then(verdicts);
+                    if vip.kept_by.is_some() || own.is_some_and(|it| it.unknown != 0) {
+                        // The node has not left yet, or is back. If its first result takes too long, it reports a failure.
                         end = env.now + period;
                     }
                     let may_return =
@@ -71,15 +75,26 @@ impl GracePeriods {
     }
 }
 
-fn awaited(vip: &Vip, reports: &[Report<'_>], placements: &Placements) -> Option<Awaited> {
+fn awaited(
+    vip: &Vip,
+    reports: &[Report<'_>],
+    placements: &Placements,
+    was_awaited: impl Fn(NodeId) -> bool,
+) -> Option<Awaited> {
     let placement = placements.get(vip.id)?;
     if let (None, PlacementReason::Left(node)) = (placement.owner, placement.reason) {
         return Some(Awaited::Restart(node));
     }
     let owner = placement.owner?;
-    let status = reports.get(owner.index())?.status?;
-    if status.leaving {
+    let report = reports.get(owner.index())?;
+    let status = report.status?;
+    let runs_monitors = Verdicts::complete(&status.verdicts, vip.id, &vip.declared).is_some();
+    // The first heartbeats of the next process can arrive before that process hears the DC.
+    if !status.leaving && !report.is_connected && was_awaited(owner) {
         return Some(Awaited::Restart(owner));
     }
-    Verdicts::complete(&status.verdicts, vip.id, &vip.declared).is_none().then_some(Awaited::Reload(owner))
+    if status.leaving {
+        return runs_monitors.then_some(Awaited::Restart(owner));
+    }
+    (!runs_monitors).then_some(Awaited::Reload(owner))
 }

@@ -134,11 +134,6 @@ impl Leases {
         !expired.is_empty()
     }
 
-    /// Whether all VIPs of this node are unmanaged, so that they stay on their interfaces when the daemon stops.
-    pub(super) fn are_unmanaged(&self) -> bool {
-        self.0.values().all(|lease| lease.unmanaged)
-    }
-
     pub(super) fn is_unmanaged(&self, vip: VipId) -> bool {
         self.0.get(&vip).is_some_and(|lease| lease.unmanaged)
     }

@@ -238,14 +238,14 @@ impl Core {
         // A node cannot own a VIP with a fault, and the datagram has no room for both.
         let coverage = self.status.coverage.iter().filter(|it| faults.iter().all(|(vip, _)| *vip != it.vip));
         NodeStatus {
-            leaving: self.leaving,
+            leaving: self.leaving.is_some(),
             not_ready: self.status.not_ready.or_else(|| self.missing().is_any().then_some(NotReady::Checks)),
             config_digest: self.status.config_digest,
             peers_heard: self.membership.alive(&self.env),
             connectivity: self.status.connectivity,
             coverage: coverage.copied().collect(),
             faults,
-            verdicts: self.status.verdicts.clone(),
+            verdicts: self.reported_verdicts(),
             routed_vips: self.status.routed_vips.clone(),
         }
     }

@@ -36,6 +36,8 @@ pub struct Vip {
     pub awaits: Option<NodeId>,
     /// The owner has not run the required monitors for too long, and they pass on another node.
     pub has_unchecked_owner: bool,
+    /// The stopping owner that keeps its lease for its next process.
+    pub kept_by: Option<NodeId>,
     /// The only node that may own the VIP.
     pub reserved_for: Option<NodeId>,
     /// Whether the VIP is unmanaged: the lease of the node for which it is reserved does not expire, even if the daemon there stops.
@@ -116,6 +118,11 @@ impl Constraints {
         }
     }
 
+    /// The VIP that `with` names, or else the VIP itself.
+    pub(crate) fn leader_of<'a>(&'a self, vip: &'a Vip) -> &'a Vip {
+        vip.leader.and_then(|leader| self.vips.get(leader)).unwrap_or(vip)
+    }
+
     /// Whether an operator has just reset the failures of a node. A reset shows as a fail count of 0, which the cluster leader's next
     /// revision removes.
     pub(crate) fn has_cleaned(&self, node: NodeId) -> bool {
@@ -165,6 +172,7 @@ impl Vip {
             moved_to: cib.moves.get(name).and_then(&node_id),
             is_moving: false,
             awaits: None,
+            kept_by: None,
             has_unchecked_owner: false,
             leader: vip.with.as_ref().and_then(index),
             followers: followers().filter_map(|it| index(&it.name)).collect(),

@@ -235,10 +235,10 @@ impl Constraints {
                 Some(Role::Witness) => Some(Reason::Witness),
                 None => Some(Reason::Undeclared),
             };
+            let standby = self.standby.contains(node).then_some(Reason::Standby);
             let state = match facts.map_or(NodeState::Unknown, |facts| facts.state) {
-                NodeState::Online | NodeState::Suspect => {
-                    self.standby.contains(node).then_some(Reason::Standby)
-                }
+                NodeState::Online | NodeState::Suspect => standby,
+                NodeState::Leaving if self.leader_of(it).kept_by == Some(node) => standby,
                 NodeState::Standby => Some(Reason::Standby),
                 NodeState::Leaving | NodeState::Left => Some(Reason::Left),
                 NodeState::Dead | NodeState::Unknown => Some(Reason::Offline),

@@ -73,6 +73,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         storage_error: None,
         enforcement_error: None,
         left: false,
+        staying: Vec::new(),
     };
     ClusterState { report: Arc::new(report), checks: ConnectivityChecks::pinging(1), without: None }
 }

@@ -535,14 +535,15 @@ impl<I: Interfaces> VipAddresses<I> {
         }
     }
 
-    /// Removes the addresses of all managed VIPs at shutdown. Returns the unmanaged VIPs, whose addresses stay.
-    pub(in crate::cluster) fn clear(&mut self) -> BTreeSet<VipId> {
+    /// Removes the addresses at shutdown, except those of the `staying` VIPs and of unmanaged VIPs. Returns all VIPs that stay.
+    pub(in crate::cluster) fn clear(&mut self, mut staying: BTreeSet<VipId>) -> BTreeSet<VipId> {
         let is_unmanaged = |vip: &Vip| vip.lease.is_some_and(|lease| lease.end() == BootTime::MAX);
-        let unmanaged: BTreeSet<VipId> =
-            self.vips.iter().filter(|(_, vip)| is_unmanaged(vip)).map(|(id, _)| *id).collect();
+        // The next process must start before the leases end. That process also removes unused entries from the filter.
+        let is_restart = self.vips.iter().any(|(id, vip)| staying.contains(id) && !is_unmanaged(vip));
+        staying.extend(self.vips.iter().filter(|(_, vip)| is_unmanaged(vip)).map(|(id, _)| *id));
         let configured =
             self.vips.iter().flat_map(|(id, vip)| vip.addresses.iter().map(move |address| (address, id)));
-        let all = configured.chain(&self.held).filter(|(_, id)| !unmanaged.contains(id));
+        let all = configured.chain(&self.held).filter(|(_, id)| !staying.contains(id));
         for address in all.map(|(address, _)| address.clone()).collect::<BTreeSet<_>>() {
             match self.interfaces.remove(&address) {
                 Ok(()) if self.removed.contains_key(&address.net.addr()) => {}
@@ -550,10 +551,10 @@ impl<I: Interfaces> VipAddresses<I> {
                 Err(error) => tracing::error!(error = error_text(&error), "an address of a vip stays"),
             }
         }
-        if let Some(end) = self.removed.values().max().copied() {
+        if let Some(end) = self.removed.values().max().copied().filter(|_| !is_restart) {
             thread::sleep(end.since(now()));
             self.remove_leases(end);
         }
-        unmanaged
+        staying
     }
 }

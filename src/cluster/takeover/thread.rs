@@ -21,7 +21,7 @@ use crate::support::threads;
 /// How long the takeover thread sleeps if it has nothing to do.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// The takeover thread and its queues. Dropping this removes all VIP addresses and ends the thread.
+/// The takeover thread and its queues. Dropping this removes the VIP addresses and ends the thread.
 #[derive(Debug)]
 pub(in crate::cluster) struct TakeoverThread {
     /// The takeover thread's command queue. `None` only during `drop`.
@@ -39,8 +39,14 @@ pub(in crate::cluster) struct TakeoverThread {
 #[derive(Debug)]
 pub(in crate::cluster) enum Command {
     Configure(TakeoverConfig),
-    Acquire { vip: VipId, released: bool, lease: Lease },
+    Acquire {
+        vip: VipId,
+        released: bool,
+        lease: Lease,
+    },
     Release(VipId),
+    /// Names the VIPs whose addresses stay when the thread ends.
+    KeepAtExit(BTreeSet<VipId>),
     Probe(VipId),
     AnnounceAll,
     SetElsewhere(BTreeSet<VipId>),
@@ -84,6 +90,7 @@ impl TakeoverThread {
             processed: 0,
             status: Status::default(),
             error: None,
+            staying: BTreeSet::new(),
         };
         let thread = threads::spawn("takeover", move || worker.run())?;
         let (sent, last) = (0, BTreeMap::new());
@@ -141,6 +148,7 @@ struct Worker {
     status: Status,
     /// Why the kernel's interfaces and their addresses cannot be read.
     error: Option<String>,
+    staying: BTreeSet<VipId>,
 }
 
 impl Worker {
@@ -158,7 +166,7 @@ impl Worker {
                 break Err(error);
             }
         };
-        self.takeover.clear();
+        self.takeover.clear(std::mem::take(&mut self.staying));
         result
     }
 
@@ -170,6 +178,7 @@ impl Worker {
                 Ok(Command::Acquire { vip, released, lease }) => {
                     self.takeover.acquire(vip, now(), released, lease);
                 }
+                Ok(Command::KeepAtExit(vips)) => self.staying = vips,
                 Ok(Command::Release(vip)) => self.takeover.release(vip, now()),
                 Ok(Command::Probe(vip)) => self.takeover.probe(vip, now()),
                 Ok(Command::AnnounceAll) => self.takeover.addresses.announce(None, now()),

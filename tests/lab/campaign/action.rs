@@ -48,8 +48,10 @@ pub(super) enum Target {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outage {
-    /// SIGTERM, the only voluntary outage.
+    /// `systemctl stop`.
     Stopped,
+    /// `systemctl restart`. The outages below are not voluntary.
+    Restarted,
     Killed,
     Frozen,
     /// The node returns with an empty kernel.

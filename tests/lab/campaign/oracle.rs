@@ -21,8 +21,6 @@ const DETECTION: Duration = INTERVAL.saturating_mul(FALL).saturating_add(TIMEOUT
 const REACTION: Duration = DETECTION.saturating_add(DEADTIME).saturating_add(Duration::from_secs(2));
 /// docs/directors.md, "The return of a director": a VIP waits for a minute at most.
 const RETURN: Duration = Duration::from_secs(60);
-/// "A VIP that follows a program": with a required monitor, a VIP waits for its stopped owner for twice `initdead`.
-const RESTART: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rule {
@@ -96,7 +94,7 @@ impl History {
     fn has_lost_forwarder(&self, vip: usize) -> bool {
         self.phases.iter().any(|phase| match phase.action {
             Some(Action::Begin(Fault::Node(node, outage), _)) => {
-                (outage != Outage::Stopped || self.awaits_restart())
+                !matches!(outage, Outage::Stopped | Outage::Restarted)
                     && phase.forwarders[vip].first.contains(&node)
             }
             // docs/directors.md, "A VIP that follows a program": the owner releases the VIP at once.
@@ -118,11 +116,6 @@ impl History {
         time < DEADTIME && off.forwarders[vip].first.contains(&node)
     }
 
-    fn awaits_restart(&self) -> bool {
-        self.before.scenario.monitor == Some(Monitor::Required)
-            && self.actions().any(|it| matches!(it, Action::Begin(Fault::Node(_, Outage::Stopped), _)))
-    }
-
     /// Whether a node has started or returned.
     fn has_return(&self) -> bool {
         self.phases.iter().any(|it| {
@@ -140,13 +133,7 @@ impl History {
 
     /// The time after the last action in which VIPs and tables must be right.
     pub(super) fn grace(&self) -> Duration {
-        if self.has_return() {
-            RETURN
-        } else if self.awaits_restart() {
-            RESTART + REACTION
-        } else {
-            REACTION
-        }
+        if self.has_return() { RETURN } else { REACTION }
     }
 
     /// The time after the last action in which lvsd can still begin to react, so that it is too early to accept the step.

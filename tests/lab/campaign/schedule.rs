@@ -67,11 +67,11 @@ fn candidates(model: &Model, random: &mut Random) -> Vec<(usize, Vec<Action>)> {
         (4, command(Command::Standby(director))),
         (4, command(Command::Override(realserver, Override::Drain))),
         (3, command(Command::Override(realserver, Override::Disable))),
-        (3, restart(Outage::Stopped)),
+        (3, restart(Outage::Restarted)),
         (1, restart(Outage::Killed)),
         (
             1,
-            [command(Command::Unmanage(vip)), restart(Outage::Stopped), command(Command::Manage(vip))]
+            [command(Command::Unmanage(vip)), restart(Outage::Restarted), command(Command::Manage(vip))]
                 .concat(),
         ),
         (4, reload(Edit::DeleteRealserver(realserver))),

@@ -58,6 +58,7 @@ impl Testbed {
         let mut director = Director::new(&self.cluster.nodes[node], &config::file(model));
         director.install(&self.program);
         director.set_env("RUNTIME_DIRECTORY", &self.runtime_disks[node].path);
+        director.set_env("LVSD_RESTART_SIGNAL", "SIGINT".as_ref());
         self.disks[node].give_to(&mut director);
         director
     }
@@ -106,6 +107,7 @@ impl Testbed {
         let cluster = &mut self.cluster;
         match outage {
             Outage::Stopped => cluster.stop(node, Signal::SIGTERM),
+            Outage::Restarted => cluster.stop(node, Signal::SIGINT),
             Outage::Killed => cluster.stop(node, Signal::SIGKILL),
             Outage::Frozen => cluster.directors[node].signal(Signal::SIGSTOP),
             Outage::PoweredOff => {
@@ -125,7 +127,7 @@ impl Testbed {
 
     fn end_outage(&mut self, model: &Model, node: usize, outage: Outage) {
         match outage {
-            Outage::Stopped | Outage::Killed => self.cluster.start_again(node),
+            Outage::Stopped | Outage::Restarted | Outage::Killed => self.cluster.start_again(node),
             Outage::Frozen => self.cluster.directors[node].signal(Signal::SIGCONT),
             Outage::PoweredOff => {
                 self.forget_boot(node);

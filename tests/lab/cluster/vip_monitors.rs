@@ -8,6 +8,7 @@ use nix::sys::signal::Signal;
 use crate::alert::webhooks::Webhook;
 use crate::harness::director::error_message;
 use crate::harness::guarantee::{guarantee, guarantee_one_owner};
+use crate::harness::load::Load;
 use crate::harness::responder::Responder;
 use crate::harness::three_directors::{
     NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
@@ -149,6 +150,39 @@ fn a_required_monitor_holds_its_group_through_restarts_and_reloads_until_it_expi
 
     cluster.run(0, ["node", "standby"]);
     throughout(STAY, "standby moves nothing to a director whose monitor fails", || !cluster.has_vip(1));
+}
+
+#[test]
+fn a_group_with_a_required_monitor_stays_during_a_restart_and_moves_at_a_stop() {
+    let mut cluster = ThreeDirectors::new();
+    let _programs = [0, 1].map(|index| program(&cluster, index, 5432));
+    let other = VIPS.replace("web", "other").replace(VIP, SECOND);
+    let vips = [
+        VIPS,
+        &monitor(5432, "required = true"),
+        GATEWAY,
+        &other,
+        "on_release = { run = '/bin/sleep', args = ['2'] }\n",
+    ]
+    .concat();
+    cluster.prepare(NAMES.len(), &config(&with_witness(), &vips));
+    cluster.directors[0].set_env("LVSD_RESTART_SIGNAL", "SIGINT".as_ref());
+    cluster.launch();
+    cluster.until_settled();
+    let watcher = cluster.watch_arp();
+    let load = Load::start(&cluster.client, &format!("{VIP}:80"), 3);
+
+    cluster.stop(0, Signal::SIGINT);
+    assert!(have_group(&cluster, &[0]));
+    assert_eq!(holders(&cluster, "eth0", SECOND), [1]);
+    cluster.start_again(0);
+    throughout(STAY, "the owner keeps the group", || have_group(&cluster, &[0]));
+
+    cluster.stop(0, Signal::SIGTERM);
+    until("the group has moved", || have_group(&cluster, &[1]));
+    let outcome = load.stop();
+    guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
+    guarantee_one_owner(watcher);
 }
 
 #[test]

@@ -102,7 +102,7 @@ fn the_units_start_restart_reload_and_stop_lvsd() {
 fn monitors_see_other_units() {
     let node = run("uname -n").unwrap();
     let cluster = format!(
-        "[cluster]\nname = 'web'\nno_quorum_policy = 'ignore'\n\
+        "[cluster]\nname = 'web'\nno_quorum_policy = 'ignore'\ndeadtime = '3s'\n\
          nodes = [{{ name = 'other', links = ['127.0.0.2'] }}, {{ name = '{node}', links = ['127.0.0.1'] }}]\n"
     );
     let vips = [(1, "type = 'process', name = 'lab-proxy'"), (2, "type = 'systemd', unit = 'lab-proxy'")]
@@ -123,6 +123,8 @@ fn monitors_see_other_units() {
     run("systemctl start lab-proxy lvsd").unwrap();
     let owned = || run("ip address show unit0").unwrap().matches("198.51.100.").count();
     until("both monitors pass", || owned() == 2);
+    run("systemctl restart lvsd").unwrap();
+    assert_eq!(owned(), 2, "VIPs with required monitors stay during a restart");
     run("systemctl stop lab-proxy").unwrap();
     until("both monitors fail", || owned() == 0);
     run("systemctl stop lvsd").unwrap();

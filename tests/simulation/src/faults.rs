@@ -301,7 +301,8 @@ fn leave(world: &mut World, node: NodeId) -> Fault {
     if let Some(process) = &mut world.node_mut(node).process {
         process.leaving = true;
     }
-    deliver(world, node, Duration::ZERO, Event::Leave);
+    let shutdown = monitors::shutdown(world);
+    deliver(world, node, Duration::ZERO, Event::Leave(shutdown));
     Fault::Leave(node)
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failover::cib::{DeclaredMonitor, Resource};
-use failover::core::{Core, Output, View};
+use failover::core::{Core, Output, Shutdown, View};
 use failover::{BootTime, NodeId, PlacementReason, Placements, Score, Verdicts, VipId};
 
 use crate::checks::{Violation, ensure};
@@ -45,6 +45,14 @@ pub(crate) fn change(world: &mut World, node: NodeId) {
     let (failing, unknown) = world.random.pick(&[(0, 0), (0, 0), (1, 0), (0, u8::from(!world.faults_ended))]);
     world.node_mut(node).local_status.verdicts = vec![Verdicts { failing, unknown, ..before }];
     world.after(Duration::ZERO, Occurrence::ReportStatus(node));
+}
+
+/// Chooses what a stopping node expects. Without a monitor, that has no effect.
+pub(crate) fn shutdown(world: &mut World) -> Shutdown {
+    if world.nodes.iter().all(|node| node.local_status.verdicts.is_empty()) {
+        return Shutdown::Unknown;
+    }
+    world.random.pick(&[Shutdown::Stop, Shutdown::Restart, Shutdown::Unknown])
 }
 
 /// Whether neither a monitor nor `with` counts against a node with these verdicts.

@@ -5,7 +5,7 @@ use super::net::{Net, VIP, ms, node, three};
 use crate::cib::{
     Colocation, Constraint, DeclaredMonitor, Expression, Location, LocationScore, Operation, Resource, Rule,
 };
-use crate::core::Settings;
+use crate::core::{Settings, Shutdown};
 use crate::{PlacementReason, Score, Verdicts, VipFault, VipId};
 
 const OPTIONAL: Verdicts = Verdicts { vip: VIP, required: 0, failing: 0, unknown: 0 };
@@ -85,6 +85,18 @@ fn a_vip_is_only_where_its_required_monitor_passes_and_does_not_return() {
     net.run(LONG);
     assert!(net.view(0).document.cib().moves.is_empty());
     assert_both_on(&net, Some(2));
+}
+
+#[test]
+fn a_move_is_not_lost_on_a_node_that_has_just_regained_connectivity() {
+    let mut net = started(REQUIRED, "+++");
+    for realservers in [0, 2] {
+        net.change_status(1, |status| status.connectivity.realservers = realservers);
+        net.run(ms(50));
+    }
+    net.move_vip(0, Some(1));
+    net.run(LONG);
+    assert_both_on(&net, Some(1));
 }
 
 #[test]
@@ -177,6 +189,40 @@ fn a_vip_with_a_required_monitor_waits_for_a_stopped_owner_but_not_for_ever() {
     stop(&mut net);
     net.run(LONG);
     assert_both_on(&net, Some(0));
+}
+
+#[test]
+fn an_owner_that_stops_for_good_hands_the_vip_over_at_once() {
+    let mut net = started(REQUIRED, "-+-");
+    report(&mut net, REQUIRED, "++-");
+    net.shut_down(1, Shutdown::Stop);
+    net.run(ms(100));
+    assert_both_on(&net, Some(0));
+}
+
+#[test]
+fn an_owner_keeps_its_lease_for_a_restart_and_is_awaited_if_that_takes_longer() {
+    // One of the three owners is the DC.
+    for (owner, results) in ["+--", "-+-", "--+"].into_iter().enumerate() {
+        for pause in (0..1500).step_by(50).map(ms) {
+            let mut net = started(REQUIRED, results);
+            report(&mut net, REQUIRED, "+++");
+            net.shut_down(owner, Shutdown::Restart);
+            net.run(ms(50));
+            assert!(net.has_left(owner));
+            assert_both_on(&net, Some(owner));
+            let lease = net.lease(owner);
+            net.kill(owner);
+            net.run(pause);
+            net.start_with(owner, lease);
+            for _ in 0..200 {
+                net.run(ms(10));
+                assert!(pause > ms(500) || net.owners() == [owner], "{owner}, {pause:?}");
+            }
+            net.run(LONG);
+            assert_both_on(&net, Some(owner));
+        }
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Declaration, Document, Resource, Version as CibVersion};
 use crate::core::{
-    Core, Event, HardState, LeaseState, LocalStatus, Notice, Output, ProposalError, Settings,
+    Core, Event, HardState, LeaseState, LocalStatus, Notice, Output, ProposalError, Settings, Shutdown,
     StoredDocuments, View,
 };
 use crate::message::{Message, Origin};
@@ -246,7 +246,11 @@ impl Net {
     }
 
     pub(super) fn leave(&mut self, id: usize) {
-        self.deliver(id, Event::Leave);
+        self.shut_down(id, Shutdown::Unknown);
+    }
+
+    pub(super) fn shut_down(&mut self, id: usize, shutdown: Shutdown) {
+        self.deliver(id, Event::Leave(shutdown));
     }
 
     pub(super) fn fail_acquisitions(&mut self, id: usize, fail: bool) {

@@ -100,6 +100,7 @@ fn command(effect: ExpectedEffect, view: View, timeout: Duration) -> (ClusterCha
         enforced: Vec::new(),
         enforcement_error: None,
         left: false,
+        staying: Vec::new(),
     };
     let (sender, report) = watch::channel(Arc::new(report));
     let (proposer, commands) = proposer(report.clone(), |base, _| Ok(base));

@@ -135,6 +135,7 @@ fn report() -> Report {
         enforced: Vec::new(),
         enforcement_error: None,
         left: false,
+        staying: Vec::new(),
     }
 }
 

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use super::{History, Phase, Rule, Violation};
 use crate::campaign::action::Override;
 use crate::campaign::model::Model;
-use crate::campaign::scenario::NODES;
 use crate::campaign::sessions::{Kind, Session};
 use crate::harness::shared_host::Way;
 
@@ -181,12 +180,8 @@ impl Tracked {
         let is_young = history.phases[0].began - self.session.opened < SYNC_DELAY;
         // With source NAT, a connection breaks if the realserver sends first, as it does when its answer was lost.
         let may_send_first = service.way == Way::SourceNat && self.session.kind == Kind::Busy;
-        // docs/directors.md, "A VIP that follows a program": while the VIP has no owner, a director that is a realserver answers by itself.
-        let is_local =
-            |it: usize| scenario.realservers[it].host < NODES && scenario.service_of(it).vip == service.vip;
-        let may_answer_locally = history.awaits_restart() && (0..scenario.realservers.len()).any(is_local);
         history.has_lost_forwarder(service.vip)
-            && (is_young || may_send_first || may_answer_locally || history.has_quick_reboot(service.vip))
+            && (is_young || may_send_first || history.has_quick_reboot(service.vip))
     }
 
     fn has_other_assignment(&self, history: &History) -> bool {

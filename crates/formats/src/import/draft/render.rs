@@ -21,9 +21,6 @@ const PATH: &str = "/etc/lvsd/lvsd.toml";
 impl Draft {
     /// Returns the generated `lvsd.toml` and all import notes. `first` is the first imported file.
     pub(in crate::import) fn render(mut self, title: &str, first: &Location) -> (String, Notes) {
-        self.comments.extend(self.groups.iter().any(super::Group::has_required_monitor).then_some(
-            "Run `lvsd node standby` before you stop lvsd: otherwise a VIP with a required monitor has no owner while it waits for a restart.",
-        ));
         let sections = self.sections(first);
         let needless = self
             .needless

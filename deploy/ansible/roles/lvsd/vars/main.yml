@@ -15,8 +15,13 @@ lvsd_config_is_active: "{{ lvsd_was_running and lvsd_before.config.sha256 ==
 lvsd_node_state: "{{ (lvsd_before.cluster | default({}, true)).nodes | default([]) |
   selectattr('name', 'eq', lvsd_before.node | default('')) | map(attribute='state') | first | default('') }}"
 
+# A VIP with a required monitor stays during a restart. Standby could move it to a former primary, or leave it without an owner.
+lvsd_keeps_vip: "{{ lvsd_before.vips | default([]) | selectattr('mine') | selectattr('monitors', 'defined') |
+  map(attribute='monitors') | flatten | selectattr('required') | list | length > 0 }}"
+
 # Whether VIPs have to leave a director before it restarts. If an operator has put it into standby, it stays so.
-lvsd_needs_standby: "{{ (lvsd_needs_upgrade or lvsd_restart | bool) and not lvsd_witness | bool and lvsd_node_state not in ['', 'standby'] }}"
+lvsd_needs_standby: "{{ (lvsd_needs_upgrade or lvsd_restart | bool) and not lvsd_witness | bool and
+  lvsd_node_state not in ['', 'standby'] and not lvsd_keeps_vip | bool }}"
 
 # What keeps the next director waiting: problems that did not exist before, and whether this director can take over VIPs. The directors that
 # still have the former configuration are reported as problems, too.
