@@ -14,6 +14,7 @@
 //! routes, so users read the doc comments of the query and response types.
 
 mod authentication;
+mod caller;
 mod cib;
 mod doctor;
 mod host;
@@ -22,6 +23,7 @@ mod openapi;
 mod pages;
 mod realserver;
 mod recorder;
+mod reload;
 mod server;
 mod status;
 #[cfg(test)]
@@ -35,8 +37,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router, middleware};
@@ -48,8 +49,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::cib::Xml;
-use crate::config::MAX_BYTES;
-use crate::director::{MoveTarget, Preview, Request, RequestError};
+use crate::director::{MoveTarget, Request, RequestError};
 use tls::Certificate;
 
 use openapi::ApiRouter;
@@ -59,6 +59,7 @@ pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use doctor::DoctorQuery;
 pub use log::LogLevelQuery;
 pub use realserver::{OverrideQuery, RealserverState, parse_duration};
+pub use reload::{PlanQuery, Planned, ReloadQuery, Reloaded};
 pub use status::{EventQuery, StatusApi};
 
 /// The default path of the control socket.
@@ -83,34 +84,6 @@ pub struct Reply {
     pub done: bool,
     /// What the command did, or why it failed.
     pub message: String,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct ReloadQuery {
-    /// Delete removed realservers without draining them.
-    pub now: bool,
-}
-
-/// Names the configuration file to plan a reload with. The request body holds the file's content.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct PlanQuery {
-    /// The path of the configuration file. It must be absolute, since relative paths in the file are resolved against it.
-    pub file: PathBuf,
-}
-
-/// What a reload with a file would change.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Planned {
-    pub done: bool,
-    /// A summary of the changes, or the reason why a reload would be refused.
-    pub message: String,
-    #[serde(default)]
-    pub changes: Vec<String>,
-    /// The effects of the changes on the host and on other services.
-    #[serde(default)]
-    pub notes: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -203,15 +176,7 @@ impl Socket {
 /// The routes of the control socket.
 fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiRouter {
     let commands = ApiRouter::new()
-        .post_text::<PlanQuery, Planned>(
-            "/v1/plan",
-            "Returns what a reload with a file would change",
-            "The configuration file.",
-            post(plan).layer(DefaultBodyLimit::max(MAX_BYTES)),
-        )
-        .command("/v1/reload", "Reloads the configuration file", |ReloadQuery { now }, reply| {
-            Request::Reload { cut: now, reply }
-        })
+        .merge(reload::router())
         .command(
             "/v1/release",
             "Removes everything that lvsd created, and ends the daemon",
@@ -318,16 +283,6 @@ impl ApiRouter<Control> {
         };
         self.post::<Q, Reply>(path, summary, post(handler))
     }
-}
-
-async fn plan(
-    State(control): State<Control>,
-    Query(PlanQuery { file }): Query<PlanQuery>,
-    text: Bytes,
-) -> Result<Json<Planned>, Failure> {
-    let Preview { changes, summary, notes } =
-        control.request(|reply| Request::Plan { path: file, text: text.into(), reply }).await?;
-    Ok(Json(Planned { done: true, message: summary, changes, notes }))
 }
 
 /// The error response to a command that was not carried out.

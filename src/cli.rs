@@ -23,6 +23,7 @@ mod migrate;
 mod operator;
 mod plan;
 mod realserver;
+mod reload;
 mod report;
 mod route;
 mod run;
@@ -87,16 +88,12 @@ enum Command {
         #[arg(long)]
         print: bool,
     },
-    /// Print what `run` or `reload` would change in this kernel now.
+    /// Print what `run` or `reload` would change: the settings, and this kernel.
     ///
-    /// Exit status: 0 no changes, 2 changes, 1 error.
-    Plan(File),
+    /// Exit status: 0 no changes, 2 changes, 1 error. With `--try`: 3 a check fails, 4 a check gives no result.
+    Plan(plan::Options),
     /// Reload the configuration file and wait for the result.
-    Reload {
-        /// Delete removed realservers at once instead of draining them.
-        #[arg(long)]
-        now: bool,
-    },
+    Reload(reload::Options),
     /// Remove all objects of lvsd from the kernel, and stop the daemon.
     Release {
         /// Remove only the addresses of VIPs that a killed daemon left behind.
@@ -212,8 +209,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             run::run(&config, &Options { socket, adopt: adopt || run::should_adopt(), node, xml: XML })
         }
         Command::Check { file: File { path }, print } => Ok(check::check(&path, print, node.as_deref())),
-        Command::Plan(File { path }) => plan::plan(&socket, &path, node.as_deref()),
-        Command::Reload { now } => operator::reload(&socket, now),
+        Command::Plan(options) => plan::plan(&socket, &options, node.as_deref()),
+        Command::Reload(options) => reload::reload(&socket, &options),
         Command::Release { vips: true } => operator::release_vips(),
         Command::Release { vips: false } => operator::release(&socket),
         Command::Status(options) => status::status(&socket, &options),

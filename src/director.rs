@@ -57,7 +57,7 @@ pub use cluster::cib::CibSession;
 pub use cluster::handover_timeout;
 pub use error::RequestError;
 pub use overrides::OverrideCommand;
-pub use plan::{Current, Preview, ReloadPlan, plan};
+pub use plan::{Applied, Current, Preview, ReloadPlan, plan};
 pub use request::{MoveTarget, Request};
 
 use cluster::{ClusterMember, NextEvent};
@@ -149,7 +149,7 @@ impl Director {
             member.read_overrides();
         }
         let warnings = config.warnings();
-        Box::pin(director.replace_config(config, warnings, false, Cause::Start)).await?;
+        Box::pin(director.replace_config(config, warnings, Vec::new(), false, Cause::Start)).await?;
         director.reconciler.watch(director.watchdog.clone())?;
         if let Some(member) = &mut director.cluster {
             member.start(&director.config);

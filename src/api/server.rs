@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
+use super::caller::Connection;
 use super::tls::Certificate;
 
 /// The maximum size of an HTTP request's head, in bytes.
@@ -54,7 +55,7 @@ impl StreamFlag {
 
 /// Accepts requests until shutdown, then finishes the requests in flight. HTTP keep-alive is off, so the limits of a connection are also
 /// limits per request. Clients must use TLS if there is a certificate.
-pub(super) async fn serve<L: Listener>(
+pub(super) async fn serve<L: Listener<Io: Connection>>(
     mut listener: L,
     router: Router,
     limits: Limits,
@@ -91,7 +92,8 @@ pub(super) async fn serve<L: Listener>(
             oldest.abort();
         }
         let is_stream = StreamFlag::default();
-        let service = TowerToHyperService::new(router.clone().layer(Extension(is_stream.clone())));
+        let extensions = (Extension(is_stream.clone()), Extension(stream.caller()));
+        let service = TowerToHyperService::new(router.clone().layer(extensions));
         let (mut http, watcher) = (http.clone(), graceful.watcher());
         let acceptor = certificate.as_ref().map(Certificate::acceptor);
         // Errors of a connection concern only its client.

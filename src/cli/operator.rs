@@ -1,6 +1,5 @@
-//! The commands that change something: `lvsd node`, `vip`, `alert`, `reload`, `release` and `log-level`.
+//! The commands that change something: `lvsd node`, `vip`, `alert`, `release` and `log-level`.
 
-use std::env;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -10,9 +9,7 @@ use serde::Serialize;
 
 use super::client::{self, converse};
 use super::{drill, explain};
-use crate::api::{
-    CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, ReloadQuery, Reply, VipQuery,
-};
+use crate::api::{CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, VipQuery};
 use crate::cluster::{self, sync};
 use crate::kernel::nat::RulesThread;
 use crate::kernel::nat::nft::Nft;
@@ -20,7 +17,6 @@ use crate::kernel::{self, Linux, lease_filter};
 use crate::reconcile::Reconciler;
 use crate::reconcile::state::Store;
 use crate::support::events::Events;
-use crate::support::log;
 
 #[derive(Subcommand)]
 pub(super) enum NodeCommand {
@@ -118,18 +114,6 @@ pub(super) fn vip(socket: &Path, command: VipCommand) -> anyhow::Result<ExitCode
         VipCommand::Drill(options) => drill::drill(socket, &options),
         VipCommand::Explain(options) => explain::vips(socket, options),
     }
-}
-
-pub(super) fn reload(socket: &Path, now: bool) -> anyhow::Result<ExitCode> {
-    let query = ReloadQuery { now };
-    let mut reply: Reply =
-        converse(socket, async |daemon| daemon.post("/v1/reload", &query, Vec::new()).await)?;
-    // A refusal quotes the configuration file, and must stay out of the log. systemd sets `MAINPID` for `ExecReload=`, which also detects a
-    // unit that does not log to the journal.
-    if !reply.done && (log::is_journal() || env::var_os("MAINPID").is_some()) {
-        reply.message = "the daemon has refused the reload; its log and `lvsd plan` have the reason".into();
-    }
-    Ok(print(&reply))
 }
 
 /// Prints the log level of the daemon, or changes it.

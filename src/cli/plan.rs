@@ -7,49 +7,95 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::bail;
+use clap::Args;
 
-use super::{check, client, colour, file_error, load_discovered, this_node};
+use super::{File, check, client, colour, file_error, load_discovered, this_node};
 use crate::api::{PlanQuery, Planned};
 use crate::config::Config;
 use crate::director::{self, Current, Preview};
 use crate::doctor::exposure;
 use crate::kernel::nat::{self, Change, RuleSet, nft};
 use crate::kernel::{self, Linux};
+use crate::realservers::checks::trial::{Trial, TrialVerdict};
 use crate::realservers::health::HealthTracker;
 use crate::realservers::overrides::document;
 use crate::reconcile::routed_vips::RoutedVips;
 use crate::reconcile::state::{self, Found, State, Store};
 use crate::reconcile::{self, Observed};
+use crate::support::format::printable_json;
 use crate::{cluster, daemon};
 
-/// Prints what a reload would change. Without a daemon, prints what `lvsd run` would change.
-pub(super) fn plan(socket: &Path, file: &Path, node: Option<&str>) -> anyhow::Result<ExitCode> {
-    let (config, _) = load_discovered(&this_node(node), file)
-        .map_err(|report| file_error(file, &report.with_excerpts(colour(&io::stderr()))))?;
-    let query = PlanQuery { file: path::absolute(file)? };
-    let of_rules = exposure::rule_effects(&config, config.tracks_connections());
-    let Preview { changes, summary, notes } = client::block_on(async {
-        let daemon = client::Daemon::at(socket)?;
-        match daemon.post("/v1/plan", &query, config.text.expose().clone()).await {
-            Ok(Planned { done: true, message, changes, notes }) => {
-                Ok(Preview { changes, summary: message, notes })
-            }
-            Ok(Planned { message, .. }) => bail!(message),
-            Err(error) if client::is_absent(&error) => without_daemon(config, node),
-            Err(error) => Err(error),
-        }
-    })?;
-    let mut out = io::stdout().lock();
-    for line in changes.iter().chain([&summary]) {
-        writeln!(out, "{line}")?;
-    }
-    for note in notes.iter().chain(&of_rules) {
-        let _ = writeln!(io::stderr(), "note: {note}");
-    }
-    Ok(if changes.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
+#[derive(Args)]
+pub(super) struct Options {
+    #[command(flatten)]
+    file: File,
+    /// Also run the new and changed checks once, including their programs. Needs root.
+    #[arg(long = "try")]
+    try_checks: bool,
+    /// Print only the changes of the kernel. Only these count for the exit status.
+    #[arg(long, conflicts_with = "try_checks")]
+    kernel: bool,
+    /// Print the plan as JSON.
+    #[arg(long)]
+    json: bool,
 }
 
-fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview> {
+/// Prints what a reload would change. Without a daemon, prints what `lvsd run` would change.
+pub(super) fn plan(socket: &Path, options: &Options, node: Option<&str>) -> anyhow::Result<ExitCode> {
+    let (file, try_checks) = (&options.file.path, options.try_checks);
+    let (config, _) = load_discovered(&this_node(node), file)
+        .map_err(|report| file_error(file, &report.with_excerpts(colour(&io::stderr()))))?;
+    let query = PlanQuery { file: path::absolute(file)?, try_checks };
+    let of_rules = exposure::rule_effects(&config, config.tracks_connections());
+    let mut planned: Planned = client::block_on(async {
+        match client::Daemon::at(socket)?.post("/v1/plan", &query, config.text.expose().clone()).await {
+            Err(error) if client::is_absent(&error) => {
+                Ok(without_daemon(config, node, try_checks).await?.into())
+            }
+            planned => planned,
+        }
+    })?;
+    planned.notes.extend(of_rules);
+    if options.kernel {
+        planned.differences.clear();
+    }
+    if options.json {
+        writeln!(io::stdout(), "{}", printable_json(&serde_json::to_string(&planned)?))?;
+    } else if planned.done {
+        print(&planned)?;
+    }
+    if !planned.done {
+        bail!(planned.message);
+    }
+    let worst =
+        planned.tried.iter().flatten().flat_map(|tried| &tried.results).map(|result| result.verdict).max();
+    Ok(ExitCode::from(match worst {
+        Some(TrialVerdict::Fail) => 3,
+        Some(TrialVerdict::Unknown) => 4,
+        _ if planned.changes.is_empty() && planned.differences.is_empty() => 0,
+        _ => 2,
+    }))
+}
+
+fn print(planned: &Planned) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    for difference in &planned.differences {
+        writeln!(out, "{difference}")?;
+    }
+    for line in planned.changes.iter().chain([&planned.message]) {
+        writeln!(out, "{line}")?;
+    }
+    match planned.tried.as_deref() {
+        Some([]) => writeln!(out, "this node has no new or changed check to try")?,
+        tried => tried.into_iter().flatten().try_for_each(|tried| write!(out, "{tried}"))?,
+    }
+    for note in &planned.notes {
+        let _ = writeln!(io::stderr(), "note: {note}");
+    }
+    Ok(())
+}
+
+async fn without_daemon(config: Config, node: Option<&str>, try_checks: bool) -> anyhow::Result<Preview> {
     let directory = Store::default_directory();
     let mut state = match state::peek(&directory)? {
         Found::State(state) => state,
@@ -59,7 +105,11 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
     let cluster = cluster::ClusterSettings::new(&config, &daemon::node_name(node)?)?;
     let is_witness = cluster.is_some_and(|cluster| cluster.is_witness());
     if is_witness && !state.has_objects() {
-        return Ok(Preview { changes: Vec::new(), summary: reconcile::summary(&[]), notes: Vec::new() });
+        return Ok(Preview {
+            summary: reconcile::summary(&[]),
+            tried: try_checks.then(Vec::new),
+            ..Preview::default()
+        });
     }
     let config = if is_witness { config.for_witness() } else { config };
     for warning in check::host_warnings(&config) {
@@ -85,7 +135,11 @@ fn without_daemon(config: Config, node: Option<&str>) -> anyhow::Result<Preview>
         adopt: false,
     };
     let plan = director::plan(&config, current, observed, false)?;
-    Ok(plan.preview(&nat_changes(&plan.kernel.rules)?))
+    let mut preview = plan.preview(&nat_changes(&plan.kernel.rules)?);
+    if try_checks {
+        preview.tried = Some(Trial::new(&config, &Config::default()).run(&directory).await);
+    }
+    Ok(preview)
 }
 
 /// The changes to the NAT rules. In a cluster, this node is assumed to own the VIPs whose rules are installed.

@@ -47,7 +47,8 @@ const COMMANDS: [(&str, &[&str]); 15] = [
     // Run lsmod early, because later commands may load modules.
     ("modules.txt", &["lsmod"]),
     ("check.txt", &["lvsd check FILE"]),
-    ("plan.txt", &["lvsd plan FILE"]),
+    // The differences between the files would have values that are not known to be harmless.
+    ("plan.txt", &["lvsd plan --kernel FILE"]),
     ("cib.txt", &["lvsd cib query"]),
     (
         "ipvs.txt",

@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use super::discovery::Lookups;
-use super::error::Reply;
-use super::{Preview, RequestError};
+use super::{Applied, Preview, RequestError};
 use crate::cluster;
-use crate::config::{Config, Diagnostic, Discovered, Purpose, Server, Source};
+use crate::config::{Config, Diagnostic, Difference, Discovered, Purpose, Server, Source};
+use crate::realservers::checks::trial::Trial;
 use crate::realservers::discovery::{Lookup, look_up_all};
 use crate::reconcile::state::{Store, StoreError};
 use crate::status::ActiveConfig;
@@ -34,11 +34,12 @@ pub(super) enum Job {
     /// A reload of the configuration file. `cut` ends connections instead of draining them.
     Reload {
         cut: bool,
-        reply: Reply,
+        reply: oneshot::Sender<Result<Applied, RequestError>>,
     },
     Preview {
         path: PathBuf,
         text: Vec<u8>,
+        try_checks: bool,
         reply: oneshot::Sender<Result<Preview, RequestError>>,
     },
     Discovery {
@@ -52,6 +53,8 @@ pub(super) struct Loaded {
     pub(super) config: Config,
     pub(super) warnings: Vec<Diagnostic>,
     pub(super) cluster: Option<cluster::ClusterSettings>,
+    pub(super) differences: Vec<Difference>,
+    pub(super) trial: Option<Trial>,
 }
 
 /// How far the loading of a configuration has got.
@@ -160,6 +163,7 @@ impl ConfigLoader {
             Job::Preview { path, text, .. } => (path.clone(), Some(text.clone())),
         };
         let is_discovery = matches!(job, Job::Discovery { .. });
+        let is_trial = matches!(job, Job::Preview { try_checks: true, .. });
         let known = match &job {
             Job::Discovery { source, servers } => {
                 active.discovered.clone().into_iter().chain([(source.clone(), servers.clone())]).collect()
@@ -174,7 +178,10 @@ impl ConfigLoader {
                 Some(text) => Config::parse_for(&purpose, &path, &text),
                 None => Config::load_for(&purpose, &path),
             };
-            complete(config.map_err(RequestError::File)?, known, &active, &node, is_discovery).map(Box::new)
+            let mut loaded =
+                complete(config.map_err(RequestError::File)?, known, &active, &node, is_discovery)?;
+            loaded.trial = is_trial.then(|| Trial::new(&loaded.config, &active));
+            Ok(Box::new(loaded))
         };
         self.running.spawn(async move {
             let loaded = Pending::start("config", READ_TIMEOUT, read).result().await;
@@ -208,5 +215,5 @@ fn complete(
     let status = config.status.take_if(|_| is_discovery);
     let warnings = config.warnings();
     config.status = config.status.or(status);
-    Ok(Loaded { config, warnings, cluster })
+    Ok(Loaded { differences: config.differences(active), config, warnings, cluster, trial: None })
 }

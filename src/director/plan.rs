@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use failover::BootTime;
-use healthcheck::Reason;
+use healthcheck::{ProbeMark, Reason};
 use jiff::Timestamp;
 
 use super::RequestError;
-use crate::config::{Config, Realserver, Vip};
+use crate::config::{Config, Difference, Realserver, Vip};
 use crate::kernel::nat::{self, nft};
-use crate::kernel::{InterfaceAddress, KernelState, missing_interface};
+use crate::kernel::{InterfaceAddress, KernelChange, KernelState, is_path_check, missing_interface};
+use crate::realservers::checks::trial::Tried;
 use crate::realservers::health::{HealthTracker, ServiceChange};
 use crate::realservers::overrides::{Overrides, bindings};
 use crate::reconcile::desired::{Desired, desired};
@@ -43,15 +44,29 @@ pub struct ReloadPlan {
 }
 
 /// What a reload would change, as text for the operator.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Preview {
+    pub differences: Vec<Difference>,
     /// One line for each change of the reload, in order, and for each service whose clients get other realservers.
     pub changes: Vec<String>,
     /// How many changes of each kind the reload would make.
     pub summary: String,
     /// The effects of the changes on overrides, on the host and on other services.
     pub notes: Vec<String>,
+    /// The results of the new and changed checks, if they were tried.
+    pub tried: Option<Vec<Tried>>,
 }
+
+/// What a reload has changed, as text for the operator.
+#[derive(Debug)]
+pub struct Applied {
+    pub differences: Vec<Difference>,
+    /// Which clients get other realservers, which overrides change, and a summary.
+    pub message: String,
+}
+
+/// The summary for a configuration that differs only in settings such as monitors and alerts.
+pub(super) const ONLY_SETTINGS: &str = "the settings differ; the IPVS table stays the same";
 
 impl ReloadPlan {
     /// Describes the planned reload for the operator. `rules` are the changes of NAT rules.
@@ -73,9 +88,19 @@ impl ReloadPlan {
                 .iter()
                 .map(ToString::to_string)
                 .chain(self.kernel.side_effects())
+                .chain(explain_marks(changes))
                 .collect(),
+            ..Preview::default()
         }
     }
+}
+
+/// Explains the IPVS services among the changes that no line of the file asks for.
+fn explain_marks(changes: &[KernelChange]) -> Option<String> {
+    let has_path_check = |change: &KernelChange| matches!(change, KernelChange::Table(ops) if ops.iter().any(|op| is_path_check(op.service())));
+    changes.iter().any(has_path_check).then(|| format!(
+        "the services with fwmark {} to {} are path checks: each takes lvsd's own checks through a vip to one realserver, \
+             and has no clients", ProbeMark::MARKS.start(), ProbeMark::MARKS.end()))
 }
 
 /// Compares a configuration with the current state. `cut` ends connections instead of draining them.

@@ -10,12 +10,13 @@
 use std::collections::BTreeSet;
 
 use failover::core::Shutdown;
+use tokio::sync::oneshot;
 
 use super::loading::{Job, Loaded, Step};
 use super::overrides::shared_overrides;
-use super::plan::{Current, Preview, ReloadPlan, check_interfaces, plan};
+use super::plan::{Applied, Current, ONLY_SETTINGS, Preview, ReloadPlan, check_interfaces, plan};
 use super::{Director, RequestError};
-use crate::config::{Config, Diagnostic, Name};
+use crate::config::{Config, Diagnostic, Difference, Name};
 use crate::reconcile::ATTEMPTS;
 use crate::support::events::{Cause, Kind};
 
@@ -39,9 +40,7 @@ impl Director {
                 self.loader.report_reload(&self.config.path, result.as_ref().err());
                 drop(reply.send(result));
             }
-            Job::Preview { reply, .. } => {
-                drop(reply.send(loaded.and_then(|loaded| self.preview(&loaded.config))))
-            }
+            Job::Preview { reply, .. } => self.answer_preview(loaded, reply),
             Job::Discovery { source, .. } => {
                 let error = self.reload(loaded, false, Cause::Discovery).await.err();
                 self.loader.lookups.set_rejection(source, error.map(|error| (error.headline(), None)));
@@ -57,15 +56,15 @@ impl Director {
         loaded: Result<Loaded, RequestError>,
         cut: bool,
         cause: Cause,
-    ) -> Result<String, RequestError> {
-        let Loaded { config, warnings, cluster } = loaded?;
+    ) -> Result<Applied, RequestError> {
+        let Loaded { config, warnings, cluster, differences, .. } = loaded?;
         if let Some(member) = &mut self.cluster
             && self.config.syncs_connections()
             && !config.syncs_connections()
         {
             member.handle.sync.stop().await;
         }
-        let result = self.replace_config(config, warnings, cut, cause).await;
+        let result = self.replace_config(config, warnings, differences, cut, cause).await;
         if result.is_err() {
             self.reconciler.on_change(&self.config, self.realservers.health().decisions());
             if let Some(member) = &self.cluster {
@@ -77,7 +76,31 @@ impl Director {
         result
     }
 
-    /// What a reload with this configuration would change now.
+    /// Answers `lvsd plan`. A trial runs on the check thread, and ends if the operator does not wait for it.
+    fn answer_preview(
+        &mut self,
+        loaded: Result<Loaded, RequestError>,
+        mut reply: oneshot::Sender<Result<Preview, RequestError>>,
+    ) {
+        let (mut preview, trial) = match loaded.and_then(|loaded| Ok((self.preview(&loaded.config)?, loaded)))
+        {
+            Ok((preview, Loaded { differences, trial, .. })) => (Preview { differences, ..preview }, trial),
+            Err(error) => return drop(reply.send(Err(error))),
+        };
+        if preview.changes.is_empty() && !preview.differences.is_empty() {
+            ONLY_SETTINGS.clone_into(&mut preview.summary);
+        }
+        let Some(trial) = trial else { return drop(reply.send(Ok(preview))) };
+        let directory = self.storage.store.directory().to_owned();
+        self.realservers.checks().runtime.spawn(async move {
+            tokio::select! {
+                tried = trial.run(&directory) => drop(reply.send(Ok(Preview { tried: Some(tried), ..preview }))),
+                () = reply.closed() => {}
+            }
+});
+    }
+
+    /// What a reload with this configuration would change in the kernel now.
     pub(super) fn preview(&mut self, config: &Config) -> Result<Preview, RequestError> {
         self.dry_run(config, false).map(|plan| plan.preview(&self.nat.rules.changes(&plan.kernel.rules)))
     }
@@ -90,22 +113,25 @@ impl Director {
         plan
     }
 
-    /// Applies a configuration to the kernel first, and to everything else only after that has succeeded. Returns which clients get other
-    /// realservers, which overrides change, and a summary.
+    /// Applies a configuration to the kernel first, and to everything else only after that has succeeded.
     pub(super) async fn replace_config(
         &mut self,
         config: Config,
         warnings: Vec<Diagnostic>,
+        differences: Vec<Difference>,
         cut: bool,
         cause: Cause,
-    ) -> Result<String, RequestError> {
+    ) -> Result<Applied, RequestError> {
         let (mut attempt, is_reload) = (1, self.reconciler.is_configured());
         let (summary, mut message, overrides, health, service_changes, routed_vips) = loop {
             let ReloadPlan { overrides, override_changes, health, service_changes, routed_vips, kernel } =
                 self.plan(&config, BTreeSet::new(), cut)?;
             let mut message = kernel.moved_clients();
+            let has_only_settings =
+                !differences.is_empty() && kernel.changes.is_empty() && kernel.later.is_empty();
             match self.reconciler.apply(kernel, cause).await {
                 Ok(summary) => {
+                    let summary = if has_only_settings { ONLY_SETTINGS.to_owned() } else { summary };
                     message.extend(override_changes.iter().map(ToString::to_string));
                     self.report_override_changes(&override_changes, cause);
                     break (summary, message, overrides, health, service_changes, routed_vips);
@@ -134,7 +160,7 @@ impl Director {
         self.loader.on_applied(&self.config);
         self.realservers.configure(&self.config, &mut self.reconciler, health, overrides, cause).await;
         self.alerts.reload(&self.config);
-        Ok(message.join("\n"))
+        Ok(Applied { differences, message: message.join("\n") })
     }
 
     /// Compares a configuration with the current state. `examined` are the services that `lvsd doctor` probes.

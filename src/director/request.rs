@@ -10,19 +10,21 @@ use tokio::sync::oneshot;
 use super::cluster::ClusterMember;
 use super::error::Reply;
 use super::loading::Job;
-use super::{CibSession, Director, OverrideCommand, Preview, RequestError};
+use super::{Applied, CibSession, Director, OverrideCommand, Preview, RequestError};
 use crate::status::Diagnosis;
 
 pub enum Request {
     /// Reads the configuration file again. `cut` ends connections instead of draining them.
     Reload {
         cut: bool,
-        reply: Reply,
+        reply: oneshot::Sender<Result<Applied, RequestError>>,
     },
     /// Returns what a reload with this configuration text would change.
     Plan {
         path: PathBuf,
         text: Vec<u8>,
+        /// Also runs the new and changed checks, including their programs.
+        try_checks: bool,
         reply: oneshot::Sender<Result<Preview, RequestError>>,
     },
     /// Runs `lvsd doctor` on this director, for one service or for all.
@@ -103,8 +105,8 @@ impl Director {
         let cluster = self.cluster.as_ref();
         match request {
             Request::Reload { cut, reply } => self.loader.load(&self.config, Job::Reload { cut, reply }),
-            Request::Plan { path, text, reply } => {
-                self.loader.load(&self.config, Job::Preview { path, text, reply })
+            Request::Plan { path, text, try_checks, reply } => {
+                self.loader.load(&self.config, Job::Preview { path, text, try_checks, reply })
             }
             Request::Examine { service, reply } => self.examine(service, reply).await,
             Request::SetOverride { command, reply } => self.set_override(command, reply),

@@ -162,7 +162,7 @@ impl Director {
         let (reply, result) = oneshot::channel();
         self.loader.load(&self.config, Job::Reload { cut, reply });
         self.finish_jobs().await;
-        result.await.unwrap()
+        result.await.unwrap().map(|applied| applied.message)
     }
 
     async fn use_lookup(&mut self, lookup: Lookup) {

@@ -1,6 +1,8 @@
 //! Runs the checks in a thread of their own.
 
 mod local_drops;
+mod programs;
+pub mod trial;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -10,11 +12,13 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use failover::BootTime;
-use healthcheck::{Check, Code, HealthChange, Monitor, Outcome, Prober};
+use healthcheck::{Code, HealthChange, Outcome, Prober};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use self::local_drops::LocalDrops;
+use self::programs::{MAX_PROGRAMS, with_state_directory};
 use super::health::{HealthTracker, Key, PathMonitors, neighbours, targets};
 use super::vip_monitors::{MonitorResults, Passes};
 use crate::config::Config;
@@ -24,8 +28,6 @@ use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, Watchdog};
 
 /// The maximum number of concurrent checks if this process may open enough files.
 const MAX_CHECKS: u64 = 16_000;
-/// The slots for monitor programs that all services share.
-const MAX_PROGRAMS: usize = 32;
 
 /// Broken forwarding paths, as pairs of VIP and realserver.
 pub type BrokenPaths = BTreeSet<(SocketAddr, SocketAddr)>;
@@ -35,6 +37,8 @@ pub struct Checks {
     pub(crate) checker: healthcheck::CheckerHandle<Key>,
     pub(crate) changes: mpsc::Receiver<Vec<HealthChange<Key>>>,
     pub(crate) local_drops: Arc<LocalDrops>,
+    /// The runtime of the thread, for trials.
+    pub(crate) runtime: Handle,
     prober: Arc<Mutex<Arc<Prober>>>,
     passes: Arc<Mutex<Passes>>,
     /// The forwarding paths to realservers that the owners of VIPs report as broken. An owner's checks detect failures that other directors
@@ -45,8 +49,7 @@ pub struct Checks {
 impl Checks {
     /// Starts the health check thread without any checks. Monitors that are programs may keep files in a subdirectory of `state_directory`.
     pub fn start(state_directory: &Path, watchdog: Watchdog) -> io::Result<Self> {
-        // systemd-tmpfiles creates this directory, because lvsd's systemd unit does not let it change the owner of files.
-        let files = state_directory.join("mon");
+        let files = state_directory.to_owned();
         let prober = Arc::new(Mutex::new(Arc::new(Prober::new(MAX_PROGRAMS))));
         let current = Arc::clone(&prober);
         let passes = Arc::<Mutex<Passes>>::default();
@@ -104,8 +107,9 @@ impl Checks {
                 tokio::time::sleep(IDLE_REPORT_INTERVAL).await;
             }
         });
+        let handle = runtime.handle().clone();
         threads::spawn("checks", move || runtime.block_on(run))?;
-        Ok(Self { checker, changes, local_drops, prober, passes, broken_at_owners })
+        Ok(Self { checker, changes, local_drops, runtime: handle, prober, passes, broken_at_owners })
     }
 
     /// A stand-in that runs no health checks, so that tests determine the results.
@@ -119,6 +123,7 @@ impl Checks {
             checker,
             changes,
             local_drops: Arc::default(),
+            runtime: Handle::current(),
             prober,
             passes: Arc::default(),
             broken_at_owners: Arc::default(),
@@ -166,15 +171,6 @@ impl Checks {
     }
 }
 
-/// Sets `MON_STATEDIR`, the directory where a monitor program may keep files, as mon does. A variable of the same name in the configuration
-/// takes precedence.
-fn with_state_directory(monitor: Arc<Monitor>, files: &Path) -> Arc<Monitor> {
-    let Check::Exec(exec) = &monitor.check else { return monitor };
-    let mut exec = exec.clone();
-    exec.environment.insert(0, ("MON_STATEDIR".to_owned(), files.display().to_string().into()));
-    Arc::new(Monitor { check: Check::Exec(exec), ..Monitor::clone(&monitor) })
-}
-
 /// The maximum number of concurrent checks. Raises `RLIMIT_NOFILE` to the hard limit, and uses at most half of it: the rest of the daemon
 /// needs files, too.
 fn max_checks() -> NonZeroUsize {
@@ -187,7 +183,7 @@ fn max_checks() -> NonZeroUsize {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use healthcheck::Health;
+    use healthcheck::{Check, Health};
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
@@ -198,7 +194,7 @@ pub(crate) mod tests {
                     monitor = { type = 'exec', command = ['/bin/true', '-p'] }";
         let config = Config::parse(Path::new("lvsd.toml"), text.as_bytes()).unwrap();
         let monitor = Arc::clone(&config.services[0].monitors[0]);
-        let monitor = with_state_directory(monitor, Path::new("/var/lib/lvsd/mon"));
+        let monitor = with_state_directory(monitor, Path::new("/var/lib/lvsd"));
         let Check::Exec(exec) = &monitor.check else { panic!("{monitor:?}") };
         let arguments = format!("arguments {:?}, hosts {:?}", exec.arguments, exec.hosts);
         let variables = exec.environment.iter().map(|(name, value)| format!("{name}={}", value.expose()));

@@ -4,6 +4,7 @@
 //! key that the operator has not reloaded yet, or fail because the program of another service is being replaced. Only a reload starts with
 //! an empty cache.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::Hash;
 use std::path::PathBuf;
@@ -32,6 +33,15 @@ pub(crate) struct Entries {
     pub(crate) libraries: Cache<String, ()>,
 }
 
+impl FileCache {
+    /// The files with secrets, certificates or keys that both configurations have read, with different contents.
+    #[must_use]
+    pub fn changed_since(&self, earlier: &Self) -> BTreeSet<PathBuf> {
+        let keys = self.0.keys.differing(&earlier.0.keys, PartialEq::ne).into_iter().map(|(path, _)| path);
+        keys.chain(self.0.contents.differing(&earlier.0.contents, |(_, new), (_, old)| new != old)).collect()
+    }
+}
+
 pub(crate) struct Cache<K, V>(Mutex<FxHashMap<K, V>>);
 
 impl<K: Eq + Hash, V: Clone> Cache<K, V> {
@@ -45,6 +55,19 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
         let value = read()?;
         entries().insert(key, value.clone());
         Ok(value)
+    }
+
+    fn differing(&self, other: &Self, differ: impl Fn(&V, &V) -> bool) -> Vec<K>
+    where
+        K: Clone,
+    {
+        // Both can be the same cache, so only one lock is held at a time.
+        let [own, other] =
+            [self, other].map(|cache| cache.0.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        own.into_iter()
+            .filter(|(key, value)| other.get(key).is_some_and(|it| differ(value, it)))
+            .map(|(key, _)| key)
+            .collect()
     }
 }
 

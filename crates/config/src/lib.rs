@@ -26,6 +26,7 @@ mod certificate;
 mod cluster;
 mod credentials;
 mod diagnostic;
+mod difference;
 mod director_monitor;
 mod discovered;
 mod event_kind;
@@ -80,6 +81,7 @@ pub use alert::{Action, After, Alert, Compare, Mail, Occasion, Webhook, WebhookF
 pub use certificate::{CertificateError, CertificateFiles};
 pub use cluster::{Cluster, Ping, TieBreak};
 pub use diagnostic::{Diagnostic, Location, Place, Severity, Span};
+pub use difference::{Change, Difference};
 pub use director_monitor::{VipMonitor, describe_monitor};
 pub use discovered::{Discovered, Preference, Server, Source};
 pub use event_kind::Kind;

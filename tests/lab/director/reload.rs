@@ -39,7 +39,8 @@ fn services_and_realservers_are_added_changed_and_removed() {
     let director = host.start_director(&web("scheduler = 'rr'", &[RS1]));
 
     let message = reload(&director, &[web("scheduler = 'wlc'", &[RS1, RS2]), dns(&[RS1])].concat());
-    assert_eq!(message, "2 realservers added, 1 service added, 1 service changed");
+    assert!(message.contains("service dns: added\n"), "{message}");
+    assert_eq!(message.lines().last(), Some("2 realservers added, 1 service added, 1 service changed"));
     assert_eq!(
         host.rules(),
         "-A -t 192.168.71.205:80 -s wlc\n\

@@ -286,7 +286,7 @@ fn connections_survive_when_a_realserver_is_added_before_others() {
     let plan = director.plan();
     assert!(String::from_utf8_lossy(&plan.stdout).ends_with(moved), "{plan:?}");
     let reload = director.lvsd(["reload"]);
-    assert_eq!(String::from_utf8_lossy(&reload.stdout), moved);
+    assert!(String::from_utf8_lossy(&reload.stdout).ends_with(moved), "{reload:?}");
     assert_eq!(String::from_utf8_lossy(&director.plan().stdout), "nothing to change\n");
     for connection in &mut connections {
         let realserver = connection.realserver.clone();

@@ -5,7 +5,7 @@ use std::{fs, io, process::Command};
 use super::network::{Node, Process};
 use super::wait::until;
 
-/// Starts an nginx that answers `NAME by nginx` on this port of every address.
+/// Starts an nginx that answers `NAME by nginx` on this port of every address, and 404 for `/helth`.
 pub(crate) fn start(node: &Node, port: u16) -> Process {
     let directory = node.directory();
     let config = directory.join("nginx.conf");
@@ -20,6 +20,7 @@ pub(crate) fn start(node: &Node, port: u16) -> Process {
             server {{
                 listen {port};
                 listen [::]:{port};
+                if ($uri = /helth) {{ return 404; }}
                 return 200 "{name} by nginx\n";
             }}
         }}

@@ -1,0 +1,113 @@
+//! Finds the checks that a new configuration adds or changes.
+
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{Hash, Hasher};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use healthcheck::{Monitor, Origin, Trust, Via};
+use ipvs::{Forward, ServiceId};
+
+use crate::config::{Config, Realserver, VirtualService};
+use crate::realservers::health::{HealthTracker, Key, PathMonitors, monitors, targets};
+
+/// One run of a monitor.
+#[derive(Clone)]
+pub(super) struct Probe {
+    pub(super) address: SocketAddr,
+    pub(super) monitor: Arc<Monitor>,
+    /// Whether silence or a refusal is a failure. Without NAT, a server that is checked through the VIP may listen only there.
+    pub(super) is_conclusive: bool,
+    /// The number of the configured monitor in [`Numbers`].
+    number: usize,
+}
+
+impl PartialEq for Probe {
+    fn eq(&self, other: &Self) -> bool {
+        (self.address, self.number) == (other.address, other.number)
+    }
+}
+
+impl Eq for Probe {}
+
+impl Hash for Probe {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.address, self.number).hash(state);
+    }
+}
+
+/// Gives equal monitors the same number. A monitor can contain the addresses of all its realservers, and is therefore compared only once.
+#[derive(Default)]
+struct Numbers {
+    /// Each entry keeps its monitor, so that no other monitor gets the same pointer.
+    by_pointer: HashMap<*const Monitor, (usize, Arc<Monitor>)>,
+    by_value: HashMap<Arc<Monitor>, usize>,
+}
+
+impl Numbers {
+    fn of(&mut self, monitor: &Arc<Monitor>) -> usize {
+        let next = self.by_value.len();
+        let add = || (*self.by_value.entry(Arc::clone(monitor)).or_insert(next), Arc::clone(monitor));
+        self.by_pointer.entry(Arc::as_ptr(monitor)).or_insert_with(add).0
+    }
+}
+
+pub(super) fn new_probes(config: &Config, active: &Config) -> BTreeMap<Key, Vec<Probe>> {
+    let files = config.files.changed_since(&active.files);
+    let has_new_authorities = |probe: &Probe| {
+        probe
+            .monitor
+            .check
+            .tls()
+            .is_some_and(|tls| matches!(&tls.trust, Trust::Authorities(file) if files.contains(file)))
+    };
+    let mut numbers = Numbers::default();
+    let [mut new, running] = [config, active].map(|config| all_probes(config, &mut numbers));
+    new.retain(|key, probes| {
+        let running = running.get(key).map_or(&[][..], Vec::as_slice);
+        probes.retain(|probe| !running.contains(probe) || has_new_authorities(probe));
+        !probes.is_empty()
+    });
+    new
+}
+
+fn all_probes(config: &Config, numbers: &mut Numbers) -> BTreeMap<Key, Vec<Probe>> {
+    let mut probes: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (key, target) in targets(config, &HealthTracker::default(), &PathMonitors::new()) {
+        let probe = |monitor: Arc<Monitor>| Probe {
+            address: monitor.address_for(target.address),
+            number: numbers.of(&monitor),
+            monitor,
+            is_conclusive: true,
+        };
+        probes.insert(key, target.monitors.into_iter().map(probe).collect());
+    }
+    for (service, realserver) in config.realservers() {
+        for monitor in monitors(service, realserver).iter().filter(|it| it.origin.via == Some(Via::Vip)) {
+            let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+            probes.entry(key).or_default().push(without_vip(
+                service,
+                realserver,
+                monitor,
+                numbers.of(monitor),
+            ));
+        }
+    }
+    probes
+}
+
+/// A check through a VIP needs an IPVS service of its own. A trial goes directly to the port at which that check would arrive.
+fn without_vip(service: &VirtualService, realserver: &Realserver, monitor: &Monitor, number: usize) -> Probe {
+    let is_nat = realserver.destination.forward == Forward::Masquerade;
+    let mut address = SocketAddr::from(realserver.endpoint);
+    if let Some(port) = monitor.port {
+        let has_port =
+            |id: &ServiceId| !matches!(id, ServiceId::Address { endpoint, .. } if endpoint.port() != port);
+        let is_translated = is_nat && address.port() != 0 && service.first_ids.iter().any(has_port);
+        if !is_translated {
+            address.set_port(port);
+        }
+    }
+    let origin = Origin { address: None, ..monitor.origin.clone() };
+    Probe { address, monitor: Arc::new(Monitor { origin, ..monitor.clone() }), is_conclusive: is_nat, number }
+}
