@@ -58,7 +58,7 @@ use server::{Limits, serve};
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use doctor::DoctorQuery;
 pub use log::LogLevelQuery;
-pub use realserver::{OverrideQuery, RealserverState, parse_duration};
+pub use realserver::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
 pub use reload::{PlanQuery, Planned, ReloadQuery, Reloaded};
 pub use status::{EventQuery, StatusApi};
 

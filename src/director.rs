@@ -26,6 +26,7 @@ mod request;
 mod routes;
 mod status;
 mod storage;
+mod usage;
 pub(crate) mod vip_programs;
 
 use std::ops::ControlFlow;
@@ -56,9 +57,10 @@ use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, REPORT_INTERVAL,
 pub use cluster::cib::CibSession;
 pub use cluster::handover_timeout;
 pub use error::RequestError;
-pub use overrides::OverrideCommand;
+pub use overrides::{Overridden, OverrideCommand};
 pub use plan::{Applied, Current, Preview, ReloadPlan, plan};
 pub use request::{MoveTarget, Request};
+pub use usage::RealserverQuery;
 
 use cluster::{ClusterMember, NextEvent};
 use loading::{ConfigLoader, Job, Step};
@@ -319,6 +321,7 @@ impl Director {
                 member.finish_renewal();
             }
             NextEvent::Override(command) => self.finish_override(*command),
+            NextEvent::UsageCall(call) => self.answer_usage_call(*call),
             NextEvent::PeerReport => {}
         }
     }

@@ -64,7 +64,7 @@ use crate::support::watchdog::{Component, Watchdog};
 use neighbour::watch::{Claim, Transmit};
 
 pub use connection_sample::{ConnectionSample, SampledConnections, client_connections};
-pub use counters::{Counters, DestinationCounters, ServiceCounters};
+pub use counters::{Counters, DestinationCounters, DestinationLoad, ServiceCounters};
 pub use error::{KernelError, error_text};
 pub use expiry::connections;
 pub use host::Host;
@@ -136,6 +136,11 @@ pub trait Kernel: Send + 'static {
 
     /// The counters of the IPVS table, when it was last read.
     fn counters(&self) -> Arc<Counters>;
+
+    /// Reads one IPVS destination now. The cached state stays, so that [`has_changed`](Self::has_changed) misses no drift.
+    fn load(&mut self, _service: ServiceId, _destination: Endpoint) -> Result<DestinationLoad, KernelError> {
+        Ok(DestinationLoad::default())
+    }
 
     /// Reads a bounded part of the IPVS connection table. The sample is empty if that fails.
     fn sample_connections(&mut self) -> ConnectionSample {

@@ -308,11 +308,13 @@ impl Reconciler {
         &self.paths.examined
     }
 
-    /// Counts the connections of a realserver.
-    pub fn connections(&self, service: &VirtualService, realserver: Endpoint) -> Result<u32, KernelError> {
-        let observed = self.kernel.lock().refresh(&service.ids)?;
-        let connections = service.destinations(realserver).filter_map(|it| observed.connections.get(&it));
-        Ok(connections.fold(0, |sum, count| sum.saturating_add(*count)))
+    /// Reads the weight and the connections of an IPVS destination from the kernel.
+    pub fn load(
+        &self,
+        service: ServiceId,
+        destination: Endpoint,
+    ) -> Result<kernel::DestinationLoad, KernelError> {
+        self.kernel.lock().load(service, destination)
     }
 
     /// Saves whether this director, which has no cluster, is in standby.

@@ -7,6 +7,7 @@
 //! - `findings` has the tests of `lvsd doctor` that send no packets.
 //! - `handshakes` watches whether the clients of TCP services get connected.
 //! - `summary` is the part of the status that directors exchange.
+//! - `usage` is not part of the status: the figures of one realserver, read on demand for `lvsd realserver --wait`.
 //! - `text`, `page` and `metrics` render the status for terminals, browsers and Prometheus. The first two share `explain` and `wording`.
 //! - `history` keeps seven days of the values listed in `charts`.
 //!
@@ -30,6 +31,7 @@ mod routed_vip;
 pub(crate) mod sample;
 pub mod summary;
 pub mod text;
+pub mod usage;
 pub mod wording;
 
 use std::collections::BTreeMap;

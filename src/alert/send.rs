@@ -14,7 +14,7 @@ use super::configured::Configured;
 use super::queue::{Delivery, Envelope, Queue};
 use super::relay::{self, Request};
 use super::{callee, trial};
-use crate::cluster::peers::Calls;
+use crate::cluster::peers::{Calls, Topic};
 use crate::config::Config;
 use crate::support::events::{Events, Kind};
 use crate::support::threads;
@@ -42,7 +42,7 @@ impl Sender {
         let (deliveries, inbox) = mpsc::unbounded_channel();
         let (configured, current) = watch::channel(Arc::default());
         let runtime = threads::runtime()?;
-        runtime.spawn(callee::serve(calls.incoming(), current.clone(), events.clone()));
+        runtime.spawn(callee::serve(calls.incoming(Topic::Alert), current.clone(), events.clone()));
         let transport = Arc::new(Transport { node: node.to_owned(), events, calls, configured: current });
         let handle = runtime.handle().clone();
         threads::spawn_runtime("alerts", runtime, transport.run(inbox))?;
@@ -138,7 +138,7 @@ impl Transport {
         let request = Request::new(&self.node, recipient, message, configured, &pseudonyms);
         let Ok(request) = serde_json::to_vec(&request) else { return Err(failure) };
         for peer in self.calls.peers() {
-            let answer = self.calls.call(&peer, &request, CALL_TIMEOUT).await;
+            let answer = self.calls.call(&peer, Topic::Alert, &request, CALL_TIMEOUT).await;
             match answer.and_then(|answer| serde_json::from_slice(&answer).ok()) {
                 Some(Ok(())) if message.is_repetition => return Ok(()),
                 Some(Ok(())) => {

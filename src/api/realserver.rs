@@ -1,4 +1,4 @@
-//! The route of `lvsd realserver`.
+//! The routes of `lvsd realserver`.
 
 use std::time::Duration;
 
@@ -6,16 +6,17 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::http::header::FROM;
-use axum::routing::post;
+use axum::routing::{get, post};
 use ipvs::Weight;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::openapi::ApiRouter;
-use super::{Control, Failure, Reply, refused};
+use super::{Control, Failure, refused};
 use crate::config;
-use crate::director::{OverrideCommand, Request};
+use crate::director::{Overridden, OverrideCommand, RealserverQuery, Request};
 use crate::realservers::overrides::Action;
+use crate::status::usage::Usage;
 
 const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
 /// The maximum length of a login name in utmp(5).
@@ -41,6 +42,18 @@ pub struct OverrideQuery {
     /// Apply the override only on this director, not in the whole cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local: bool,
+    /// Refuse the `override` unless this many other realservers serve in each service of the realserver.
+    pub keep: Option<usize>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OverrideReply {
+    pub done: bool,
+    /// What the command did, or why it failed.
+    pub message: String,
+    /// A sentence for each service that the command has left without a realserver.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -53,7 +66,20 @@ pub enum RealserverState {
 pub(super) fn router() -> ApiRouter<Control> {
     let summary =
         "Drains, disables or enables a realserver, or sets its weight. The header `From` names the user";
-    ApiRouter::new().post::<OverrideQuery, Reply>("/v1/realserver", summary, post(set_override))
+    ApiRouter::new()
+        .post::<OverrideQuery, OverrideReply>("/v1/realserver", summary, post(set_override))
+        .get::<RealserverQuery, Usage>(
+        "/v1/realserver/usage",
+        "Reads the open connections and the state of a realserver on the directors that forward",
+        get(usage),
+    )
+}
+
+async fn usage(
+    State(control): State<Control>,
+    Query(query): Query<RealserverQuery>,
+) -> Result<Json<Usage>, Failure> {
+    control.request(|reply| Request::ReadUsage { query, reply }).await.map(Json)
 }
 
 /// Parses the duration of an operator's override of a realserver.
@@ -69,16 +95,20 @@ async fn set_override(
     State(control): State<Control>,
     Query(query): Query<OverrideQuery>,
     headers: HeaderMap,
-) -> Result<Json<Reply>, Failure> {
+) -> Result<Json<OverrideReply>, Failure> {
     let user = headers.get(FROM).and_then(|user| user.to_str().ok());
     let user = user.map(|user| user.chars().filter(char::is_ascii_graphic).take(MAX_USER).collect());
     let command = command(query, user).map_err(refused)?;
-    let message = control.request(|reply| Request::SetOverride { command, reply }).await?;
-    Ok(Json(Reply { done: true, message }))
+    let Overridden { message, warnings } =
+        control.request(|reply| Request::SetOverride { command, reply }).await?;
+    Ok(Json(OverrideReply { done: true, message, warnings }))
 }
 
 fn command(query: OverrideQuery, user: Option<String>) -> Result<OverrideCommand, String> {
-    let OverrideQuery { service, realserver, state, weight, duration, local } = query;
+    let OverrideQuery { service, realserver, state, weight, duration, local, keep } = query;
+    if keep.is_some() && state.is_none() {
+        return Err("`keep` needs `override`".to_owned());
+    }
     let action = match (state, weight) {
         (Some(_), Some(_)) => {
             return Err("`override` and `weight` exclude each other; send two requests".to_owned());
@@ -90,5 +120,5 @@ fn command(query: OverrideQuery, user: Option<String>) -> Result<OverrideCommand
         (None, None) => Action::Enable,
     };
     let duration = duration.as_deref().map(parse_duration).transpose()?;
-    Ok(OverrideCommand { service, realserver, action, duration, user, is_local: local })
+    Ok(OverrideCommand { service, realserver, action, duration, user, is_local: local, keep })
 }

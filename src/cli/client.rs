@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use healthcheck::tls;
 use reqwest::header::{ACCEPT, FROM};
-use reqwest::{Client, Method, RequestBuilder, Response};
+use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use rustls::RootCertStore;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -21,6 +21,11 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// The error for an unparsable response. It suggests a restart, because the old daemon keeps running after an upgrade.
 const INVALID_ANSWER: &str =
     "cannot read the answer of the daemon; if it is of another version, run `systemctl restart lvsd`";
+
+/// The daemon cannot answer at the moment.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unavailable(String);
 
 pub(super) struct Daemon {
     client: Client,
@@ -42,12 +47,16 @@ impl Daemon {
         query: &impl Serialize,
     ) -> anyhow::Result<T> {
         let response = self.send(self.request(Method::GET, path, query)).await?;
-        let is_success = response.status().is_success();
+        let status = response.status();
         let answer = response.bytes().await.context("the answer of the daemon is incomplete")?;
-        if is_success {
+        if status.is_success() {
             return serde_json::from_slice(&answer).context(INVALID_ANSWER);
         }
-        bail!(serde_json::from_slice::<Reply>(&answer).context(INVALID_ANSWER)?.message)
+        let Reply { message, .. } = serde_json::from_slice(&answer).context(INVALID_ANSWER)?;
+        if status == StatusCode::SERVICE_UNAVAILABLE {
+            bail!(Unavailable(message))
+        }
+        bail!(message)
     }
 
     /// Returns the body of the daemon's HTTP response, whatever its status code.
@@ -77,12 +86,12 @@ impl Daemon {
     }
 
     /// Sends a command without a body, naming `user` in the `From` header for the daemon to record.
-    pub(super) async fn post_as(
+    pub(super) async fn post_as<T: DeserializeOwned>(
         &self,
         user: &str,
         path: &str,
         query: &impl Serialize,
-    ) -> anyhow::Result<Reply> {
+    ) -> anyhow::Result<T> {
         let response = self.send(self.request(Method::POST, path, query).header(FROM, user)).await?;
         response.json().await.context(INVALID_ANSWER)
     }
@@ -136,6 +145,11 @@ pub(super) async fn within<T>(
 /// Whether the request failed because no daemon listens on the socket.
 pub(super) fn is_absent(error: &anyhow::Error) -> bool {
     has_cause(error, &[io::ErrorKind::NotFound, io::ErrorKind::ConnectionRefused])
+}
+
+/// Whether the request failed on its way, for example because the daemon restarts.
+pub(super) fn is_interrupted(error: &anyhow::Error) -> bool {
+    error.is::<reqwest::Error>() || error.is::<Unavailable>()
 }
 
 fn has_cause(error: &anyhow::Error, kinds: &[io::ErrorKind]) -> bool {

@@ -1,30 +1,56 @@
 //! `lvsd realserver`.
 
 mod setup;
+mod wait;
 
 use std::env;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use nix::unistd::{Uid, User};
 
-use super::client::converse;
-use super::operator::print;
-use crate::api::{OverrideQuery, RealserverState, parse_duration};
+use super::client::{Daemon, converse};
+use super::names;
+use super::output::print_json;
+use crate::api::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
+use crate::director::RealserverQuery;
+use crate::support::format::printable;
+use wait::{Goal, Wait};
 
 #[derive(Subcommand)]
 pub(super) enum Command {
     /// Send no new connections to a realserver; existing ones continue.
+    ///
+    /// Exit status: 0 done, 1 refused, 2 drained, but still in use at the timeout.
     #[command(allow_missing_positional = true)]
-    Drain(Limited),
+    Drain {
+        #[command(flatten)]
+        removal: Removal,
+        /// Wait until the directors that forward have no open connection to it.
+        #[arg(long, conflicts_with = "local")]
+        wait: bool,
+        #[command(flatten)]
+        patience: Patience,
+    },
     /// Take a realserver out of service at once; its connections end.
     #[command(allow_missing_positional = true)]
-    Disable(Limited),
+    Disable(Removal),
     /// End all overrides of a realserver: the file and the checks decide again.
+    ///
+    /// Exit status: 0 done, 1 refused, 2 enabled, but not serving at the timeout.
     #[command(allow_missing_positional = true)]
-    Enable(Realserver),
+    Enable {
+        #[command(flatten)]
+        realserver: Realserver,
+        /// Wait until it has passed a new check and serves, on the directors that forward.
+        #[arg(long, conflicts_with = "local")]
+        wait: bool,
+        #[command(flatten)]
+        patience: Patience,
+    },
     /// Give a realserver another weight than the file does.
     #[command(override_usage = "lvsd realserver weight [OPTIONS] [SERVICE] <REALSERVER> <WEIGHT>")]
     Weight {
@@ -32,7 +58,7 @@ pub(super) enum Command {
         #[arg(num_args = 2..=3, required = true, value_name = "ARGUMENT")]
         words: Vec<String>,
         #[command(flatten)]
-        scope: Scope,
+        common: Common,
         #[command(flatten)]
         limit: Limit,
     },
@@ -47,26 +73,39 @@ pub(super) enum Command {
 pub(super) struct Realserver {
     /// The name of the service; by default all services.
     service: Option<String>,
-    /// The name of the realserver, as in `lvsd status`. Without a service, also its address.
+    /// The name of the realserver, as in `lvsd status`, or SERVICE/REALSERVER. Without a service, also its address.
     #[arg(value_name = "REALSERVER")]
     name: String,
     #[command(flatten)]
-    scope: Scope,
+    common: Common,
 }
 
 #[derive(Args)]
-pub(super) struct Limited {
+pub(super) struct Removal {
     #[command(flatten)]
     realserver: Realserver,
     #[command(flatten)]
     limit: Limit,
+    /// Refuse unless N other realservers serve in each of its services.
+    #[arg(long, value_name = "N")]
+    keep: Option<usize>,
 }
 
 #[derive(Args)]
-pub(super) struct Scope {
+pub(super) struct Patience {
+    /// Stop waiting after this time, for example 5m; by default never. The command stays in force.
+    #[arg(long, value_name = "TIME", requires = "wait", value_parser = parse_duration)]
+    timeout: Option<Duration>,
+}
+
+#[derive(Args)]
+pub(super) struct Common {
     /// Only on this director.
     #[arg(long)]
     local: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Args)]
@@ -77,27 +116,107 @@ pub(super) struct Limit {
 }
 
 pub(super) fn run(socket: &Path, command: Command) -> anyhow::Result<ExitCode> {
-    let (Limited { realserver, limit }, state, weight) = match command {
-        Command::Setup(options) => return setup::setup(&options),
-        Command::Drain(limited) => (limited, Some(RealserverState::Drain), None),
-        Command::Disable(limited) => (limited, Some(RealserverState::Disable), None),
-        Command::Enable(realserver) => (Limited { realserver, limit: Limit { duration: None } }, None, None),
-        Command::Weight { mut words, scope, limit } => {
+    let (action, wait) = match command {
+        Command::Setup(options) => return setup::setup(&options.with_plain_names()?),
+        Command::Drain { removal, wait, patience: Patience { timeout } } => {
+            (removal.action(RealserverState::Drain)?, wait.then_some(Wait { goal: Goal::Unused, timeout }))
+        }
+        Command::Disable(removal) => (removal.action(RealserverState::Disable)?, None),
+        Command::Enable { realserver, wait, patience: Patience { timeout } } => {
+            (realserver.action()?, wait.then_some(Wait { goal: Goal::Serving, timeout }))
+        }
+        Command::Weight { mut words, common, limit } => {
             let (weight, name) = (words.pop().unwrap_or_default(), words.pop().unwrap_or_default());
             let number = weight.parse().ok();
             let weight = number.with_context(|| {
                 format!("{weight:?} is not a weight; end the command with a number, such as 10")
             })?;
+            let Action { query, json } = Realserver { service: words.pop(), name, common }.action()?;
             (
-                Limited { realserver: Realserver { service: words.pop(), name, scope }, limit },
+                Action {
+                    query: OverrideQuery { weight: Some(weight), duration: limit.duration, ..query },
+                    json,
+                },
                 None,
-                Some(weight),
             )
         }
     };
-    let Realserver { service, name, scope: Scope { local } } = realserver;
-    let query = OverrideQuery { service, realserver: name, state, weight, duration: limit.duration, local };
-    Ok(print(&converse(socket, async |daemon| daemon.post_as(&user(), "/v1/realserver", &query).await)?))
+    converse(socket, async |daemon| action.run(daemon, wait).await)
+}
+
+impl Realserver {
+    /// The action that ends all overrides.
+    fn action(self) -> anyhow::Result<Action> {
+        let RealserverQuery { service, realserver } = names::realserver(self.service, self.name)?;
+        let Common { local, json } = self.common;
+        let query = OverrideQuery {
+            service,
+            realserver,
+            state: None,
+            weight: None,
+            duration: None,
+            local,
+            keep: None,
+        };
+        Ok(Action { query, json })
+    }
+}
+
+impl Removal {
+    fn action(self, state: RealserverState) -> anyhow::Result<Action> {
+        let Action { query, json } = self.realserver.action()?;
+        Ok(Action {
+            query: OverrideQuery {
+                state: Some(state),
+                duration: self.limit.duration,
+                keep: self.keep,
+                ..query
+            },
+            json,
+        })
+    }
+}
+
+/// A request to the daemon, and the format of its result.
+struct Action {
+    query: OverrideQuery,
+    json: bool,
+}
+
+impl Action {
+    async fn run(self, daemon: &Daemon, wait: Option<Wait>) -> anyhow::Result<ExitCode> {
+        let Self { query, json } = self;
+        let target = RealserverQuery { service: query.service.clone(), realserver: query.realserver.clone() };
+        if wait.is_some() {
+            wait::check_support(daemon, &target).await?;
+        }
+        let OverrideReply { done, message, warnings } =
+            daemon.post_as(&user(), "/v1/realserver", &query).await?;
+        match (json, done) {
+            (true, _) => {}
+            (false, true) => println!("{message}"),
+            (false, false) => eprintln!("{message}"),
+        }
+        for warning in &warnings {
+            eprintln!("warning: {warning}");
+        }
+        let waited = match wait {
+            Some(wait) if done => Some(wait.run(daemon, &target).await?),
+            _ => None,
+        };
+        if json {
+            print_json(
+                &serde_json::json!({ "done": done, "message": message, "warnings": warnings, "wait": waited }),
+            )?;
+        } else if let Some(waited) = &waited {
+            println!("{}", printable(&waited.message));
+        }
+        Ok(match waited {
+            Some(waited) if !waited.done => ExitCode::from(2),
+            _ if done => ExitCode::SUCCESS,
+            _ => ExitCode::FAILURE,
+        })
+    }
 }
 
 /// The name of the invoking user (`SUDO_USER` under sudo), or else the numeric uid.

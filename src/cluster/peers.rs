@@ -5,7 +5,7 @@
 //!
 //! - `Subscribe` requests the director's IPVS connections (see `cluster::sync`).
 //! - `SubscribeSummaries` requests summaries of its status, and then also its `PeerReport` (see `Summaries`).
-//! - `Call` starts one request with one response, which is how alerts are relayed (see `Calls`).
+//! - `Call` and `UsageCall` start one request with one response: an alert to relay, or a question about a realserver (see `Calls`).
 
 pub(super) mod calls;
 pub(super) mod listener;
@@ -24,7 +24,7 @@ use failover::{NodeId, VipId};
 
 use crate::kernel::error_text;
 
-pub use calls::{Call, Calls, Pseudonyms};
+pub use calls::{Call, Calls, Pseudonyms, Topic};
 pub use report::PeerReport;
 pub use summaries::Summaries;
 

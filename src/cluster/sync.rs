@@ -44,7 +44,7 @@ use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::peers::message::Message;
-use super::peers::{Calls, PeerError, Settings, Summaries, listener};
+use super::peers::{Calls, PeerError, Settings, Summaries, Topic, listener};
 use crate::config::Marks;
 use crate::kernel::Destinations;
 use crate::kernel::lease_filter::Lease;
@@ -345,8 +345,8 @@ impl Worker {
                 } else if first == Message::SubscribeSummaries {
                     let Err(error) = summaries.send(reader, writer).await;
                     tracing::debug!(%error, %peer, "a director receives no more summaries");
-                } else if first == Message::Call {
-                    if let Err(error) = calls.answer(peer, reader, writer).await {
+                } else if let Some(topic) = Topic::of(&first) {
+                    if let Err(error) = calls.answer(peer, topic, reader, writer).await {
                         tracing::debug!(%error, %peer, "a director gets no answer to its call");
                     }
                 } else {

@@ -14,14 +14,14 @@ use std::time::Duration;
 use failover::core::{LocalStatus, NodeView, Notice, Shutdown};
 use failover::{NodeId, NotReady, Role, VipFault, VipId};
 use jiff::Timestamp;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::{Cause, MoveTarget, RequestError};
 use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
-use crate::cluster::peers::PeerReport;
+use crate::cluster::peers::{Call, PeerReport, Topic};
 use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, now};
 use crate::config::{Config, Vip};
 use crate::kernel::mac_text;
@@ -69,6 +69,7 @@ pub(super) struct ClusterMember {
     /// The cluster state on which the last decisions about routed VIPs and VIP programs were based.
     pub(super) routes: ClusterRoutes,
     pub(super) peer_reports: watch::Receiver<BTreeMap<NodeId, PeerReport>>,
+    usage_calls: mpsc::Receiver<Call>,
     events: Events,
 }
 
@@ -81,16 +82,19 @@ pub(super) enum NextEvent {
     PeerReport,
     /// The attempt to store a realserver override in the CIB has succeeded or failed.
     Override(Box<SharedCommand>),
+    /// Another director asks how this one uses a realserver.
+    UsageCall(Box<Call>),
 }
 
 /// Waits for the next cluster event, forever if there is no cluster. Returns `None` if the cluster thread has ended.
 pub(super) async fn next_event(member: &mut Option<ClusterMember>) -> Option<NextEvent> {
-    let Some(ClusterMember { handle, recovery, overrides, peer_reports, .. }) = member else {
+    let Some(ClusterMember { handle, recovery, overrides, peer_reports, usage_calls, .. }) = member else {
         return std::future::pending().await;
     };
     tokio::select! {
         event = handle.events.recv() => event.map(NextEvent::Cluster),
         Ok(()) = peer_reports.changed() => Some(NextEvent::PeerReport),
+        Some(call) = usage_calls.recv() => Some(NextEvent::UsageCall(Box::new(call))),
         () = recovery.renewed() => Some(NextEvent::ChecksRenewed),
         Some(Ok(command)) = overrides.commands.join_next() => Some(NextEvent::Override(Box::new(command))),
     }
@@ -137,6 +141,7 @@ impl ClusterMember {
         Self {
             me: handle.names.node_named(node),
             peer_reports: handle.sync.summaries.reports(),
+            usage_calls: handle.sync.calls.incoming(Topic::Usage),
             handle,
             node: node.to_owned(),
             deadtime: Duration::ZERO,

@@ -1,19 +1,21 @@
 //! Why a request to the director fails.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
 use crate::cluster::{EditError, SettingsError};
-use crate::config::{Report, Source};
+use crate::config::{Config, Report, Source};
 use crate::kernel::KernelError;
+use crate::realservers::minimum::TooFew;
 use crate::reconcile::state::StoreError;
 use crate::reconcile::{ApplyError, ReleaseError};
 use crate::support::object::Object;
 
-/// The channel that answers an operator's request with a sentence about the result, or an error.
-pub(super) type Reply = oneshot::Sender<Result<String, RequestError>>;
+/// The channel that answers an operator's request with an error or the result, which is usually a sentence.
+pub(super) type Reply<T = String> = oneshot::Sender<Result<T, RequestError>>;
 
 /// Why a request to the director failed. It has changed nothing, except for [`Pending`](Self::Pending) and a failed `lvsd release`.
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +67,7 @@ pub enum RequestError {
     )]
     Foreign(Vec<String>),
     /// The configuration has no object of this name.
-    #[error("there is no {what} {name:?}; the {what}s are {}", .present.join(", "))]
+    #[error("there is no {what} {name:?}; {}", known(what, .present))]
     Unknown { what: &'static str, name: String, present: Vec<String> },
     #[error(
         "the file uses snat, masquerade, source_nat, ftp, marks for several ports, conntrack, notrack, keep_source or via = \"vip\", but there is no program nft on \
@@ -77,6 +79,15 @@ pub enum RequestError {
          `lvsd realserver enable`, or leave out the service: then one override is for all services of a realserver"
     )]
     TooManyOverrides,
+    #[error(transparent)]
+    TooFew(#[from] TooFew),
+    /// The cluster cannot order a command with `--keep` among those on other directors.
+    #[error(
+        "--keep needs the agreement of the cluster, but {0}. `lvsd status` shows the nodes; repeat the command when they are in order"
+    )]
+    NoAgreement(String),
+    #[error("this node is a witness, which knows no services and realservers; run the command on a director")]
+    Witness,
     #[error("no examination: {0}; try again")]
     Examination(&'static str),
     /// Not every recipient has got the test alert.
@@ -84,7 +95,32 @@ pub enum RequestError {
     AlertTest(String),
 }
 
+fn known(what: &str, names: &[String]) -> String {
+    if names.is_empty() {
+        format!("there are no {what}s")
+    } else {
+        format!("the {what}s are {}", names.join(", "))
+    }
+}
+
 impl RequestError {
+    /// The error for names that select no realserver.
+    pub(super) fn unknown_realserver(config: &Config, service: Option<&str>, realserver: String) -> Self {
+        if config.is_witness {
+            return Self::Witness;
+        }
+        let names = || config.services.iter().map(|known| known.name.to_string());
+        if let Some(name) = service.filter(|name| names().all(|known| known != *name)) {
+            return Self::Unknown { what: "service", name: name.to_owned(), present: names().collect() };
+        }
+        let members =
+            config.realservers().filter(|(it, _)| service.is_none_or(|name| name == it.name.as_str()));
+        let mut seen = BTreeSet::new();
+        let present =
+            members.filter(|(_, it)| seen.insert(&it.name)).map(|(_, it)| it.name.to_string()).collect();
+        Self::Unknown { what: "realserver", name: realserver, present }
+    }
+
     /// The error message for the operator who made the request. Unlike the other forms, it has excerpts of the configuration file.
     #[must_use]
     pub fn for_caller(&self) -> String {

@@ -6,11 +6,15 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use healthcheck::Reason;
+
 use super::cluster::ClusterMember;
 use super::cluster::overrides::{Accepted, Confirmation, SharedCommand, Unshared};
 use super::error::Reply;
 use super::{Director, RequestError};
-use crate::config::Config;
+use crate::config::{Config, VirtualService};
+use crate::realservers::ServiceState;
+use crate::realservers::minimum::Minimum;
 use crate::realservers::overrides::bindings::Change;
 use crate::realservers::overrides::{Action, Override, Overrides};
 use crate::reconcile::Reconciler;
@@ -29,16 +33,29 @@ pub struct OverrideCommand {
     pub user: Option<String>,
     /// Whether the realserver override is only for this director.
     pub is_local: bool,
+    /// How many other realservers must serve in each service of the realserver.
+    pub keep: Option<usize>,
+}
+
+/// The result of an [`OverrideCommand`].
+#[derive(Debug)]
+pub struct Overridden {
+    pub message: String,
+    /// A sentence for each service that the command has left without a realserver.
+    pub warnings: Vec<String>,
 }
 
 impl Director {
-    pub(super) fn set_override(&mut self, command: OverrideCommand, reply: Reply) {
+    pub(super) fn set_override(&mut self, command: OverrideCommand, reply: Reply<Overridden>) {
+        let keep = command.keep;
         let (new, effect) =
             match self.realservers.check_override(&self.config, &self.reconciler, &self.node, command) {
                 Ok(checked) => checked,
                 Err(refusal) => return drop(reply.send(Err(refusal))),
             };
-        let accepted = Accepted { new, effect, reply };
+        let (health, local) = (self.realservers.health(), &self.reconciler.state().overrides);
+        let minimum = keep.map(|count| Minimum::new(count, &new, &self.config, health, local.clone()));
+        let accepted = Accepted { new, effect, minimum, reply };
         let level = self.reconciler.state().cluster_format_level;
         let outcome = match &mut self.cluster {
             _ if accepted.new.is_local => Unshared::Unwanted,
@@ -48,16 +65,23 @@ impl Director {
                 None => return member.share(accepted, &self.config),
             },
         };
-        self.finish_override(SharedCommand { accepted, result: Err(outcome) });
+        let too_few =
+            accepted.minimum.as_ref().and_then(|it| it.check(&shared_overrides(self.cluster.as_ref())).err());
+        self.finish_override(SharedCommand {
+            accepted,
+            result: Err(too_few.map_or(outcome, Unshared::TooFew)),
+        });
     }
 
     /// Answers an operator's realserver override command. An override that the cluster has not stored applies only to this director.
     pub(super) fn finish_override(&mut self, SharedCommand { accepted, result }: SharedCommand) {
-        let Accepted { new, effect, reply } = accepted;
+        let Accepted { new, effect, minimum, reply } = accepted;
         let scope = match &result {
             Ok(confirmation) => scope(confirmation),
-            Err(Unshared::Full) => return drop(reply.send(Err(RequestError::TooManyOverrides))),
             Err(why) => {
+                if let Some(refusal) = why.refusal(minimum.is_some()) {
+                    return drop(reply.send(Err(refusal)));
+                }
                 set_locally(&self.config, &mut self.reconciler, &new);
                 why.to_string()
             }
@@ -68,13 +92,46 @@ impl Director {
         let message = format!("{object}: {what}");
         self.events.record(Kind::OperatorCommand, object.clone(), what, Cause::Operator);
         self.update_overrides(true);
+        let warnings = self.outage_warnings(&new);
         match result {
-            Ok(confirmation) if confirmation.late.is_empty() => drop(reply.send(Ok(message))),
+            Ok(confirmation) if confirmation.late.is_empty() => {
+                drop(reply.send(Ok(Overridden { message, warnings })))
+            }
             Ok(_) | Err(Unshared::Unchanged(_)) => {
                 drop(reply.send(Err(RequestError::Pending { object: object.into(), why: scope })))
             }
-            Err(_) => self.storage.reply_when_saved(reply, message),
+            Err(_) => {
+                let message = self.storage.when_saved(message);
+                tokio::spawn(
+                    async move { drop(reply.send(Ok(Overridden { message: message.await, warnings }))) },
+                );
+            }
         }
+    }
+
+    /// Warns about the services that have no realserver now that `new` is in force.
+    fn outage_warnings(&self, new: &Override) -> Vec<String> {
+        if matches!(new.action, Action::Enable | Action::Weight(1..)) {
+            return Vec::new();
+        }
+        let health = self.realservers.health();
+        let warning = |service: &VirtualService| {
+            let mut members = health.decisions().get(&service.name)?.members.values();
+            let has_healthy = members.any(|it| matches!(it.reason, Reason::Passing | Reason::SlowStart));
+            let effect = match health.service(&service.name)?.state {
+                ServiceState::Down => "are refused",
+                ServiceState::Fallback => "get the fallback",
+                ServiceState::Panic if !has_healthy => "get those that fail their checks",
+                _ => return None,
+            };
+            let name = &service.name;
+            Some(format!(
+                "service {name} has no working realserver left, so new clients {effect}; `lvsd realserver enable` undoes the command"
+            ))
+        };
+        let is_affected =
+            |service: &&VirtualService| service.realservers.iter().any(|it| new.applies_to(service, it));
+        self.config.services.iter().filter(is_affected).filter_map(warning).collect()
     }
 
     /// Records an event for each override that a new configuration has carried over or ended. The status shows those that have ended.

@@ -10,8 +10,11 @@ use tokio::sync::oneshot;
 use super::cluster::ClusterMember;
 use super::error::Reply;
 use super::loading::Job;
-use super::{Applied, CibSession, Director, OverrideCommand, Preview, RequestError};
+use super::{
+    Applied, CibSession, Director, Overridden, OverrideCommand, Preview, RealserverQuery, RequestError,
+};
 use crate::status::Diagnosis;
+use crate::status::usage::Usage;
 
 pub enum Request {
     /// Reads the configuration file again. `cut` ends connections instead of draining them.
@@ -34,7 +37,12 @@ pub enum Request {
     },
     SetOverride {
         command: OverrideCommand,
-        reply: Reply,
+        reply: Reply<Overridden>,
+    },
+    /// Asks the directors that forward how they use a realserver now.
+    ReadUsage {
+        query: RealserverQuery,
+        reply: Reply<Usage>,
     },
     /// Puts a node into standby, or back online. `None` is this node.
     SetStandby {
@@ -110,6 +118,7 @@ impl Director {
             }
             Request::Examine { service, reply } => self.examine(service, reply).await,
             Request::SetOverride { command, reply } => self.set_override(command, reply),
+            Request::ReadUsage { query, reply } => self.read_usage(&query, reply),
             Request::SetStandby { node, standby, reply }
                 if cluster.is_none()
                     && node.as_ref().is_none_or(|node| node.eq_ignore_ascii_case(&self.node)) =>

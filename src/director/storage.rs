@@ -34,13 +34,18 @@ impl Storage {
 
     /// Answers an operator's command that has already taken effect, as soon as saving the state file has succeeded or failed.
     pub(super) fn reply_when_saved(&self, reply: Reply, message: String) {
+        let message = self.when_saved(message);
+        tokio::spawn(async move { drop(reply.send(Ok(message.await))) });
+    }
+
+    /// Waits for the state file, and returns `message`, with a remark if saving has failed.
+    pub(super) fn when_saved(&self, message: String) -> impl Future<Output = String> + use<> {
         let flushed = self.store.flushed(COMMAND_TIMEOUT);
-        tokio::spawn(async move {
-            let message = match flushed.await {
+        async move {
+            match flushed.await {
                 Ok(()) => message,
                 Err(error) => format!("{message}; NOT saved yet, so a reboot would undo it: {error}"),
-            };
-            drop(reply.send(Ok(message)));
-        });
+            }
+        }
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use ipvs::{Endpoint, ServiceId, ServiceListing, Statistics};
+use ipvs::{DestinationListing, Endpoint, ServiceId, ServiceListing, Statistics};
 
+use super::host::read_sysctl;
 use super::overload::Overload;
 
 pub type Counters = BTreeMap<ServiceId, ServiceCounters>;
@@ -23,6 +24,35 @@ pub struct DestinationCounters {
     pub inactive: u32,
     pub total: u64,
     pub overload: Overload,
+}
+
+/// The weight and the connections of an IPVS destination, from one answer of the kernel. All are 0 if the table lacks the destination.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DestinationLoad {
+    pub weight: u32,
+    pub active: u32,
+    pub inactive: u32,
+    /// The persistence templates that send clients to the destination even if its weight is 0.
+    pub templates: u32,
+}
+
+impl DestinationLoad {
+    pub(super) fn new(listing: &DestinationListing) -> Self {
+        let ignores_templates =
+            listing.persistent > 0 && read_sysctl("ipv4/vs/expire_quiescent_template") > Some(0);
+        Self {
+            weight: listing.destination.weight.get(),
+            active: listing.active,
+            inactive: listing.inactive,
+            templates: if ignores_templates { 0 } else { listing.persistent },
+        }
+    }
+
+    /// The number of open connections. The kernel counts UDP flows as inactive, together with closed TCP connections.
+    #[must_use]
+    pub fn open(self, has_udp: bool) -> u32 {
+        self.active.saturating_add(if has_udp { self.inactive } else { 0 })
+    }
 }
 
 impl ServiceCounters {

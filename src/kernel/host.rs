@@ -39,7 +39,7 @@ impl Host {
         let names = interfaces.iter().map(|interface| interface.as_str()).chain(["all"]);
         let of_interfaces = names.flat_map(|name| OF_INTERFACES.map(|it| format!("ipv4/conf/{name}/{it}")));
         let sysctls = of_interfaces.chain(SYSCTLS.map(str::to_owned)).filter_map(|name| {
-            let value = fs::read_to_string(format!("/proc/sys/net/{name}")).ok()?.trim().parse().ok()?;
+            let value = read_sysctl(&name)?;
             Some((name, value))
         });
         let interfaces = interfaces.iter().copied().cloned().collect();
@@ -65,6 +65,11 @@ impl Host {
             .filter_map(|it| self.sysctl(&format!("ipv4/conf/{it}/{name}")))
             .max()
     }
+}
+
+/// Reads the numeric sysctl whose path below `/proc/sys/net` is `name`.
+pub(super) fn read_sysctl(name: &str) -> Option<u32> {
+    fs::read_to_string(format!("/proc/sys/net/{name}")).ok()?.trim().parse().ok()
 }
 
 /// How many packets `rp_filter` has dropped since the start of this machine.

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use failover::packet::{PacketError, PacketSocket};
-use ipvs::{Connection, Op, ServiceId, Timeouts};
+use ipvs::{Connection, Endpoint, Op, ServiceId, Timeouts};
 
 use super::address::Addresses;
 use super::connection_sample::{self, ConnectionSample};
@@ -22,7 +22,9 @@ use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
-use super::{Applied, Counters, Destinations, Failure, Kernel, KernelError, ServiceCounters};
+use super::{
+    Applied, Counters, DestinationLoad, Destinations, Failure, Kernel, KernelError, ServiceCounters,
+};
 use crate::config::Interface;
 
 /// An audit reads the whole IPVS table although no change was detected. Audits take at most 1/200 of the time.
@@ -430,6 +432,12 @@ impl Kernel for Linux {
 
     fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
+    }
+
+    fn load(&mut self, service: ServiceId, destination: Endpoint) -> Result<DestinationLoad, KernelError> {
+        let listing = self.ipvs.list_service(service).map_err(KernelError::new)?;
+        let mut destinations = listing.iter().flat_map(|it| &it.destinations);
+        Ok(destinations.find(|it| it.endpoint == destination).map(DestinationLoad::new).unwrap_or_default())
     }
 
     fn sample_connections(&mut self) -> ConnectionSample {

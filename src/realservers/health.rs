@@ -104,6 +104,8 @@ pub struct HealthTracker {
     draining: BTreeMap<Name, BTreeSet<Endpoint>>,
     serving_sets: BTreeMap<Name, ServingSet<Name>>,
     decisions: Decisions,
+    /// When an operator or an agent last changed the state of a realserver, by service and realserver.
+    overridden_at: BTreeMap<Name, BTreeMap<Name, Instant>>,
     services: BTreeMap<Name, ServiceHealth>,
     /// The realservers whose checks fail here because the owner of a VIP does not reach them through it.
     pub broken_at_owners: BTreeSet<Endpoint>,
@@ -135,12 +137,20 @@ fn requested_state(
 /// Whether some clients keep sending to a realserver with weight 0: a UDP flow never ends, and a persistent client returns to its
 /// realserver, which matters once that is down.
 fn strands_clients(service: &VirtualService, is_down: bool) -> bool {
-    let is_udp = match service.first_ids.first() {
-        // A service with `fwmark` has no protocol. Operators write `expire_after = "0s"` for UDP.
-        Some(ServiceId::Mark { .. }) => service.policy.expiry.removed.is_some_and(|time| time.is_zero()),
-        _ => service.ports.protocols.contains(&Protocol::Udp),
-    };
+    let is_udp = service.ports.protocols.contains(&Protocol::Udp)
+        || service.ids.first().is_some_and(|id| has_udp(service, *id));
     is_udp || is_down && service.definition.persistence.is_some()
+}
+
+/// Whether the IPVS service `id` of `service` forwards UDP.
+#[must_use]
+pub fn has_udp(service: &VirtualService, id: ServiceId) -> bool {
+    match id {
+        ServiceId::Address { protocol, .. } => protocol == Protocol::Udp,
+        _ if service.marks.contains_key(&id) => service.ports.protocols.contains(&Protocol::Udp),
+        // A service with `fwmark` has no protocol. Operators write `expire_after = "0s"` for UDP.
+        ServiceId::Mark { .. } => service.policy.expiry.removed.is_some_and(|time| time.is_zero()),
+    }
 }
 
 /// Whether all clients are served while a realserver stays in the IPVS table with weight 0.
@@ -410,9 +420,29 @@ impl HealthTracker {
                 member.is_expired = self.expired.as_ref().map_or(member.is_expired, |it| it.contains(&key));
             }
             changes.extend(self.update_service(name, ServiceHealth::of(service, &decision, now)));
+            self.record_overrides(name, &decision, now);
             self.decisions.insert(name.clone(), decision);
         }
         changes
+    }
+
+    /// Records the time for each realserver that enters or leaves a state of an override with the decision `after`.
+    fn record_overrides(&mut self, service: &Name, after: &Decision<Name>, now: Instant) {
+        let overridden = |it: &MemberState| (it.reason == Reason::Overridden).then_some(it.status);
+        for (name, member) in &after.members {
+            if self.realserver(service, name).and_then(overridden) != overridden(member) {
+                self.overridden_at.entry(service.clone()).or_default().insert(name.clone(), now);
+            }
+        }
+        if let Some(times) = self.overridden_at.get_mut(service) {
+            times.retain(|name, _| after.members.contains_key(name));
+        }
+    }
+
+    /// When a realserver was last drained, disabled or enabled, by an operator or its agent.
+    #[must_use]
+    pub fn overridden_at(&self, service: &Name, realserver: &Name) -> Option<Instant> {
+        self.overridden_at.get(service)?.get(realserver).copied()
     }
 
     fn update_service(&mut self, service: &Name, mut after: ServiceHealth) -> Option<ServiceChange> {
@@ -454,6 +484,7 @@ impl HealthTracker {
         let services: BTreeSet<&Name> = config.services.iter().map(|service| &service.name).collect();
         self.serving_sets.retain(|name, _| services.contains(name));
         self.decisions.retain(|name, _| services.contains(name));
+        self.overridden_at.retain(|name, _| services.contains(name));
         self.services.retain(|name, _| services.contains(name));
     }
 

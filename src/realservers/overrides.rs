@@ -77,14 +77,25 @@ pub struct FormerName {
     until: Timestamp,
 }
 
+/// Whether the names in an operator's command select a realserver. Without the name of a service, `name` can be its address.
+#[must_use]
+pub fn selects(
+    service_name: Option<&str>,
+    name: &str,
+    service: &VirtualService,
+    realserver: &Realserver,
+) -> bool {
+    let has_name = name == realserver.name.as_str();
+    match service_name {
+        Some(service_name) => has_name && service_name == service.name.as_str(),
+        None => has_name || name.parse() == Ok(realserver.endpoint.address()),
+    }
+}
+
 impl Override {
     #[must_use]
     pub fn applies_to(&self, service: &VirtualService, realserver: &Realserver) -> bool {
-        let has_name = self.realserver == realserver.name.as_str();
-        match &self.service {
-            Some(name) => has_name && name == service.name.as_str(),
-            None => has_name || self.realserver.parse() == Ok(realserver.endpoint.address()),
-        }
+        selects(self.service.as_deref(), &self.realserver, service, realserver)
     }
 
     /// The IP address by which the override names its realserver, if any. A discovered realserver is named after its address, with or

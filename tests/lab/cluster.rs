@@ -11,6 +11,7 @@ mod connectivity;
 mod coverage;
 mod daemon_crash;
 mod database;
+mod deployment;
 mod disks;
 mod drill;
 mod failures;

@@ -6,3 +6,4 @@ pub(crate) mod drain;
 pub(crate) mod full_tables;
 pub(crate) mod monitors;
 pub(crate) mod shortages;
+mod wait;

@@ -25,7 +25,7 @@ use anyhow::ensure;
 use clap::Args;
 use nix::unistd::Uid;
 
-use crate::cli::{DEFAULT_CONFIG, load};
+use crate::cli::{DEFAULT_CONFIG, load, names};
 use crate::config::{Config, Purpose};
 use crate::reconcile::state::Store;
 use apply::Record;
@@ -35,7 +35,7 @@ use servers::Servers;
 
 #[derive(Args)]
 pub(in crate::cli) struct Options {
-    /// The name of the service.
+    /// The name of the service, or SERVICE/REALSERVER.
     service: String,
     /// The names or addresses that one machine has in the service; by default all, or those of this machine with --apply.
     #[arg(value_name = "REALSERVER")]
@@ -58,6 +58,20 @@ pub(in crate::cli) struct Options {
     /// Restore what --apply has changed on this machine, unless another service needs it.
     #[arg(long, conflicts_with_all = ["apply", "permanent"])]
     undo: bool,
+}
+
+impl Options {
+    /// Splits the names that are written as `SERVICE/REALSERVER`.
+    pub(super) fn with_plain_names(mut self) -> anyhow::Result<Self> {
+        if let Some((service, _)) = self.service.split_once('/') {
+            self.realservers.push(self.service.clone());
+            self.service = service.to_owned();
+        }
+        for name in &mut self.realservers {
+            *name = names::realserver(Some(self.service.clone()), name.clone())?.realserver;
+        }
+        Ok(self)
+    }
 }
 
 pub(super) fn setup(options: &Options) -> anyhow::Result<ExitCode> {

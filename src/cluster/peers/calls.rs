@@ -1,5 +1,6 @@
 //! Remote procedure calls between directors. Each call opens its own stream, on a link that currently works.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,27 @@ use super::{Peer, PeerError, Settings};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many calls from other directors may be being read or queued. Further calls fail.
 const MAX_WAITING: usize = 64;
+
+/// What a call is about. Each topic has a queue and a handler of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Topic {
+    Alert,
+    Usage,
+}
+
+impl Topic {
+    /// The topic that the first message of a stream announces.
+    pub(in crate::cluster) fn of(first: &Message) -> Option<Self> {
+        [Self::Alert, Self::Usage].into_iter().find(|it| it.message() == *first)
+    }
+
+    const fn message(self) -> Message {
+        match self {
+            Self::Alert => Message::Call,
+            Self::Usage => Message::UsageCall,
+        }
+    }
+}
 
 /// A request from another director, with the channel for the response.
 pub struct Call {
@@ -56,7 +78,7 @@ impl Pseudonyms {
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
     settings: watch::Sender<Option<Arc<Settings>>>,
-    callee: watch::Sender<Option<mpsc::Sender<Call>>>,
+    callees: watch::Sender<BTreeMap<Topic, mpsc::Sender<Call>>>,
 }
 
 impl Calls {
@@ -81,11 +103,17 @@ impl Calls {
 
     /// Sends a request to another director and returns the answer, unless that director cannot be reached, has an earlier release, or is
     /// silent for longer than `patience`.
-    pub async fn call(&self, peer: &Peer, request: &[u8], patience: Duration) -> Option<Vec<u8>> {
+    pub async fn call(
+        &self,
+        peer: &Peer,
+        topic: Topic,
+        request: &[u8],
+        patience: Duration,
+    ) -> Option<Vec<u8>> {
         let settings = self.settings.borrow().clone()?;
         let answer = async {
             let (mut reader, mut writer) = stream::connect(0, &settings, peer).await?;
-            writer.send(&Message::Call).await?;
+            writer.send(&topic.message()).await?;
             writer.send_parts(Text::Plain, request).await?;
             reader.receive_parts(patience).await.map(|(_, answer)| answer)
         };
@@ -95,11 +123,11 @@ impl Calls {
             .ok()
     }
 
-    /// Returns a channel that receives all future requests from other directors.
+    /// Returns a channel that receives all future requests with this topic from other directors.
     #[must_use]
-    pub fn incoming(&self) -> mpsc::Receiver<Call> {
+    pub fn incoming(&self, topic: Topic) -> mpsc::Receiver<Call> {
         let (callee, calls) = mpsc::channel(MAX_WAITING);
-        self.callee.send_replace(Some(callee));
+        self.callees.send_modify(|all| drop(all.insert(topic, callee)));
         calls
     }
 
@@ -107,12 +135,14 @@ impl Calls {
     pub(in crate::cluster) async fn answer(
         &self,
         peer: NodeId,
+        topic: Topic,
         mut reader: Reader,
         mut writer: Writer,
     ) -> Result<(), PeerError> {
         let Some(settings) = self.settings.borrow().clone() else { return Ok(()) };
         let Some(caller) = settings.peers.iter().find(|it| it.id == peer) else { return Ok(()) };
-        let Some(Ok(place)) = self.callee.borrow().clone().map(mpsc::Sender::try_reserve_owned) else {
+        let Some(Ok(place)) = self.callees.borrow().get(&topic).cloned().map(mpsc::Sender::try_reserve_owned)
+        else {
             return Ok(());
         };
         let (_, request) = reader.receive_parts(REQUEST_TIMEOUT).await?;

@@ -25,6 +25,7 @@
 //! | 17   | `Compare`      | VIPs (4 each)                                                 |
 //! | 18   | `Active`       | connections (8)                                               |
 //! | 19   | `DetailedFlows` | flows, each followed by [`DETAIL_BYTES`]                     |
+//! | 20   | `UsageCall`    |                                                               |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -43,7 +44,7 @@ const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 20;
+const KINDS: u8 = 21;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + DETAIL_BYTES);
 
@@ -86,6 +87,8 @@ pub(in crate::cluster) enum Message {
     ReportPart { is_last: bool, part: Vec<u8> },
     /// Announces a request, to which the other director sends one answer.
     Call,
+    /// The same for a question about the use of a realserver. Earlier releases would take a `Call` for an alert; this one ends the stream.
+    UsageCall,
     /// One fragment of a status summary, or of a remote call's request or answer.
     Part { is_last: bool, part: Vec<u8> },
     /// Tells all directors how many connections survived a VIP handover.
@@ -107,6 +110,7 @@ impl Message {
             }
             Self::SubscribeSummaries => vec![11],
             Self::Call => vec![13],
+            Self::UsageCall => vec![20],
             Self::SubscribeReports => vec![14],
             Self::ReportPart { is_last, part } => [&[15, u8::from(*is_last)], &part[..]].concat(),
             Self::Part { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
@@ -170,6 +174,7 @@ impl Message {
                 });
             }
             13 => Self::Call,
+            20 => Self::UsageCall,
             14 => Self::SubscribeReports,
             17 => Self::Compare(reader.vips()?),
             18 => Self::Active(reader.u64()?),
@@ -333,6 +338,7 @@ mod tests {
             Message::Flows(flows),
             Message::SubscribeSummaries,
             Message::Call,
+            Message::UsageCall,
             Message::SubscribeReports,
             Message::ReportPart { is_last: true, part: vec![1] },
             Message::Part { is_last: true, part: vec![1, 2, 3] },

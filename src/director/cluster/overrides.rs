@@ -1,8 +1,7 @@
 //! Keeps the overrides of realservers in the CIB, the cluster's replicated document.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use failover::cib::{Cib, Digest, Version};
@@ -18,8 +17,11 @@ use crate::cluster::peers::PeerReport;
 use crate::cluster::{EditError, Proposer};
 use crate::config::Config;
 use crate::director::error::Reply;
+use crate::director::{Overridden, RequestError};
+use crate::realservers::minimum::{Minimum, TooFew};
 use crate::realservers::overrides::{Action, Override, Overrides, document};
 use crate::reconcile::state::State;
+use crate::support::threads::lock;
 
 /// The lowest protocol version ([format level](failover::wire)) at which nodes apply realserver overrides from the CIB.
 const FORMAT_LEVEL: u8 = 2;
@@ -51,6 +53,26 @@ pub(in crate::director) enum Unshared {
     Unchanged(#[from] EditError),
     #[error("the document is full")]
     Full,
+    #[error(transparent)]
+    TooFew(TooFew),
+}
+
+impl Unshared {
+    /// The error if the override must not apply to this director alone. With a minimum, it could pass a command on another director.
+    pub(in crate::director) fn refusal(&self, has_minimum: bool) -> Option<RequestError> {
+        let obstacle = match self {
+            Self::Full => return Some(RequestError::TooManyOverrides),
+            Self::TooFew(too_few) => return Some(too_few.clone().into()),
+            Self::Unwanted | Self::Alone => return None,
+            Self::NoQuorum => "this director hears no majority".to_owned(),
+            Self::EarlierRelease => "a node has an earlier release".to_owned(),
+            Self::Unheard(node) => format!("this director has never heard {node}"),
+            Self::Unchanged(error) => {
+                format!("it has not confirmed the command, which may still take effect ({error})")
+            }
+        };
+        has_minimum.then_some(RequestError::NoAgreement(obstacle))
+    }
 }
 
 /// A realserver override command that has passed validation.
@@ -58,7 +80,8 @@ pub(in crate::director) struct Accepted {
     pub(in crate::director) new: Override,
     /// A sentence about the effect of the realserver override, for the operator.
     pub(in crate::director) effect: String,
-    pub(in crate::director) reply: Reply,
+    pub(in crate::director) minimum: Option<Minimum>,
+    pub(in crate::director) reply: Reply<Overridden>,
 }
 
 /// A realserver override command with its result: where it is in force, or why the cluster did not store it.
@@ -172,10 +195,11 @@ impl ClusterMember {
         let (mut proposer, mut report, me) = (self.handle.proposer(), self.handle.report.clone(), self.me);
         let mut peers = self.peer_reports.clone();
         self.overrides.commands.spawn(async move {
-            let version = match store(&mut proposer, &accepted.new, &dispensable).await {
-                Ok(version) => version,
-                Err(why) => return SharedCommand { accepted, result: Err(why) },
-            };
+            let version =
+                match store(&mut proposer, &accepted.new, accepted.minimum.as_ref(), &dispensable).await {
+                    Ok(version) => version,
+                    Err(why) => return SharedCommand { accepted, result: Err(why) },
+                };
             let deadline = Instant::now() + CONFIRMATION;
             loop {
                 let latest = Arc::clone(&report.borrow());
@@ -250,13 +274,16 @@ impl ClusterMember {
 }
 
 /// Commits a realserver override to the CIB. Removes the `dispensable` overrides if there is no room otherwise.
+///
+/// The cluster commits an edit only on top of the version that it was made from, so `minimum` sees each concurrent command.
 async fn store(
     proposer: &mut Proposer,
     new: &Override,
+    minimum: Option<&Minimum>,
     dispensable: &BTreeSet<Override>,
 ) -> Result<Version, Unshared> {
     let limit = document::MAX_BYTES - if new.action == Action::Enable { 0 } else { RESERVE };
-    let is_full = AtomicBool::new(false);
+    let refusal = Mutex::new(None);
     let add = |all: &mut Overrides| {
         let mut changed = all.clone();
         changed.set(Override { at: new.at.map(|at| all.next_time(at)), ..new.clone() });
@@ -264,13 +291,15 @@ async fn store(
             changed.retain(|it| !dispensable.contains(it));
         }
         let fits = document::size(&changed) <= limit;
-        is_full.store(!fits, Ordering::Relaxed);
-        if fits {
+        let too_few = minimum.and_then(|it| it.check(all).err()).map(Unshared::TooFew);
+        let obstacle = too_few.or_else(|| (!fits).then_some(Unshared::Full));
+        if obstacle.is_none() {
             *all = changed;
         }
+        *lock(&refusal) = obstacle;
     };
     let version = proposer.edit(|cib| edit(cib, add)).await?;
-    if is_full.into_inner() { Err(Unshared::Full) } else { Ok(version) }
+    lock(&refusal).take().map_or(Ok(version), Err)
 }
 
 fn edit(cib: &mut Cib, change: impl FnOnce(&mut Overrides)) {

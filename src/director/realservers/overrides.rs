@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use super::Realservers;
 use crate::config::{Config, Realserver, VirtualService};
 use crate::director::{OverrideCommand, RequestError};
+use crate::realservers::health::has_udp;
 use crate::realservers::overrides::{Action, InForce, Override, Overrides, bindings};
 use crate::reconcile::Reconciler;
 use crate::support::events::{Cause, Kind};
@@ -24,7 +25,7 @@ impl Realservers {
         node: &str,
         command: OverrideCommand,
     ) -> Result<(Override, String), RequestError> {
-        let OverrideCommand { service, mut realserver, action, duration, user, is_local } = command;
+        let OverrideCommand { service, mut realserver, action, duration, user, is_local, keep: _ } = command;
         if let (None, Ok(address)) = (&service, realserver.parse::<IpAddr>()) {
             realserver = address.to_string();
         }
@@ -48,11 +49,14 @@ impl Realservers {
         };
         let ends_one = action == Action::Enable && self.overrides.iter().any(ends);
         if members.is_empty() && !ends_one {
-            return Err(unknown_realserver(config, new));
+            return Err(RequestError::unknown_realserver(config, new.service.as_deref(), new.realserver));
         }
         let mut connections: u32 = 0;
         for (service, realserver) in members {
-            connections = connections.saturating_add(reconciler.connections(service, realserver.endpoint)?);
+            for (id, destination) in service.destinations(realserver.endpoint) {
+                connections =
+                    connections.saturating_add(reconciler.load(id, destination)?.open(has_udp(service, id)));
+            }
         }
         let effect = match action {
             Action::Drain => format!("gets no new connections; {connections} connections are left"),
@@ -101,17 +105,4 @@ impl Realservers {
             self.report_service_changes(&changes, Cause::Operator);
         }
     }
-}
-
-fn unknown_realserver(config: &Config, Override { service, realserver, .. }: Override) -> RequestError {
-    let names = || config.services.iter().map(|known| known.name.to_string());
-    if let Some(name) = service.clone().filter(|name| names().all(|known| known != *name)) {
-        return RequestError::Unknown { what: "service", name, present: names().collect() };
-    }
-    let members =
-        config.realservers().filter(|(it, _)| service.as_ref().is_none_or(|name| name == it.name.as_str()));
-    let mut seen = BTreeSet::new();
-    let present =
-        members.filter(|(_, it)| seen.insert(&it.name)).map(|(_, it)| it.name.to_string()).collect();
-    RequestError::Unknown { what: "realserver", name: realserver, present }
 }

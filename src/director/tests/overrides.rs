@@ -9,7 +9,7 @@ impl Director {
     async fn run_override(&mut self, command: OverrideCommand) -> Result<String, RequestError> {
         let (reply, result) = oneshot::channel();
         self.set_override(command, reply);
-        result.await.unwrap()
+        result.await.unwrap().map(|it| it.message)
     }
 
     pub(in crate::director) async fn set(
@@ -25,6 +25,7 @@ impl Director {
             action,
             duration: None,
             user,
+            keep: None,
             is_local: false,
         })
         .await
@@ -49,6 +50,7 @@ async fn an_override_for_all_services_ends_by_itself() {
             action,
             duration,
             user: None,
+            keep: None,
             is_local: false,
         })
         .await

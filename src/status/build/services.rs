@@ -276,13 +276,19 @@ impl Snapshot<'_> {
             .chain(set_by)
             .chain(agent_report)
             .join_compact("; ");
+        // The time of an operator's command also survives a restart.
+        let commanded_at = in_force.state.filter(|it| it.action != Action::Enable).and_then(|it| it.at);
+        let changed_at =
+            target.map(|it| it.since).max(self.health.overridden_at(&service.name, &realserver.name));
         status::Realserver {
             name: realserver.name.as_str().into(),
             address: realserver.endpoint.to_compact_string(),
             forward: forward(&realserver.destination).into(),
             state,
             reason,
-            since: target.map_or(self.file.loaded_at, |target| self.timestamp(target.since)),
+            since: commanded_at
+                .or_else(|| changed_at.map(|at| self.timestamp(at)))
+                .unwrap_or(self.file.loaded_at),
             weight: realserver.destination.weight.get(),
             effective_weight: held.map_or(0, |destination| destination.weight.get()),
             in_kernel: held.is_some(),

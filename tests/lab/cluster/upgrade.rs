@@ -159,6 +159,35 @@ fn directors_of_two_releases_deliver_alerts_for_each_other() {
 }
 
 #[test]
+fn an_earlier_release_ignores_neither_wait_nor_keep() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.prepare(NAMES.len(), &config(CLUSTER, VIPS));
+    cluster.directors[1].install(&RELEASES[0].program());
+    cluster.launch();
+    cluster.until_settled();
+    cluster.directors[2].expect_exit(0, "realserver drain 192.168.71.220 --keep 5 --wait --timeout 30s");
+    cluster.run(0, ["vip", "move", "web", NAMES[1]]);
+    until("the owner is asked in vain", || {
+        let (_, usage) =
+            cluster.directors[0].request("GET", "/v1/realserver/usage?realserver=192.168.71.221").unwrap();
+        usage.contains(NAMES[1])
+    });
+    assert!(
+        cluster.directors[0]
+            .expect_exit(1, "realserver drain 192.168.71.221 --wait")
+            .contains("earlier release")
+    );
+    // After the installation of a package, the new command talks to the old daemon.
+    cluster.directors[1].install(LVSD.as_ref());
+    for option in ["--wait", "--keep=1"] {
+        let error = cluster.directors[1].expect_exit(1, &format!("realserver drain 192.168.71.221 {option}"));
+        assert!(error.contains("another version"), "{error}");
+    }
+    assert_eq!(cluster.status(1).services[0].serving, 5);
+    assert!(!cluster.has_event(1, "alert_failed", ""));
+}
+
+#[test]
 fn an_upgrade_and_a_downgrade_lose_nothing() {
     raise_file_limit();
     RELEASES[..repetitions(1, RELEASES.len())].iter().for_each(upgrade_and_downgrade);

@@ -145,6 +145,14 @@ impl Director {
         self.node.enter(|| command.output()).expect("lvsd can be started")
     }
 
+    /// Runs the command with the words of `line`, which must end with this exit status. Returns standard output, then standard error.
+    #[track_caller]
+    pub(crate) fn expect_exit(&self, status: i32, line: &str) -> String {
+        let output = self.lvsd(line.split(' '));
+        assert_eq!(output.status.code(), Some(status), "{line}: {output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8 output")
+    }
+
     /// Runs `lvsd plan` with the daemon's file.
     pub(crate) fn plan(&self) -> Output {
         let config = self.config();

@@ -42,7 +42,8 @@ pub(crate) struct ThreeDirectors {
     pub(crate) realservers: Vec<Node>,
     pub(crate) directors: Vec<Director>,
     clock: Option<ClockStep>,
-    _responders: Vec<Responder>,
+    /// The servers at port 80, in the order of `realservers`.
+    pub(crate) responders: Vec<Responder>,
     service: Switch,
     heartbeat: Switch,
     lab: Lab,
@@ -98,7 +99,7 @@ impl ThreeDirectors {
             realservers,
             directors: Vec::new(),
             clock: None,
-            _responders: responders,
+            responders,
             service,
             heartbeat,
             lab,

@@ -128,6 +128,11 @@ pub(crate) fn config(services: &str) -> String {
 
 /// Returns a `[[service]]` with these keys and realservers, which come from [`Realserver::toml`].
 pub(crate) fn service(keys: &str, realservers: impl IntoIterator<Item = String>) -> String {
+    named_service("web", &format!("monitor = \"none\"\n{keys}"), realservers)
+}
+
+/// Like [`service`], but with another name, and with `monitor` among the keys.
+pub(crate) fn named_service(name: &str, keys: &str, realservers: impl IntoIterator<Item = String>) -> String {
     let realservers = realservers.into_iter().collect::<Vec<_>>().join(",\n  ");
-    format!("[[service]]\nname = \"web\"\nmonitor = \"none\"\n{keys}\nrealservers = [\n  {realservers}\n]\n")
+    format!("[[service]]\nname = \"{name}\"\n{keys}\nrealservers = [\n  {realservers}\n]\n")
 }

@@ -108,7 +108,18 @@ fn no_director_sends_clients_to_a_drained_realserver() {
     cluster.stop(2, Signal::SIGTERM);
     cluster.network.until_next_hops(2, "a director has stopped");
     until("the others have a majority", || cluster.directors[0].lvsd(["node", "online"]).status.success());
-    cluster.run(0, ["realserver", "drain", "10.0.1.101"]);
+    let mut connections = (0..100).map(|_| cluster.network.client.connect(&endpoint(VIP, 80)).unwrap());
+    let connection = connections.find(|it| it.realserver == "rs1").unwrap();
+    // Only one of the two directors has the connection.
+    for director in &cluster.directors[..2] {
+        assert!(
+            director
+                .expect_exit(2, "realserver drain 10.0.1.101 --wait --timeout 1s")
+                .contains("1 open connection")
+        );
+    }
+    drop(connection);
+    cluster.run(0, ["realserver", "drain", "10.0.1.101", "--wait", "--timeout=30s"]);
     assert_drained(&cluster);
     cluster.stop(0, Signal::SIGKILL);
     cluster.stop(1, Signal::SIGKILL);

@@ -35,7 +35,7 @@ async fn a_full_document_refuses_a_drain_until_a_realserver_is_enabled() {
         Ok(document.version())
     });
     let mut number = 1000;
-    while store(&mut proposer, &command(number, Action::Drain), &[].into()).await.is_ok() {
+    while store(&mut proposer, &command(number, Action::Drain), None, &[].into()).await.is_ok() {
         number += 1;
     }
     let stored = |proposer: &Proposer| document::read(proposer.committed().cib());
@@ -45,9 +45,9 @@ async fn a_full_document_refuses_a_drain_until_a_realserver_is_enabled() {
         stored(&proposer).iter().count()
     );
 
-    store(&mut proposer, &command(0, Action::Enable), &[].into()).await.unwrap();
+    store(&mut proposer, &command(0, Action::Enable), None, &[].into()).await.unwrap();
     let drain = command(number, Action::Drain);
-    assert!(matches!(store(&mut proposer, &drain, &[].into()).await, Err(Unshared::Full)));
+    assert!(matches!(store(&mut proposer, &drain, None, &[].into()).await, Err(Unshared::Full)));
     let enables = stored(&proposer).iter().filter(|it| it.action == Action::Enable).cloned().collect();
-    store(&mut proposer, &command(999, Action::Drain), &enables).await.unwrap();
+    store(&mut proposer, &command(999, Action::Drain), None, &enables).await.unwrap();
 }

@@ -1,0 +1,159 @@
+//! `--wait` of `lvsd realserver drain` and `enable`. The command polls, so that it survives a restart of the daemon.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use serde::Serialize;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::cli::check::count;
+use crate::cli::client::{Daemon, TIMEOUT, is_interrupted, within};
+use crate::director::RealserverQuery;
+use crate::status::usage::{DestinationUsage, Usage};
+use crate::support::format::{listed, printable};
+
+const PATH: &str = "/v1/realserver/usage";
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+/// The pause after a poll is this multiple of its duration, up to [`QUIET_TIME`], to spare directors with large tables.
+const PAUSE_FACTOR: u32 = 4;
+/// How long a drained realserver must be unused. The kernel counts a connection only after its handshake, in which a lost segment is
+/// repeated after 1 s (RFC 6298).
+const QUIET_TIME: Duration = Duration::from_millis(1500);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+/// How many obstacles a line of text lists.
+const MAX_LISTED: usize = 5;
+
+#[derive(Clone, Copy)]
+pub(super) enum Goal {
+    Unused,
+    Serving,
+}
+
+pub(super) struct Wait {
+    pub(super) goal: Goal,
+    pub(super) timeout: Option<Duration>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Waited {
+    pub(super) done: bool,
+    pub(super) message: String,
+    seconds: f64,
+    obstacles: Vec<String>,
+}
+
+/// Fails if a wait could not succeed, before the command changes anything.
+pub(super) async fn check_support(daemon: &Daemon, target: &RealserverQuery) -> anyhow::Result<()> {
+    let usage: Usage = within(TIMEOUT, daemon.get(PATH, target)).await?;
+    ensure!(
+        !usage.destinations.is_empty(),
+        "lvsd only checks {}, and forwards nothing to it; leave --wait out",
+        target.realserver
+    );
+    ensure!(
+        usage.unanswered.is_empty() || !usage.has_earlier_release,
+        "--wait needs an answer from {}, but a node has an earlier release; nothing was changed. Upgrade it, or leave --wait out",
+        usage.unanswered.join(", ")
+    );
+    Ok(())
+}
+
+impl Wait {
+    pub(super) async fn run(self, daemon: &Daemon, target: &RealserverQuery) -> anyhow::Result<Waited> {
+        let start = Instant::now();
+        let obstacles = self
+            .poll(daemon, target, start)
+            .await
+            .context("the command is in force, but waiting has failed")?;
+        let seconds = start.elapsed().as_secs_f64();
+        let result = match self.goal {
+            _ if !obstacles.is_empty() => {
+                format!("timed out after {seconds:.1} s: {}", listed(&obstacles, MAX_LISTED))
+            }
+            Goal::Unused => format!("has no open connections; it took {seconds:.1} s"),
+            Goal::Serving => format!("is up; it took {seconds:.1} s"),
+        };
+        let service = target.service.as_ref().map(|it| format!("{it}/")).unwrap_or_default();
+        Ok(Waited {
+            done: obstacles.is_empty(),
+            message: format!("{service}{}: {result}", target.realserver),
+            seconds,
+            obstacles,
+        })
+    }
+
+    /// Returns nothing when the goal is reached, or the obstacles at the timeout. The timeout does not interrupt the quiet time.
+    async fn poll(
+        &self,
+        daemon: &Daemon,
+        target: &RealserverQuery,
+        start: Instant,
+    ) -> anyhow::Result<Vec<String>> {
+        let (mut last_progress, mut quiet_since, mut last_forwarders) = (start, None, Vec::new());
+        loop {
+            let asked = Instant::now();
+            let usage = ask(daemon, target).await?;
+            let obstacles = self.goal.obstacles(&usage, asked - start);
+            // After a move, the new owner of a VIP can still be receiving connections.
+            let forwarders: Vec<_> = usage.destinations.into_iter().map(|it| (it.node, it.role)).collect();
+            quiet_since = quiet_since.filter(|_| obstacles.is_empty() && forwarders == last_forwarders);
+            last_forwarders = forwarders;
+            let is_over = match self.goal {
+                _ if !obstacles.is_empty() => self.timeout.is_some_and(|timeout| start.elapsed() >= timeout),
+                Goal::Unused => asked >= *quiet_since.get_or_insert_with(Instant::now) + QUIET_TIME,
+                Goal::Serving => true,
+            };
+            if is_over {
+                return Ok(obstacles);
+            }
+            if !obstacles.is_empty() && last_progress.elapsed() >= PROGRESS_INTERVAL {
+                eprintln!("waiting: {}", printable(&listed(&obstacles, MAX_LISTED)));
+                last_progress = Instant::now();
+            }
+            sleep((asked.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, QUIET_TIME)).await;
+        }
+    }
+}
+
+/// Reads the usage. A daemon that is busy or restarts counts like a peer that does not answer.
+async fn ask(daemon: &Daemon, target: &RealserverQuery) -> anyhow::Result<Usage> {
+    match timeout(TIMEOUT, daemon.get(PATH, target)).await {
+        Ok(answer) if !answer.as_ref().is_err_and(is_interrupted) => answer,
+        _ => Ok(Usage { unanswered: vec!["this director".to_owned()], ..Usage::default() }),
+    }
+}
+
+impl Goal {
+    /// What the command still waits for. `waited` is the time from the command to the question for `usage`.
+    fn obstacles(self, usage: &Usage, waited: Duration) -> Vec<String> {
+        let unanswered = usage
+            .unanswered
+            .iter()
+            .map(|node| format!("{node} does not answer, or its file lacks the realserver"));
+        let describe = |it: &DestinationUsage| {
+            Some(format!(
+                "{} ({}) on {}: {}",
+                it.service,
+                it.ipvs_service,
+                it.node,
+                self.obstacle(it, waited)?
+            ))
+        };
+        unanswered.chain(usage.destinations.iter().filter_map(describe)).collect()
+    }
+
+    fn obstacle(self, usage: &DestinationUsage, waited: Duration) -> Option<String> {
+        match self {
+            Self::Unused if !usage.drained => Some("the drain is not in force".to_owned()),
+            Self::Unused if usage.open > 0 => Some(count(usage.open as usize, "open connection")),
+            Self::Unused => {
+                (usage.persistent > 0).then(|| count(usage.persistent as usize, "persistent client"))
+            }
+            // An earlier check may have tested the server before its restart.
+            Self::Serving => usage.not_ready.clone().or_else(|| {
+                (usage.check_age_seconds? > waited.as_secs_f64())
+                    .then(|| "no check has run since the command".to_owned())
+            }),
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Reads how this director and its peers use a realserver, for `lvsd realserver --wait`.
+//!
+//! The status is not enough for that: its counters can be older than a drain. Here each director reads its kernel when it is asked.
+
+use std::time::Duration;
+
+use failover::NodeState;
+use healthcheck::{Check, LastCheck, Status, TableEntry};
+use ipvs::ServiceId;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use super::cluster::ClusterMember;
+use super::error::Reply;
+use super::{Director, RequestError};
+use crate::cluster::peers::{Call, Topic};
+use crate::config::{PortGroup, Realserver, VirtualService};
+use crate::kernel::{ADVERTISED_LIFETIME, KernelError};
+use crate::realservers::health::{Key, has_udp};
+use crate::realservers::overrides::selects;
+use crate::status::usage::{DestinationUsage, ForwardingRole, Usage};
+
+/// The lowest protocol version ([format level](failover::wire)) at which directors answer calls with [`Topic::Usage`].
+const FORMAT_LEVEL: u8 = 4;
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RealserverQuery {
+    /// The service of the realserver. Defaults to all services.
+    pub service: Option<String>,
+    /// The name of the realserver. Without `service`, its address is accepted too.
+    pub realserver: String,
+}
+
+impl Director {
+    /// Answers in the background, so that the director waits neither for its peers nor for the thread of the checks.
+    pub(super) fn read_usage(&self, query: &RealserverQuery, reply: Reply<Usage>) {
+        let own = match self.own_usage(query) {
+            Ok(own) => own,
+            Err(error) => return drop(reply.send(Err(error))),
+        };
+        let inquiry = self.cluster.as_ref().map(|member| Inquiry::start(member, query)).unwrap_or_default();
+        tokio::spawn(async move { drop(reply.send(Ok(inquiry.finish(own.await).await))) });
+    }
+
+    /// Answers a peer. After an error, the peer gets no answer, and so keeps waiting.
+    pub(super) fn answer_usage_call(&self, Call { request, reply, .. }: Call) {
+        if let Ok(query) = serde_json::from_slice(&request)
+            && let Ok(own) = self.own_usage(&query)
+        {
+            tokio::spawn(async move { serde_json::to_vec(&own.await).map(|answer| reply.send(answer)) });
+        }
+    }
+
+    /// Reads the kernel at once. The future adds the results of the checks.
+    fn own_usage(
+        &self,
+        query: &RealserverQuery,
+    ) -> Result<impl Future<Output = Vec<DestinationUsage>> + use<>, RequestError> {
+        let (wanted, name) = (query.service.as_deref(), &query.realserver);
+        let members: Vec<_> =
+            self.config.realservers().filter(|(service, it)| selects(wanted, name, service, it)).collect();
+        if members.is_empty() {
+            return Err(RequestError::unknown_realserver(&self.config, wanted, name.clone()));
+        }
+        let mut destinations = Vec::new();
+        for (service, realserver) in members {
+            for &id in service.ids.iter().filter(|id| realserver.serves(**id)) {
+                let key = Key::Realserver(service.name.clone(), realserver.name.clone());
+                destinations.push((key, self.destination_usage(service, realserver, id)?));
+            }
+        }
+        let checker = self.realservers.checks().checker.clone();
+        Ok(async move {
+            let targets = checker.overview().await.map(|it| it.targets).unwrap_or_default();
+            for (key, usage) in &mut destinations {
+                if let Some(target) = targets.get(key) {
+                    add_check(usage, target.last_check.as_ref());
+                }
+            }
+            destinations.into_iter().map(|(_, usage)| usage).collect()
+        })
+    }
+
+    fn destination_usage(
+        &self,
+        service: &VirtualService,
+        realserver: &Realserver,
+        id: ServiceId,
+    ) -> Result<DestinationUsage, KernelError> {
+        let load = self.reconciler.load(id, service.destination(id, realserver.endpoint))?;
+        let member = self.realservers.health().realserver(&service.name, &realserver.name);
+        let not_ready = member.and_then(|it| match (it.status, it.entry) {
+            (Status::Up, TableEntry::Serving { .. }) if load.weight == 0 => {
+                Some("it has no weight in the kernel".to_owned())
+            }
+            (Status::Up, _) => None,
+            _ => Some(it.reason.to_string()),
+        });
+        Ok(DestinationUsage {
+            node: self.node.clone(),
+            service: service.name.to_string(),
+            realserver: realserver.name.to_string(),
+            ipvs_service: id.to_string(),
+            role: self.forwarding_role(service, id),
+            drained: load.weight == 0
+                && member.is_some_and(|it| matches!(it.status, Status::Draining | Status::Disabled)),
+            open: load.open(has_udp(service, id)),
+            persistent: load.templates,
+            not_ready,
+            check_age_seconds: None,
+        })
+    }
+
+    fn forwarding_role(&self, service: &VirtualService, id: ServiceId) -> ForwardingRole {
+        let config = &self.config;
+        let owns = |address| self.reconciler.observed().owns(config, address);
+        let has_one_owner =
+            |address| config.vips.iter().flat_map(|vip| &vip.addresses).any(|net| net.addr() == address);
+        match PortGroup::of(id, &service.marks).map(|it| it.address) {
+            Some(address) if owns(address) && has_one_owner(address) => ForwardingRole::Owner,
+            Some(address) if owns(address) => ForwardingRole::Shared,
+            // An operator's firewall mark can match the packets for any VIP.
+            None if config.vips.is_empty() || config.vip_addresses().any(owns) => ForwardingRole::Shared,
+            _ => ForwardingRole::Standby,
+        }
+    }
+}
+
+fn add_check(usage: &mut DestinationUsage, last_check: Option<&LastCheck>) {
+    match last_check {
+        None => usage.not_ready = Some("it has not been checked yet".to_owned()),
+        Some(last) if !last.streak.passed => {
+            usage.not_ready = Some(format!("its last check has failed with {}", last.outcome.code))
+        }
+        // A held connection gives no further results while it works.
+        Some(last) if last.monitor.check == Check::Idle => {}
+        Some(last) => usage.check_age_seconds = Some((last.at.elapsed() + last.outcome.took).as_secs_f64()),
+    }
+}
+
+/// The running calls to the other directors, and the directors that are not heard.
+#[derive(Default)]
+struct Inquiry {
+    /// The error is the name of a director that has not answered.
+    calls: JoinSet<Result<Vec<DestinationUsage>, String>>,
+    silent: Vec<String>,
+    absent: Vec<String>,
+    has_earlier_release: bool,
+}
+
+impl Inquiry {
+    fn start(member: &ClusterMember, query: &RealserverQuery) -> Self {
+        let (report, calls) = (member.handle.report.borrow().clone(), &member.handle.sync.calls);
+        let view = &report.view;
+        let mut inquiry = Self { has_earlier_release: view.format_level < FORMAT_LEVEL, ..Self::default() };
+        for peer in calls.peers() {
+            let Some(node) = view.node(peer.id) else { continue };
+            // The kernel of a killed director keeps its routed VIPs until their addresses expire.
+            let may_advertise = node.state == NodeState::Dead
+                && node.silence < Some(Duration::from_secs(ADVERTISED_LIFETIME.into()));
+            if node.state.is_heard() {
+                let (calls, request) = (calls.clone(), serde_json::to_vec(query).unwrap_or_default());
+                inquiry.calls.spawn(async move {
+                    let answer = calls.call(&peer, Topic::Usage, &request, CALL_TIMEOUT).await;
+                    answer.and_then(|it| serde_json::from_slice(&it).ok()).ok_or(peer.name)
+                });
+            } else if may_advertise || !view.quorate {
+                inquiry.silent.push(peer.name);
+            } else {
+                inquiry.absent.push(peer.name);
+            }
+        }
+        inquiry
+    }
+
+    async fn finish(self, mut destinations: Vec<DestinationUsage>) -> Usage {
+        let Self { calls, mut silent, absent, has_earlier_release } = self;
+        for answer in calls.join_all().await {
+            match answer {
+                Ok(answer) => destinations.extend(answer),
+                Err(node) => silent.push(node),
+            }
+        }
+        Usage { has_earlier_release, ..Usage::new(destinations, silent, absent) }
+    }
+}

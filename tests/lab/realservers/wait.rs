@@ -1,0 +1,66 @@
+//! What `lvsd realserver --wait` waits for, and what `--keep` counts.
+
+use jiff::Timestamp;
+use lvsd::status::Status;
+use serde_json::Value;
+
+use crate::harness::realserver::{Forward, Realserver};
+use crate::harness::three_directors::{accept_all, drop_packets};
+use crate::harness::topology::{Topology, VIP, named_service};
+use crate::harness::wait::until;
+
+#[test]
+fn a_drain_waits_for_flows_and_templates_and_an_enable_for_a_check() {
+    let topology = Topology::new();
+    let [first, second]: [Realserver; 2] = topology.realservers(Forward::Dr);
+    let services = [
+        named_service("dns", "vip = 'web'\nport = 80\nprotocol = 'udp'\nmonitor = 'none'", [first.toml()]),
+        named_service("shop", "vip = 'web'\nport = 443\npersistent = '1h'\nmonitor = 'none'", [first.toml()]),
+        named_service(
+            "http",
+            "vip = 'web'\nport = 80\nmonitor = { type = 'tcp', interval = '1s', timeout = '500ms' }",
+            [first.toml(), second.toml()],
+        ),
+    ];
+    let director = topology.start_director(&services.concat());
+    let status =
+        || serde_json::from_str::<Status>(&director.request("GET", "/v1/status").unwrap().1).unwrap();
+
+    topology.director.run(["ipvsadm", "--set", "0", "0", "8"]);
+    topology.client.datagrams_to(&format!("{VIP}:80")).request().unwrap();
+    let text = director.expect_exit(2, "realserver drain dns/rs1 --wait --timeout 1s");
+    assert!(
+        text.contains("1 open connection")
+            && text.contains("warning: service dns has no working realserver left"),
+        "{text}"
+    );
+    director.expect_exit(0, "realserver drain dns/rs1 --wait --timeout 30s");
+
+    topology.client.request(&format!("{VIP}:443")).unwrap();
+    let text = director.expect_exit(2, "realserver drain shop rs1 --wait --timeout 1s");
+    assert!(text.contains("; 0 connections are left") && text.contains("1 persistent client"), "{text}");
+    topology.director.set_sysctl("ipv4/vs/expire_quiescent_template", "1");
+    director.expect_exit(0, "realserver drain shop rs1 --wait --timeout 1s");
+
+    for command in ["drain rs2 --keep 1", "enable rs2"] {
+        let before = Timestamp::now();
+        director.expect_exit(0, &format!("realserver {command}"));
+        until("`since` is the time of the command", || status().services[2].realservers[1].since >= before);
+    }
+    // The checks have not noticed this yet when the command begins.
+    drop_packets(&second.node, "input", "tcp dport 80");
+    let result: Value =
+        serde_json::from_str(&director.expect_exit(2, "realserver enable rs2 --wait --timeout 2s --json"))
+            .unwrap();
+    assert!(result["done"] == true && result["wait"]["done"] == false, "{result}");
+    until("the realserver is down", || status().services[2].serving == 1);
+    assert!(
+        director
+            .expect_exit(1, "realserver disable http/rs1 --keep 1")
+            .contains("0 of its realservers would serve")
+    );
+    accept_all(&second.node);
+    director.expect_exit(0, "realserver enable rs2 --wait --timeout 30s");
+    director.expect_exit(0, "realserver disable http/rs1 --keep 1");
+    assert_eq!(topology.client.request(&format!("{VIP}:80")).unwrap(), "rs2");
+}
