@@ -39,7 +39,7 @@ use std::time::Duration;
 
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::routing::post;
+use axum::routing::{get, post};
 use axum::{Json, Router, middleware};
 use healthcheck::Credentials;
 use schemars::JsonSchema;
@@ -183,6 +183,11 @@ fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiR
             |Empty {}, reply| Request::Release { reply },
         )
         .merge(realserver::router())
+        .report(
+            "/v1/connections/names",
+            "Returns the names for the entries of the kernel's connection table",
+            |reply| Request::NameConnections { reply },
+        )
         .command(
             "/v1/node",
             "Puts a node into standby, or brings it back online",
@@ -270,6 +275,17 @@ fn is_socket(path: &Path) -> bool {
 struct Empty {}
 
 impl ApiRouter<Control> {
+    /// Adds a route without parameters that returns the director's answer to a request.
+    fn report<A: Serialize + JsonSchema + Send + 'static>(
+        self,
+        path: &'static str,
+        summary: &'static str,
+        request: fn(oneshot::Sender<Result<A, RequestError>>) -> Request,
+    ) -> Self {
+        let handler = async move |State(control): State<Control>| control.request(request).await.map(Json);
+        self.get::<(), A>(path, summary, get(handler))
+    }
+
     /// Adds a route that sends a request to the director and waits for the result.
     fn command<Q: DeserializeOwned + JsonSchema + Send + 'static>(
         self,

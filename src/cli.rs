@@ -4,6 +4,7 @@
 //! - `status`, `watch`, `events`, `explain`, `doctor`, `drill`, `operator`, `realserver` and `cib` talk to a running daemon. `client` sends
 //!   their HTTP requests over the control socket, from a single-threaded runtime on the calling thread.
 //! - `check`, `import`, `compare`, `route` and `realserver::setup` need no daemon. `plan` and `report` use the daemon if it runs.
+//! - `connections` reads the kernel, and gets only names from the daemon.
 //! - `migrate` switches between lvsd and another load balancer through systemd.
 //! - `ipvs` emulates ipvsadm and bypasses clap.
 //!
@@ -13,6 +14,7 @@ mod check;
 mod cib;
 mod client;
 mod compare;
+mod connections;
 mod doctor;
 mod drill;
 mod events;
@@ -149,6 +151,10 @@ enum Command {
     ///
     /// Prints the reason, the problems with the commands that help, and recent events.
     Explain(explain::Options),
+    /// List the connections of clients through this director.
+    ///
+    /// Each line has the names of the service and the realserver. The checks of lvsd are left out.
+    Connections(connections::Options),
     /// Print recent events: what changed, when and why.
     Events(events::Options),
     /// Print or change the log level of the running daemon.
@@ -224,6 +230,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Route { command } => route::route(command, node.as_deref()),
         Command::Cib { command } => cib::cib(&socket, command),
         Command::Explain(options) => explain::explain(&socket, options),
+        Command::Connections(options) => connections::connections(&socket, options),
         Command::Events(options) => events::events(&socket, &options),
         Command::LogLevel { level } => operator::log_level(&socket, level),
         Command::Report(options) => report::report(&socket, node.as_deref(), &options),

@@ -14,6 +14,7 @@
 //! | `StatusPublisher` | the latest status, which no decision about traffic reads |
 
 mod cluster;
+mod connections;
 mod discovery;
 mod doctor;
 mod error;
@@ -56,6 +57,7 @@ use crate::support::watchdog::{Component, IDLE_REPORT_INTERVAL, REPORT_INTERVAL,
 
 pub use cluster::cib::CibSession;
 pub use cluster::handover_timeout;
+pub use connections::{ConnectionNames, NamedDestination};
 pub use error::RequestError;
 pub use overrides::{Overridden, OverrideCommand};
 pub use plan::{Applied, Current, Preview, ReloadPlan, plan};

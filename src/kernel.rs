@@ -10,6 +10,7 @@
 //! Some modules are also used without the trait:
 //!
 //! - `address` adds and removes addresses, and looks up routes.
+//! - `connection_table` reads all connections of IPVS, which can take long.
 //! - `lease_filter` attaches the eBPF programs that drop a VIP's traffic after its lease has expired.
 //! - `nat` maintains lvsd's nftables table in the `rules` thread, and deletes and transfers conntrack entries.
 //! - `neighbour` schedules gratuitous ARP and neighbour advertisements, and detects address conflicts.
@@ -18,6 +19,7 @@
 pub mod address;
 mod bpf;
 mod connection_sample;
+pub mod connection_table;
 mod counters;
 mod error;
 mod expiry;

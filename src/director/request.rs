@@ -11,7 +11,8 @@ use super::cluster::ClusterMember;
 use super::error::Reply;
 use super::loading::Job;
 use super::{
-    Applied, CibSession, Director, Overridden, OverrideCommand, Preview, RealserverQuery, RequestError,
+    Applied, CibSession, ConnectionNames, Director, Overridden, OverrideCommand, Preview, RealserverQuery,
+    RequestError,
 };
 use crate::status::Diagnosis;
 use crate::status::usage::Usage;
@@ -43,6 +44,10 @@ pub enum Request {
     ReadUsage {
         query: RealserverQuery,
         reply: Reply<Usage>,
+    },
+    /// Returns the names for the entries of the connection table.
+    NameConnections {
+        reply: Reply<ConnectionNames>,
     },
     /// Puts a node into standby, or back online. `None` is this node.
     SetStandby {
@@ -118,6 +123,7 @@ impl Director {
             }
             Request::Examine { service, reply } => self.examine(service, reply).await,
             Request::SetOverride { command, reply } => self.set_override(command, reply),
+            Request::NameConnections { reply } => drop(reply.send(self.connection_names())),
             Request::ReadUsage { query, reply } => self.read_usage(&query, reply),
             Request::SetStandby { node, standby, reply }
                 if cluster.is_none()

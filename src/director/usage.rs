@@ -103,7 +103,7 @@ impl Director {
             service: service.name.to_string(),
             realserver: realserver.name.to_string(),
             ipvs_service: id.to_string(),
-            role: self.forwarding_role(service, id),
+            role: self.forwarding_role(id),
             drained: load.weight == 0
                 && member.is_some_and(|it| matches!(it.status, Status::Draining | Status::Disabled)),
             open: load.open(has_udp(service, id)),
@@ -113,12 +113,12 @@ impl Director {
         })
     }
 
-    fn forwarding_role(&self, service: &VirtualService, id: ServiceId) -> ForwardingRole {
+    pub(super) fn forwarding_role(&self, id: ServiceId) -> ForwardingRole {
         let config = &self.config;
         let owns = |address| self.reconciler.observed().owns(config, address);
         let has_one_owner =
             |address| config.vips.iter().flat_map(|vip| &vip.addresses).any(|net| net.addr() == address);
-        match PortGroup::of(id, &service.marks).map(|it| it.address) {
+        match PortGroup::of(id, &self.reconciler.state().marks).map(|it| it.address) {
             Some(address) if owns(address) && has_one_owner(address) => ForwardingRole::Owner,
             Some(address) if owns(address) => ForwardingRole::Shared,
             // An operator's firewall mark can match the packets for any VIP.

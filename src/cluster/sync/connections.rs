@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
-use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -17,6 +16,7 @@ use tokio::sync::watch;
 use super::daemons::FLUSH_ADDRESSES;
 use super::{Context, schedule};
 use crate::config::{Marks, PortGroup};
+use crate::kernel::connection_table::template_mark;
 use crate::kernel::is_path_check;
 use crate::support::threads;
 
@@ -138,15 +138,6 @@ impl OwnConnections {
     }
 }
 
-/// The service of a persistence template whose virtual address begins with a firewall mark (`ip_vs_sched_persist`).
-fn template_mark(address: IpAddr) -> Option<ServiceId> {
-    let mark = match address {
-        IpAddr::V4(address) => address.to_bits(),
-        IpAddr::V6(address) => u32::from_be_bytes(*address.octets().first_chunk()?),
-    };
-    Some(ServiceId::Mark { mark: NonZeroU32::new(mark)?, family: address.into() })
-}
-
 /// What `/proc/net/ip_vs_conn` does not show: forwarding methods and firewall marks.
 #[derive(Default)]
 pub(super) struct Services {
@@ -256,6 +247,8 @@ pub(super) fn split(all: Vec<u8>) -> Vec<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use std::num::NonZeroU32;
+
     use ipvs::sync::messages;
     use ipvs::{Destination, DestinationListing, Family, Scheduler, Service, Statistics};
 

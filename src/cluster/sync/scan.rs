@@ -1,7 +1,6 @@
 //! Reads the connections of VIPs from the kernel's table.
 //!
-//! One pass over `/proc/net/ip_vs_conn` is not enough. Each `read` continues at a position in the table, so it skips entries if earlier
-//! ones have expired meanwhile. A scan therefore makes further passes, until one finds nothing new.
+//! A scan makes [several passes](crate::kernel::connection_table), until one finds nothing new.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs::File;
@@ -10,7 +9,7 @@ use std::io::{self, BufRead, BufReader};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use healthcheck::NAT_SOURCES;
 use ipvs::sync::{Record, append, records};
@@ -19,14 +18,10 @@ use tokio::sync::mpsc;
 
 use super::RETRY;
 use super::connections::{MAX_RECORDS, OwnConnections, Services, Tally};
+use crate::kernel::connection_table::{CONNECTIONS, MAX_TIME, READ_SIZES};
 
-const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// How many batches of records may be queued for sending.
 const MAX_WAITING: usize = 4;
-/// The bytes that one `read` requests, for each pass. They differ, so that the gaps of two passes are at different entries.
-const READ_SIZES: [usize; 5] = [8192, 3700, 3300, 3500, 3100];
-/// No further pass begins after this time. Before Linux 6.14, the time of a pass grows with the square of the connections.
-const MAX_TIME: Duration = Duration::from_secs(10);
 /// The remaining seconds that make a connection long-lived. Its copy then outlasts the comparison of counts that follows a scan.
 const LONG_LIVED: u32 = 15;
 

@@ -1,0 +1,235 @@
+//! `lvsd connections`: the kernel's connection table, with the daemon's names.
+
+mod index;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufWriter, Write};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use healthcheck::NAT_SOURCES;
+use ipnet::IpNet;
+use ipvs::{ConnectionEntry, Protocol};
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::client::{TIMEOUT, converse, within};
+use super::names;
+use super::output::print_json;
+use crate::director::{ConnectionNames, NamedDestination};
+use crate::kernel::connection_table::{self, CONNECTIONS};
+use crate::status::usage::ForwardingRole;
+use crate::support::format::listed;
+use index::Index;
+
+/// The states of TCP and SCTP connections that have ended. Without NAT, IPVS sees only the client's packets, and stops at `FIN_WAIT`.
+const CLOSED: [&str; 5] = ["FIN_WAIT", "TIME_WAIT", "LAST_ACK", "CLOSE", "CLOSED"];
+/// How many names a message lists.
+const MAX_NAMES: usize = 20;
+
+#[derive(Args)]
+pub(super) struct Options {
+    /// Only those of this service.
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    /// Only those to this realserver: its name, SERVICE/REALSERVER, or its address.
+    #[arg(long, value_name = "NAME")]
+    realserver: Option<String>,
+    /// Only those from this address or network.
+    #[arg(long, value_name = "ADDRESS[/LENGTH]", value_parser = network)]
+    client: Option<IpNet>,
+    /// Also list closed connections, which the kernel keeps for up to two minutes.
+    #[arg(long)]
+    all: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+fn network(text: &str) -> Result<IpNet, &'static str> {
+    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    network.map_err(
+        |_| "write an address without a port, such as 198.51.100.7, or a network, such as 198.51.100.0/24",
+    )
+}
+
+#[derive(Serialize)]
+struct Listing<'a> {
+    read_at: Timestamp,
+    /// Whether a repeated pass over the table has found nothing new.
+    complete: bool,
+    /// The selected services whose packets go to another director.
+    standby_for: Vec<&'a str>,
+    connections: Vec<Connection<'a>>,
+}
+
+/// The order of the fields is the order of the lines.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct Connection<'a> {
+    service: Option<&'a str>,
+    realserver: Option<&'a str>,
+    client: SocketAddr,
+    /// `None` for the persistence template of a firewall mark, like `vip`.
+    protocol: Option<&'static str>,
+    vip: Option<SocketAddr>,
+    destination: SocketAddr,
+    state: String,
+    expires_seconds: u32,
+}
+
+pub(super) fn connections(socket: &Path, mut options: Options) -> anyhow::Result<ExitCode> {
+    if let Some(name) = options.realserver {
+        let query = names::realserver(options.service, name)?;
+        (options.service, options.realserver) = (query.service, Some(query.realserver));
+    }
+    let names: ConnectionNames =
+        converse(socket, async |daemon| within(TIMEOUT, daemon.get("/v1/connections/names", &())).await)?;
+    ensure!(
+        names.namespace.zip(connection_table::namespace()).is_none_or(|(daemon, own)| daemon == own),
+        "the daemon at {} has another network namespace, and so other connections; run the command in its namespace or container",
+        socket.display()
+    );
+    options.check_names(&names.destinations)?;
+    let listing = options.list(&names).with_context(|| format!("read {CONNECTIONS}"))?;
+    if !listing.standby_for.is_empty() {
+        let services = listed(&listing.standby_for, MAX_NAMES);
+        eprintln!(
+            "note: this director does not forward for {services}, and has at most copies; `lvsd status` shows who has the vip"
+        );
+    }
+    if !listing.complete {
+        eprintln!(
+            "note: the table is large or changes quickly, so the kernel may have skipped single connections"
+        );
+    }
+    match if options.json { print_json(&listing) } else { print_table(&listing.connections) } {
+        // A reader such as `head` has enough.
+        Err(error)
+            if error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe) => {
+        }
+        result => result?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Options {
+    fn has_service(&self, destination: &NamedDestination) -> bool {
+        self.service.as_ref().is_none_or(|name| *name == destination.service)
+    }
+
+    fn selects(&self, it: &NamedDestination) -> bool {
+        // The status adds " at ADDRESS" to the name of a realserver that drains at a former address of its service.
+        let name = self.realserver.as_ref().and_then(|name| name.split(" at ").next());
+        let is_named = |name: &str| {
+            name == it.realserver || name.parse() == Ok(it.address.ip()) || name.parse() == Ok(it.address)
+        };
+        self.has_service(it) && name.is_none_or(is_named)
+    }
+
+    /// Refuses a misspelt name, whose empty list would look like an unused realserver.
+    fn check_names(&self, all: &[NamedDestination]) -> anyhow::Result<()> {
+        let known = |names: BTreeSet<&String>| {
+            if names.is_empty() { "none".to_owned() } else { listed(&Vec::from_iter(names), MAX_NAMES) }
+        };
+        let of_service = || all.iter().filter(|it| self.has_service(it));
+        if let Some(name) = &self.service {
+            let services = known(all.iter().map(|it| &it.service).collect());
+            ensure!(
+                of_service().count() > 0,
+                "--service: there is no service {name:?} with realservers; the services are {services}"
+            );
+        }
+        if let Some(name) = &self.realserver {
+            let names = known(of_service().map(|it| &it.realserver).collect());
+            ensure!(
+                all.iter().any(|it| self.selects(it)),
+                "--realserver: there is no realserver {name:?}; the realservers are {names}"
+            );
+        }
+        Ok(())
+    }
+
+    fn list<'a>(&self, names: &'a ConnectionNames) -> io::Result<Listing<'a>> {
+        let (index, read_at, mut found) =
+            (Index::new(&names.destinations), Timestamp::now(), BTreeMap::new());
+        let complete = connection_table::read(|entry| {
+            let client = SocketAddr::from(entry.source);
+            let is_check = NAT_SOURCES.contains(&client.ip()) || names.check_sources.contains(&client);
+            if is_check || self.client.is_some_and(|network| !network.contains(&client.ip())) {
+                return false;
+            }
+            let destination = index.find(entry).find(|it| self.selects(it));
+            if destination.is_none() && (self.service.is_some() || self.realserver.is_some()) {
+                return false;
+            }
+            let key = (
+                client,
+                entry.protocol(),
+                entry.virtual_,
+                entry.destination,
+                entry.engine.map(|(_, data)| data.to_vec()),
+            );
+            if !self.all && CLOSED.contains(&entry.state) {
+                found.remove(&key);
+                return false;
+            }
+            found.insert(key, Connection::new(entry, destination)).is_none()
+        })?;
+        let mut connections: Vec<_> = found.into_values().collect();
+        connections.sort_unstable();
+        let standby =
+            names.destinations.iter().filter(|it| it.role == ForwardingRole::Standby && self.selects(it));
+        let standby_for =
+            standby.map(|it| it.service.as_str()).collect::<BTreeSet<_>>().into_iter().collect();
+        Ok(Listing { read_at, complete, standby_for, connections })
+    }
+}
+
+impl<'a> Connection<'a> {
+    fn new(entry: &ConnectionEntry<'_>, named: Option<&'a NamedDestination>) -> Self {
+        Self {
+            service: named.map(|it| it.service.as_str()),
+            realserver: named.map(|it| it.realserver.as_str()),
+            client: entry.source.into(),
+            protocol: entry.protocol().map(Protocol::name),
+            vip: entry.protocol().map(|_| entry.virtual_.into()),
+            destination: entry.destination.into(),
+            // A persistence template has no source port.
+            state: if entry.source.port() == 0 { "PERSISTENT" } else { entry.state }.to_owned(),
+            expires_seconds: entry.expires,
+        }
+    }
+
+    fn cells(&self) -> [String; 8] {
+        let or_dash = |text: Option<&str>| text.unwrap_or("-").to_owned();
+        [
+            or_dash(self.service),
+            or_dash(self.realserver),
+            self.client.to_string(),
+            or_dash(self.protocol),
+            or_dash(self.vip.map(|it| it.to_string()).as_deref()),
+            self.destination.to_string(),
+            self.state.clone(),
+            format!("{}s", self.expires_seconds),
+        ]
+    }
+}
+
+/// Formats each line twice, instead of keeping the text of millions of connections for the widths.
+fn print_table(connections: &[Connection<'_>]) -> anyhow::Result<()> {
+    let titles = ["service", "realserver", "client", "protocol", "vip", "destination", "state", "expires"];
+    let rows = || std::iter::once(titles.map(str::to_owned)).chain(connections.iter().map(Connection::cells));
+    let mut widths = titles.map(str::len);
+    for row in rows() {
+        widths.iter_mut().zip(row).for_each(|(width, cell)| *width = cell.len().max(*width));
+    }
+    let mut out = BufWriter::new(io::stdout().lock());
+    for [cells @ .., last] in rows() {
+        cells.iter().zip(widths).try_for_each(|(cell, width)| write!(out, "{cell:width$}  "))?;
+        writeln!(out, "{last}")?;
+    }
+    Ok(out.flush()?)
+}
