@@ -139,6 +139,11 @@ pub trait Kernel: Send + 'static {
     /// The counters of the IPVS table, when it was last read.
     fn counters(&self) -> Arc<Counters>;
 
+    /// The time since all [`counters`](Self::counters) were last known to be current.
+    fn counters_age(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Reads one IPVS destination now. The cached state stays, so that [`has_changed`](Self::has_changed) misses no drift.
     fn load(&mut self, _service: ServiceId, _destination: Endpoint) -> Result<DestinationLoad, KernelError> {
         Ok(DestinationLoad::default())

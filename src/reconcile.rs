@@ -286,6 +286,11 @@ impl Reconciler {
         self.kernel.lock().counters()
     }
 
+    #[must_use]
+    pub fn counters_age(&self) -> Duration {
+        self.kernel.lock().counters_age()
+    }
+
     /// Reads a bounded part of the IPVS connection table.
     #[must_use]
     pub fn sample_connections(&self) -> kernel::ConnectionSample {

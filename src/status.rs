@@ -59,6 +59,12 @@ pub struct Status {
     pub snapshot: u64,
     /// When this director collected the values.
     pub generated_at: Timestamp,
+    /// When this director read the counters of connections and traffic from its kernel.
+    #[serde(default)]
+    pub counters_at: Option<Timestamp>,
+    /// The oldest such time of all directors, by this director's clock. It applies to the sums, such as `active_everywhere`.
+    #[serde(default)]
+    pub counters_everywhere_at: Option<Timestamp>,
     /// The name of this director.
     pub node: String,
     /// The version of lvsd.
@@ -94,6 +100,8 @@ impl Status {
         Self {
             snapshot: 0,
             generated_at: now,
+            counters_at: None,
+            counters_everywhere_at: None,
             node,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             health: Health::Ok,

@@ -95,6 +95,8 @@ impl Director {
         if self.status.is_recent(self.cluster.as_ref(), now) {
             return;
         }
+        // The `kernel` thread can read the table between these two lines, which must not make the counters look newer.
+        let counters_at = now.checked_sub(self.reconciler.counters_age()).unwrap_or(now);
         let counters = self.reconciler.counters();
         let services = self.config.services.iter().flat_map(|service| {
             service.ids.iter().filter_map(|id| Some((*id, service.entry_points(*id).next()?)))
@@ -103,7 +105,7 @@ impl Director {
             .handshakes
             .update(Instant::now(), services, &counters, || self.reconciler.sample_connections());
         let (mut status, starts) =
-            build::build(&self.snapshot(&counters, now).await, &self.status.problem_starts);
+            build::build(&self.snapshot(&counters, counters_at, now).await, &self.status.problem_starts);
         if let Some(member) = &self.cluster {
             let missing_connections = member.handle.sync.report.borrow().missing();
             let encode = |report| {
@@ -120,7 +122,12 @@ impl Director {
         publisher.status.send_replace(Arc::new(status));
     }
 
-    async fn snapshot<'a>(&'a self, counters: &'a Counters, now: Timestamp) -> Snapshot<'a> {
+    async fn snapshot<'a>(
+        &'a self,
+        counters: &'a Counters,
+        counters_at: Timestamp,
+        now: Timestamp,
+    ) -> Snapshot<'a> {
         let Self { config, loader, realservers, reconciler, nat, .. } = self;
         let routing = self.routing();
         let checked = realservers.checks().checker.overview().await;
@@ -154,6 +161,7 @@ impl Director {
                 .next()
                 .map(|(_, since, error)| (since, error.to_string())),
             counters,
+            counters_at,
             handshakes: &self.status.handshakes,
             owned: reconciler.state(),
             leaving: retiring.chain(draining).collect(),

@@ -69,6 +69,8 @@ pub struct Linux {
     local_routes_changed: bool,
     state: Arc<KernelState>,
     counters: Arc<Counters>,
+    /// When the whole IPVS table was last read, or found to be idle.
+    counters_at: Instant,
     /// The version of the cached IPVS table. `None` if the cache may be outdated.
     table_version: Option<Version>,
     next_audit: Instant,
@@ -114,6 +116,7 @@ impl Linux {
             local_routes_changed: true,
             state: Arc::default(),
             counters: Arc::default(),
+            counters_at: now,
             table_version: None,
             next_audit: now,
             audit_interval: MIN_INTERVAL,
@@ -153,6 +156,7 @@ impl Linux {
             self.counters = Arc::new(counters);
         }
         self.table_version = version;
+        self.counters_at = start;
         self.audit_interval = pause(start, AUDIT_DIVISOR);
         self.audit_deadline = start + MAX_IDLE_PAUSE.min(self.audit_interval * IDLE_AUDIT_FACTOR);
         self.next_audit = Instant::now() + self.audit_interval;
@@ -163,6 +167,7 @@ impl Linux {
     fn needs_audit(&mut self) -> bool {
         let now = Instant::now();
         if now >= self.next_audit && now < self.audit_deadline && self.is_idle() {
+            self.counters_at = now;
             self.next_audit = self.audit_deadline.min(now + self.audit_interval);
         }
         now >= self.next_audit
@@ -432,6 +437,10 @@ impl Kernel for Linux {
 
     fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
+    }
+
+    fn counters_age(&self) -> Duration {
+        self.counters_at.elapsed()
     }
 
     fn load(&mut self, service: ServiceId, destination: Endpoint) -> Result<DestinationLoad, KernelError> {

@@ -26,12 +26,19 @@ pub(crate) use snapshot::Snapshot;
 pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status, ProblemStarts) {
     let (mut services, vips) = (snapshot.services(), snapshot.vips());
     let summaries = snapshot.cluster.iter().flat_map(|cluster| cluster.summaries.values().cloned());
-    summary::add_up(&mut services, &vips, &summaries.collect::<Vec<_>>());
+    let summaries: Vec<_> = summaries.collect();
+    summary::add_up(&mut services, &vips, &summaries);
     let traffic = services.iter().map(|service| service.traffic).sum();
     let cluster = snapshot.cluster.as_ref().zip(snapshot.config.cluster.as_ref());
     let status = Status {
         snapshot: snapshot.number,
         generated_at: snapshot.now,
+        counters_at: Some(snapshot.counters_at),
+        counters_everywhere_at: summaries
+            .iter()
+            .filter_map(|it| it.local_counters_at())
+            .chain([snapshot.counters_at])
+            .min(),
         node: snapshot.node.to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         health: Health::Ok,

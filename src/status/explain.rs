@@ -106,7 +106,7 @@ impl Status {
     #[must_use]
     pub fn explain(&self, object: &Subject, now: Timestamp) -> Option<Explanation<'_>> {
         let name = object.name.as_str();
-        let explanation = match object.kind {
+        let mut explanation = match object.kind {
             SubjectKind::Service => self.service_named(name)?.explain(),
             SubjectKind::Realserver => {
                 let (service, realserver) = name.split_once('/')?;
@@ -123,8 +123,15 @@ impl Status {
                 cluster.explain_node(node, &self.vips)
             }
         };
+        if matches!(object.kind, SubjectKind::Service | SubjectKind::Realserver) {
+            explanation.facts.extend(self.counters_age(now).map(|age| ("counters", age)));
+        }
         let problems = self.problems.iter().filter(|problem| object.includes(&problem.object));
         Some(Explanation { problems: problems.collect(), ..explanation })
+    }
+
+    pub(super) fn counters_age(&self, now: Timestamp) -> Option<String> {
+        self.counters_everywhere_at.map(|at| format!("up to {} old", short_age(now, at)))
     }
 
     /// The error message for an unknown object, which lists the existing objects of that kind.

@@ -283,6 +283,8 @@ pub(crate) fn rich() -> Status {
     let good = |name| realserver(name, Up, "2 checks passed");
     Status {
         snapshot: 412,
+        counters_at: None,
+        counters_everywhere_at: None,
         generated_at: before(1),
         node: "litsha21".into(),
         version: "0.1.0".into(),

@@ -58,6 +58,8 @@ pub struct Summary {
     pub version: String,
     /// When the status was built, by the sending director's clock.
     pub generated_at: Option<Timestamp>,
+    /// When the counters were read, by the sending director's clock. Earlier releases do not tell.
+    pub counters_at: Option<Timestamp>,
     /// When the status summary arrived, by the receiving director's clock.
     #[serde(skip)]
     pub received_at: Option<Timestamp>,
@@ -114,6 +116,7 @@ impl Summary {
         Self {
             version: status.version.clone(),
             generated_at: Some(status.generated_at),
+            counters_at: status.counters_at,
             received_at: None,
             problems: status.problems.iter().take(MAX_PROBLEMS).map(problem).collect(),
             not_ready: own.and_then(|node| node.not_ready.as_ref()).map(|why| truncated(why, MAX_TEXT)),
@@ -122,6 +125,12 @@ impl Summary {
             services: services.filter(|(_, summary)| *summary != ServiceSummary::default()).collect(),
             report: PeerReport::default(),
         }
+    }
+
+    /// When the counters were read, by the receiving director's clock.
+    pub(super) fn local_counters_at(&self) -> Option<Timestamp> {
+        let age = self.generated_at.zip(self.counters_at).map(|(built, read)| built.duration_since(read));
+        self.received_at?.checked_sub(age.unwrap_or_default()).ok()
     }
 
     /// The director's traffic, summed over all services.

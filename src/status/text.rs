@@ -87,6 +87,9 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
     if !status.services.is_empty() {
         writer.title("services");
         write_services(&mut writer, &status.services_by_state(), now);
+        if let Some(age) = status.counters_age(now) {
+            writer.line(&[Cell::new(""), Cell::new(format!("counters: {age}"))]);
+        }
     }
     writer.text
 }

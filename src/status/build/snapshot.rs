@@ -50,6 +50,7 @@ pub(crate) struct Snapshot<'a> {
     /// Since when and why a state file cannot be written.
     pub(crate) storage_error: Option<(Timestamp, String)>,
     pub(crate) counters: &'a kernel::Counters,
+    pub(crate) counters_at: Timestamp,
     pub(crate) handshakes: &'a Handshakes,
     pub(crate) owned: &'a State,
     /// The realservers removed from the configuration, with their remaining drain time, or `None` if they still serve.
