@@ -183,6 +183,9 @@ fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiR
             |Empty {}, reply| Request::Release { reply },
         )
         .merge(realserver::router())
+        .report("/v1/checks/failed", "Returns the requests of the checks that fail", |reply| {
+            Request::ListFailedChecks { reply }
+        })
         .report(
             "/v1/connections/names",
             "Returns the names for the entries of the kernel's connection table",

@@ -149,7 +149,8 @@ enum Command {
     },
     /// Explain the state of a service, a realserver, a VIP or a node.
     ///
-    /// Prints the reason, the problems with the commands that help, and recent events.
+    /// Prints the reason, the problems with the commands that help, and recent events. For the scores that place a VIP, see
+    /// `lvsd vip explain`.
     Explain(explain::Options),
     /// List the connections of clients through this director.
     ///

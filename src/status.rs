@@ -50,7 +50,7 @@ use cluster::{Announced, Cluster, Conflict, LeaseState};
 use summary::Traffic;
 
 pub use crate::realservers::ServiceState;
-pub use finding::{Diagnosis, Finding};
+pub use finding::{Diagnosis, Finding, Problem};
 pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -37,6 +37,7 @@ mod probe;
 #[cfg(feature = "io")]
 mod random;
 mod redaction;
+mod request_summary;
 mod rise_fall;
 #[cfg(feature = "io")]
 mod runner;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use healthcheck::tls;
-use reqwest::header::{ACCEPT, FROM};
+use reqwest::header::FROM;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use rustls::RootCertStore;
 use serde::Serialize;
@@ -63,15 +63,6 @@ impl Daemon {
     pub(super) async fn text(&self, path: &str) -> anyhow::Result<String> {
         let response = self.send(self.request(Method::GET, path, &())).await?;
         response.text().await.context("the answer of the daemon is incomplete")
-    }
-
-    /// Fetches a page from the daemon as text. If there is no such page, the response body becomes the error.
-    pub(super) async fn page(&self, path: &str) -> anyhow::Result<String> {
-        let request = self.request(Method::GET, path, &()).header(ACCEPT, "text/plain");
-        let response = self.send(request).await?;
-        let is_success = response.status().is_success();
-        let text = response.text().await.context("the answer of the daemon is incomplete")?;
-        if is_success { Ok(text) } else { bail!(text.trim_end().to_owned()) }
     }
 
     /// Posts a command to the daemon. The response also says whether the daemon refused it.

@@ -1,25 +1,42 @@
 //! `lvsd explain` and `lvsd vip explain`.
 
 use std::io::{self, Write as _};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context, bail, ensure};
 use clap::Args;
+use jiff::Timestamp;
+use serde_json::{Value, json};
 
-use super::client::converse;
+use super::client::{converse, within};
+use super::names;
+use super::output::print_json;
 use crate::api::ExplainQuery;
 use crate::cluster::cib::explanation::Explanation;
-use crate::status::explain::SubjectKind;
-use crate::status::text::explain_routed_vip;
-use crate::status::{RoutedVip, Status};
+use crate::director::{FailedCheck, RealserverQuery};
+use crate::status::explain::{self, Subject, SubjectKind};
+use crate::status::text::{explain_routed_vip, render_explanation};
+use crate::status::{Finding, Problem, Realserver, RoutedVip, Status};
+use crate::support::events::Event;
 use crate::support::format::printable_json;
+use crate::support::object::Object;
+
+/// How long `lvsd explain` waits for the requests of failed checks.
+const CHECKS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub(super) struct Options {
     kind: SubjectKind,
-    /// The name; that of a realserver is SERVICE/REALSERVER.
+    /// The name. A realserver can be written with its service, as SERVICE/REALSERVER, or as an address.
     name: String,
+    /// The name of the realserver, if NAME is its service.
+    realserver: Option<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Args)]
@@ -34,12 +51,89 @@ pub(super) struct VipOptions {
     json: bool,
 }
 
-/// Runs `lvsd explain`: prints the daemon's status page for one object as text.
-pub(super) fn explain(socket: &Path, Options { kind, name }: Options) -> anyhow::Result<ExitCode> {
-    let path = format!("/{}/{name}", kind.into_str());
-    let text = converse(socket, async |daemon| daemon.page(&path).await)?;
-    io::stdout().write_all(text.as_bytes())?;
+/// Runs `lvsd explain`: prints what the status page shows about an object, and the request of a failed check.
+pub(super) fn explain(
+    socket: &Path,
+    Options { kind, name, realserver, json }: Options,
+) -> anyhow::Result<ExitCode> {
+    ensure!(
+        realserver.is_none() || kind == SubjectKind::Realserver,
+        "a {} has only one name; leave the last word out",
+        kind.into_str()
+    );
+    let (status, mut events, failed): (Status, Vec<Event>, Vec<FailedCheck>) =
+        converse(socket, async |daemon| {
+            // The rest is useful also if the director is busy, or has an earlier release.
+            let failed =
+                within(CHECKS_TIMEOUT, daemon.get("/v1/checks/failed", &())).await.unwrap_or_default();
+            Ok((daemon.get("/v1/status", &()).await?, daemon.get("/v1/events", &()).await?, failed))
+        })?;
+    events.reverse();
+    let subjects = match (kind, realserver) {
+        (SubjectKind::Realserver, Some(realserver)) => {
+            realservers(&status, &names::realserver(Some(name), realserver)?)
+        }
+        (SubjectKind::Realserver, None) => realservers(&status, &names::realserver(None, name)?),
+        _ => vec![Subject { kind, name }],
+    };
+    let (now, mut explained) = (Timestamp::now(), Vec::new());
+    for subject in &subjects {
+        let mut explanation = status.explain(subject, now).with_context(|| status.missing(subject))?;
+        let failed =
+            failed.iter().find(|it| subject.includes(&Object::realserver(&it.service, &it.realserver)));
+        explanation.facts.extend(failed.map(|it| ("failed request", it.request.clone())));
+        explained.push((subject, explanation));
+    }
+    if json {
+        print_json(&explained.iter().map(|(subject, it)| to_json(subject, it, &events)).collect::<Vec<_>>())?;
+    } else {
+        let texts: Vec<_> = explained
+            .into_iter()
+            .map(|(subject, it)| render_explanation(it, subject, &events, now))
+            .collect();
+        io::stdout().write_all(texts.join("\n").as_bytes())?;
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The realservers with this name or address in all services, unless the query names one. An unknown name is returned as it is.
+fn realservers(status: &Status, RealserverQuery { service, realserver }: &RealserverQuery) -> Vec<Subject> {
+    let subject = |name| Subject { kind: SubjectKind::Realserver, name };
+    if let Some(service) = service {
+        return vec![subject(format!("{service}/{realserver}"))];
+    }
+    let is_named = |it: &&Realserver| {
+        let has_address =
+            it.address.parse::<SocketAddr>().is_ok_and(|address| realserver.parse() == Ok(address.ip()));
+        it.name == realserver || it.address == realserver || has_address
+    };
+    let mut found = Vec::new();
+    for service in &status.services {
+        found.extend(
+            service
+                .realservers
+                .iter()
+                .filter(is_named)
+                .map(|it| subject(format!("{}/{}", service.name, it.name))),
+        );
+    }
+    if found.is_empty() { vec![subject(realserver.clone())] } else { found }
+}
+
+fn to_json(subject: &Subject, explanation: &explain::Explanation<'_>, events: &[Event]) -> Value {
+    let facts = explanation.facts.iter().map(|(name, value)| json!({ "name": name, "value": value }));
+    let problems = explanation.problems.iter().map(|it| Problem::from(Finding::clone(it)));
+    json!({
+        "kind": subject.kind.into_str(),
+        "name": subject.name,
+        "state": explanation.state,
+        "since": explanation.since,
+        "reason": explanation.reason,
+        "facts": facts.collect::<Vec<_>>(),
+        "problems": problems.collect::<Vec<_>>(),
+        "realservers": explanation.service.map(|it| &it.realservers),
+        "events": events.iter().filter(|it| subject.includes(&it.object)).collect::<Vec<_>>(),
+    })
 }
 
 /// Prints the placement of failover VIPs, and which directors advertise routed VIPs.

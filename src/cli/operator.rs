@@ -70,6 +70,8 @@ pub(super) enum VipCommand {
         force: bool,
     },
     /// Explain the placement of a VIP, with the score of each node; for a routed VIP, who advertises it.
+    ///
+    /// For its state, problems and events, see `lvsd explain vip`.
     Explain(explain::VipOptions),
     /// Reset the fail counts of a VIP, so that nodes where it failed can own it again.
     Cleanup {

@@ -11,8 +11,8 @@ use super::cluster::ClusterMember;
 use super::error::Reply;
 use super::loading::Job;
 use super::{
-    Applied, CibSession, ConnectionNames, Director, Overridden, OverrideCommand, Preview, RealserverQuery,
-    RequestError,
+    Applied, CibSession, ConnectionNames, Director, FailedCheck, Overridden, OverrideCommand, Preview,
+    RealserverQuery, RequestError,
 };
 use crate::status::Diagnosis;
 use crate::status::usage::Usage;
@@ -48,6 +48,9 @@ pub enum Request {
     /// Returns the names for the entries of the connection table.
     NameConnections {
         reply: Reply<ConnectionNames>,
+    },
+    ListFailedChecks {
+        reply: Reply<Vec<FailedCheck>>,
     },
     /// Puts a node into standby, or back online. `None` is this node.
     SetStandby {
@@ -124,6 +127,7 @@ impl Director {
             Request::Examine { service, reply } => self.examine(service, reply).await,
             Request::SetOverride { command, reply } => self.set_override(command, reply),
             Request::NameConnections { reply } => drop(reply.send(self.connection_names())),
+            Request::ListFailedChecks { reply } => drop(reply.send(Ok(self.failed_checks().await))),
             Request::ReadUsage { query, reply } => self.read_usage(&query, reply),
             Request::SetStandby { node, standby, reply }
                 if cluster.is_none()

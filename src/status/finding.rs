@@ -68,7 +68,7 @@ pub(super) type AsProblems = As<Vec<FromInto<Problem>>>;
 
 /// A condition that an operator has to resolve.
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(super) struct Problem {
+pub struct Problem {
     severity: Health,
     /// What has the problem: `service http`, `realserver http/litstat2`, `file`.
     object: String,

@@ -103,6 +103,17 @@ pub fn explain(
     now: Timestamp,
 ) -> Result<String, String> {
     let explanation = status.explain(object, now).ok_or_else(|| status.missing(object) + "\n")?;
+    Ok(render_explanation(explanation, object, events, now))
+}
+
+/// `events` are the recent events of all objects, newest first.
+#[must_use]
+pub fn render_explanation(
+    explanation: Explanation<'_>,
+    object: &Subject,
+    events: &[Event],
+    now: Timestamp,
+) -> String {
     let Explanation { level, state, since, reason, facts, problems, service } = explanation;
     let mut writer = StyledWriter { style: Style::default(), text: String::new() };
     let since = format!("since {} ({})", instant(since), age(now, since));
@@ -135,7 +146,7 @@ pub fn explain(
         };
         writer.table(&events.iter().take(MAX_EVENTS).map(row).collect::<Vec<_>>());
     }
-    Ok(writer.text)
+    writer.text
 }
 
 /// Explains which directors advertise a VIP.

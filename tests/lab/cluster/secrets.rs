@@ -111,7 +111,7 @@ fn no_output_has_a_secret_whichever_key_is_misspelt() {
         assert_no_marker(output, &text);
     }
     for director in &cluster.directors {
-        for path in ["/", "/v1/status", "/v1/events", "/v1/alerts", "/metrics"] {
+        for path in ["/", "/v1/status", "/v1/events", "/v1/alerts", "/v1/checks/failed", "/metrics"] {
             assert_no_marker(path, &answer(director, path));
         }
         assert_no_marker("log", &director.log());

@@ -1,4 +1,4 @@
-//! What `lvsd realserver --wait` waits for, and what `--keep` counts.
+//! What `lvsd realserver --wait` waits for, what `--keep` counts, and how `lvsd explain` shows the failing check.
 
 use jiff::Timestamp;
 use lvsd::status::Status;
@@ -18,7 +18,7 @@ fn a_drain_waits_for_flows_and_templates_and_an_enable_for_a_check() {
         named_service("shop", "vip = 'web'\nport = 443\npersistent = '1h'\nmonitor = 'none'", [first.toml()]),
         named_service(
             "http",
-            "vip = 'web'\nport = 80\nmonitor = { type = 'tcp', interval = '1s', timeout = '500ms' }",
+            "vip = 'web'\nport = 80\nmonitor = { type = 'http', path = '/helth?x=hidden', interval = '1s', timeout = '500ms' }",
             [first.toml(), second.toml()],
         ),
     ];
@@ -59,6 +59,11 @@ fn a_drain_waits_for_flows_and_templates_and_an_enable_for_a_check() {
             .expect_exit(1, "realserver disable http/rs1 --keep 1")
             .contains("0 of its realservers would serve")
     );
+    let request = format!("GET http://{}:80/helth?REDACTED", second.address);
+    for object in ["realserver rs2", "realserver http rs2 --json", "service http"] {
+        let text = director.expect_exit(0, &format!("explain {object}"));
+        assert!(text.contains(&request) && !text.contains("hidden"), "{text}");
+    }
     accept_all(&second.node);
     director.expect_exit(0, "realserver enable rs2 --wait --timeout 30s");
     director.expect_exit(0, "realserver disable http/rs1 --keep 1");
