@@ -51,6 +51,7 @@ use crate::daemon::{Options, node_name};
 use crate::realservers::discovery;
 use crate::reconcile::state::{self, Store};
 use crate::support::log;
+use output::Format;
 
 pub use cib::XML;
 
@@ -88,6 +89,12 @@ enum Command {
     Check {
         #[command(flatten)]
         file: File,
+        /// The configuration file, written as for `lvsd run`.
+        #[arg(short, long, value_name = "FILE", conflicts_with = "path")]
+        config: Option<PathBuf>,
+        /// Print the errors and warnings as JSON.
+        #[arg(long, conflicts_with = "print")]
+        json: bool,
         /// Print the configuration as lvsd understands it, with all defaults.
         #[arg(long)]
         print: bool,
@@ -126,16 +133,22 @@ enum Command {
     Node {
         #[command(subcommand)]
         command: operator::NodeCommand,
+        #[command(flatten)]
+        format: Format,
     },
     /// Move a VIP, keep it on its node, or explain its placement.
     Vip {
         #[command(subcommand)]
         command: operator::VipCommand,
+        #[command(flatten)]
+        format: Format,
     },
     /// Test the recipients of alerts.
     Alert {
         #[command(subcommand)]
         command: operator::AlertCommand,
+        #[command(flatten)]
+        format: Format,
     },
     /// Configure the daemon that advertises routed VIPs.
     Route {
@@ -146,6 +159,8 @@ enum Command {
     Cib {
         #[command(subcommand)]
         command: cib::CibCommand,
+        #[command(flatten)]
+        format: Format,
     },
     /// Explain the state of a service, a realserver, a VIP or a node.
     ///
@@ -164,6 +179,8 @@ enum Command {
     LogLevel {
         /// error, warn, info, debug, trace or off; for single modules, for example `info,lvsd::cluster=debug`.
         level: Option<String>,
+        #[command(flatten)]
+        format: Format,
     },
     /// Collect data for a bug report in an archive, without secrets.
     ///
@@ -217,7 +234,12 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Run { config, adopt } => {
             run::run(&config, &Options { socket, adopt: adopt || run::should_adopt(), node, xml: XML })
         }
-        Command::Check { file: File { path }, print } => Ok(check::check(&path, print, node.as_deref())),
+        Command::Check { file, config, json: true, .. } => {
+            check::check_json(&config.unwrap_or(file.path), node.as_deref())
+        }
+        Command::Check { file, config, print, .. } => {
+            Ok(check::check(&config.unwrap_or(file.path), print, node.as_deref()))
+        }
         Command::Plan(options) => plan::plan(&socket, &options, node.as_deref()),
         Command::Reload(options) => reload::reload(&socket, &options),
         Command::Release { vips: true } => operator::release_vips(),
@@ -225,15 +247,15 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Status(options) => status::status(&socket, &options),
         Command::Doctor(options) => doctor::doctor(&socket, options),
         Command::Realserver { command } => realserver::run(&socket, command),
-        Command::Node { command } => operator::node(&socket, command),
-        Command::Vip { command } => operator::vip(&socket, command),
-        Command::Alert { command } => operator::alert(&socket, command),
+        Command::Node { command, format } => operator::node(&socket, command, format),
+        Command::Vip { command, format } => operator::vip(&socket, command, format),
+        Command::Alert { command, format } => operator::alert(&socket, command, format),
         Command::Route { command } => route::route(command, node.as_deref()),
-        Command::Cib { command } => cib::cib(&socket, command),
+        Command::Cib { command, format } => cib::cib(&socket, command, format),
         Command::Explain(options) => explain::explain(&socket, options),
         Command::Connections(options) => connections::connections(&socket, options),
         Command::Events(options) => events::events(&socket, &options),
-        Command::LogLevel { level } => operator::log_level(&socket, level),
+        Command::LogLevel { level, format } => operator::log_level(&socket, level, format),
         Command::Report(options) => report::report(&socket, node.as_deref(), &options),
         Command::Import(options) => import::import(options),
         Command::Migrate(options) => migrate::migrate(&socket, Path::new(DEFAULT_CONFIG), &options),

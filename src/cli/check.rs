@@ -11,13 +11,15 @@ use std::process::ExitCode;
 use failover::BootTime;
 use failover::keys::ReadError;
 
+use super::output::{JsonDiagnostic, exit_status, print_validation};
 use crate::cluster::not_enforced_text;
-use crate::config::{Cluster, Config, Diagnostic, Place, Realserver, Role, read_keys};
+use crate::config::{Cluster, Config, Diagnostic, Place, Realserver, Role, Severity, read_keys};
 use crate::daemon;
 use crate::kernel::address::Addresses;
 use crate::kernel::ftp_modules::FtpModules;
 use crate::kernel::nat::{RuleSet, nft};
 use crate::kernel::{error_text, lease_filter, missing_interface, rtnetlink};
+use crate::realservers::discovery::Lookup;
 use crate::reconcile::path_checks::{assign_slots, limit_warnings};
 use crate::reconcile::paths::Paths;
 use crate::reconcile::state::PathSlots;
@@ -34,18 +36,14 @@ pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
             };
             // Ignore write errors: standard output may be closed.
             let _ = io::stdout().write_all(text.as_bytes());
-            let (errors, mut warnings): (Vec<_>, Vec<_>) =
-                sources::check(&config, &lookups).partition(Diagnostic::is_error);
-            warnings.extend(config.permission_warning());
-            print_warnings(path, &config, warnings);
+            let (errors, warnings) = examine(&config, &lookups);
+            for warning in warnings {
+                let _ = writeln!(io::stderr(), "{}: warning: {warning}", path.display());
+            }
             for problem in &errors {
                 let _ = writeln!(io::stderr(), "{problem}");
             }
-            if !errors.is_empty() || config.cluster.as_ref().is_some_and(refuses_keys) {
-                ExitCode::FAILURE
-            } else {
-                ExitCode::SUCCESS
-            }
+            exit_status(is_valid(&config, &errors))
         }
         Err(report) => {
             let _ = writeln!(io::stderr(), "{}", report.with_excerpts(super::colour(&io::stderr())));
@@ -54,8 +52,29 @@ pub(super) fn check(path: &Path, print: bool, node: Option<&str>) -> ExitCode {
     }
 }
 
-fn print_warnings(path: &Path, config: &Config, sources: Vec<Diagnostic>) {
-    let mut stderr = io::stderr().lock();
+/// Prints the same result as [`check`] as JSON.
+pub(super) fn check_json(path: &Path, node: Option<&str>) -> anyhow::Result<ExitCode> {
+    match super::load_discovered(&super::this_node(node), path) {
+        Ok((config, lookups)) => {
+            let (errors, warnings) = examine(&config, &lookups);
+            let diagnostics: Vec<_> = errors.iter().chain(&warnings).map(JsonDiagnostic::of).collect();
+            print_validation(is_valid(&config, &errors), Some(&summary(&config)), &diagnostics)
+        }
+        Err(report) => {
+            let error =
+                |(line, message)| JsonDiagnostic::new(Severity::Error, (line > 0).then_some(line), message);
+            print_validation(false, None, &report.by_line().into_iter().map(error).collect::<Vec<_>>())
+        }
+    }
+}
+
+fn is_valid(config: &Config, errors: &[Diagnostic]) -> bool {
+    errors.is_empty() && !config.cluster.as_ref().is_some_and(refuses_keys)
+}
+
+/// The errors and the warnings of a file that could be loaded.
+fn examine(config: &Config, lookups: &[Lookup]) -> (Vec<Diagnostic>, Vec<Diagnostic>) {
+    let (errors, sources): (Vec<_>, Vec<_>) = sources::check(config, lookups).partition(Diagnostic::is_error);
     let rules = !RuleSet::new(config).is_empty();
     let nft = (rules && !nft::is_installed())
         .then(|| Diagnostic::warning(Place::File, nft::Error::NotInstalled.to_string(), ""));
@@ -63,10 +82,8 @@ fn print_warnings(path: &Path, config: &Config, sources: Vec<Diagnostic>) {
     let host = host_warnings(config);
     let paths =
         limit_warnings(config, &assign_slots(config, &BTreeSet::new(), &PathSlots::new(), BootTime::now()));
-    let file = config.warnings().into_iter().chain(sources).chain(paths);
-    for warning in file.chain(nft).chain(keys).chain(lease_warning(config)).chain(host) {
-        let _ = writeln!(stderr, "{}: warning: {warning}", path.display());
-    }
+    let file = config.warnings().into_iter().chain(sources).chain(config.permission_warning()).chain(paths);
+    (errors, file.chain(nft).chain(keys).chain(lease_warning(config)).chain(host).collect())
 }
 
 /// Warns about modules, interfaces and routes of this machine. Returns nothing if the machine is probably not a director of this

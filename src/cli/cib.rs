@@ -9,15 +9,19 @@ use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use failover::cib::{Cib, Imported, MAX_FILE_BYTES, Version};
 use formats::xml::{self, Dialect};
+use serde_json::json;
 
 use super::check::count;
 use super::client::converse;
+use super::output::{Format, JsonDiagnostic, exit_status, print_json, print_validation};
 use crate::api::{Committed, Form, FormQuery, ReplaceQuery, Replaced};
 use crate::cluster::cib::diff::diff;
 use crate::cluster::cib::lint::lint;
 use crate::cluster::cib::{Source, Xml, match_declaration, read};
-use crate::config::{Diagnostic, text};
+use crate::config::{Diagnostic, Severity, text};
 use crate::support::format::printable;
+
+const PART: &str = "a part of a document, so references are not checked";
 
 pub const XML: Xml = Xml {
     read: |bytes| xml::read(bytes).map_err(|error| error.to_string()),
@@ -101,10 +105,17 @@ pub(super) struct ChangeOptions {
     /// Change it even if a VIP has no owner afterwards.
     #[arg(long)]
     force: bool,
+    #[arg(from_global)]
+    json: bool,
 }
 
-pub(super) fn cib(socket: &Path, command: CibCommand) -> anyhow::Result<ExitCode> {
+pub(super) fn cib(socket: &Path, command: CibCommand, Format { json }: Format) -> anyhow::Result<ExitCode> {
     match command {
+        CibCommand::Query { xml: true, .. } if json => {
+            bail!("--xml and --json exclude each other; leave one out")
+        }
+        CibCommand::Query { .. } if json => query_json(socket),
+        CibCommand::Verify { file, xml, .. } if json => verify_json(socket, file.as_deref(), source(xml)),
         CibCommand::Query { xml: false, .. } => query(socket, Form::Toml),
         CibCommand::Query { pacemaker: false, .. } => query(socket, Form::Heartbeat),
         CibCommand::Query { pacemaker: true, .. } => query(socket, Form::Pacemaker),
@@ -119,7 +130,7 @@ pub(super) fn cib(socket: &Path, command: CibCommand) -> anyhow::Result<ExitCode
             }
             Ok(verify("cib", &document, Some(ping_hosts)))
         }
-        CibCommand::Diff { files, xml } => compare(socket, &files, source(xml)),
+        CibCommand::Diff { files, xml } => compare(socket, &files, source(xml), json),
         CibCommand::Replace { file, xml, if_version, options, .. } => {
             replace(socket, read_file(&file)?, source(xml), if_version, &options)
         }
@@ -138,6 +149,13 @@ fn query(socket: &Path, form: Form) -> anyhow::Result<ExitCode> {
         eprintln!("no quorum: other nodes may have a later document");
     }
     print(&text)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn query_json(socket: &Path) -> anyhow::Result<ExitCode> {
+    let Committed { quorate, text, .. } = fetch(socket, Form::Toml)?;
+    let document: toml::Table = text.parse().context("the active document is invalid")?;
+    print_json(&json!({ "quorate": quorate, "document": document }))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -192,7 +210,7 @@ fn display_name(file: &Path) -> String {
 /// Prints the errors and warnings of a cluster document (CIB).
 fn verify(name: &str, Imported { cib, whole, .. }: &Imported, ping_hosts: Option<u32>) -> ExitCode {
     if !whole {
-        eprintln!("{name}: a part of a document, so references are not checked");
+        eprintln!("{name}: {PART}");
         return ExitCode::SUCCESS;
     }
     let findings = lint(cib, ping_hosts);
@@ -206,6 +224,30 @@ fn verify(name: &str, Imported { cib, whole, .. }: &Imported, ping_hosts: Option
     ExitCode::SUCCESS
 }
 
+fn verify_json(socket: &Path, file: Option<&Path>, source: Source) -> anyhow::Result<ExitCode> {
+    let (Imported { cib, whole, notes, .. }, ping_hosts, timing) = if let Some(file) = file {
+        match read(&read_file(file)?, source, XML) {
+            Ok(document) => (document, None, Vec::new()),
+            Err(errors) => {
+                let error = |line: &str| JsonDiagnostic::new(Severity::Error, None, line.to_owned());
+                return print_validation(
+                    false,
+                    None,
+                    &errors.to_string().lines().map(error).collect::<Vec<_>>(),
+                );
+            }
+        }
+    } else {
+        let (document, Committed { ping_hosts, timing, .. }) = active_document(socket)?;
+        (document, Some(ping_hosts), timing)
+    };
+    let (findings, summary) =
+        if whole { (lint(&cib, ping_hosts), summary(&cib)) } else { (Vec::new(), PART.to_owned()) };
+    let notes = timing.into_iter().chain(notes).map(|it| JsonDiagnostic::new(Severity::Warning, None, it));
+    let diagnostics: Vec<_> = notes.chain(findings.iter().map(JsonDiagnostic::of)).collect();
+    print_validation(!findings.iter().any(Diagnostic::is_error), Some(&summary), &diagnostics)
+}
+
 fn summary(cib: &Cib) -> String {
     let parts = [
         count(cib.declaration.nodes.len(), "node"),
@@ -216,7 +258,7 @@ fn summary(cib: &Cib) -> String {
     format!("version {}, {}", cib.version, parts.join(", "))
 }
 
-fn compare(socket: &Path, files: &[PathBuf], source: Source) -> anyhow::Result<ExitCode> {
+fn compare(socket: &Path, files: &[PathBuf], source: Source, json: bool) -> anyhow::Result<ExitCode> {
     let (old, new) = match files {
         [new] => {
             let (old, mut new) = (active_document(socket)?.0, read_document(new, source)?);
@@ -233,8 +275,11 @@ fn compare(socket: &Path, files: &[PathBuf], source: Source) -> anyhow::Result<E
     };
     let (Some(old), Some(new)) = (old, new) else { return Ok(ExitCode::FAILURE) };
     let changes = diff(&old.cib, &new.cib);
-    let lines: String = changes.iter().map(|change| printable(change) + "\n").collect();
-    print(&lines)?;
+    if json {
+        print_json(&json!({ "changes": changes }))?;
+    } else {
+        print(&changes.iter().map(|change| printable(change) + "\n").collect::<String>())?;
+    }
     Ok(if changes.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -272,11 +317,15 @@ fn replace(
     text: Vec<u8>,
     source: Source,
     if_version: Option<Version>,
-    &ChangeOptions { dry_run, force }: &ChangeOptions,
+    &ChangeOptions { dry_run, force, json }: &ChangeOptions,
 ) -> anyhow::Result<ExitCode> {
     let query = ReplaceQuery { source, dry_run, force, if_version };
     let answer = converse(socket, async |daemon| daemon.post("/v1/cib", &query, text).await)?;
     let Replaced { done, message, notes, preview } = answer;
+    if json {
+        print_json(&json!({ "done": done, "message": message, "notes": notes, "preview": preview }))?;
+        return Ok(exit_status(done));
+    }
     for line in &notes {
         eprintln!("{}", printable(line));
     }

@@ -15,6 +15,7 @@ use ipvs::{Connection, Destination, Forward, Service, ServiceId, Table, Weight};
 use tokio::time::{Instant, sleep};
 
 use super::client;
+use super::output::print_json;
 use crate::config::{Config, Purpose, Realserver, VirtualService};
 use crate::kernel::{KernelState, is_path_check};
 use crate::realservers::checks::Checks;
@@ -27,21 +28,22 @@ use crate::support::watchdog::Watchdog;
 type HealthByKey = BTreeMap<Key, (Health, String)>;
 
 /// Checks all realservers, and prints where the kernel's table differs from the file and from the results. Changes nothing.
-pub(super) fn compare(path: &Path) -> anyhow::Result<ExitCode> {
+pub(super) fn compare(path: &Path, json: bool) -> anyhow::Result<ExitCode> {
     let config = super::load(&Purpose::Any, path)?;
     let health = client::block_on(check_realservers(&config))?;
     let listing = Connection::open().and_then(|mut ipvs| ipvs.list()).context("read the IPVS table")?;
     let differences = differences(&config, &health, &listing.table());
-    let mut stdout = io::stdout().lock();
-    for difference in &differences {
-        writeln!(stdout, "{difference}")?;
+    let (services, checked) = (config.services.len(), health.len());
+    if json {
+        print_json(
+            &serde_json::json!({ "differences": differences, "services": services, "checked_realservers": checked }),
+        )?;
+    } else if differences.is_empty() {
+        writeln!(io::stdout(), "no differences: {services} services, {checked} checked realservers")?;
+    } else {
+        writeln!(io::stdout(), "{}", differences.join("\n"))?;
     }
-    if differences.is_empty() {
-        let services = config.services.len();
-        writeln!(stdout, "no differences: {services} services, {} checked realservers", health.len())?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    Ok(ExitCode::from(2))
+    Ok(if differences.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(2) })
 }
 
 /// Runs the monitors until there is a result for each realserver, but at most as long as the slowest may take.

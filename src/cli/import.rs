@@ -31,6 +31,9 @@ pub(super) struct Options {
         conflicts_with = "format"
     )]
     compare: Option<PathBuf>,
+    /// Print the result of --compare as JSON.
+    #[arg(long, requires = "compare", conflicts_with = "format")]
+    json: bool,
     /// A director of the cluster, and its addresses for heartbeats. Repeat it for each one, in the order of the files.
     // The global `--node` is a `String`, so this option of the same name must have that value type too.
     #[arg(long, value_name = "NAME=ADDRESS[,ADDRESS]")]
@@ -59,9 +62,9 @@ fn host(text: &str) -> Result<(String, IpAddr), String> {
 
 /// Prints the converted `lvsd.toml`, and lists on standard error what could not be converted.
 pub(super) fn import(options: Options) -> anyhow::Result<ExitCode> {
-    let Options { format, files, compare, node, witness, ping, host } = options;
+    let Options { format, files, compare, json, node, witness, ping, host } = options;
     let format = match (format, compare) {
-        (_, Some(file)) => return super::compare::compare(&file),
+        (_, Some(file)) => return super::compare::compare(&file, json),
         (Some(format), None) => format,
         (None, None) => bail!("name a format"),
     };

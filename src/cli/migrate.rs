@@ -12,6 +12,7 @@ use clap::Args;
 use ipnet::IpNet;
 
 use super::operator::{self, VipCommand};
+use super::output::Format;
 use super::{client, run};
 use crate::cluster::sync;
 use crate::config::Interface;
@@ -139,7 +140,8 @@ fn restore(socket: &Path, unit: &str) -> anyhow::Result<()> {
             addresses.extend(vip.addresses);
             // Unmanage the VIP, or another director would take it over when lvsd stops.
             if status.cluster.is_some()
-                && operator::vip(socket, VipCommand::Unmanage { vip: vip.name })? != ExitCode::SUCCESS
+                && operator::vip(socket, VipCommand::Unmanage { vip: vip.name }, Format { json: false })?
+                    != ExitCode::SUCCESS
             {
                 bail!("lvsd still runs");
             }

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::client::{self, converse};
+use super::output::{Format, exit_status, print_json};
 use super::{drill, explain};
 use crate::api::{CleanupQuery, LogLevelQuery, ManageQuery, MoveQuery, NodeQuery, Reply, VipQuery};
 use crate::cluster::{self, sync};
@@ -92,45 +93,57 @@ pub(super) enum AlertCommand {
     Test,
 }
 
-pub(super) fn alert(socket: &Path, command: AlertCommand) -> anyhow::Result<ExitCode> {
+pub(super) fn alert(socket: &Path, command: AlertCommand, format: Format) -> anyhow::Result<ExitCode> {
     match command {
-        AlertCommand::Test => post(socket, "/v1/alert/test", &()),
+        AlertCommand::Test => post(socket, format, "/v1/alert/test", &()),
     }
 }
 
-pub(super) fn node(socket: &Path, command: NodeCommand) -> anyhow::Result<ExitCode> {
+pub(super) fn node(socket: &Path, command: NodeCommand, format: Format) -> anyhow::Result<ExitCode> {
     let (NodeName { node }, standby) = match command {
         NodeCommand::Standby(name) => (name, true),
         NodeCommand::Online(name) => (name, false),
     };
-    post(socket, "/v1/node", &NodeQuery { node, standby })
+    post(socket, format, "/v1/node", &NodeQuery { node, standby })
 }
 
-pub(super) fn vip(socket: &Path, command: VipCommand) -> anyhow::Result<ExitCode> {
+pub(super) fn vip(socket: &Path, command: VipCommand, format: Format) -> anyhow::Result<ExitCode> {
     match command {
-        VipCommand::Move { vip, node } => post(socket, "/v1/vip/move", &MoveQuery { vip, node }),
-        VipCommand::Cleanup { vip, node } => post(socket, "/v1/vip/cleanup", &CleanupQuery { vip, node }),
-        VipCommand::Release { vip } => post(socket, "/v1/vip/release", &VipQuery { vip }),
-        VipCommand::Unmanage { vip } => post(socket, "/v1/vip/unmanage", &VipQuery { vip }),
-        VipCommand::Manage { vip, force } => post(socket, "/v1/vip/manage", &ManageQuery { vip, force }),
+        VipCommand::Move { vip, node } => post(socket, format, "/v1/vip/move", &MoveQuery { vip, node }),
+        VipCommand::Cleanup { vip, node } => {
+            post(socket, format, "/v1/vip/cleanup", &CleanupQuery { vip, node })
+        }
+        VipCommand::Release { vip } => post(socket, format, "/v1/vip/release", &VipQuery { vip }),
+        VipCommand::Unmanage { vip } => post(socket, format, "/v1/vip/unmanage", &VipQuery { vip }),
+        VipCommand::Manage { vip, force } => {
+            post(socket, format, "/v1/vip/manage", &ManageQuery { vip, force })
+        }
         VipCommand::Drill(options) => drill::drill(socket, &options),
         VipCommand::Explain(options) => explain::vips(socket, options),
     }
 }
 
 /// Prints the log level of the daemon, or changes it.
-pub(super) fn log_level(socket: &Path, level: Option<String>) -> anyhow::Result<ExitCode> {
+pub(super) fn log_level(socket: &Path, level: Option<String>, format: Format) -> anyhow::Result<ExitCode> {
     const PATH: &str = "/v1/log-level";
     match level {
-        Some(level) => post(socket, PATH, &LogLevelQuery { level }),
-        None => Ok(print(&converse(socket, async |daemon| daemon.get(PATH, &()).await)?)),
+        Some(level) => post(socket, format, PATH, &LogLevelQuery { level }),
+        None => print_as(format, &converse(socket, async |daemon| daemon.get(PATH, &()).await)?),
     }
 }
 
 /// Sends a command to the daemon, and prints the result.
-fn post(socket: &Path, path: &str, query: &impl Serialize) -> anyhow::Result<ExitCode> {
+fn post(socket: &Path, format: Format, path: &str, query: &impl Serialize) -> anyhow::Result<ExitCode> {
     let reply = converse(socket, async |daemon| daemon.post(path, query, Vec::new()).await)?;
-    Ok(print(&reply))
+    print_as(format, &reply)
+}
+
+fn print_as(format: Format, reply: &Reply) -> anyhow::Result<ExitCode> {
+    if !format.json {
+        return Ok(print(reply));
+    }
+    print_json(reply)?;
+    Ok(exit_status(reply.done))
 }
 
 pub(super) fn print(reply: &Reply) -> ExitCode {

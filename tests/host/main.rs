@@ -8,6 +8,7 @@ mod first_steps;
 mod haproxy;
 mod import;
 mod imports;
+mod json;
 mod limits;
 mod log;
 mod mutation;

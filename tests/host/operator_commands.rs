@@ -83,13 +83,20 @@ fn commands_reach_the_daemon() {
     drop(entered);
 
     // (arguments, exit status, standard output, standard error)
-    let table: [(&[&str], i32, &str, &str); 14] = [
+    let table: [(&[&str], i32, &str, &str); 16] = [
         (&["node", "standby"], 0, "None true\n", ""),
         (&["node", "standby", "b"], 0, "Some(\"b\") true\n", ""),
         (&["node", "online", "b"], 0, "Some(\"b\") false\n", ""),
         (&["node", "standby", "alone"], 1, "", "this director is standalone; the file has no [cluster]\n"),
         (&["vip", "move", "web", "b&c"], 0, "web Node(\"b&c\")\n", ""),
         (&["vip", "move", "web"], 0, "web Elsewhere\n", ""),
+        (&["vip", "move", "web", "--json"], 0, "{\"done\":true,\"message\":\"web Elsewhere\"}\n", ""),
+        (
+            &["node", "--json", "standby", "alone"],
+            1,
+            "{\"done\":false,\"message\":\"this director is standalone; the file has no [cluster]\"}\n",
+            "",
+        ),
         (&["vip", "release", "web"], 0, "web Anywhere\n", ""),
         (
             &["vip", "explain", "anycast"],

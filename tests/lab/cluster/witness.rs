@@ -29,6 +29,10 @@ fn a_witness_without_privileges_votes_and_accepts_commands() {
 
     cluster.run(2, ["reload"]);
     cluster.run(2, ["cib", "query"]);
+    for command in ["cib query", "cib verify", "vip explain web", "explain node litsha21"] {
+        let text = cluster.directors[2].expect_exit(0, &format!("{command} --json"));
+        assert!(serde_json::from_str::<serde_json::Value>(&text).is_ok(), "{command}: {text}");
+    }
     cluster.run(2, ["vip", "move", "web", "litsha22"]);
     cluster.until_owner(1);
     cluster.run(2, ["vip", "release", "web"]);
