@@ -19,6 +19,7 @@ mod doctor;
 mod drill;
 mod events;
 mod explain;
+mod help;
 mod import;
 mod ipvs;
 mod migrate;
@@ -41,7 +42,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
@@ -59,7 +60,7 @@ const DEFAULT_CONFIG: &str = "/etc/lvsd/lvsd.toml";
 
 /// Load balancing with Linux Virtual Server, from one configuration file.
 #[derive(Parser)]
-#[command(name = "lvsd", version, max_term_width = 100)]
+#[command(name = "lvsd", version, max_term_width = 100, after_help = help::EXAMPLES)]
 struct Arguments {
     /// The control socket of the daemon.
     #[arg(long, global = true, value_name = "PATH", default_value = api::SOCKET)]
@@ -229,7 +230,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Some((program, arguments)) = ipvs::invocation(&arguments) {
         return ipvs::run(&program, &arguments);
     }
-    let Arguments { socket, node, command } = Arguments::parse_from(arguments);
+    let matches = help::with_groups(Arguments::command()).get_matches_from(arguments);
+    let Arguments { socket, node, command } =
+        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let result = match command {
         Command::Run { config, adopt } => {
             run::run(&config, &Options { socket, adopt: adopt || run::should_adopt(), node, xml: XML })

@@ -1,0 +1,66 @@
+//! The first page of the help: the commands in groups, which clap cannot do by itself, and examples.
+
+use std::fmt::Write as _;
+
+use clap::Command;
+
+/// Commands that are missing here appear under [`OTHERS`].
+const GROUPS: [(&str, &[&str]); 4] = [
+    ("Configure and run", &["check", "plan", "run", "reload", "release", "route"]),
+    ("Inspect", &["status", "explain", "connections", "events", "doctor", "report"]),
+    ("Operate", &["realserver", "node", "vip", "cib", "alert", "log-level"]),
+    ("Move from another program", &["import", "migrate", "ipvs"]),
+];
+const OTHERS: &str = "Other commands";
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  lvsd check new.toml                         Validate a file
+  lvsd status --watch                         Follow the state of all services
+  lvsd explain realserver web1                Find out why a realserver is down
+  lvsd connections --realserver web1          List its clients
+  lvsd realserver drain web1 --keep 1 --wait  Take it out of service without losing a request
+  lvsd realserver enable web1 --wait          Put it back
+
+`lvsd COMMAND --help` and `man lvsd-COMMAND` describe each command.
+The manual is in /usr/share/doc/lvsd.";
+
+pub(super) fn with_groups(command: Command) -> Command {
+    let (header, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
+    let visible = || command.get_subcommands().filter(|it| !it.is_hide_set());
+    let width = visible().map(|it| it.get_name().len()).max().unwrap_or_default();
+    let others =
+        visible().map(Command::get_name).filter(|name| GROUPS.iter().all(|(_, names)| !names.contains(name)));
+    let others: Vec<_> = others.collect();
+    let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (title, names) in GROUPS.into_iter().chain([(OTHERS, &others[..])]) {
+        let _ = writeln!(template, "\n{header}{title}:{header:#}");
+        for it in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let (name, about) = (it.get_name(), it.get_about().unwrap_or_default());
+            let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {about}");
+        }
+    }
+    let _ = write!(template, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
+    command.help_template(template)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::command;
+
+    #[test]
+    fn each_command_is_listed_once_and_each_example_is_valid() {
+        let help = with_groups(command()).render_help().to_string();
+        for it in command().get_subcommands() {
+            assert_eq!(
+                help.matches(&format!("\n  {} ", it.get_name())).count(),
+                usize::from(!it.is_hide_set()),
+                "{it}"
+            );
+        }
+        for (example, _) in EXAMPLES.lines().filter_map(|line| line.strip_prefix("  ")?.split_once("  ")) {
+            command().try_get_matches_from(example.split(' ')).unwrap();
+        }
+    }
+}
