@@ -13,7 +13,7 @@ use super::action::{Action, Command, Fault, Outage};
 use super::model::Model;
 use super::scenario::NODES;
 use super::{config, network};
-use crate::harness::director::Director;
+use crate::harness::director::{Director, LVSD};
 use crate::harness::disk::Disk;
 use crate::harness::network::Node;
 use crate::harness::realserver::endpoint;
@@ -197,7 +197,13 @@ impl Testbed {
             Command::Manage(vip) => format!("/v1/vip/manage?vip=vip{vip}"),
             Command::Standby(node) => format!("/v1/node?node={}&standby=true", NAMES[node]),
             Command::Online(node) => format!("/v1/node?node={}&standby=false", NAMES[node]),
-            Command::Override(index, kind) => format!("{}&override={kind}", realserver(index)),
+            Command::Override(index, kind) => {
+                // Without faults, the model knows how many realservers remain. Releases have no `keep`.
+                let is_known = model.faults.is_empty() && self.program.as_os_str() == LVSD;
+                let left = model.serving(node, model.scenario.realservers[index].service).len();
+                let keep = if is_known { format!("&keep={left}") } else { String::new() };
+                format!("{}&override={kind}{keep}", realserver(index))
+            }
             Command::Enable(index) => realserver(index),
         };
         self.post(node, &path).or_else(|refusal| {
