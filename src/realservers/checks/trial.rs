@@ -22,7 +22,7 @@ use super::programs::{MAX_PROGRAMS, with_state_directory};
 use crate::config::Config;
 use crate::realservers::health::Key;
 use crate::support::format::listed;
-use probes::{Probe, new_probes};
+use probes::{Probe, ProbeId, new_probes};
 
 /// The most checks of a trial that run at the same time. The regular checks need file descriptors and processor time, too.
 const MAX_RUNNING: usize = 256;
@@ -82,16 +82,17 @@ impl Trial {
 
     /// Runs the checks. Dropping the future ends them.
     pub async fn run(self, state_directory: &Path) -> Vec<Tried> {
-        let mut outcomes = self.targets.values().flatten().map(|probe| (probe.clone(), None)).collect();
+        let mut outcomes = HashMap::new();
         let longest =
             self.targets.values().flatten().map(|probe| probe.monitor.timeout).max().unwrap_or_default();
-        let _ =
-            tokio::time::timeout(TIMEOUT.saturating_add(longest), run_all(&mut outcomes, state_directory))
-                .await;
+        let _ = tokio::time::timeout(
+            TIMEOUT.saturating_add(longest),
+            run_all(self.targets.values().flatten().collect(), &mut outcomes, state_directory),
+        )
+        .await;
         let mut tried: Vec<Tried> = Vec::new();
         for (key, probes) in &self.targets {
-            let verdicts =
-                probes.iter().map(|probe| judge(probe, outcomes.get(probe).and_then(Option::as_ref)));
+            let verdicts = probes.iter().map(|probe| judge(probe, outcomes.get(&probe.id())));
             let Some((verdict, detail)) = verdicts.max() else { continue };
             let (object, realservers, realserver) = match key {
                 Key::Realserver(service, name) => (
@@ -111,10 +112,11 @@ impl Trial {
     }
 }
 
-async fn run_all(outcomes: &mut HashMap<Probe, Option<Outcome>>, state_directory: &Path) {
+async fn run_all(mut waiting: Vec<&Probe>, outcomes: &mut HashMap<ProbeId, Outcome>, state_directory: &Path) {
     // A new prober reads the CA certificates again, and takes no slot from the programs of the regular checks.
     let prober = Arc::new(Prober::new(MAX_PROGRAMS));
-    let mut waiting: Vec<Probe> = outcomes.keys().cloned().collect();
+    waiting.sort_unstable_by_key(|probe| probe.id());
+    waiting.dedup_by_key(|probe| probe.id());
     let mut running = JoinSet::new();
     loop {
         while running.len() < MAX_RUNNING
@@ -122,10 +124,11 @@ async fn run_all(outcomes: &mut HashMap<Probe, Option<Outcome>>, state_directory
         {
             let (prober, monitor) =
                 (Arc::clone(&prober), with_state_directory(Arc::clone(&probe.monitor), state_directory));
-            running.spawn(async move { (run_once(&prober, probe.address, &monitor).await, probe) });
+            let (id, address) = (probe.id(), probe.address);
+            running.spawn(async move { (id, run_once(&prober, address, &monitor).await) });
         }
         let Some(result) = running.join_next().await else { return };
-        outcomes.extend(result.map(|(outcome, probe)| (probe, Some(outcome))));
+        outcomes.extend(result);
     }
 }
 

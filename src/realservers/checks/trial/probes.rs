@@ -1,7 +1,6 @@
 //! Finds the checks that a new configuration adds or changes.
 
 use std::collections::{BTreeMap, HashMap};
-use std::hash::{Hash, Hasher};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -12,7 +11,6 @@ use crate::config::{Config, Realserver, VirtualService};
 use crate::realservers::health::{HealthTracker, Key, PathMonitors, monitors, targets};
 
 /// One run of a monitor.
-#[derive(Clone)]
 pub(super) struct Probe {
     pub(super) address: SocketAddr,
     pub(super) monitor: Arc<Monitor>,
@@ -22,17 +20,12 @@ pub(super) struct Probe {
     number: usize,
 }
 
-impl PartialEq for Probe {
-    fn eq(&self, other: &Self) -> bool {
-        (self.address, self.number) == (other.address, other.number)
-    }
-}
+/// Realservers share the probes with equal ids.
+pub(super) type ProbeId = (SocketAddr, usize);
 
-impl Eq for Probe {}
-
-impl Hash for Probe {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.address, self.number).hash(state);
+impl Probe {
+    pub(super) const fn id(&self) -> ProbeId {
+        (self.address, self.number)
     }
 }
 
@@ -65,7 +58,7 @@ pub(super) fn new_probes(config: &Config, active: &Config) -> BTreeMap<Key, Vec<
     let [mut new, running] = [config, active].map(|config| all_probes(config, &mut numbers));
     new.retain(|key, probes| {
         let running = running.get(key).map_or(&[][..], Vec::as_slice);
-        probes.retain(|probe| !running.contains(probe) || has_new_authorities(probe));
+        probes.retain(|probe| running.iter().all(|it| it.id() != probe.id()) || has_new_authorities(probe));
         !probes.is_empty()
     });
     new
