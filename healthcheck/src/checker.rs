@@ -514,6 +514,16 @@ impl<K: Ord + Clone> Checker<K> {
         self.targets.iter().map(|(key, target)| (key, self.health_of(target)))
     }
 
+    /// The latest result of each check that decides a host's health, or `None` for a check that has not run yet.
+    pub fn latest_results(&self, key: &K) -> Vec<Option<LastCheck>> {
+        self.targets
+            .get(key)
+            .into_iter()
+            .flat_map(|target| target.deciding(&self.checks))
+            .map(CheckState::last_check)
+            .collect()
+    }
+
     fn health_of(&self, target: &TargetState) -> TargetHealth {
         let last_check = target.last_check(&self.checks);
         let path = path_health(target.checks(&self.checks), target.health, target.since);

@@ -16,7 +16,7 @@ use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::sleep_until;
 
 use crate::shortage::SHORTAGE;
-use crate::{CheckId, Checker, Code, HealthChange, Monitor, Outcome, Target, TargetHealth};
+use crate::{CheckId, Checker, Code, HealthChange, LastCheck, Monitor, Outcome, Target, TargetHealth};
 
 /// The capacity of the task's channels for commands and for reports of held connections. Senders wait while a channel is full.
 const QUEUE_LENGTH: usize = 64;
@@ -103,6 +103,7 @@ enum Command<K> {
     Neighbours(Vec<(SocketAddr, Arc<Monitor>)>),
     Recheck(Vec<K>),
     Overview(oneshot::Sender<Overview<K>>),
+    LatestResults(K, oneshot::Sender<Vec<Option<LastCheck>>>),
     Renew(oneshot::Sender<()>),
 }
 
@@ -207,6 +208,13 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
         let (sender, overview) = oneshot::channel();
         self.commands.send(Command::Overview(sender)).await.ok()?;
         overview.await.ok()
+    }
+
+    /// Returns [`Checker::latest_results`], or `None` if the task has ended.
+    pub async fn latest_results(&self, key: K) -> Option<Vec<Option<LastCheck>>> {
+        let (sender, results) = oneshot::channel();
+        self.commands.send(Command::LatestResults(key, sender)).await.ok()?;
+        results.await.ok()
     }
 
     /// Waits until all checks have confirmed or changed the health that they have now, see [`Checker::renew`]. Returns `None` if the task
@@ -339,6 +347,7 @@ where
                 // Ignore a failure to send the health overview: the task that asked for it may have been cancelled.
                 drop(sender.send(Overview { targets, counters }));
             }
+            Command::LatestResults(key, sender) => drop(sender.send(self.checker.latest_results(&key))),
             Command::Renew(sender) => {
                 self.checker.renew();
                 self.renewal = Some(sender);

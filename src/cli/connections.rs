@@ -41,7 +41,7 @@ pub(super) struct Options {
     /// Only those from this address or network.
     #[arg(long, value_name = "ADDRESS[/LENGTH]", value_parser = network)]
     client: Option<IpNet>,
-    /// Also list closed connections, which the kernel keeps for up to two minutes.
+    /// Also list closed and half-closed connections, which the kernel keeps for up to two minutes.
     #[arg(long)]
     all: bool,
     /// Print JSON.

@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::bail;
 use clap::Args;
 
+use super::output::print_json;
 use super::{File, check, client, colour, file_error, load_discovered, this_node};
 use crate::api::{PlanQuery, Planned};
 use crate::config::Config;
@@ -22,7 +23,6 @@ use crate::realservers::overrides::document;
 use crate::reconcile::routed_vips::RoutedVips;
 use crate::reconcile::state::{self, Found, State, Store};
 use crate::reconcile::{self, Observed};
-use crate::support::format::printable_json;
 use crate::{cluster, daemon};
 
 #[derive(Args)]
@@ -60,7 +60,7 @@ pub(super) fn plan(socket: &Path, options: &Options, node: Option<&str>) -> anyh
         planned.differences.clear();
     }
     if options.json {
-        writeln!(io::stdout(), "{}", printable_json(&serde_json::to_string(&planned)?))?;
+        print_json(&planned)?;
     } else if planned.done {
         print(&planned)?;
     }

@@ -29,7 +29,7 @@ pub(super) enum Command {
     Drain {
         #[command(flatten)]
         removal: Removal,
-        /// Wait until the directors that forward have no open connection to it.
+        /// Wait until the directors that forward have no open connection to it. Half-closed connections do not count.
         #[arg(long, conflicts_with = "local")]
         wait: bool,
         #[command(flatten)]

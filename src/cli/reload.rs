@@ -8,9 +8,9 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::client::converse;
+use super::output::{exit_status, print_json};
 use crate::api::{ReloadQuery, Reloaded};
 use crate::config::Difference;
-use crate::support::format::printable_json;
 use crate::support::log;
 
 #[derive(Args)]
@@ -38,7 +38,7 @@ pub(super) fn reload(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
     }
     let mut out = io::stdout().lock();
     if options.json {
-        writeln!(out, "{}", printable_json(&serde_json::to_string(&reply)?))?;
+        print_json(&reply)?;
     } else if reply.done {
         for difference in &reply.differences {
             writeln!(out, "{difference}")?;
@@ -47,5 +47,5 @@ pub(super) fn reload(socket: &Path, options: &Options) -> anyhow::Result<ExitCod
     } else {
         eprintln!("{}", reply.message);
     }
-    Ok(if reply.done { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(exit_status(reply.done))
 }

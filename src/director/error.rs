@@ -17,7 +17,8 @@ use crate::support::object::Object;
 /// The channel that answers an operator's request with an error or the result, which is usually a sentence.
 pub(super) type Reply<T = String> = oneshot::Sender<Result<T, RequestError>>;
 
-/// Why a request to the director failed. It has changed nothing, except for [`Pending`](Self::Pending) and a failed `lvsd release`.
+/// Why a request to the director failed. It has changed nothing, except for [`Pending`](Self::Pending), a failed `lvsd release`,
+/// and perhaps [`NoAgreement`](Self::NoAgreement).
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     #[error("{0}")]
@@ -83,7 +84,7 @@ pub enum RequestError {
     TooFew(#[from] TooFew),
     /// The cluster cannot order a command with `--keep` among those on other directors.
     #[error(
-        "--keep needs the agreement of the cluster, but {0}. `lvsd status` shows the nodes; repeat the command when they are in order"
+        "--keep needs the agreement of the cluster, but {0}. `lvsd status` shows the nodes; repeat the command when they hear each other"
     )]
     NoAgreement(String),
     #[error("this node is a witness, which knows no services and realservers; run the command on a director")]

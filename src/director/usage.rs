@@ -46,7 +46,8 @@ impl Director {
 
     /// Answers a peer. After an error, the peer gets no answer, and so keeps waiting.
     pub(super) fn answer_usage_call(&self, Call { request, reply, .. }: Call) {
-        if let Ok(query) = serde_json::from_slice(&request)
+        if !reply.is_closed()
+            && let Ok(query) = serde_json::from_slice(&request)
             && let Ok(own) = self.own_usage(&query)
         {
             tokio::spawn(async move { serde_json::to_vec(&own.await).map(|answer| reply.send(answer)) });
@@ -73,10 +74,9 @@ impl Director {
         }
         let checker = self.realservers.checks().checker.clone();
         Ok(async move {
-            let targets = checker.overview().await.map(|it| it.targets).unwrap_or_default();
             for (key, usage) in &mut destinations {
-                if let Some(target) = targets.get(key) {
-                    add_check(usage, target.last_check.as_ref());
+                for result in checker.latest_results(key.clone()).await.unwrap_or_default() {
+                    add_check(usage, result.as_ref());
                 }
             }
             destinations.into_iter().map(|(_, usage)| usage).collect()
@@ -106,6 +106,7 @@ impl Director {
             role: self.forwarding_role(id),
             drained: load.weight == 0
                 && member.is_some_and(|it| matches!(it.status, Status::Draining | Status::Disabled)),
+            overridden: self.realservers.overrides().get(service, realserver).state().is_some(),
             open: load.open(has_udp(service, id)),
             persistent: load.templates,
             not_ready,
@@ -136,7 +137,13 @@ fn add_check(usage: &mut DestinationUsage, last_check: Option<&LastCheck>) {
         }
         // A held connection gives no further results while it works.
         Some(last) if last.monitor.check == Check::Idle => {}
-        Some(last) => usage.check_age_seconds = Some((last.at.elapsed() + last.outcome.took).as_secs_f64()),
+        Some(last) => {
+            usage.check_age_seconds = Some(
+                (last.at.elapsed() + last.outcome.took)
+                    .as_secs_f64()
+                    .max(usage.check_age_seconds.unwrap_or_default()),
+            )
+        }
     }
 }
 
@@ -157,18 +164,20 @@ impl Inquiry {
         let mut inquiry = Self { has_earlier_release: view.format_level < FORMAT_LEVEL, ..Self::default() };
         for peer in calls.peers() {
             let Some(node) = view.node(peer.id) else { continue };
-            // The kernel of a killed director keeps its routed VIPs until their addresses expire.
-            let may_advertise = node.state == NodeState::Dead
-                && node.silence < Some(Duration::from_secs(ADVERTISED_LIFETIME.into()));
+            // Without its daemon, a director keeps its unmanaged VIPs, and its routed VIPs until their addresses expire.
+            let has_unmanaged_vip =
+                view.vips.iter().any(|vip| vip.unmanaged && vip.reserved_for == Some(peer.id));
+            let is_recent =
+                node.silence.is_some_and(|it| it < Duration::from_secs(ADVERTISED_LIFETIME.into()));
             if node.state.is_heard() {
                 let (calls, request) = (calls.clone(), serde_json::to_vec(query).unwrap_or_default());
                 inquiry.calls.spawn(async move {
                     let answer = calls.call(&peer, Topic::Usage, &request, CALL_TIMEOUT).await;
                     answer.and_then(|it| serde_json::from_slice(&it).ok()).ok_or(peer.name)
                 });
-            } else if may_advertise || !view.quorate {
+            } else if has_unmanaged_vip || is_recent && node.state == NodeState::Dead || !view.quorate {
                 inquiry.silent.push(peer.name);
-            } else {
+            } else if is_recent {
                 inquiry.absent.push(peer.name);
             }
         }
@@ -177,12 +186,13 @@ impl Inquiry {
 
     async fn finish(self, mut destinations: Vec<DestinationUsage>) -> Usage {
         let Self { calls, mut silent, absent, has_earlier_release } = self;
+        let own = destinations.clone();
         for answer in calls.join_all().await {
             match answer {
                 Ok(answer) => destinations.extend(answer),
                 Err(node) => silent.push(node),
             }
         }
-        Usage { has_earlier_release, ..Usage::new(destinations, silent, absent) }
+        Usage { own, has_earlier_release, ..Usage::new(destinations, silent, absent) }
     }
 }

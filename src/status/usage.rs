@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Usage {
     pub destinations: Vec<DestinationUsage>,
+    /// The answers of the director that was asked, also if that director does not forward.
+    pub own: Vec<DestinationUsage>,
     /// The directors that may forward, but have not answered.
     pub unanswered: Vec<String>,
     /// Whether a node has a release that does not answer this question.
@@ -26,13 +28,15 @@ pub struct DestinationUsage {
     pub role: ForwardingRole,
     /// Whether the realserver is drained or disabled, and has no weight in the kernel.
     pub drained: bool,
+    /// Whether an operator has drained or disabled the realserver.
+    pub overridden: bool,
     /// Established connections and UDP flows.
     pub open: u32,
     /// The clients that persistence sends to the realserver even if it is drained.
     pub persistent: u32,
     /// Why the realserver does not serve. Null if it does, or if it is up and a backup or has weight 0.
     pub not_ready: Option<String>,
-    /// The time since the last check began. Null without repeated checks.
+    /// The time within which each monitor has begun its latest check. Null without repeated checks.
     pub check_age_seconds: Option<f64>,
 }
 
@@ -50,10 +54,10 @@ pub enum ForwardingRole {
 }
 
 impl Usage {
-    /// Selects the answers that count. The `silent` directors may be running, and the `absent` ones have stopped.
+    /// Selects the answers that count. The `silent` directors may forward, and the `absent` directors have just stopped.
     ///
-    /// If no answer for a service is from a director that forwards, all directors count: the VIP is moving to one of them, or is unmanaged
-    /// on one whose daemon has stopped.
+    /// If no answer for a service is from a director that forwards, all directors count: the VIP is moving to one of them, or the last
+    /// director to stop still advertises the VIP.
     #[must_use]
     pub fn new(mut destinations: Vec<DestinationUsage>, silent: Vec<String>, absent: Vec<String>) -> Self {
         let forwards = |it: &DestinationUsage| it.role != ForwardingRole::Standby;
@@ -68,7 +72,7 @@ impl Usage {
         if !destinations.iter().all(forwards) {
             unanswered.extend(absent);
         }
-        Self { destinations, unanswered, has_earlier_release: false }
+        Self { destinations, unanswered, ..Self::default() }
     }
 }
 

@@ -19,6 +19,8 @@ const PAUSE_FACTOR: u32 = 4;
 /// How long a drained realserver must be unused. The kernel counts a connection only after its handshake, in which a lost segment is
 /// repeated after 1 s (RFC 6298).
 const QUIET_TIME: Duration = Duration::from_millis(1500);
+/// How long a standby director waits for its own checks to agree with the owner's, because a following `--keep` counts with its own.
+const OWN_CHECKS: Duration = Duration::from_secs(30);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// How many obstacles a line of text lists.
 const MAX_LISTED: usize = 5;
@@ -64,7 +66,7 @@ impl Wait {
         let obstacles = self
             .poll(daemon, target, start)
             .await
-            .context("the command is in force, but waiting has failed")?;
+            .context("the command was carried out, but waiting has failed")?;
         let seconds = start.elapsed().as_secs_f64();
         let result = match self.goal {
             _ if !obstacles.is_empty() => {
@@ -93,15 +95,25 @@ impl Wait {
         loop {
             let asked = Instant::now();
             let usage = ask(daemon, target).await?;
+            let is_undone = |it: &DestinationUsage| it.overridden == matches!(self.goal, Goal::Serving);
+            ensure!(
+                !usage.own.iter().any(is_undone),
+                "the command is not in force: its time has ended, or another override applies; see `lvsd status`"
+            );
             let obstacles = self.goal.obstacles(&usage, asked - start);
             // After a move, the new owner of a VIP can still be receiving connections.
             let forwarders: Vec<_> = usage.destinations.into_iter().map(|it| (it.node, it.role)).collect();
             quiet_since = quiet_since.filter(|_| obstacles.is_empty() && forwarders == last_forwarders);
             last_forwarders = forwarders;
+            let is_late = self.timeout.is_some_and(|timeout| start.elapsed() >= timeout);
             let is_over = match self.goal {
-                _ if !obstacles.is_empty() => self.timeout.is_some_and(|timeout| start.elapsed() >= timeout),
+                _ if !obstacles.is_empty() => is_late,
                 Goal::Unused => asked >= *quiet_since.get_or_insert_with(Instant::now) + QUIET_TIME,
-                Goal::Serving => true,
+                Goal::Serving => {
+                    usage.own.iter().all(|it| it.not_ready.is_none())
+                        || is_late
+                        || asked >= *quiet_since.get_or_insert_with(Instant::now) + OWN_CHECKS
+                }
             };
             if is_over {
                 return Ok(obstacles);
@@ -126,10 +138,8 @@ async fn ask(daemon: &Daemon, target: &RealserverQuery) -> anyhow::Result<Usage>
 impl Goal {
     /// What the command still waits for. `waited` is the time from the command to the question for `usage`.
     fn obstacles(self, usage: &Usage, waited: Duration) -> Vec<String> {
-        let unanswered = usage
-            .unanswered
-            .iter()
-            .map(|node| format!("{node} does not answer, or its file lacks the realserver"));
+        let unanswered =
+            usage.unanswered.iter().map(|node| format!("{node} gives no answer about the realserver"));
         let describe = |it: &DestinationUsage| {
             Some(format!(
                 "{} ({}) on {}: {}",

@@ -18,7 +18,8 @@ fn a_drain_waits_for_flows_and_templates_and_an_enable_for_a_check() {
         named_service("shop", "vip = 'web'\nport = 443\npersistent = '1h'\nmonitor = 'none'", [first.toml()]),
         named_service(
             "http",
-            "vip = 'web'\nport = 80\nmonitor = { type = 'http', path = '/helth?x=hidden', interval = '1s', timeout = '500ms' }",
+            "vip = 'web'\nport = 80\nmonitor = [{ type = 'ping', interval = '200ms' }, \
+             { type = 'http', path = '/helth?x=hidden', interval = '1s', timeout = '500ms' }]",
             [first.toml(), second.toml()],
         ),
     ];
@@ -39,6 +40,7 @@ fn a_drain_waits_for_flows_and_templates_and_an_enable_for_a_check() {
     topology.client.request(&format!("{VIP}:443")).unwrap();
     let text = director.expect_exit(2, "realserver drain shop rs1 --wait --timeout 1s");
     assert!(text.contains("; 0 connections are left") && text.contains("1 persistent client"), "{text}");
+    assert!(director.expect_exit(1, "realserver drain shop rs1 --wait --for 1s").contains("not in force"));
     topology.director.set_sysctl("ipv4/vs/expire_quiescent_template", "1");
     director.expect_exit(0, "realserver drain shop rs1 --wait --timeout 1s");
 
