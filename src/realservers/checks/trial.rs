@@ -54,7 +54,7 @@ pub struct Tried {
 pub struct TrialResult {
     pub realserver: Option<String>,
     pub verdict: TrialVerdict,
-    /// For example `404 Not Found`.
+    /// For example `status 404 Not Found`.
     pub detail: String,
 }
 
@@ -163,7 +163,7 @@ fn judge(Probe { monitor, is_conclusive, .. }: &Probe, outcome: Option<&Outcome>
     (verdict, format!("{}{}", outcome.detail, if bypasses_vip { ", tried without the vip" } else { "" }))
 }
 
-/// A line for each verdict, such as `service http: 2 of 3 realservers would fail: 404 Not Found (web1, web2)`.
+/// A line for each verdict, such as `service http: 2 of 3 realservers would fail: status 404 Not Found (web1, web2)`.
 impl fmt::Display for Tried {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut verdicts: BTreeMap<TrialVerdict, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();

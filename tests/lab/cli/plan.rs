@@ -70,7 +70,7 @@ fn plan_prints_changes_without_making_them() {
 fn a_misspelt_path_is_shown_and_tried_before_it_harms_clients() {
     const DIFFERENCE: &str = r#"service web: monitor path "/" -> "/helth""#;
     const SUMMARY: &str = "the settings differ; the IPVS table stays the same";
-    const FAILURE: &str = "service web: 3 of 3 realservers would fail: 404 Not Found";
+    const FAILURE: &str = "service web: 3 of 3 realservers would fail: status 404 Not Found";
     let topology = Topology::new();
     let realservers: [Realserver; 3] = topology.realservers(Forward::Dr);
     let _servers = realservers.each_ref().map(|it| nginx::start(it.node(), 8099));
