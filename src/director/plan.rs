@@ -97,7 +97,10 @@ impl ReloadPlan {
 
 /// Explains the IPVS services among the changes that no line of the file asks for.
 fn explain_marks(changes: &[KernelChange]) -> Option<String> {
-    let has_path_check = |change: &KernelChange| matches!(change, KernelChange::Table(ops) if ops.iter().any(|op| is_path_check(op.service())));
+    let has_path_check = |change: &KernelChange| match change {
+        KernelChange::Table(ops) => ops.iter().any(|op| is_path_check(op.service())),
+        _ => false,
+    };
     changes.iter().any(has_path_check).then(|| format!(
         "the services with fwmark {} to {} are path checks: each takes lvsd's own checks through a vip to one realserver, \
              and has no clients", ProbeMark::MARKS.start(), ProbeMark::MARKS.end()))

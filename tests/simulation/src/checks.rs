@@ -339,7 +339,8 @@ impl Checks {
                 continue;
             }
             let Some(node) = view.nodes.get(owner.index()) else { continue };
-            let there = matches!(node.state, NodeState::Online | NodeState::Suspect);
+            let there = matches!(node.state, NodeState::Online | NodeState::Suspect)
+                || node.state == NodeState::Leaving && monitors::may_stay(view, vip, &node.status.verdicts);
             let fault = node.status.faults.iter().find(|(faulty, _)| *faulty == vip);
             let is_standby = view.document.cib().standby.contains(&setup::name(owner.index()));
             let can = there && node.role == Role::Director && fault.is_none() && !is_standby;

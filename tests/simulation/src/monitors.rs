@@ -66,6 +66,13 @@ pub(crate) fn is_required(view: &View, vip: VipId) -> bool {
     vips.any(|it| it.has_required_monitor() && VipId::of(&it.name) == vip)
 }
 
+/// Whether a VIP may stay on a stopping node with these verdicts. A node that stops for good reports no required monitor.
+pub(crate) fn may_stay(view: &View, vip: VipId, verdicts: &[Verdicts]) -> bool {
+    [LEADER, FOLLOWER].map(VipId::of).contains(&vip)
+        && is_required(view, VipId::of(LEADER))
+        && verdicts.iter().any(|it| it.required != 0)
+}
+
 /// Checks I19: a node acquires no VIP of the group without a result, and has none while the required monitor fails.
 pub(crate) fn check_leases(
     core: &Core,
