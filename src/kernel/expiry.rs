@@ -107,11 +107,14 @@ impl Clients {
         // client's reset then closes the connection in IPVS.
         if self.is_ambiguous && !self.connections.is_empty() {
             let start = Instant::now();
-            for remaining in connections(|entry| Some((entry.source, entry.virtual_))) {
-                self.connections.remove(&remaining);
-            }
-            if start.elapsed() >= MAX_LISTING {
-                return;
+            // While other entries expire, the kernel can skip an entry in one listing.
+            for _ in 0..2 {
+                for remaining in connections(|entry| Some((entry.source, entry.virtual_))) {
+                    self.connections.remove(&remaining);
+                }
+                if start.elapsed() >= MAX_LISTING {
+                    return;
+                }
             }
         }
         self.reset_local_node(state);
