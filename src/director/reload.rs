@@ -94,10 +94,11 @@ impl Director {
         let directory = self.storage.store.directory().to_owned();
         self.realservers.checks().runtime.spawn(async move {
             tokio::select! {
-                tried = trial.run(&directory) => drop(reply.send(Ok(Preview { tried: Some(tried), ..preview }))),
-                () = reply.closed() => {}
+                tried = trial.run(&directory) => preview.tried = Some(tried),
+                () = reply.closed() => return,
             }
-});
+            drop(reply.send(Ok(preview)));
+        });
     }
 
     /// What a reload with this configuration would change in the kernel now.

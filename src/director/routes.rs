@@ -8,6 +8,8 @@ mod inputs;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use failover::core::Shutdown;
+
 use super::{Director, RequestError};
 use crate::config::Name;
 use crate::reconcile::routed_vips::{Change, RouteInputs};
@@ -15,7 +17,6 @@ use crate::support::events::{Cause, Kind};
 use crate::support::object::Object;
 use crate::support::watchdog::{Component, REPORT_INTERVAL};
 
-use failover::core::Shutdown;
 use inputs::Routing;
 
 impl Director {
