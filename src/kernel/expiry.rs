@@ -14,6 +14,7 @@ use etherparse::TcpHeader;
 use ipvs::{ConnectionEntry, Destination, Endpoint, Family, Forward, Op, Scheduler, Service, ServiceId};
 use socket2::{Domain, Protocol, Socket, Type};
 
+use super::connection_table::READ_SIZES;
 use super::{Destinations, KernelState, sock_diag};
 
 const CONNECTIONS: &str = "/proc/thread-self/net/ip_vs_conn";
@@ -47,9 +48,18 @@ pub(super) fn duration(state: &KernelState, buckets: u32) -> Duration {
 }
 
 /// Filters and maps the IPVS connection table with `select`. Entries that are not read within `MAX_LISTING` are skipped.
-pub fn connections<T>(mut select: impl FnMut(ConnectionEntry<'_>) -> Option<T>) -> impl Iterator<Item = T> {
+pub fn connections<T>(select: impl FnMut(ConnectionEntry<'_>) -> Option<T>) -> impl Iterator<Item = T> {
+    list(READ_SIZES[0], select)
+}
+
+fn list<T>(
+    read_size: usize,
+    mut select: impl FnMut(ConnectionEntry<'_>) -> Option<T>,
+) -> impl Iterator<Item = T> {
     let deadline = Instant::now() + MAX_LISTING;
-    let lines = File::open(CONNECTIONS).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
+    let lines = File::open(CONNECTIONS)
+        .into_iter()
+        .flat_map(move |file| BufReader::with_capacity(read_size, file).split(b'\n'));
     let lines = lines.map_while(Result::ok).take_while(move |_| {
         let is_in_time = Instant::now() < deadline;
         if !is_in_time {
@@ -108,8 +118,8 @@ impl Clients {
         if self.is_ambiguous && !self.connections.is_empty() {
             let start = Instant::now();
             // While other entries expire, the kernel can skip an entry in one listing.
-            for _ in 0..2 {
-                for remaining in connections(|entry| Some((entry.source, entry.virtual_))) {
+            for read_size in READ_SIZES.into_iter().take(2) {
+                for remaining in list(read_size, |entry| Some((entry.source, entry.virtual_))) {
                     self.connections.remove(&remaining);
                 }
                 if start.elapsed() >= MAX_LISTING {
