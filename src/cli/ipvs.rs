@@ -12,9 +12,9 @@ use formats::ipvsadm::{
 };
 use ipvs::{Connection, ConnectionEntry, Error, Info, Op, Refusal, Unknown};
 
+use crate::kernel::connection_table::CONNECTIONS;
 use crate::kernel::error_text;
 
-const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// The exit status that a shell reports for SIGPIPE.
 const BROKEN_PIPE: u8 = 128 + 13;
 /// The exit status when the kernel refuses a change.

@@ -14,16 +14,26 @@ use ipvs::{ConnectionEntry, ServiceId};
 
 pub const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 /// The bytes that one `read` requests, for each pass. They differ, so that the gaps of two passes are at different entries.
-pub const READ_SIZES: [usize; 5] = [8192, 3700, 3300, 3500, 3100];
+pub(super) const READ_SIZES: [usize; 5] = [8192, 3700, 3300, 3500, 3100];
 /// No further pass begins after this time. Before Linux 6.14, the time of a pass grows with the square of the connections.
-pub const MAX_TIME: Duration = Duration::from_secs(10);
+const MAX_TIME: Duration = Duration::from_secs(10);
+
+/// The read size of each pass for which there is time. The caller stops when a pass has found nothing new.
+pub fn passes() -> impl Iterator<Item = usize> {
+    let (start, [first, further @ ..]) = (Instant::now(), READ_SIZES);
+    std::iter::once(first).chain(further.into_iter().take_while(move |_| start.elapsed() < MAX_TIME))
+}
+
+/// Opens the table for one of the [`passes`].
+pub fn open(read_size: usize) -> io::Result<impl BufRead> {
+    Ok(BufReader::with_capacity(read_size, File::open(CONNECTIONS)?))
+}
 
 /// Passes each entry to `is_new`, once in each pass. Returns whether a repeated pass has found nothing new.
 pub fn read(mut is_new: impl FnMut(&ConnectionEntry<'_>) -> bool) -> io::Result<bool> {
-    let start = Instant::now();
-    for (pass, size) in READ_SIZES.into_iter().enumerate().take_while(|_| start.elapsed() < MAX_TIME) {
+    for (pass, size) in passes().enumerate() {
         let mut has_new = false;
-        for line in BufReader::with_capacity(size, File::open(CONNECTIONS)?).split(b'\n') {
+        for line in open(size)?.split(b'\n') {
             has_new |= ConnectionEntry::parse_bytes(&line?).is_some_and(|entry| is_new(&entry));
         }
         if pass > 0 && !has_new {

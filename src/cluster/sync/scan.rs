@@ -3,13 +3,11 @@
 //! A scan makes [several passes](crate::kernel::connection_table), until one finds nothing new.
 
 use std::collections::{BTreeSet, HashSet};
-use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
-use std::time::Instant;
 
 use healthcheck::NAT_SOURCES;
 use ipvs::sync::{Record, append, records};
@@ -18,7 +16,7 @@ use tokio::sync::mpsc;
 
 use super::RETRY;
 use super::connections::{MAX_RECORDS, OwnConnections, Services, Tally};
-use crate::kernel::connection_table::{CONNECTIONS, MAX_TIME, READ_SIZES};
+use crate::kernel::connection_table::{self, CONNECTIONS};
 
 /// How many batches of records may be queued for sending.
 const MAX_WAITING: usize = 4;
@@ -103,8 +101,7 @@ impl Scanner {
     }
 
     fn run(mut self) {
-        let start = Instant::now();
-        for size in READ_SIZES {
+        for size in connection_table::passes() {
             let known = self.seen.len();
             while !self.sender.is_closed() {
                 match self.pass(size) {
@@ -116,7 +113,7 @@ impl Scanner {
                     }
                 }
             }
-            if self.seen.len() == known || start.elapsed() >= MAX_TIME {
+            if self.seen.len() == known {
                 return;
             }
         }
@@ -127,7 +124,7 @@ impl Scanner {
     fn pass(&mut self, read_size: usize) -> anyhow::Result<bool> {
         let mut ipvs = Connection::open()?;
         let size = ipvs.info()?.connection_table_size;
-        let long_lived = self.read(BufReader::with_capacity(read_size, File::open(CONNECTIONS)?))?;
+        let long_lived = self.read(connection_table::open(read_size)?)?;
         let is_valid = ipvs.info()?.connection_table_size == size;
         if is_valid {
             drop(self.sender.blocking_send(Scanned::Pass(long_lived)));
