@@ -24,7 +24,7 @@ use ipvs::{
 use super::state::{PathSlot, PathSlots};
 use crate::config::{Config, Diagnostic, Interface, Name, Place, Realserver, VirtualService};
 use crate::kernel::KernelState;
-use crate::realservers::health::{Key, PathMonitors, monitors};
+use crate::realservers::health::{Key, PathMonitors, monitors, path_destination};
 
 /// How long the firewall mark and source ports of a removed check are not reassigned. IPVS keeps a connection for 15 minutes by default,
 /// and until then drops other packets from the same port.
@@ -127,19 +127,8 @@ impl PathCheck<'_> {
         self.vip.is_ipv4() && !self.is_nat()
     }
 
-    /// The endpoint of the check's IPVS destination. NAT translates the service's ports; in all other cases the port is 0 and not
-    /// translated.
     fn destination(&self) -> Endpoint {
-        let has_port = |id: &ServiceId| match id {
-            ServiceId::Address { endpoint, .. } => endpoint.port() == self.vip.port(),
-            ServiceId::Mark { .. } => true,
-        };
-        let endpoint = self.realserver.endpoint;
-        if self.is_nat() && self.service.first_ids.iter().any(has_port) {
-            endpoint
-        } else {
-            endpoint.any_port()
-        }
+        path_destination(self.service, self.realserver, self.vip.port())
     }
 
     /// Checks with the same key share a firewall mark and its source ports. Only TCP can use one port for several VIPs. With NAT it cannot:

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use healthcheck::{Check, CheckTiming, Monitor, Origin, Target, Via};
-use ipvs::{Endpoint, Protocol};
+use ipvs::{Endpoint, Forward, Protocol};
 
 use super::HealthTracker;
 use crate::config::{
@@ -76,6 +76,15 @@ const THIS_DIRECTOR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST
 #[must_use]
 pub fn monitors<'a>(service: &'a VirtualService, realserver: &'a Realserver) -> &'a [Arc<Monitor>] {
     realserver.monitors.as_ref().unwrap_or(&service.monitors)
+}
+
+/// The IPVS destination of a check through the VIP at `vip_port`. NAT translates the service's ports; in all other cases the port is 0 and
+/// not translated.
+#[must_use]
+pub fn path_destination(service: &VirtualService, realserver: &Realserver, vip_port: u16) -> Endpoint {
+    let is_translated = realserver.destination.forward == Forward::Masquerade
+        && service.first_ids.iter().any(|id| id.endpoint().is_none_or(|it| it.port() == vip_port));
+    if is_translated { realserver.endpoint } else { realserver.endpoint.any_port() }
 }
 
 pub(super) fn is_checked(service: &VirtualService) -> bool {

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use healthcheck::{Monitor, Origin, Trust, Via};
-use ipvs::{Forward, ServiceId};
+use ipvs::Forward;
 
 use crate::config::{Config, Realserver, VirtualService};
-use crate::realservers::health::{HealthTracker, Key, PathMonitors, monitors, targets};
+use crate::realservers::health::{HealthTracker, Key, PathMonitors, monitors, path_destination, targets};
 
 /// One run of a monitor.
 pub(super) struct Probe {
@@ -93,13 +93,10 @@ fn all_probes(config: &Config, numbers: &mut Numbers) -> BTreeMap<Key, Vec<Probe
 fn without_vip(service: &VirtualService, realserver: &Realserver, monitor: &Monitor, number: usize) -> Probe {
     let is_nat = realserver.destination.forward == Forward::Masquerade;
     let mut address = SocketAddr::from(realserver.endpoint);
-    if let Some(port) = monitor.port {
-        let has_port =
-            |id: &ServiceId| !matches!(id, ServiceId::Address { endpoint, .. } if endpoint.port() != port);
-        let is_translated = is_nat && address.port() != 0 && service.first_ids.iter().any(has_port);
-        if !is_translated {
-            address.set_port(port);
-        }
+    if let Some(port) = monitor.port
+        && path_destination(service, realserver, port).port() == 0
+    {
+        address.set_port(port);
     }
     let origin = Origin { address: None, ..monitor.origin.clone() };
     Probe { address, monitor: Arc::new(Monitor { origin, ..monitor.clone() }), is_conclusive: is_nat, number }
