@@ -113,7 +113,9 @@ impl Notrack {
     pub(super) fn new(config: &Config, sources: &[ServiceSource], marks: &Marks) -> Self {
         let mut notrack = Self::default();
         let translated: Vec<_> = sources.iter().filter(|it| it.is_translated()).map(|it| it.id).collect();
-        if !config.host.notrack.unwrap_or_else(|| config.tracks_connections() || !translated.is_empty()) {
+        // A deleted service with source NAT keeps conntrack on while it drains.
+        let is_still_needed = config.host.notrack.is_none() && !translated.is_empty();
+        if !config.bypasses_conntrack() && !is_still_needed {
             return notrack;
         }
         for service in &config.services {
