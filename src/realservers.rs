@@ -5,6 +5,7 @@
 //! - `overrides` holds the operators' commands (`Overrides`): drain, disable, enable and weight.
 //! - `health` combines check results and overrides into `Decisions`. Its `HealthTracker` runs in the director's thread and does no I/O.
 //! - `minimum` refuses an override that would leave too few realservers.
+//! - `names` has the names of realservers that the status and the commands share.
 //! - `peers` compares the results with those of the other directors, before connections end or a VIP moves.
 //! - `vip_monitors` passes the results of the monitors of VIPs to the cluster thread, and lets them expire.
 //!
@@ -19,6 +20,7 @@ pub mod checks;
 pub mod discovery;
 pub mod health;
 pub mod minimum;
+pub mod names;
 pub mod overrides;
 pub mod peers;
 mod service_state;

@@ -11,6 +11,7 @@ use serde_with::{DisplayFromStr, serde_as};
 use super::{Director, RequestError};
 use crate::config::PortGroup;
 use crate::kernel::connection_table;
+use crate::realservers::names::Deleted;
 use crate::status::usage::ForwardingRole;
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -68,11 +69,7 @@ impl Director {
             self.reconciler.retiring().chain(self.reconciler.draining().map(|(id, it, _)| (id, it)))
         {
             let Some(service) = state.services.get(&id) else { continue };
-            // The status has the same name for a deleted realserver.
-            let has_own_port =
-                endpoint.port() != 0 && id.endpoint().is_none_or(|it| it.port() != endpoint.port());
-            let name = if has_own_port { endpoint.to_string() } else { endpoint.address().to_string() };
-            add(&service.name, &name, id, endpoint);
+            add(&service.name, &Deleted::new(id, endpoint).name(), id, endpoint);
         }
         let check_sources = BTreeSet::clone(&self.reconciler.check_sources());
         Ok(ConnectionNames { namespace: connection_table::namespace(), destinations, check_sources })

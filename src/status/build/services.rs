@@ -12,6 +12,7 @@ use super::snapshot::Snapshot;
 use crate::config::{Name, PortGroup, Realserver, VirtualService, port_text};
 use crate::kernel::{DestinationCounters, Overload};
 use crate::realservers::health::{Key, monitors};
+use crate::realservers::names::Deleted;
 use crate::realservers::overrides::{Action, Override};
 use crate::status::summary::Traffic;
 use crate::status::{self, Check, CheckCounters, Histogram, RealserverState, ServiceState};
@@ -143,12 +144,10 @@ impl Snapshot<'_> {
 
     /// Adds the realservers that left the configuration and still have connections, also those of deleted services.
     fn add_leaving(&self, services: &mut Vec<status::Service>) {
-        let mut leaving: BTreeMap<(&str, Endpoint), Vec<LeavingEntry>> = BTreeMap::new();
+        let mut leaving: BTreeMap<(&str, Deleted), Vec<LeavingEntry>> = BTreeMap::new();
         for &(id, endpoint, left) in &self.leaving {
             if let Some(service) = self.owned.services.get(&id) {
-                // A realserver without a port of its own is one realserver at all ports of its service.
-                let has_default_port = id.endpoint().is_some_and(|it| it.port() == endpoint.port());
-                let server = if has_default_port { endpoint.any_port() } else { endpoint };
+                let server = Deleted::new(id, endpoint);
                 leaving.entry((&service.name, server)).or_default().push((id, endpoint, left));
             }
         }
@@ -175,7 +174,7 @@ impl Snapshot<'_> {
     }
 
     /// A realserver that left the configuration, with its entry at each address of its service.
-    fn leaving_realserver(&self, server: Endpoint, entries: &[LeavingEntry]) -> Option<status::Realserver> {
+    fn leaving_realserver(&self, server: Deleted, entries: &[LeavingEntry]) -> Option<status::Realserver> {
         let table = &self.kernel.table;
         let (endpoint, destination) =
             entries.iter().find_map(|(id, it, _)| table.get(id)?.destinations.get_key_value(it))?;
@@ -192,12 +191,7 @@ impl Snapshot<'_> {
             }
         };
         Some(status::Realserver {
-            // Use the default name that the configuration gives an unnamed realserver.
-            name: if server.port() == 0 {
-                endpoint.address().to_compact_string()
-            } else {
-                endpoint.to_compact_string()
-            },
+            name: server.name().into(),
             address: endpoint.to_compact_string(),
             forward: forward(destination).into(),
             state,
