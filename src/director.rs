@@ -20,6 +20,7 @@ mod doctor;
 mod error;
 mod failed_checks;
 mod loading;
+mod names;
 mod overrides;
 mod plan;
 mod realservers;

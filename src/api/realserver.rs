@@ -28,7 +28,7 @@ const MAX_USER: usize = 32;
 pub struct OverrideQuery {
     /// The service of the realserver. Defaults to all services.
     pub service: Option<String>,
-    /// The name of the realserver. Without `service`, its address is accepted too.
+    /// The name of the realserver, or its address with or without the port.
     pub realserver: String,
     /// The state to put the realserver in. If both `override` and `weight` are omitted, all overrides of the realserver end.
     #[serde(rename = "override", alias = "said")]

@@ -21,6 +21,7 @@ use super::names;
 use super::output::print_json;
 use crate::director::{ConnectionNames, NamedDestination};
 use crate::kernel::connection_table::{self, CONNECTIONS};
+use crate::realservers::names::is_named;
 use crate::status::usage::ForwardingRole;
 use crate::support::format::listed;
 use index::Index;
@@ -123,10 +124,7 @@ impl Options {
     fn selects(&self, it: &NamedDestination) -> bool {
         // The status adds " at ADDRESS" to the name of a realserver that drains at a former address of its service.
         let name = self.realserver.as_ref().and_then(|name| name.split(" at ").next());
-        let is_named = |name: &str| {
-            name == it.realserver || name.parse() == Ok(it.address.ip()) || name.parse() == Ok(it.address)
-        };
-        self.has_service(it) && name.is_none_or(is_named)
+        self.has_service(it) && name.is_none_or(|name| is_named(name, &it.realserver, it.address))
     }
 
     /// Refuses a misspelt name, whose empty list would look like an unused realserver.

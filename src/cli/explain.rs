@@ -1,7 +1,6 @@
 //! `lvsd explain` and `lvsd vip explain`.
 
 use std::io::{self, Write as _};
-use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,6 +16,7 @@ use super::output::print_json;
 use crate::api::ExplainQuery;
 use crate::cluster::cib::explanation::Explanation;
 use crate::director::{FailedCheck, RealserverQuery};
+use crate::realservers::names::is_named;
 use crate::status::explain::{self, Subject, SubjectKind};
 use crate::status::text::{explain_routed_vip, render_explanation};
 use crate::status::{Finding, Problem, Realserver, RoutedVip, Status};
@@ -99,25 +99,19 @@ pub(super) fn explain(
 /// The realservers with this name or address in all services, unless the query names one. An unknown name is returned as it is.
 fn realservers(status: &Status, RealserverQuery { service, realserver }: &RealserverQuery) -> Vec<Subject> {
     let subject = |name| Subject { kind: SubjectKind::Realserver, name };
-    if let Some(service) = service {
-        return vec![subject(format!("{service}/{realserver}"))];
-    }
-    let is_named = |it: &&Realserver| {
-        let has_address =
-            it.address.parse::<SocketAddr>().is_ok_and(|address| realserver.parse() == Ok(address.ip()));
-        it.name == realserver || it.address == realserver || has_address
-    };
+    let written = service.as_ref().map_or_else(|| realserver.clone(), |it| format!("{it}/{realserver}"));
+    let is_wanted =
+        |it: &&Realserver| it.address.parse().is_ok_and(|address| is_named(realserver, &it.name, address));
     let mut found = Vec::new();
-    for service in &status.services {
-        found.extend(
-            service
-                .realservers
-                .iter()
-                .filter(is_named)
-                .map(|it| subject(format!("{}/{}", service.name, it.name))),
-        );
+    for service in status.services.iter().filter(|it| service.as_ref().is_none_or(|name| *name == it.name)) {
+        let wanted = service.realservers.iter().filter(is_wanted);
+        found.extend(wanted.map(|it| format!("{}/{}", service.name, it.name)));
     }
-    if found.is_empty() { vec![subject(realserver.clone())] } else { found }
+    // SERVICE/REALSERVER means one realserver, even if its name is the address of others.
+    if found.is_empty() || found.contains(&written) {
+        found = vec![written];
+    }
+    found.into_iter().map(subject).collect()
 }
 
 fn to_json(subject: &Subject, explanation: &explain::Explanation<'_>, events: &[Event]) -> Value {

@@ -73,7 +73,7 @@ pub(super) enum Command {
 pub(super) struct Realserver {
     /// The name of the service; by default all services.
     service: Option<String>,
-    /// The name of the realserver, as in `lvsd status`, or SERVICE/REALSERVER. Without a service, also its address.
+    /// The name or address of the realserver, as in `lvsd status`, or SERVICE/REALSERVER.
     #[arg(value_name = "REALSERVER")]
     name: String,
     #[command(flatten)]

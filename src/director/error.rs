@@ -70,6 +70,9 @@ pub enum RequestError {
     /// The configuration has no object of this name.
     #[error("there is no {what} {name:?}; {}", known(what, .present))]
     Unknown { what: &'static str, name: String, present: Vec<String> },
+    /// No single override selects exactly the realservers at this address.
+    #[error("several realservers have the address {address}; run the command for each that you mean: {}", .names.join(", "))]
+    Ambiguous { address: String, names: Vec<String> },
     #[error(
         "the file uses snat, masquerade, source_nat, ftp, marks for several ports, conntrack, notrack, keep_source or via = \"vip\", but there is no program nft on \
          this machine: install the package nftables"

@@ -25,7 +25,7 @@ use crate::support::object::Object;
 /// An operator's command that overrides the state of a realserver.
 #[derive(Clone, Debug)]
 pub struct OverrideCommand {
-    /// The service in which the realserver is overridden, or `None` for all services. `realserver` can then also be an address.
+    /// The service in which the realserver is overridden, or `None` for all services.
     pub service: Option<String>,
     pub realserver: String,
     pub action: Action,

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 
 use super::cluster::ClusterMember;
 use super::error::Reply;
+use super::names::stored_name;
 use super::{Director, RequestError};
 use crate::cluster::peers::{Call, Topic};
 use crate::config::{PortGroup, Realserver, VirtualService};
@@ -29,18 +30,22 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct RealserverQuery {
     /// The service of the realserver. Defaults to all services.
     pub service: Option<String>,
-    /// The name of the realserver. Without `service`, its address is accepted too.
+    /// The name of the realserver, or its address with or without the port.
     pub realserver: String,
 }
 
 impl Director {
     /// Answers in the background, so that the director waits neither for its peers nor for the thread of the checks.
     pub(super) fn read_usage(&self, query: &RealserverQuery, reply: Reply<Usage>) {
-        let own = match self.own_usage(query) {
+        let query = match stored_name(&self.config, query.service.clone(), query.realserver.clone()) {
+            Ok((service, realserver)) => RealserverQuery { service, realserver },
+            Err(error) => return drop(reply.send(Err(error))),
+        };
+        let own = match self.own_usage(&query) {
             Ok(own) => own,
             Err(error) => return drop(reply.send(Err(error))),
         };
-        let inquiry = self.cluster.as_ref().map(|member| Inquiry::start(member, query)).unwrap_or_default();
+        let inquiry = self.cluster.as_ref().map(|member| Inquiry::start(member, &query)).unwrap_or_default();
         tokio::spawn(async move { drop(reply.send(Ok(inquiry.finish(own.await).await))) });
     }
 

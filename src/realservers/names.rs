@@ -1,6 +1,14 @@
 //! The names of realservers in the status and in commands.
 
+use std::net::SocketAddr;
+
 use ipvs::{Endpoint, ServiceId};
+
+/// Whether a word of a command means this realserver: it is the name, or the address with or without the port.
+#[must_use]
+pub fn is_named(word: &str, name: &str, address: SocketAddr) -> bool {
+    word == name || word.parse() == Ok(address.ip()) || word.parse() == Ok(address)
+}
 
 /// A realserver that has left the file, and is known only as a destination of IPVS.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

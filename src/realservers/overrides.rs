@@ -77,7 +77,8 @@ pub struct FormerName {
     until: Timestamp,
 }
 
-/// Whether the names in an operator's command select a realserver. Without the name of a service, `name` can be its address.
+/// Whether the names in a stored override select a realserver. Without the name of a service, `name` can be its address. All releases must
+/// agree on this, so the director translates the [other forms](super::names::is_named) before it stores a command.
 #[must_use]
 pub fn selects(
     service_name: Option<&str>,

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 
 use super::Realservers;
 use crate::config::{Config, Realserver, VirtualService};
+use crate::director::names::stored_name;
 use crate::director::{OverrideCommand, RequestError};
 use crate::realservers::health::has_udp;
 use crate::realservers::overrides::{Action, InForce, Override, Overrides, bindings};
@@ -29,6 +30,12 @@ impl Realservers {
         if let (None, Ok(address)) = (&service, realserver.parse::<IpAddr>()) {
             realserver = address.to_string();
         }
+        // DNS may omit the realserver at the moment. Its override must still be removable.
+        let ends =
+            |it: &Override| it.realserver == realserver && (service.is_none() || service == it.service);
+        let ends_one = action == Action::Enable && self.overrides.iter().any(ends);
+        let (service, realserver) =
+            if ends_one { (service, realserver) } else { stored_name(config, service, realserver)? };
         let now = Timestamp::now();
         let new = Override {
             at: Some(self.overrides.next_time(now)),
@@ -43,11 +50,6 @@ impl Realservers {
         };
         let members: Vec<_> =
             config.realservers().filter(|(service, it)| new.applies_to(service, it)).collect();
-        // DNS may omit the realserver at the moment. Its override must still be removable.
-        let ends = |it: &Override| {
-            it.realserver == new.realserver && (new.service.is_none() || new.service == it.service)
-        };
-        let ends_one = action == Action::Enable && self.overrides.iter().any(ends);
         if members.is_empty() && !ends_one {
             return Err(RequestError::unknown_realserver(config, new.service.as_deref(), new.realserver));
         }

@@ -145,3 +145,34 @@ async fn an_override_that_an_earlier_release_has_ended_does_not_return() {
     let _director = machine.start(&[(1, &[1])]).await.unwrap();
     assert_eq!(weights(&machine), [1]);
 }
+
+fn drain(service: Option<&str>, realserver: &str) -> OverrideCommand {
+    let (service, realserver, action) = (service.map(Into::into), realserver.into(), Action::Drain);
+    OverrideCommand { service, realserver, action, duration: None, user: None, keep: None, is_local: false }
+}
+
+#[tokio::test]
+async fn an_address_is_stored_in_a_form_that_earlier_releases_read() {
+    let text = file(&[(1, &[1, 2, 3]), (2, &[2, 4])])
+        .replace("\"10.0.0.1\"", "{ name = 'a', address = '10.0.0.1' }")
+        .replace("\"10.0.0.2\"", "{ name = 'b', address = '10.0.0.2' }")
+        .replace("\"10.0.0.4\"", "{ name = 'c', address = '10.0.0.3' }, '10.0.0.3:81'");
+    let machine = Machine::new();
+    let director = machine.start_with(&text).await.unwrap();
+    let check =
+        |command| director.realservers.check_override(&director.config, &director.reconciler, "a", command);
+    let table = [
+        ((None, "10.0.0.1"), (None, "10.0.0.1")),
+        ((None, "10.0.0.1:80"), (Some("s1"), "a")),
+        ((None, "10.0.0.2:80"), (None, "b")),
+        ((Some("s2"), "10.0.0.2"), (Some("s2"), "b")),
+        ((Some("s2"), "10.0.0.3:80"), (Some("s2"), "c")),
+    ];
+    for ((service, word), stored) in table {
+        let (new, _) = check(drain(service, word)).unwrap();
+        assert_eq!((new.service.as_deref(), new.realserver.as_str()), stored);
+    }
+    assert!(matches!(check(drain(None, "10.0.0.3:80")), Err(RequestError::Ambiguous { .. })));
+    assert!(matches!(check(drain(Some("s2"), "10.0.0.3")), Err(RequestError::Ambiguous { .. })));
+    assert!(matches!(check(drain(None, "10.0.0.1:81")), Err(RequestError::Unknown { .. })));
+}

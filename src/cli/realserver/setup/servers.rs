@@ -11,6 +11,7 @@ use super::machine::Machine;
 use super::needs::{self, Need, Needs};
 use crate::config::text::shell_word;
 use crate::config::{Config, Vip, VirtualService};
+use crate::realservers::names::is_named;
 
 /// The realservers and the fallback of a service.
 pub(super) struct Servers<'a> {
@@ -25,12 +26,13 @@ pub(super) struct Servers<'a> {
 pub(super) struct Server<'a> {
     name: &'a str,
     address: IpAddr,
+    port: u16,
     forward: Forward,
 }
 
 impl<'a> Server<'a> {
     fn new(name: &'a str, endpoint: Endpoint, destination: Destination) -> Self {
-        Self { name, address: endpoint.address(), forward: destination.forward }
+        Self { name, address: endpoint.address(), port: endpoint.port(), forward: destination.forward }
     }
 }
 
@@ -131,8 +133,8 @@ impl<'a> Servers<'a> {
     fn named(&self) -> anyhow::Result<Vec<Server<'a>>> {
         let mut servers = Vec::new();
         for name in &self.options.realservers {
-            let (count, address) = (servers.len(), name.parse().ok());
-            servers.extend(self.all().filter(|it| it.name == name || Some(it.address) == address));
+            let count = servers.len();
+            servers.extend(self.all().filter(|it| is_named(name, it.name, (it.address, it.port).into())));
             ensure!(
                 servers.len() > count,
                 "{} has no realserver {name:?}; its realservers are: {}",

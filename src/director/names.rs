@@ -1,0 +1,36 @@
+//! Translates the realserver of a command into the form that overrides store, which directors of all releases read alike.
+
+use super::RequestError;
+use crate::config::Config;
+use crate::realservers::names::is_named;
+use crate::realservers::overrides::selects;
+
+/// The service and the name with which [`selects`] finds exactly the realservers that `word` means. An unknown name is returned as it is.
+pub(super) fn stored_name(
+    config: &Config,
+    service: Option<String>,
+    word: String,
+) -> Result<(Option<String>, String), RequestError> {
+    let selected = |wanted: Option<&str>, name: &str| -> Vec<_> {
+        let members = config.realservers().filter(|(service, it)| selects(wanted, name, service, it));
+        members.map(|(service, it)| (service.name.as_str(), it.name.as_str())).collect()
+    };
+    if !selected(service.as_deref(), &word).is_empty() {
+        return Ok((service, word));
+    }
+    let meant: Vec<_> = config
+        .realservers()
+        .filter(|(it, _)| service.as_ref().is_none_or(|name| name == it.name.as_str()))
+        .filter(|(_, it)| is_named(&word, it.name.as_str(), it.endpoint.into()))
+        .map(|(service, it)| (service.name.as_str(), it.name.as_str()))
+        .collect();
+    match meant[..] {
+        [] => Ok((service, word)),
+        [(service, name)] => Ok((Some(service.to_owned()), name.to_owned())),
+        [(_, name), ..] if service.is_none() && selected(None, name) == meant => Ok((None, name.to_owned())),
+        _ => {
+            let names = meant.iter().map(|(service, name)| format!("{service}/{name}")).collect();
+            Err(RequestError::Ambiguous { address: word, names })
+        }
+    }
+}
