@@ -152,14 +152,14 @@ impl Options {
 
     fn list<'a>(&self, names: &'a ConnectionNames) -> io::Result<Listing<'a>> {
         let (index, read_at, mut found) =
-            (Index::new(&names.destinations), Timestamp::now(), BTreeMap::new());
+            (Index::new(&names.destinations, |it| self.selects(it)), Timestamp::now(), BTreeMap::new());
         let complete = connection_table::read(|entry| {
             let client = SocketAddr::from(entry.source);
             let is_check = NAT_SOURCES.contains(&client.ip()) || names.check_sources.contains(&client);
             if is_check || self.client.is_some_and(|network| !network.contains(&client.ip())) {
                 return false;
             }
-            let destination = index.find(entry).find(|it| self.selects(it));
+            let destination = index.find(entry).filter(|it| self.selects(it));
             if destination.is_none() && (self.service.is_some() || self.realserver.is_some()) {
                 return false;
             }

@@ -3,13 +3,26 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-use ipvs::ConnectionEntry;
+use ipvs::{ConnectionEntry, Endpoint, ServiceId};
 
 use crate::director::NamedDestination;
 use crate::kernel::connection_table::template_mark;
 
-/// The destinations at each address of a realserver.
-pub(super) struct Index<'a>(HashMap<IpAddr, Vec<&'a NamedDestination>>);
+/// Ranges are indexed in blocks of this many ports. This limits both the keys of a wide range and the ranges that share a key.
+const BLOCK: u16 = 256;
+
+/// The destinations for each address of a realserver and each key, with their rank, best first.
+pub(super) struct Index<'a>(HashMap<(IpAddr, Key), Vec<(usize, &'a NamedDestination)>>);
+
+/// What a connection tells about its service.
+#[derive(PartialEq, Eq, Hash)]
+enum Key {
+    Port(IpAddr, u16),
+    Block(IpAddr, u16),
+    Template(ServiceId),
+    /// A firewall mark that an operator sets can stand for any packet.
+    Mark,
+}
 
 /// How well a destination fits a connection, best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,20 +35,61 @@ enum Fit {
 }
 
 impl<'a> Index<'a> {
-    pub(super) fn new(destinations: &'a [NamedDestination]) -> Self {
+    /// Several destinations fit equally well if services with firewall marks share a realserver. Then the first preferred one counts.
+    pub(super) fn new(
+        destinations: &'a [NamedDestination],
+        is_preferred: impl Fn(&NamedDestination) -> bool,
+    ) -> Self {
+        let (preferred, others): (Vec<_>, Vec<_>) = destinations.iter().partition(|it| is_preferred(it));
         let mut index = HashMap::<_, Vec<_>>::new();
-        for destination in destinations {
-            index.entry(destination.address.ip()).or_default().push(destination);
+        for (rank, destination) in preferred.into_iter().chain(others).enumerate() {
+            for key in keys(destination) {
+                index.entry((destination.address.ip(), key)).or_default().push((rank, destination));
+            }
         }
         Self(index)
     }
 
-    /// The destinations that fit best. There are several if services with firewall marks share a realserver.
-    pub(super) fn find(&self, entry: &ConnectionEntry<'_>) -> impl Iterator<Item = &'a NamedDestination> {
-        let candidates = self.0.get(&entry.destination.address()).into_iter().flatten().copied();
-        let best = candidates.clone().filter_map(|it| fit(it, entry)).min();
-        candidates.filter(move |it| best.is_some() && fit(it, entry) == best)
+    /// The destination that fits best.
+    pub(super) fn find(&self, entry: &ConnectionEntry<'_>) -> Option<&'a NamedDestination> {
+        let first = |key| {
+            let candidates = self.0.get(&(entry.destination.address(), key))?;
+            candidates.iter().find_map(|&(rank, it)| Some(((fit(it, entry)?, rank), it)))
+        };
+        let (address, port) = (entry.virtual_.address(), vip(entry).port());
+        let best = if entry.protocol().is_some() {
+            let keys = [
+                Key::Port(address, port),
+                Key::Block(address, port / BLOCK),
+                Key::Port(address, 0),
+                Key::Mark,
+            ];
+            keys.into_iter().filter_map(first).min_by_key(|(order, _)| *order)
+        } else {
+            first(Key::Template(template_mark(address)?))
+        };
+        best.map(|(_, it)| it)
     }
+}
+
+fn keys(destination: &NamedDestination) -> Vec<Key> {
+    let template = Key::Template(destination.ipvs_service);
+    let Some(group) = &destination.ports else { return vec![template, Key::Mark] };
+    let mut keys = vec![template];
+    for range in &group.ports.ranges {
+        let (first, last) = (*range.start(), *range.end());
+        if first == last {
+            keys.push(Key::Port(group.address, first));
+        } else {
+            keys.extend((first / BLOCK..=last / BLOCK).map(|block| Key::Block(group.address, block)));
+        }
+    }
+    keys
+}
+
+/// The persistence templates of port 21 have port 0 (`ip_vs_sched_persist`).
+fn vip(entry: &ConnectionEntry<'_>) -> Endpoint {
+    if entry.virtual_.port() == 0 { entry.virtual_.with_port(21) } else { entry.virtual_ }
 }
 
 fn fit(destination: &NamedDestination, entry: &ConnectionEntry<'_>) -> Option<Fit> {
@@ -48,7 +102,58 @@ fn fit(destination: &NamedDestination, entry: &ConnectionEntry<'_>) -> Option<Fi
             .then_some(Fit::Exact);
     };
     let Some(group) = &destination.ports else { return Some(Fit::Mark) };
-    // The persistence templates of port 21 have port 0 (`ip_vs_sched_persist`).
-    let vip = if entry.virtual_.port() == 0 { entry.virtual_.with_port(21) } else { entry.virtual_ };
-    group.contains(protocol, vip).then(|| if group.ports.first() == 0 { Fit::AnyPort } else { Fit::Exact })
+    group
+        .contains(protocol, vip(entry))
+        .then(|| if group.ports.first() == 0 { Fit::AnyPort } else { Fit::Exact })
+}
+
+#[cfg(test)]
+mod tests {
+    use ipvs::{Family, Protocol};
+
+    use super::*;
+    use crate::config::PortGroup;
+    use crate::status::usage::ForwardingRole;
+
+    fn destination(mark: u32, ports: Option<PortGroup>) -> NamedDestination {
+        NamedDestination {
+            service: mark.to_string(),
+            realserver: "a".to_owned(),
+            ipvs_service: ServiceId::Mark { mark: mark.try_into().unwrap(), family: Family::V4 },
+            ports,
+            address: "10.0.0.1:0".parse().unwrap(),
+            role: ForwardingRole::Owner,
+        }
+    }
+
+    fn port(port: u16) -> PortGroup {
+        PortGroup::single(Protocol::Tcp, Endpoint::new([192, 0, 2, 1].into(), port).unwrap())
+    }
+
+    #[test]
+    fn the_best_fit_counts_before_the_preference() {
+        let ranges = "tcp 192.0.2.1 21,8000-9000".parse().unwrap();
+        let groups = [None, None, Some(port(0)), Some(ranges), Some(port(8000))];
+        let all: Vec<_> = (1..).zip(groups).map(|(mark, ports)| destination(mark, ports)).collect();
+        let index = Index::new(&all, |it| it.service == "2");
+        let table = [
+            ("TCP", "C0000201", 0, "4"),
+            ("TCP", "C0000201", 8000, "4"),
+            ("TCP", "C0000201", 9000, "4"),
+            ("TCP", "C0000201", 9001, "3"),
+            ("UDP", "C0000201", 8000, "2"),
+            ("IP", "00000001", 0, "1"),
+        ];
+        for (protocol, vip, port, service) in table {
+            let line = format!("{protocol} C6336401 0000 {vip} {port:04X} 0A000001 {port:04X} NONE 60");
+            let found = index.find(&ConnectionEntry::parse(&line).unwrap());
+            assert_eq!(found.unwrap().service, service, "{line}");
+        }
+    }
+
+    #[test]
+    fn further_services_of_a_realserver_add_no_candidates() {
+        let all: Vec<_> = (1..1000_u16).map(|it| destination(it.into(), Some(port(it)))).collect();
+        assert!(Index::new(&all, |_| true).0.values().all(|it| it.len() == 1));
+    }
 }
