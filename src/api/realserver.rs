@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Query, State};
-use axum::http::HeaderMap;
 use axum::http::header::FROM;
+use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use ipvs::Weight;
 use schemars::JsonSchema;
@@ -95,13 +95,14 @@ async fn set_override(
     State(control): State<Control>,
     Query(query): Query<OverrideQuery>,
     headers: HeaderMap,
-) -> Result<Json<OverrideReply>, Failure> {
+) -> Result<(StatusCode, Json<OverrideReply>), Failure> {
     let user = headers.get(FROM).and_then(|user| user.to_str().ok());
     let user = user.map(|user| user.chars().filter(char::is_ascii_graphic).take(MAX_USER).collect());
     let command = command(query, user).map_err(refused)?;
-    let Overridden { message, warnings } =
+    let Overridden { done, message, warnings } =
         control.request(|reply| Request::SetOverride { command, reply }).await?;
-    Ok(Json(OverrideReply { done: true, message, warnings }))
+    let status = if done { StatusCode::OK } else { StatusCode::CONFLICT };
+    Ok((status, Json(OverrideReply { done, message, warnings })))
 }
 
 fn command(query: OverrideQuery, user: Option<String>) -> Result<OverrideCommand, String> {

@@ -40,6 +40,8 @@ pub struct OverrideCommand {
 /// The result of an [`OverrideCommand`].
 #[derive(Debug)]
 pub struct Overridden {
+    /// `false` if the override is [pending](RequestError::Pending): it is in force, but not on all directors.
+    pub done: bool,
     pub message: String,
     /// A sentence for each service that the command has left without a realserver.
     pub warnings: Vec<String>,
@@ -95,16 +97,17 @@ impl Director {
         let warnings = self.outage_warnings(&new);
         match result {
             Ok(confirmation) if confirmation.late.is_empty() => {
-                drop(reply.send(Ok(Overridden { message, warnings })))
+                drop(reply.send(Ok(Overridden { done: true, message, warnings })))
             }
             Ok(_) | Err(Unshared::Unchanged(_)) => {
-                drop(reply.send(Err(RequestError::Pending { object: object.into(), why: scope })))
+                let message = RequestError::Pending { object: object.into(), why: scope }.to_string();
+                drop(reply.send(Ok(Overridden { done: false, message, warnings })));
             }
             Err(_) => {
                 let message = self.storage.when_saved(message);
-                tokio::spawn(
-                    async move { drop(reply.send(Ok(Overridden { message: message.await, warnings }))) },
-                );
+                tokio::spawn(async move {
+                    drop(reply.send(Ok(Overridden { done: true, message: message.await, warnings })))
+                });
             }
         }
     }

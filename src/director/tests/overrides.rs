@@ -3,6 +3,7 @@
 use tokio::time::timeout;
 
 use super::*;
+use crate::director::cluster::overrides::{Accepted, Confirmation, SharedCommand};
 
 impl Director {
     /// Runs a command that does not wait for a cluster.
@@ -175,4 +176,22 @@ async fn an_address_is_stored_in_a_form_that_earlier_releases_read() {
     assert!(matches!(check(drain(None, "10.0.0.3:80")), Err(RequestError::Ambiguous { .. })));
     assert!(matches!(check(drain(Some("s2"), "10.0.0.3")), Err(RequestError::Ambiguous { .. })));
     assert!(matches!(check(drain(None, "10.0.0.1:81")), Err(RequestError::Unknown { .. })));
+}
+
+#[tokio::test]
+async fn a_pending_command_warns_about_the_last_realserver() {
+    let machine = Machine::new();
+    let mut director = machine.start(&[(1, &[1])]).await.unwrap();
+    let command = drain(None, "10.0.0.1");
+    director.run_override(command.clone()).await.unwrap();
+    let (new, effect) =
+        director.realservers.check_override(&director.config, &director.reconciler, "a", command).unwrap();
+    let (reply, answer) = oneshot::channel();
+    director.finish_override(SharedCommand {
+        accepted: Accepted { new, effect, minimum: None, reply },
+        result: Ok(Confirmation { late: vec!["b".into()], ..Confirmation::default() }),
+    });
+    let Overridden { done, message, warnings } = answer.await.unwrap().unwrap();
+    assert!(!done && message.contains("accepted, but not completed"), "{message}");
+    assert!(warnings.concat().contains("s1 has no working realserver left"), "{warnings:?}");
 }
