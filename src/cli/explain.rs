@@ -63,9 +63,12 @@ pub(super) fn explain(
     );
     let (status, mut events, failed): (Status, Vec<Event>, Vec<FailedCheck>) =
         converse(socket, async |daemon| {
-            // The rest is useful also if the director is busy, or has an earlier release.
-            let failed =
-                within(CHECKS_TIMEOUT, daemon.get("/v1/checks/failed", &())).await.unwrap_or_default();
+            let failed = if matches!(kind, SubjectKind::Service | SubjectKind::Realserver) {
+                // The rest is useful also if the director is busy, or has an earlier release.
+                within(CHECKS_TIMEOUT, daemon.get("/v1/checks/failed", &())).await.unwrap_or_default()
+            } else {
+                Vec::new()
+            };
             Ok((daemon.get("/v1/status", &()).await?, daemon.get("/v1/events", &()).await?, failed))
         })?;
     events.reverse();
