@@ -136,13 +136,14 @@ impl Declaration {
         self.vips.iter().find(|it| it.name == vip).and_then(|it| it.with.as_deref()).unwrap_or(vip)
     }
 
-    /// The declared VIPs that stay together with this VIP, itself included.
+    /// The VIPs that stay together with this VIP, and then the VIP itself, even if it is not declared.
     pub fn group_of<'a>(&'a self, vip: &'a str) -> impl Iterator<Item = &'a str> {
         let leader = self.leader_of(vip);
         self.vips
             .iter()
-            .filter(move |it| it.with.as_ref().unwrap_or(&it.name) == leader)
+            .filter(move |it| it.name != vip && it.with.as_ref().unwrap_or(&it.name) == leader)
             .map(|it| it.name.as_str())
+            .chain([vip])
     }
 
     /// The declaration as far as nodes of this [format level](crate::wire) can read it.

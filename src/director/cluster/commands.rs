@@ -292,8 +292,7 @@ impl ExpectedEffect {
         let leaves = |vip: VipId, owner: NodeId| match self {
             Self::Move { vip: name, to } => {
                 *to != Some(owner)
-                    && (vip == VipId::of(name)
-                        || view.document.cib().declaration.group_of(name).any(|it| VipId::of(it) == vip))
+                    && view.document.cib().declaration.group_of(name).any(|it| VipId::of(it) == vip)
             }
             Self::Standby { node, standby } => *standby && *node == owner,
             Self::CleanUp { .. } => false,

@@ -15,7 +15,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use failover::cib::{Cib, Declaration, Reservation, Version};
+use failover::cib::{Cib, Reservation, Version};
 use failover::core::{LeaseState, View};
 use failover::{NodeId, NodeState, VipId};
 use tokio::sync::watch;
@@ -106,7 +106,10 @@ impl Maintenance {
     /// The reservation of each VIP of the group.
     fn reservations(&self) -> Vec<Option<Reservation>> {
         let document = self.proposer.committed();
-        group(&document.cib().declaration, &self.vip)
+        document
+            .cib()
+            .declaration
+            .group_of(&self.vip)
             .map(|vip| document.cib().reservations.get(vip).cloned())
             .collect()
     }
@@ -119,7 +122,7 @@ impl Maintenance {
     ) -> Result<Version, RequestError> {
         let (vip, new) = (self.vip.clone(), after.clone());
         let change = move |cib: &mut Cib| {
-            for vip in group(&cib.declaration, &vip) {
+            for vip in cib.declaration.group_of(&vip) {
                 if cib.reservations.get(vip) == before.as_ref() {
                     cib.reservations.remove(vip);
                     cib.reservations.extend(new.iter().map(|it| (vip.to_owned(), it.clone())));
@@ -167,7 +170,7 @@ impl Maintenance {
     /// Whether this node owns a VIP of the group and its kernel does not enforce the lease. Then stopping the daemon removes the addresses.
     fn is_unenforced(&self) -> bool {
         let report = self.report.borrow();
-        let vips = group(&report.view.document.cib().declaration, &self.vip);
+        let vips = report.view.document.cib().declaration.group_of(&self.vip);
         vips.filter_map(|vip| report.view.vip(VipId::of(vip)))
             .any(|vip| matches!(vip.lease, LeaseState::Held { .. }) && !report.enforced.contains(&vip.id))
     }
@@ -181,9 +184,4 @@ impl Maintenance {
     fn refuse(&self, why: &str) -> RequestError {
         RequestError::Unmanageable { vip: self.vip.clone(), why: why.to_owned() }
     }
-}
-
-/// A VIP, even if it is not declared, and the VIPs that stay together with it.
-fn group<'a>(declaration: &'a Declaration, vip: &'a str) -> impl Iterator<Item = &'a str> {
-    declaration.group_of(vip).filter(move |it| *it != vip).chain([vip])
 }
