@@ -7,6 +7,7 @@
 //! - `core`: the protocol of one node, as the state machine `Core`. Start reading there.
 //! - `cib` and `placement`: the document, and the choice of an owner for each VIP.
 //! - `message`, `wire`, `channel` and `keys`: the messages between nodes, their encoding and their authentication.
+//! - `rollout`: the agreement on one configuration file, on top of the document.
 //! - `stream`: authenticated framing for TCP connections between nodes.
 //! - `arp`, `neighbour_discovery`, `announcement_frames` and `packet`: frames and sockets that probe and announce addresses.
 //!
@@ -32,6 +33,7 @@ pub mod neighbour_discovery;
 #[cfg(feature = "io")]
 pub mod packet;
 pub mod placement;
+pub mod rollout;
 mod score;
 pub mod stream;
 mod types;
