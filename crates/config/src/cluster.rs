@@ -18,7 +18,7 @@ use crate::section::{At, Schema, Section, collect_all, read};
 use crate::value::{self, Fault};
 use crate::vip::Vip;
 
-const CLUSTER: Schema = Schema {
+pub(crate) const CLUSTER: Schema = Schema {
     title: "[cluster]",
     help: "write [cluster], with its keys on the lines below",
     keys: &[

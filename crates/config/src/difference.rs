@@ -45,6 +45,16 @@ pub enum Change {
 }
 
 impl Difference {
+    /// Lists what differs between the texts of two configuration files. Separate files are not read.
+    #[must_use]
+    pub fn between(old: &[u8], new: &[u8]) -> Vec<Self> {
+        let mut comparison = Comparison::default();
+        if old != new {
+            comparison.tables(&[], Some(&Value::parse(old)), Some(&Value::parse(new)));
+        }
+        comparison.0
+    }
+
     /// Replaces any differences by a single entry, which says only that `object` has changed.
     #[must_use]
     pub fn conceal(differences: &[Self], object: &str) -> Vec<Self> {
@@ -72,16 +82,12 @@ impl Config {
     /// Lists what differs from the `active` configuration, including the contents of separate files with secrets and certificates.
     #[must_use]
     pub fn differences(&self, active: &Self) -> Vec<Difference> {
-        let mut comparison = Comparison::default();
-        if self.text != active.text {
-            let [old, new] = [active, self].map(|config| Value::parse(config.text.expose()));
-            comparison.tables(&[], Some(&old), Some(&new));
-        }
+        let mut differences = Difference::between(active.text.expose(), self.text.expose());
         let files = self.files.changed_since(&active.files).into_iter();
-        comparison.0.extend(files.map(|path| {
+        differences.extend(files.map(|path| {
             Difference::without_details(format!("file {}", path.to_string_lossy().escape_debug()))
         }));
-        comparison.0
+        differences
     }
 }
 

@@ -27,6 +27,8 @@ pub(crate) struct Directory<'c> {
     pub(crate) base: &'c Path,
     /// Whether secret files must exist on this machine. If not, placeholders stand in for their content.
     pub(crate) has_secrets: bool,
+    /// Whether this machine is a witness, on which programs, their users and CA files need not exist.
+    pub(crate) is_witness: bool,
     pub(crate) cache: &'c Entries,
 }
 
@@ -53,6 +55,9 @@ impl Directory<'_> {
         const HELP: &str = "name a PEM file with the certificates of authorities; a relative path begins where this \
                             file is";
         let path = self.path(text);
+        if self.is_witness {
+            return Ok(path);
+        }
         let (_, pem) = self.read(text, HELP)?;
         let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
         match RootCertStore::empty().add_parsable_certificates(certificates) {

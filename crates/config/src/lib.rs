@@ -61,6 +61,7 @@ pub mod text;
 mod value;
 mod vip;
 mod warnings;
+mod witness;
 
 use std::fs;
 use std::net::IpAddr;
@@ -68,8 +69,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ipnet::IpNet;
-use sha2::{Digest, Sha256};
-use toml::de::DeTable;
 
 use files::Directory;
 use monitor::MonitorContext;
@@ -108,6 +107,7 @@ pub use status_page::StatusPage;
 pub use value::parse_duration;
 pub use vip::{Vip, VipProgram};
 pub use warnings::QuorumRisk;
+pub use witness::{checksum, reduce_for_witness};
 
 const FILE: Schema = Schema {
     title: "the file",
@@ -183,9 +183,7 @@ impl Config {
     ) -> Result<Self, Report> {
         let text = &*text::decode(bytes);
         let problems = Problems::default();
-        let config = source::document(text, &problems)
-            .and_then(|file| Self::read(purpose, path, &file, known, files, &problems));
-        match config {
+        match Self::read(purpose, path, text, known, files, &problems) {
             Ok(config) if problems.is_empty() => {
                 let first_secret = problems.first_secret(text);
                 let line_warnings = problems.into_warnings(text);
@@ -207,23 +205,31 @@ impl Config {
         self.vips.iter().flat_map(|vip| vip.addresses.iter().map(IpNet::addr)).chain(routed)
     }
 
-    /// Builds the configuration from its TOML tables. The caller sets [`Config::text`] and [`Config::path`].
+    /// Builds the configuration from the decoded text. The caller sets [`Config::text`] and [`Config::path`].
     fn read(
         purpose: &Purpose,
         path: &Path,
-        file: &DeTable<'_>,
+        text: &str,
         known: &Discovered,
         files: &FileCache,
         problems: &Problems,
     ) -> Result<Self, Reported> {
+        let file = &source::document(text, problems)?;
+        let is_reduced = witness::is_reduced(text);
+        let is_witness = match purpose {
+            // A witness's host name can differ from its name in the cluster.
+            Purpose::Node(name) => node::role(file, name).map_or(is_reduced, |role| role == Role::Witness),
+            Purpose::Any | Purpose::Description => false,
+        };
+        if is_reduced && !is_witness {
+            let what = "this file was reduced for a witness, and lacks the services";
+            return Err(problems.add_to_file(what, "copy the full lvsd.toml from a director"));
+        }
         let directory = Directory {
             base: path.parent().unwrap_or_else(|| Path::new("")),
             cache: &files.0,
-            has_secrets: match purpose {
-                Purpose::Any => true,
-                Purpose::Node(name) => !node::is_witness(file, name),
-                Purpose::Description => false,
-            },
+            has_secrets: !is_witness && *purpose != Purpose::Description,
+            is_witness,
         };
         let root = Section::new(&FILE, Span { start: 0, end: 0 }, file, problems, directory);
         let monitors = MonitorContext::default();
@@ -239,7 +245,7 @@ impl Config {
         let host = host::host(&root);
         // A witness also serves the status page, so even a witness needs the page's password file.
         let status = status_page::status_page(&root, *purpose != Purpose::Description);
-        if root.get("vip").is_none() && root.get("service").is_none() {
+        if !is_reduced && root.get("vip").is_none() && root.get("service").is_none() {
             problems.add_to_file("nothing is configured", "add a [[vip]] and a [[service]]");
         }
         let (cluster, vips) = (cluster?, vips?);
@@ -360,9 +366,9 @@ impl Config {
         }
     }
 
-    /// Returns the SHA-256 of the file, which directors compare to detect differing configurations.
+    /// Returns the [`checksum`] of the file, which nodes compare to detect differing configurations.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
-        Sha256::digest(self.text.expose()).into()
+        checksum(self.text.expose())
     }
 }

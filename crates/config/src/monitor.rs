@@ -40,6 +40,7 @@ use crate::value::{self, wrong_type};
 
 use answer::RegexCache;
 pub(crate) use database::warn_of_unfinished_logins;
+pub(crate) use payload::hexadecimal;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "lowercase")]

@@ -228,12 +228,13 @@ impl NodeSpec {
     }
 }
 
-/// Whether the node `name` is a witness. Looks at the raw TOML, because the role decides which secret files the readers open. The readers
-/// report invalid values later.
-pub(crate) fn is_witness(file: &DeTable<'_>, name: &str) -> bool {
-    let nodes = file.get("cluster").and_then(|cluster| cluster.get_ref().get("nodes")?.get_ref().as_array());
-    nodes.into_iter().flatten().any(|node| {
+/// The role of the node `name`, or `None` if the cluster has no such node. Looks at the raw TOML, because the role decides which files the
+/// readers open. The readers report invalid values later.
+pub(crate) fn role(file: &DeTable<'_>, name: &str) -> Option<Role> {
+    let Some(cluster) = file.get("cluster") else { return Some(Role::Director) };
+    cluster.get_ref().get("nodes")?.get_ref().as_array()?.iter().find_map(|node| {
         let text = |key: &str| node.get_ref().get(key)?.get_ref().as_str();
-        text("name").is_some_and(|it| it.eq_ignore_ascii_case(name)) && text("role") == Some("witness")
+        let role = if text("role") == Some("witness") { Role::Witness } else { Role::Director };
+        text("name")?.eq_ignore_ascii_case(name).then_some(role)
     })
 }

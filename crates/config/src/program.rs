@@ -62,8 +62,12 @@ pub(crate) fn program(section: &Section<'_>) -> Result<Program, Reported> {
 
 /// Reads the `user` key, which names the account that runs a program.
 pub(crate) fn named_user(section: &Section<'_>) -> Result<Option<User>, Reported> {
+    const HELP: &str = "write user = \"_lvsd\"";
+    if section.directory.is_witness {
+        return section.optional("user", |value| value::text(value, HELP)).map(|_| None);
+    }
     section.optional("user", |value| {
-        let name = value::text(value, "write user = \"_lvsd\"")?;
+        let name = value::text(value, HELP)?;
         let help = "name another one, or create it with `useradd --system`";
         section.directory.cache.users.get_or_read(name.to_owned(), || match users::find(name) {
             Ok(Some(user)) => Ok(user),
@@ -120,6 +124,9 @@ impl Directory<'_> {
         named: Option<&User>,
         help: &'static str,
     ) -> Result<Runnable, Fault> {
+        if self.is_witness {
+            return Ok(Runnable { path: self.path(text), user: None, warning: None });
+        }
         self.cache
             .programs
             .get_or_read((text.to_owned(), named.cloned()), || self.read_program(text, named, help))
@@ -214,9 +221,9 @@ pub fn check_program(path: &Path, user: Option<&str>) -> Result<(), String> {
         }
     };
     let text = path.to_string_lossy();
-    let fault = match (Directory { base: Path::new(""), has_secrets: false, cache: &Entries::default() })
-        .executable(&text, "")
-    {
+    let directory =
+        Directory { base: Path::new(""), has_secrets: false, is_witness: false, cache: &Entries::default() };
+    let fault = match directory.executable(&text, "") {
         Ok((_, access)) => fault(&quoted(&text), &access, user.as_ref()),
         Err(fault) => Some(fault),
     };
@@ -229,7 +236,7 @@ pub(crate) fn check_loaded_files(
     value: &str,
     user: Option<&User>,
 ) -> Result<(), Fault> {
-    if !user.map_or_else(|| geteuid().is_root(), |user| user.uid == 0) {
+    if directory.is_witness || !user.map_or_else(|| geteuid().is_root(), |user| user.uid == 0) {
         return Ok(());
     }
     // Programs start in the directory `/`.

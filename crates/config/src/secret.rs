@@ -21,7 +21,8 @@ pub enum Purpose {
     /// General use, for which all secret files must exist.
     #[default]
     Any,
-    /// The daemon of this node. A witness neither checks nor alerts, and needs only the password of the status page.
+    /// The daemon of this node. A witness neither checks nor alerts, and needs only the password of the status page: no other
+    /// secrets, and no programs, users or CA files.
     Node(String),
     /// A command that looks at VIPs and services, perhaps on a realserver. Needs no secrets.
     Description,

@@ -15,7 +15,7 @@ use crate::text::shell_word;
 use crate::value::{self, Fault};
 use crate::{Diagnostic, Place};
 
-const STATUS: Schema = Schema {
+pub(crate) const STATUS: Schema = Schema {
     title: "[status]",
     help: "write [status], with its keys on the lines below",
     keys: &["listen", "names", "certificate", "key", "user", "password_file"],

@@ -40,7 +40,7 @@ fn service(keys: &str) -> VirtualService {
     parse(&text).unwrap_or_else(|report| panic!("{report}")).services.remove(0)
 }
 
-fn repository(path: &str) -> PathBuf {
+pub(crate) fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().join(path)
 }
 

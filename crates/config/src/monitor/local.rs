@@ -28,7 +28,7 @@ pub(super) fn process(section: &Section<'_>) -> Result<String, Reported> {
 pub(super) fn unit(section: &Section<'_>) -> Result<String, Reported> {
     const HELP: &str =
         "write { type = \"systemd\", unit = \"haproxy\" }, with one name that `systemctl list-units` shows";
-    if !has_systemctl(SEARCH_PATH) {
+    if !section.directory.is_witness && !has_systemctl(SEARCH_PATH) {
         let what = "this monitor always fails here, because systemctl is not installed";
         section.problems.warn(section.span, what, "use type = \"process\", or check the program's port");
     }
@@ -49,6 +49,9 @@ fn has_systemctl(search_path: &str) -> bool {
 /// Warns about a monitor program that looks for processes which `ProtectProc=invisible` hides from its user.
 pub(super) fn warn_of_hidden_processes(section: &Section<'_>, check: &Check) {
     let (Check::Exec(exec), None) = (check, section.get("user")) else { return };
+    if section.directory.is_witness {
+        return;
+    }
     let is_shell = ["sh", "bash", "dash"].iter().any(|shell| exec.program.ends_with(shell));
     let script =
         exec.arguments.iter().filter(|_| is_shell).flat_map(|text| text.split([';', '|', '&', '(', '`']));

@@ -49,7 +49,7 @@ fn parts(
 }
 
 /// Reads pairs of hexadecimal digits, with or without blanks.
-pub(super) fn hexadecimal(text: &str) -> Result<Vec<u8>, Fault> {
+pub(crate) fn hexadecimal(text: &str) -> Result<Vec<u8>, Fault> {
     let digits: Option<Vec<u8>> = text
         .chars()
         .filter(|&c| c != ' ')
