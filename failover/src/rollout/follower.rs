@@ -66,6 +66,8 @@ pub struct Follower {
     reached: Option<(u64, Checksum)>,
     /// The files that lvsd itself may have left in `lvsd.toml`.
     replaceable: BTreeSet<Checksum>,
+    /// Whether this node has finished a switch for its version. [`Revision::overwrite`] does not cover later edits.
+    has_switched: bool,
     has_expired: bool,
     /// The result of the switch and the first checks.
     verdict: Option<Result<(), String>>,
@@ -118,7 +120,7 @@ impl Follower {
         let target = (revision.version, revision.file);
         if self.revision.as_ref().map(|own| (own.version, own.file)) != Some(target) {
             (self.has_expired, self.verdict, self.deadline) = (false, None, None);
-            self.guarded_until = now + GUARD_TIMEOUT;
+            (self.has_switched, self.guarded_until) = (false, now + GUARD_TIMEOUT);
         }
         self.deadline = revision.confirm.map(|time| self.deadline.unwrap_or(now + time));
         // The operator who has reloaded this file may have written the next file already.
@@ -142,7 +144,7 @@ impl Follower {
         let file = revision.former.filter(|_| is_withdrawn).unwrap_or(revision.file);
         if self.reached != Some((revision.version, file)) {
             (self.reached, self.reloaded) = (None, None);
-            let may_overwrite = !is_withdrawn && revision.overwrite.contains(node);
+            let may_overwrite = !is_withdrawn && !self.has_switched && revision.overwrite.contains(node);
             let is_edited =
                 |it| it != revision.file && Some(it) != revision.former && !self.replaceable.contains(&it);
             let keeps_file = is_edited(on_disk) && !may_overwrite;
@@ -170,6 +172,7 @@ impl Follower {
 
     fn reach(&mut self, (version, file): (u64, Checksum)) {
         (self.reached, self.replaceable) = (Some((version, file)), [file].into());
+        self.has_switched = true;
     }
 
     /// Notes that the first checks are over.
