@@ -3,6 +3,8 @@
 //! `SEED=n` prints everything that happens with one seed, and `GUARD=name` disables a guard. `SECONDS=n` runs for this
 //! long, and `SEEDS=n` runs at least this many seeds, beginning at `FIRST`. Afterwards each guard is disabled in turn,
 //! until a seed fails without it.
+//!
+//! The changes of the configuration in [`rollout`] need no seeds, and run first. `SEEDS=0` runs only these.
 
 mod attacker;
 mod checks;
@@ -13,6 +15,7 @@ mod monitors;
 mod network;
 mod node;
 mod random;
+mod rollout;
 mod scenario;
 mod setup;
 mod sweep;
@@ -36,6 +39,9 @@ fn main() -> ExitCode {
     };
     if let Some(guard) = guard {
         return sweep::check_guards(&[guard], seeds);
+    }
+    if !rollout::sweep() {
+        return ExitCode::FAILURE;
     }
     let first = number("FIRST").unwrap_or(0);
     match sweep::sweep(first, seeds, Duration::from_secs(seconds)) {
