@@ -9,6 +9,7 @@
 //! - `cluster` (module `driver`) runs the core and exchanges heartbeats, with real-time priority.
 //! - `takeover` adds, announces and removes the addresses of VIPs. A witness does not have this thread.
 //! - `sync` exchanges IPVS connections, status summaries and alerts with the other directors, on the TCP streams of `peers`.
+//!   It also answers encrypted calls, which is its only job on a witness.
 //! - One thread per file in `storage` writes the Raft vote and the documents.
 //!
 //! # Heartbeats and failover
@@ -88,6 +89,7 @@ pub struct Handle {
     pub witness: bool,
     /// The sync thread. It must outlive the cluster thread, which hands VIPs over until it exits.
     pub sync: SyncThread,
+    /// `None` only in tests.
     sync_settings: Option<peers::Settings>,
     /// The cluster thread. The mutex is never locked: it only makes the handle `Sync`, which [`Driver`] is not.
     thread: Mutex<Option<Thread>>,
@@ -112,8 +114,10 @@ impl Handle {
         let (commands, command_queue) = mpsc::sync_channel(COMMAND_QUEUE);
         let (event_queue, events) = async_mpsc::channel(EVENT_QUEUE);
         let witness = settings.is_witness();
-        let sync = SyncThread::start(events_log).context("start the thread that synchronises connections")?;
-        let sync_settings = settings.sync.clone();
+        let calls = peers::Calls::load(directory, &settings.sync);
+        let sync =
+            SyncThread::start(events_log, calls).context("start the thread that synchronises connections")?;
+        let sync_settings = Some(settings.sync.clone());
         let (driver, report) = Driver::prepare(
             settings,
             directory,
@@ -155,7 +159,7 @@ impl Handle {
     /// Passes a reloaded configuration to the cluster and sync threads.
     pub fn configure(&mut self, names: Names, settings: ClusterSettings) {
         self.names = names;
-        self.sync_settings.clone_from(&settings.sync);
+        self.sync_settings = Some(settings.sync.clone());
         self.resume_sync();
         self.send(Command::Reconfigure(Box::new(settings)));
     }

@@ -306,8 +306,7 @@ impl Driver {
                     match self.leases.begin(vip, self.core.lease(vip).unwrap_or_default()) {
                         Some(lease) => {
                             self.handovers.acquired(vip, lease);
-                            let is_synced =
-                                released && self.settings.sync.as_ref().is_some_and(|sync| sync.connections);
+                            let is_synced = released && self.settings.sync.connections;
                             let resets = if is_synced { now() + DROP_RESETS } else { BootTime::default() };
                             lease.drop_resets(resets);
                             self.send_to_takeover(takeover::Command::Acquire { vip, released, lease })

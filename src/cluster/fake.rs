@@ -6,6 +6,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::cib::sample::{TEXT, cluster_state};
 use super::os::Waker;
+use super::peers::Calls;
 use super::sync::SyncThread;
 use super::{ClusterEvent, Handle, Names, Report};
 use crate::support::events::Events;
@@ -21,7 +22,7 @@ pub(crate) fn handle() -> (Handle, mpsc::Sender<ClusterEvent>) {
         report: watch::channel(Arc::new(report)).1,
         names: Names::default(),
         witness: false,
-        sync: SyncThread::start(Events::default()).unwrap(),
+        sync: SyncThread::start(Events::default(), Calls::default()).unwrap(),
         sync_settings: None,
         thread: Mutex::default(),
     };

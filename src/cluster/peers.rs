@@ -1,4 +1,4 @@
-//! Signed TCP streams between the directors of a cluster.
+//! Signed TCP streams between the nodes of a cluster.
 //!
 //! The streams are authenticated but not encrypted. `listener` accepts them on the `sync` thread, `stream` sends and receives, and
 //! `message` defines the wire format. `Settings` has the addresses and keys. The first message of a stream selects its purpose:
@@ -6,13 +6,20 @@
 //! - `Subscribe` requests the director's IPVS connections (see `cluster::sync`).
 //! - `SubscribeSummaries` requests summaries of its status, and then also its `PeerReport` (see `Summaries`).
 //! - `Call` and `UsageCall` start one request with one response: an alert to relay, or a question about a realserver (see `Calls`).
+//! - `KeyCall` requests the public part of the node's own key. `key_store` keeps that key and the pinned keys of all nodes (see `Trust`).
+//! - `EncryptedCall` continues with `tls`, for a call that the shared keys can neither read nor forge.
+//!
+//! A witness takes part only in the last two.
 
 pub(super) mod calls;
+mod key_store;
 pub(super) mod listener;
 pub(super) mod message;
 mod report;
 pub(super) mod stream;
 pub(super) mod summaries;
+mod tls;
+mod trust;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,25 +27,28 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use failover::keys::KeyRing;
-use failover::{NodeId, VipId};
+use failover::{NodeId, Role, VipId};
 
 use crate::kernel::error_text;
 
-pub use calls::{Call, Calls, Pseudonyms, Topic};
+pub use calls::{Call, CallError, Calls, Pseudonyms, Topic};
 pub use report::PeerReport;
 pub use summaries::Summaries;
+pub use trust::{Pins, Trust};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     pub cluster: String,
     pub me: NodeId,
     pub keys: KeyRing,
-    /// The TCP port on which directors accept each other's streams.
+    /// The TCP port on which nodes accept each other's streams.
     pub port: u16,
-    /// The address of this director on each heartbeat link.
+    /// The address of this node on each heartbeat link.
     pub own: Vec<IpAddr>,
-    /// The other directors of the cluster.
+    /// The other directors of the cluster. Empty on a witness.
     pub peers: Vec<Peer>,
+    /// All nodes of the cluster, including this one.
+    pub nodes: Vec<(Peer, Role)>,
     pub vips: Vec<Vip>,
     /// Whether connections are synchronised. Otherwise the directors exchange only summaries of their status.
     pub connections: bool,
@@ -60,6 +70,18 @@ pub struct Vip {
 }
 
 impl Settings {
+    fn node(&self, id: NodeId) -> Option<&Peer> {
+        self.nodes.iter().map(|(node, _)| node).find(|node| node.id == id)
+    }
+
+    fn node_named(&self, name: &str) -> Option<&(Peer, Role)> {
+        self.nodes.iter().find(|(node, _)| node.name.eq_ignore_ascii_case(name))
+    }
+
+    fn other_nodes(&self) -> impl Iterator<Item = &Peer> {
+        self.nodes.iter().map(|(node, _)| node).filter(|node| node.id != self.me)
+    }
+
     pub(super) fn addresses(&self, vips: &BTreeSet<VipId>) -> BTreeSet<IpAddr> {
         let vips = self.vips.iter().filter(|vip| vips.contains(&vip.id));
         vips.flat_map(|vip| vip.addresses.iter().copied()).collect()

@@ -30,8 +30,8 @@ pub struct ClusterSettings {
     pub ping_hosts: Vec<IpAddr>,
     pub(super) realservers: BTreeSet<IpAddr>,
     pub(super) config_digest: u64,
-    /// The settings of the sync thread. `None` on a witness.
-    pub(super) sync: Option<peers::Settings>,
+    /// The settings of the sync thread.
+    pub(super) sync: peers::Settings,
     /// Whether this node takes over VIPs from another program when it starts.
     pub adopt: bool,
 }
@@ -198,7 +198,25 @@ impl ClusterSettings {
         };
         let servers = config.services.iter().flat_map(VirtualService::servers);
         let links = |id: NodeId| cluster.nodes.get(id.index()).map(|it| it.links.clone()).unwrap_or_default();
-        let mut settings = Self {
+        let peer = |id| peers::Peer { id, name: names.node(id), links: links(id) };
+        let is_peer = |id: &NodeId| *id != me && role == Role::Director && core.role(*id) == Role::Director;
+        let vip = |(id, addresses): &(VipId, Vec<InterfaceAddress>)| peers::Vip {
+            id: *id,
+            name: names.vip(*id),
+            addresses: addresses.iter().map(|address| address.net.addr()).collect(),
+        };
+        let sync = peers::Settings {
+            cluster: cluster.name.to_string(),
+            me,
+            keys: keys.clone(),
+            port: cluster.port,
+            own: links(me),
+            peers: ids.iter().copied().filter(is_peer).map(peer).collect(),
+            nodes: numbered().map(|(id, node)| (peer(id), node.role)).collect(),
+            vips: vips.iter().map(vip).collect(),
+            connections: role == Role::Director && config.syncs_connections(),
+        };
+        Ok(Some(Self {
             cluster: cluster.name.to_string(),
             node: names.node(me),
             core,
@@ -210,35 +228,9 @@ impl ClusterSettings {
             ping_hosts: cluster.ping.iter().flat_map(|ping| ping.hosts.iter().copied()).collect(),
             realservers: servers.map(|(endpoint, _)| endpoint.address()).collect(),
             config_digest: config_digest(config),
-            sync: None,
+            sync,
             adopt: false,
-        };
-        settings.sync = (!settings.is_witness()).then(|| settings.sync_settings(&names, config));
-        Ok(Some(settings))
-    }
-
-    fn sync_settings(&self, names: &Names, config: &Config) -> peers::Settings {
-        let directors = self.peers.iter().filter(|(peer, _)| self.core.role(*peer) == Role::Director);
-        let peer = |(id, links): &(NodeId, Vec<IpAddr>)| peers::Peer {
-            id: *id,
-            name: names.node(*id),
-            links: links.clone(),
-        };
-        let vip = |(id, addresses): &(VipId, Vec<InterfaceAddress>)| peers::Vip {
-            id: *id,
-            name: names.vip(*id),
-            addresses: addresses.iter().map(|address| address.net.addr()).collect(),
-        };
-        peers::Settings {
-            cluster: self.cluster.clone(),
-            me: self.core.me,
-            keys: self.keys.clone(),
-            port: self.port,
-            own: self.own.clone(),
-            peers: directors.map(peer).collect(),
-            vips: self.vips.iter().map(vip).collect(),
-            connections: config.syncs_connections(),
-        }
+        }))
     }
 
     /// Whether this node only votes, and never owns VIPs.

@@ -44,7 +44,7 @@ use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::peers::message::Message;
-use super::peers::{Calls, PeerError, Settings, Summaries, Topic, listener};
+use super::peers::{Calls, PeerError, Settings, Summaries, listener};
 use crate::config::Marks;
 use crate::kernel::Destinations;
 use crate::kernel::lease_filter::Lease;
@@ -155,13 +155,12 @@ pub struct SyncThread {
 }
 
 impl SyncThread {
-    pub fn start(events: Events) -> io::Result<Self> {
+    pub fn start(events: Events, calls: Calls) -> io::Result<Self> {
         let (settings, current_settings) = watch::channel(Mode::default());
         let (requests, inbox) = mpsc::unbounded_channel();
         let reporter = Reporter::new(events);
         let report = reporter.subscribe();
         let summaries = Summaries::default();
-        let calls = Calls::default();
         let inputs = watch::Sender::default();
 
         let worker = Worker {
@@ -324,12 +323,14 @@ impl Worker {
         }
     }
 
-    /// Starts to accept the streams of other directors, and to receive the summaries of their status.
+    /// Starts to accept the streams of other nodes, and to receive the status summaries of other directors.
     fn start_streams(&self, mode: &Mode) -> JoinSet<anyhow::Result<()>> {
         let mut tasks = JoinSet::new();
         self.summaries.forget_others();
-        self.calls.configure(None);
-        let Mode::Enabled(settings) = mode else { return tasks };
+        let Mode::Enabled(settings) = mode else {
+            self.calls.configure(None);
+            return tasks;
+        };
         self.calls.configure(Some(Arc::clone(settings)));
         let shared = (self.connections.subscribe(), self.summaries.clone(), self.calls.clone());
         let serve = move |peer, first, reader, writer| {
@@ -345,12 +346,8 @@ impl Worker {
                 } else if first == Message::SubscribeSummaries {
                     let Err(error) = summaries.send(reader, writer).await;
                     tracing::debug!(%error, %peer, "a director receives no more summaries");
-                } else if let Some(topic) = Topic::of(&first) {
-                    if let Err(error) = calls.answer(peer, topic, reader, writer).await {
-                        tracing::debug!(%error, %peer, "a director gets no answer to its call");
-                    }
                 } else {
-                    tracing::debug!(%peer, "a director requested what this one does not send");
+                    calls.answer(peer, first, reader, writer).await;
                 }
             }
         };

@@ -1,16 +1,25 @@
-//! Remote procedure calls between directors. Each call opens its own stream, on a link that currently works.
+//! Remote procedure calls between nodes. Each call opens its own stream, on a link that currently works.
+
+mod encrypted;
+mod error;
+mod pinning;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use failover::keys::{KeyRing, Mac};
 use failover::{ClusterId, NodeId};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
 
+use super::key_store::KeyStore;
 use super::message::Message;
 use super::stream::{self, Reader, Text, Writer};
 use super::{Peer, PeerError, Settings};
+
+pub use error::CallError;
 
 /// How long a calling director may pause while it sends its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,25 +31,24 @@ const MAX_WAITING: usize = 64;
 pub enum Topic {
     Alert,
     Usage,
+    /// Changes of the configuration. Only [`Calls::call_encrypted`] reaches this topic, and the caller can be a witness.
+    Rollout,
 }
 
 impl Topic {
-    /// The topic that the first message of a stream announces.
-    pub(in crate::cluster) fn of(first: &Message) -> Option<Self> {
-        [Self::Alert, Self::Usage].into_iter().find(|it| it.message() == *first)
-    }
-
-    const fn message(self) -> Message {
+    /// The message that announces a call without encryption, if the topic allows that.
+    const fn message(self) -> Option<Message> {
         match self {
-            Self::Alert => Message::Call,
-            Self::Usage => Message::UsageCall,
+            Self::Alert => Some(Message::Call),
+            Self::Usage => Some(Message::UsageCall),
+            Self::Rollout => None,
         }
     }
 }
 
-/// A request from another director, with the channel for the response.
+/// A request from another node, with the channel for the response.
 pub struct Call {
-    /// The authenticated name of the calling director.
+    /// The authenticated name of the calling node.
     pub caller: String,
     pub pseudonyms: Pseudonyms,
     pub request: Vec<u8>,
@@ -74,14 +82,20 @@ impl Pseudonyms {
     }
 }
 
-/// Makes and accepts remote procedure calls between directors. Clones share their state. The default value has no peers.
+/// Makes and accepts remote procedure calls between nodes. Clones share their state. The default value has no peers.
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
     settings: watch::Sender<Option<Arc<Settings>>>,
     callees: watch::Sender<BTreeMap<Topic, mpsc::Sender<Call>>>,
+    keys: KeyStore,
 }
 
 impl Calls {
+    /// Reads the pinned keys from the state directory.
+    pub(in crate::cluster) fn load(directory: &Path, settings: &Settings) -> Self {
+        Self { keys: KeyStore::open(directory, settings), ..Self::default() }
+    }
+
     pub(in crate::cluster) fn configure(&self, settings: Option<Arc<Settings>>) {
         self.settings.send_replace(settings);
     }
@@ -111,9 +125,10 @@ impl Calls {
         patience: Duration,
     ) -> Option<Vec<u8>> {
         let settings = self.settings.borrow().clone()?;
+        let first = topic.message()?;
         let answer = async {
             let (mut reader, mut writer) = stream::connect(0, &settings, peer).await?;
-            writer.send(&topic.message()).await?;
+            writer.send(&first).await?;
             writer.send_parts(Text::Plain, request).await?;
             reader.receive_parts(patience).await.map(|(_, answer)| answer)
         };
@@ -131,27 +146,85 @@ impl Calls {
         calls
     }
 
-    /// Serves a request from another director. Closes the stream without a response if no handler is registered or its queue is full.
+    /// Serves the call that the first message of a stream announces. Closes the stream without a response if no handler is registered or
+    /// its queue is full.
     pub(in crate::cluster) async fn answer(
+        self,
+        node: NodeId,
+        first: Message,
+        reader: Reader,
+        writer: Writer,
+    ) {
+        let result = match first {
+            Message::Call => self.answer_plain(node, Topic::Alert, reader, writer).await,
+            Message::UsageCall => self.answer_plain(node, Topic::Usage, reader, writer).await,
+            Message::KeyCall => self.answer_key(writer).await,
+            Message::EncryptedCall => {
+                // New settings end the listener's tasks. This call gets its own task, since it can be the cause of those settings.
+                let task = tokio::spawn(async move { self.answer_encrypted(node, reader, writer).await });
+                task.await.unwrap_or(Ok(()))
+            }
+            _ => return tracing::debug!(%node, "a director requested what this one does not send"),
+        };
+        if let Err(error) = result {
+            tracing::debug!(%error, %node, "a node gets no answer to its call");
+        }
+    }
+
+    async fn answer_plain(
         &self,
         peer: NodeId,
         topic: Topic,
         mut reader: Reader,
         mut writer: Writer,
     ) -> Result<(), PeerError> {
-        let Some(settings) = self.settings.borrow().clone() else { return Ok(()) };
+        let Ok(settings) = self.settings() else { return Ok(()) };
         let Some(caller) = settings.peers.iter().find(|it| it.id == peer) else { return Ok(()) };
-        let Some(Ok(place)) = self.callees.borrow().get(&topic).cloned().map(mpsc::Sender::try_reserve_owned)
-        else {
-            return Ok(());
-        };
+        let Some(place) = self.reserve(topic) else { return Ok(()) };
         let (_, request) = reader.receive_parts(REQUEST_TIMEOUT).await?;
-        let (reply, answer) = oneshot::channel();
-        let pseudonyms = Pseudonyms::new(&settings.keys, &settings.cluster, peer);
-        place.send(Call { caller: caller.name.clone(), pseudonyms, request, reply });
-        match answer.await {
-            Ok(answer) => writer.send_parts(Text::Plain, &answer).await,
-            Err(_) => Ok(()),
+        match ask(place, &settings, caller, request).await {
+            Some(answer) => writer.send_parts(Text::Plain, &answer).await,
+            None => Ok(()),
         }
     }
+
+    fn settings(&self) -> Result<Arc<Settings>, CallError> {
+        self.settings.borrow().clone().ok_or(CallError::Starting)
+    }
+
+    /// Reserves a place in the queue of a topic's handler.
+    fn reserve(&self, topic: Topic) -> Option<mpsc::OwnedPermit<Call>> {
+        self.callees.borrow().get(&topic)?.clone().try_reserve_owned().ok()
+    }
+}
+
+/// Passes a request to its handler, and waits for the answer.
+async fn ask(
+    place: mpsc::OwnedPermit<Call>,
+    settings: &Settings,
+    caller: &Peer,
+    request: Vec<u8>,
+) -> Option<Vec<u8>> {
+    let (reply, answer) = oneshot::channel();
+    let pseudonyms = Pseudonyms::new(&settings.keys, &settings.cluster, caller.id);
+    place.send(Call { caller: caller.name.clone(), pseudonyms, request, reply });
+    answer.await.ok()
+}
+
+/// Opens a stream to a node, and returns it with the answer to its first message. That answer is a single `Part`.
+async fn open(
+    settings: &Settings,
+    node: &Peer,
+    first: Message,
+    patience: Duration,
+) -> Result<(Vec<u8>, Reader, Writer), CallError> {
+    let opened = async {
+        let (mut reader, mut writer) = stream::connect(0, settings, node).await?;
+        writer.send(&first).await?;
+        match timeout(patience, reader.receive()).await.map_err(|_| PeerError::Silent(patience))?? {
+            Message::Part { is_last: true, part } => Ok((part, reader, writer)),
+            _ => Err(PeerError::Malformed),
+        }
+    };
+    opened.await.map_err(|error| CallError::of_opening(error, settings.port))
 }

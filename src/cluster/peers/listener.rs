@@ -1,4 +1,4 @@
-//! Accepts the streams of other directors.
+//! Accepts the streams of other nodes.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The maximum number of connections per link that are not authenticated yet.
 const MAX_UNKNOWN: usize = 16;
 
-/// Accepts TCP streams from other directors on one link, and serves each according to its first message.
+/// Accepts TCP streams from other nodes on one link, and serves each according to its first message.
 pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
     settings: Arc<Settings>,
     own: IpAddr,
@@ -43,12 +43,15 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
         while peers.try_join_next().is_some() {}
         let permit = Arc::clone(&unknown).acquire_owned().await?;
         match listener.accept().await {
-            Ok((stream, from)) if settings.peers.iter().any(|peer| peer.links.contains(&from.ip())) => {
+            Ok((stream, from)) if settings.other_nodes().any(|node| node.links.contains(&from.ip())) => {
                 let (settings, serve) = (Arc::clone(&settings), serve.clone());
                 peers.spawn(async move {
                     let accepted = stream::accept(&settings, stream).await;
                     drop(permit);
                     match accepted {
+                        Ok((node, first, ..)) if !is_allowed(&settings, node, from.ip(), &first) => {
+                            tracing::debug!(%from, "refused a stream that is only for directors");
+                        }
                         Ok((peer, first, reader, writer)) => serve(peer, first, reader, writer).await,
                         Err(error) => tracing::debug!(%error, %from, "refused a connection"),
                     }
@@ -61,4 +64,11 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
             }
         }
     }
+}
+
+/// Whether a node may open a stream with this message. The address counts too, since a witness can sign the greeting of a director.
+fn is_allowed(settings: &Settings, node: NodeId, from: IpAddr, first: &Message) -> bool {
+    let peers = || settings.peers.iter();
+    matches!(first, Message::KeyCall | Message::EncryptedCall)
+        || peers().any(|peer| peer.id == node) && peers().any(|peer| peer.links.contains(&from))
 }

@@ -26,6 +26,8 @@
 //! | 18   | `Active`       | connections (8)                                               |
 //! | 19   | `DetailedFlows` | flows, each followed by [`DETAIL_BYTES`]                     |
 //! | 20   | `UsageCall`    |                                                               |
+//! | 21   | `KeyCall`      |                                                               |
+//! | 22   | `EncryptedCall` |                                                              |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -44,7 +46,7 @@ const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 21;
+const KINDS: u8 = 23;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + DETAIL_BYTES);
 
@@ -89,6 +91,10 @@ pub(in crate::cluster) enum Message {
     Call,
     /// The same for a question about the use of a realserver. Earlier releases would take a `Call` for an alert; this one ends the stream.
     UsageCall,
+    /// Requests the public key of a node. Earlier releases end the stream.
+    KeyCall,
+    /// Announces a call that continues with TLS. Earlier releases end the stream.
+    EncryptedCall,
     /// One fragment of a status summary, or of a remote call's request or answer.
     Part { is_last: bool, part: Vec<u8> },
     /// Tells all directors how many connections survived a VIP handover.
@@ -111,6 +117,8 @@ impl Message {
             Self::SubscribeSummaries => vec![11],
             Self::Call => vec![13],
             Self::UsageCall => vec![20],
+            Self::KeyCall => vec![21],
+            Self::EncryptedCall => vec![22],
             Self::SubscribeReports => vec![14],
             Self::ReportPart { is_last, part } => [&[15, u8::from(*is_last)], &part[..]].concat(),
             Self::Part { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
@@ -175,6 +183,8 @@ impl Message {
             }
             13 => Self::Call,
             20 => Self::UsageCall,
+            21 => Self::KeyCall,
+            22 => Self::EncryptedCall,
             14 => Self::SubscribeReports,
             17 => Self::Compare(reader.vips()?),
             18 => Self::Active(reader.u64()?),
@@ -339,6 +349,8 @@ mod tests {
             Message::SubscribeSummaries,
             Message::Call,
             Message::UsageCall,
+            Message::KeyCall,
+            Message::EncryptedCall,
             Message::SubscribeReports,
             Message::ReportPart { is_last: true, part: vec![1] },
             Message::Part { is_last: true, part: vec![1, 2, 3] },

@@ -1,4 +1,4 @@
-//! Sends and receives messages on a TCP connection to another director.
+//! Sends and receives messages on a TCP connection to another node.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -51,6 +51,14 @@ pub(in crate::cluster) struct Writer {
 }
 
 impl Reader {
+    /// Returns the TCP connection, for another protocol. The other node must not have sent anything since its last message.
+    pub(super) fn reunite(self, writer: Writer) -> Result<TcpStream, PeerError> {
+        if !self.received.is_empty() {
+            return Err(PeerError::Malformed);
+        }
+        Ok(self.stream.reunite(writer.stream).map_err(io::Error::other)?)
+    }
+
     pub(super) fn peer_address(&self) -> io::Result<IpAddr> {
         Ok(self.stream.peer_addr()?.ip())
     }
@@ -204,7 +212,7 @@ fn begin(
     own: &Greeting,
     other: &Greeting,
 ) -> Result<(Reader, Writer), PeerError> {
-    if !settings.peers.iter().any(|peer| peer.id == other.sender) {
+    if !settings.other_nodes().any(|node| node.id == other.sender) {
         return Err(StreamError::Stranger.into());
     }
     let (sealer, opener) = own.begin(other, &settings.keys)?;

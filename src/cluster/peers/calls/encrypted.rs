@@ -1,0 +1,111 @@
+//! Calls that are encrypted, and authenticated by node keys.
+//!
+//! 1. On a signed stream, the caller sends `EncryptedCall`. The callee answers with a `Part` of one byte: whether it has pins.
+//! 2. TLS takes over the TCP connection. Both ends prove that they are the nodes that their greetings have named.
+//! 3. The callee sends an empty frame, since a TLS 1.3 client does not learn otherwise that its key was accepted.
+//! 4. The request and the answer follow as one frame each: the length (4 bytes, big-endian) and the content.
+
+use std::io;
+use std::time::Duration;
+
+use failover::NodeId;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use super::{CallError, Calls, REQUEST_TIMEOUT, Topic, ask, open};
+use crate::cluster::peers::message::Message;
+use crate::cluster::peers::stream::{Reader, Text, Writer};
+use crate::cluster::peers::{PeerError, Trust, tls};
+
+/// The longest request or answer, in bytes.
+pub(super) const MAX_FRAME: usize = 20 << 20;
+/// The longest request of a witness, in bytes.
+pub(super) const MAX_WITNESS_REQUEST: usize = 64 << 10;
+/// The lowest rate at which a frame arrives in time, in bytes per second.
+const MIN_RATE: u32 = 250_000;
+
+impl Calls {
+    /// Sends a request with [`Topic::Rollout`] to another node, which can be a witness. That node may take `patience` to begin its answer.
+    pub async fn call_encrypted(
+        &self,
+        node: &str,
+        request: &[u8],
+        patience: Duration,
+    ) -> Result<Vec<u8>, CallError> {
+        let trust = self.keys.trust.borrow().clone().ok_or(CallError::OffHere)?;
+        let settings = self.settings()?;
+        let pinned = settings.node_named(node).filter(|_| trust.pin(node).is_some());
+        let (callee, _) = pinned.ok_or(CallError::NotPinned)?;
+        let limit = settings.node(settings.me).map_or(0, |me| request_limit(&trust, &me.name));
+        if request.len() > limit {
+            return Err(CallError::TooLong(limit));
+        }
+        let (has_pins, reader, writer) =
+            open(&settings, callee, Message::EncryptedCall, REQUEST_TIMEOUT).await?;
+        if has_pins != [1] {
+            return Err(CallError::OffThere);
+        }
+        let mut stream =
+            within(REQUEST_TIMEOUT, Box::pin(tls::connect(&trust, node, reader.reunite(writer)?))).await?;
+        receive(&mut stream, 0, REQUEST_TIMEOUT).await?;
+        send(&mut stream, request).await?;
+        // The end of the request may still be in the socket's buffer.
+        let patience = patience + transfer_time(u32::try_from(request.len()).unwrap_or(u32::MAX));
+        Ok(receive(&mut stream, MAX_FRAME, patience).await?)
+    }
+
+    pub(super) async fn answer_encrypted(
+        &self,
+        node: NodeId,
+        reader: Reader,
+        mut writer: Writer,
+    ) -> Result<(), PeerError> {
+        let Ok(settings) = self.settings() else { return Ok(()) };
+        let trust = self.keys.trust.borrow().clone();
+        writer.send_parts(Text::Plain, &[trust.is_some().into()]).await?;
+        let (Some(trust), Some(caller)) = (trust, settings.node(node)) else { return Ok(()) };
+        let mut stream =
+            within(REQUEST_TIMEOUT, Box::pin(tls::accept(&trust, &caller.name, reader.reunite(writer)?)))
+                .await?;
+        send(&mut stream, &[]).await?;
+        let request = receive(&mut stream, request_limit(&trust, &caller.name), REQUEST_TIMEOUT).await?;
+        // Take a place in the queue only now, so that a slow witness holds none.
+        let Some(place) = self.reserve(Topic::Rollout) else { return Ok(()) };
+        match ask(place, &settings, caller, request).await {
+            Some(answer) => send(&mut stream, &answer).await,
+            None => Ok(()),
+        }
+    }
+}
+
+fn request_limit(trust: &Trust, caller: &str) -> usize {
+    if trust.is_director(caller) { MAX_FRAME } else { MAX_WITNESS_REQUEST }
+}
+
+async fn send(stream: &mut tls::Stream, content: &[u8]) -> Result<(), PeerError> {
+    let length = u32::try_from(content.len()).map_err(io::Error::other)?;
+    within(REQUEST_TIMEOUT + transfer_time(length), async {
+        stream.write_u32(length).await?;
+        stream.write_all(content).await?;
+        stream.flush().await
+    })
+    .await
+}
+
+async fn receive(stream: &mut tls::Stream, limit: usize, patience: Duration) -> Result<Vec<u8>, PeerError> {
+    let length = within(patience, stream.read_u32()).await?;
+    if length as usize > limit {
+        return Err(failover::stream::StreamError::Oversized.into());
+    }
+    let mut content = vec![0; length as usize];
+    within(REQUEST_TIMEOUT + transfer_time(length), stream.read_exact(&mut content)).await?;
+    Ok(content)
+}
+
+fn transfer_time(bytes: u32) -> Duration {
+    Duration::from_secs((bytes / MIN_RATE).into())
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> Result<T, PeerError> {
+    Ok(timeout(limit, work).await.map_err(|_| PeerError::Silent(limit))??)
+}

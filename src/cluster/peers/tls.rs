@@ -1,0 +1,132 @@
+//! TLS 1.3 between two nodes, with raw public keys (RFC 7250). Each end accepts only the key that it has pinned for the other.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};
+use rustls::crypto::ring::default_provider;
+use rustls::crypto::verify_tls13_signature_with_raw_key;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime, alg_id};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{AlwaysResolvesServerRawPublicKeys, NoServerSessionStorage};
+use rustls::sign::public_key_to_spki;
+use rustls::version::TLS13;
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible,
+    ServerConfig, SignatureScheme,
+};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+
+use super::trust::{PublicKey, Trust};
+
+pub(super) type Stream = TlsStream<TcpStream>;
+
+pub(super) async fn connect(trust: &Trust, node: &str, stream: TcpStream) -> io::Result<Box<Stream>> {
+    let own = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&trust.own.tls));
+    let mut config = ClientConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[&TLS13])
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(Verifier::of(trust, node))
+        .with_client_cert_resolver(Arc::new(own));
+    config.resumption = Resumption::disabled();
+    let name = ServerName::from(stream.peer_addr()?.ip());
+    Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?.into()))
+}
+
+pub(super) async fn accept(trust: &Trust, node: &str, stream: TcpStream) -> io::Result<Box<Stream>> {
+    let own = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&trust.own.tls));
+    let mut config = ServerConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[&TLS13])
+        .map_err(io::Error::other)?
+        .with_client_cert_verifier(Verifier::of(trust, node))
+        .with_cert_resolver(Arc::new(own));
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Box::new(TlsAcceptor::from(Arc::new(config)).accept(stream).await?.into()))
+}
+
+/// Accepts the pinned key of one node, and no key if that node has no pin.
+#[derive(Debug)]
+struct Verifier(Option<PublicKey>);
+
+impl Verifier {
+    fn of(trust: &Trust, node: &str) -> Arc<Self> {
+        Arc::new(Self(trust.pin(node).map(|pin| pin.key)))
+    }
+
+    fn verify_key(&self, presented: &[u8]) -> Result<(), Error> {
+        if self.0.is_some_and(|key| public_key_to_spki(&alg_id::ED25519, key.0).as_ref() == presented) {
+            Ok(())
+        } else {
+            // The other end gets the alert `AccessDenied`.
+            Err(CertificateError::ApplicationVerificationFailure.into())
+        }
+    }
+}
+
+/// The methods that both verifier traits of rustls have.
+macro_rules! signature_methods {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            Err(PeerIncompatible::Tls12NotOffered.into())
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            key: &CertificateDer<'_>,
+            signature: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            let algorithms = default_provider().signature_verification_algorithms;
+            verify_tls13_signature_with_raw_key(message, &key.as_ref().into(), signature, &algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            vec![SignatureScheme::ED25519]
+        }
+
+        fn requires_raw_public_keys(&self) -> bool {
+            true
+        }
+    };
+}
+
+impl ServerCertVerifier for Verifier {
+    signature_methods!();
+
+    fn verify_server_cert(
+        &self,
+        key: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.verify_key(key).map(|()| ServerCertVerified::assertion())
+    }
+}
+
+impl ClientCertVerifier for Verifier {
+    signature_methods!();
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        key: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verify_key(key).map(|()| ClientCertVerified::assertion())
+    }
+}
