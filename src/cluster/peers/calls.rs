@@ -3,6 +3,8 @@
 mod encrypted;
 mod error;
 mod pinning;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -202,6 +202,7 @@ mod tests {
             keys: KeyRing::parse("auth 1\n1 sha256 0123456789abcdef0123456789abcdef\n").unwrap(),
             port,
             own: vec![ADDRESSES[me]],
+            nodes: vec![(peer.clone(), failover::Role::Director)],
             peers: vec![peer],
             vips: Vec::new(),
             connections: false,
