@@ -15,6 +15,8 @@
 
 mod follower;
 mod revision;
+#[cfg(test)]
+mod tests;
 
 pub use follower::{Files, Follower, GUARD_TIMEOUT, Progress, Stage, Step};
 pub use revision::{Author, Checksum, Origin, Revision};

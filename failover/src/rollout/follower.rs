@@ -66,8 +66,10 @@ pub struct Follower {
     reached: Option<(u64, Checksum)>,
     /// The files that lvsd itself may have left in `lvsd.toml`.
     replaceable: BTreeSet<Checksum>,
-    /// Whether this node has finished a switch for its version. [`Revision::overwrite`] does not cover later edits.
-    has_switched: bool,
+    /// The last file that a director has asked this node to store.
+    expected: Option<Checksum>,
+    /// Whether `lvsd.toml` may have been edited after the version was made. [`Revision::overwrite`] does not cover such edits.
+    protects_edits: bool,
     has_expired: bool,
     /// The result of the switch and the first checks.
     verdict: Option<Result<(), String>>,
@@ -112,6 +114,20 @@ impl Follower {
         Progress { revision: self.revision.clone(), stage: self.stage.clone(), reloaded: self.reloaded }
     }
 
+    /// Whether the next [step](Self::step) depends on the content of `lvsd.toml`.
+    #[must_use]
+    pub fn is_switching(&self, now: BootTime) -> bool {
+        self.reached != self.revision.as_ref().map(|it| (it.version, it.file))
+            || self.objection().is_some()
+            || self.deadline.is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Whether lvsd itself may have left this file in `lvsd.toml`.
+    #[must_use]
+    pub fn may_replace(&self, file: Checksum) -> bool {
+        self.replaceable.contains(&file)
+    }
+
     /// Takes a committed revision. Returns `false` if this node has that revision already, or a later one.
     pub fn learn(&mut self, now: BootTime, revision: &Revision) -> bool {
         if self.revision.as_ref().is_some_and(|own| own.rank() >= revision.rank()) {
@@ -120,7 +136,9 @@ impl Follower {
         let target = (revision.version, revision.file);
         if self.revision.as_ref().map(|own| (own.version, own.file)) != Some(target) {
             (self.has_expired, self.verdict, self.deadline) = (false, None, None);
-            (self.has_switched, self.guarded_until) = (false, now + GUARD_TIMEOUT);
+            self.guarded_until = now + GUARD_TIMEOUT;
+            // The first revision of a node that has lost its state, or has turned apply on again, can be months old.
+            self.protects_edits = self.revision.is_none() && self.expected != Some(revision.file);
         }
         self.deadline = revision.confirm.map(|time| self.deadline.unwrap_or(now + time));
         // The operator who has reloaded this file may have written the next file already.
@@ -144,7 +162,7 @@ impl Follower {
         let file = revision.former.filter(|_| is_withdrawn).unwrap_or(revision.file);
         if self.reached != Some((revision.version, file)) {
             (self.reached, self.reloaded) = (None, None);
-            let may_overwrite = !is_withdrawn && !self.has_switched && revision.overwrite.contains(node);
+            let may_overwrite = !is_withdrawn && !self.protects_edits && revision.overwrite.contains(node);
             let is_edited =
                 |it| it != revision.file && Some(it) != revision.former && !self.replaceable.contains(&it);
             let keeps_file = is_edited(on_disk) && !may_overwrite;
@@ -172,7 +190,22 @@ impl Follower {
 
     fn reach(&mut self, (version, file): (u64, Checksum)) {
         (self.reached, self.replaceable) = (Some((version, file)), [file].into());
-        self.has_switched = true;
+        self.protects_edits = true;
+    }
+
+    /// Notes that a director is about to commit this file.
+    pub const fn expect(&mut self, file: Checksum) {
+        self.expected = Some(file);
+    }
+
+    /// Notes that an operator has reloaded another file, for example to repair a node that is stuck.
+    pub const fn on_reload(&mut self) {
+        self.protects_edits = true;
+    }
+
+    /// Asks for the first checks again while the change is guarded, since this node may have acquired a VIP.
+    pub fn check_again(&mut self) {
+        self.verdict.take_if(|it| it.is_ok());
     }
 
     /// Notes that the first checks are over.

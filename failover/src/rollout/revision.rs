@@ -124,6 +124,6 @@ impl Revision {
 
     /// Orders committed revisions. Two have the same `sequence` only after both sides of a partition have committed, as `tie_break` allows.
     pub(super) fn rank(&self) -> impl Ord {
-        (self.sequence, self.author.origin != Origin::Revert, self)
+        (self.sequence, self.author.origin != Origin::Revert, self.confirm.is_none(), self)
     }
 }

@@ -1,0 +1,45 @@
+//! Cases outside the faults of the simulation.
+
+use std::time::Duration;
+
+use super::*;
+use crate::BootTime;
+
+const NOW: BootTime = BootTime::from_origin(Duration::ZERO);
+const NEW: Checksum = Checksum([1; 32]);
+const EDITED: Files = Files { active: Checksum([2; 32]), on_disk: Checksum([2; 32]) };
+
+fn overwriting() -> Revision {
+    Revision { overwrite: ["lb1".to_owned()].into(), ..Revision::change(None, NEW, Author::default()) }
+}
+
+#[test]
+fn an_old_revision_does_not_overwrite_the_file_of_a_node_without_state() {
+    let mut follower = Follower::default();
+    follower.learn(NOW, &overwriting());
+    assert_eq!(follower.step(NOW, "lb1", EDITED), None);
+    assert_eq!(follower.progress().stage, Stage::Edited);
+}
+
+#[test]
+fn the_repair_of_a_stuck_node_becomes_the_next_version() {
+    let mut follower = Follower::default();
+    follower.expect(NEW);
+    follower.learn(NOW, &overwriting());
+    assert_eq!(follower.step(NOW, "lb1", EDITED), Some(Step::Load(NEW)));
+    follower.fail("refused".to_owned());
+    follower.on_reload();
+    assert_eq!(follower.step(NOW, "lb1", EDITED), None);
+    assert_eq!(follower.proposal(NOW, &[], 1, Author::default()).unwrap().file, EDITED.active);
+}
+
+#[test]
+fn a_confirmation_wins_over_the_other_successors_of_its_revision() {
+    let base = Revision { is_guarded: true, confirm: Some(Duration::from_secs(60)), ..overwriting() };
+    let revert = Revision::change(Some(&base), NEW, Author { origin: Origin::Revert, ..Author::default() });
+    for other in [base.passed(), revert] {
+        let mut follower = Follower::default();
+        assert!(follower.learn(NOW, &other) && follower.learn(NOW, &base.confirmed()));
+        assert!(!follower.learn(NOW, &other));
+    }
+}
