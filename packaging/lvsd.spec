@@ -53,4 +53,8 @@ if [ "$1" = 0 ]; then
 fi
 
 %postun
+if [ "$1" = 0 ]; then
+    rm -f /etc/systemd/system/lvsd.service.d/allow-apply.conf
+    rmdir /etc/systemd/system/lvsd.service.d 2>/dev/null || :
+fi
 if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi

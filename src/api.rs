@@ -13,6 +13,7 @@
 //! `pages` serves the status page and its live updates, and `recorder` samples the status for the charts. `openapi` describes the `/v1/`
 //! routes, so users read the doc comments of the query and response types.
 
+mod allow_apply;
 mod authentication;
 mod caller;
 mod cib;
@@ -24,6 +25,7 @@ mod pages;
 mod realserver;
 mod recorder;
 mod reload;
+mod rollout;
 mod server;
 mod status;
 #[cfg(test)]
@@ -50,16 +52,19 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::cib::Xml;
 use crate::director::{MoveTarget, Request, RequestError};
+use crate::rollout::Rollout;
 use tls::Certificate;
 
 use openapi::ApiRouter;
 use server::{Limits, serve};
 
+pub use allow_apply::{AllowApplyQuery, AllowApplyReply};
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use doctor::DoctorQuery;
 pub use log::LogLevelQuery;
 pub use realserver::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
 pub use reload::{PlanQuery, Planned, ReloadQuery, Reloaded};
+pub use rollout::ApplyQuery;
 pub use status::{EventQuery, StatusApi};
 
 /// The default path of the control socket.
@@ -164,17 +169,25 @@ impl Socket {
     pub async fn serve(
         self,
         director: mpsc::Sender<Request>,
+        rollout: Rollout,
         status: StatusApi,
         xml: Xml,
         end: impl Future<Output = ()> + Send + 'static,
     ) {
         let Self { listener, file: _file } = self;
-        serve(listener, with_headers(control(director, status, xml).into_router()), LOCAL, None, end).await;
+        serve(
+            listener,
+            with_headers(control(director, rollout, status, xml).into_router()),
+            LOCAL,
+            None,
+            end,
+        )
+        .await;
     }
 }
 
 /// The routes of the control socket.
-fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiRouter {
+fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi, xml: Xml) -> ApiRouter {
     let commands = ApiRouter::new()
         .merge(reload::router())
         .command(
@@ -229,7 +242,8 @@ fn control(director: mpsc::Sender<Request>, status: StatusApi, xml: Xml) -> ApiR
         .merge(doctor::router())
         .merge(log::router())
         .with_state(Control { director, xml });
-    commands.merge(read_only(status, LOCAL))
+    let changes = rollout::router().merge(allow_apply::router()).with_state(rollout);
+    commands.merge(changes).merge(read_only(status, LOCAL))
 }
 
 /// Who can read the status over TCP.

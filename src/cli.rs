@@ -10,6 +10,8 @@
 //!
 //! The doc comments of the clap types are the help texts and the manual pages.
 
+mod allow_apply;
+mod apply;
 mod check;
 mod cib;
 mod client;
@@ -104,6 +106,28 @@ enum Command {
     ///
     /// Exit status: 0 no changes, 2 changes, 1 error. With `--try`: 3 a check fails, 4 a check gives no result.
     Plan(plan::Options),
+    /// Try a file on all nodes, and switch them to it.
+    ///
+    /// Nothing changes if a node refuses the file, or if a served service would have no realserver. If the change then fails, all nodes
+    /// return to the former file. Needs root, and once `lvsd allow-apply`.
+    Apply {
+        /// The new configuration. Relative paths in it begin at the file of each daemon.
+        file: PathBuf,
+        #[command(flatten)]
+        options: apply::Options,
+    },
+    /// Keep the change of `apply --confirm`.
+    Confirm(Format),
+    /// Apply an earlier version of the configuration again.
+    Rollback {
+        /// A version that `lvsd history` lists; by default the version before the current one.
+        #[arg(value_name = "VERSION")]
+        name: Option<String>,
+        #[command(flatten)]
+        options: apply::Options,
+    },
+    /// List the last 100 versions of the configuration, with their differences.
+    History(Format),
     /// Reload the configuration file and wait for the result.
     Reload(reload::Options),
     /// Remove all objects of lvsd from the kernel, and stop the daemon.
@@ -144,6 +168,11 @@ enum Command {
         #[command(flatten)]
         format: Format,
     },
+    /// Let `lvsd apply` replace the file of this node.
+    ///
+    /// Run this as root on each node, while all nodes run. It pins the public keys of all nodes, and lets the systemd unit write to the
+    /// directory of the file, which restarts the daemon. Root on any director can then run programs on this node.
+    AllowApply(allow_apply::Options),
     /// Test the recipients of alerts.
     Alert {
         #[command(subcommand)]
@@ -244,6 +273,10 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             Ok(check::check(&config.unwrap_or(file.path), print, node.as_deref()))
         }
         Command::Plan(options) => plan::plan(&socket, &options, node.as_deref()),
+        Command::Apply { file, options } => apply::apply(&socket, &file, options),
+        Command::Confirm(format) => apply::confirm(&socket, format),
+        Command::Rollback { name, options } => apply::rollback(&socket, name, options),
+        Command::History(format) => apply::history(&socket, format),
         Command::Reload(options) => reload::reload(&socket, &options),
         Command::Release { vips: true } => operator::release_vips(),
         Command::Release { vips: false } => operator::release(&socket),
@@ -252,6 +285,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Realserver { command } => realserver::run(&socket, command),
         Command::Node { command, format } => operator::node(&socket, command, format),
         Command::Vip { command, format } => operator::vip(&socket, command, format),
+        Command::AllowApply(options) => allow_apply::allow_apply(&socket, options),
         Command::Alert { command, format } => operator::alert(&socket, command, format),
         Command::Route { command } => route::route(command, node.as_deref()),
         Command::Cib { command, format } => cib::cib(&socket, command, format),

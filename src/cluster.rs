@@ -33,6 +33,7 @@ mod links;
 mod os;
 pub mod peers;
 mod proposer;
+pub(crate) mod received_file;
 mod report;
 mod settings;
 mod storage;

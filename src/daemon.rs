@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use crate::api::tls::Certificate;
 use crate::api::{self, Access, Socket, StatusApi};
 use crate::cluster::cib::Xml;
-use crate::cluster::{self, ClusterSettings, Names, sync};
+use crate::cluster::{self, ClusterSettings, Names, received_file, sync};
 use crate::config::{Config, Role, StatusPage};
 use crate::director::{self, Director, DirectorParts, Request};
 use crate::kernel::nat::RulesThread;
@@ -34,6 +34,7 @@ use crate::kernel::{self, Linux, NullKernel};
 use crate::realservers::checks::Checks;
 use crate::realservers::discovery;
 use crate::reconcile::state::{self, Found, Store};
+use crate::rollout::{Peers, Rollout};
 use crate::status::{Status, history};
 use crate::support::events::{Events, Kind};
 use crate::support::heap;
@@ -69,7 +70,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     let Options { socket, adopt, node, xml } = options;
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
-    let config = discover(config, &store, &node);
+    let config = discover(received_file::prefer(config, store.directory(), &node), &store, &node);
     let settings = ClusterSettings::new(&config, &node)?;
     let warnings = settings.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
@@ -104,6 +105,10 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
         for warning in warnings {
             events.record(Kind::Warned, "keys", warning, "start");
         }
+        let (requests, inbox) = mpsc::channel(16);
+        let (file, peers) = (config.path.clone(), cluster.as_ref().map(Peers::of));
+        let rollout =
+            Rollout::new(node.clone(), file, store.directory(), peers, requests.clone(), events.clone());
         let parts = DirectorParts {
             checks: Checks::start(store.directory(), watchdog.clone()).context("start the checks")?,
             store,
@@ -116,8 +121,8 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
             watchdog: watchdog.clone(),
         };
         let handover = SHUTDOWN_TIMEOUT + director::handover_timeout(&config);
-        let (requests, inbox) = mpsc::channel(16);
         let (status, director) = start_director(config, parts, inbox).await?;
+        rollout.start().await;
         let view = StatusApi::new(status, events.clone(), watchdog).with_updates(requests.clone());
         let (end, ended) = watch::channel(());
         let until_end = || {
@@ -130,7 +135,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
         }
         let recorder = tokio::spawn(view.clone().record_history(history, until_end()));
         tokio::spawn(trim_heap());
-        tasks.spawn(socket.serve(requests.clone(), view, *xml, until_end()));
+        tasks.spawn(socket.serve(requests.clone(), rollout, view, *xml, until_end()));
         notify_manager(&[sd_notify::NotifyState::Ready]);
 
         let shutdown = signals.until_stop(&requests, &mut tasks).await;

@@ -19,6 +19,7 @@ mod discovery;
 mod doctor;
 mod error;
 mod failed_checks;
+mod first_checks;
 mod loading;
 mod names;
 mod overrides;
@@ -62,12 +63,15 @@ pub use cluster::handover_timeout;
 pub use connections::{ConnectionNames, NamedDestination};
 pub use error::RequestError;
 pub use failed_checks::FailedCheck;
+pub use first_checks::FirstChecks;
+pub use loading::{ActiveFile, RolloutStatus};
 pub use overrides::{Overridden, OverrideCommand};
 pub use plan::{Applied, Current, Preview, ReloadPlan, plan};
 pub use request::{MoveTarget, Request};
 pub use usage::RealserverQuery;
 
 use cluster::{ClusterMember, NextEvent};
+use first_checks::ChangedServices;
 use loading::{ConfigLoader, Job, Step};
 use realservers::Realservers;
 use status::StatusPublisher;
@@ -110,6 +114,8 @@ pub struct Director {
     /// The active configuration. A reload replaces it as a whole.
     config: Config,
     loader: ConfigLoader,
+    /// The services that the last version from `lvsd apply` has changed.
+    changed_services: Option<ChangedServices>,
     realservers: Realservers,
     examination: Option<doctor::Running>,
     reconciler: Reconciler,
@@ -137,8 +143,9 @@ impl Director {
         let reconciler = Reconciler::new(kernel, nat.rules.clone(), Arc::clone(&store), events.clone())?;
         let mut director = Self {
             config: Config::default(),
-            loader: ConfigLoader::new(node.clone(), adopt, events.clone()),
+            loader: ConfigLoader::new(node.clone(), store.directory().to_owned(), adopt, events.clone()),
             realservers: Realservers::new(&config, checks, &store, reconciler.state(), events.clone()),
+            changed_services: None,
             examination: None,
             reconciler,
             routed_vips: RoutedVips::default(),
@@ -301,7 +308,8 @@ impl Director {
         let Some(member) = &mut self.cluster else { return };
         let health = self.realservers.health();
         let (connectivity, unchecked) = health.connectivity(self.config.cluster.as_ref());
-        let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked);
+        let outdated = self.loader.rollout.1.is_behind.then_some(NotReady::Config);
+        let not_ready = self.reconciler.error().map(|_| NotReady::Ipvs).or(unchecked).or(outdated);
         let mut coverage = self.realservers.peers().coverage(&self.config, health);
         coverage.retain(|it| *it != Coverage::without_deficits(it.vip, connectivity.realservers));
         let status = LocalStatus { not_ready, connectivity, routed_vips, coverage, ..LocalStatus::default() };

@@ -32,6 +32,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::cluster::received_file;
 use crate::config::{Config, Name, VirtualService};
 use crate::kernel::tables::{self, Overflows};
 use crate::kernel::{Host, KernelState};
@@ -133,6 +134,9 @@ impl DoctorRun {
     }
 
     fn changed_file(&self) -> Option<Finding> {
+        if received_file::is_reduced(&self.config) {
+            return None;
+        }
         fs::read(&self.config.path).ok().filter(|text| text != self.config.text.expose())?;
         let what = format!("{} differs from what the daemon has loaded", self.config.path.display());
         Some(Code::FileNotLoaded.finding(Object::File, what, "lvsd reload"))

@@ -22,6 +22,7 @@ use std::time::Duration;
 use crate::types::{NoQuorumPolicy, Role};
 use crate::verdicts::Verdicts;
 use serde::{Deserialize, Serialize};
+use toml::{Table, Value};
 
 use crate::score::Score;
 
@@ -61,6 +62,24 @@ pub struct Reservation {
 }
 
 impl Cib {
+    /// One entry of the table `extensions`.
+    #[must_use]
+    pub fn extension(&self, key: &str) -> Option<Value> {
+        self.extension_table().remove(key)
+    }
+
+    /// Sets or removes one entry of the table `extensions`. An empty table is left out, so that the first releases can read the document.
+    pub fn set_extension(&mut self, key: &str, value: Option<Value>) {
+        let mut table = self.extension_table();
+        table.remove(key);
+        table.extend(value.map(|value| (key.to_owned(), value)));
+        self.extensions = if table.is_empty() { String::new() } else { Value::Table(table).to_string() };
+    }
+
+    fn extension_table(&self) -> Table {
+        self.extensions.parse::<Value>().ok().and_then(|value| value.try_into().ok()).unwrap_or_default()
+    }
+
     /// The CIB's location constraints, which score nodes for a VIP, with their ids.
     pub fn locations(&self) -> impl Iterator<Item = (&str, &Location)> {
         self.constraints.iter().filter_map(|(id, constraint)| match constraint {

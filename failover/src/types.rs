@@ -220,6 +220,8 @@ pub enum NotReady {
     Checks,
     /// A part of the node's daemon hangs.
     Hung,
+    /// The node has not switched to the cluster's version of the configuration.
+    Config,
     /// The node is not ready, for a reason that only a later release of lvsd knows.
     Other,
 }

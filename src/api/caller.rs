@@ -1,12 +1,38 @@
 //! Who has opened a connection, according to the kernel.
 
+use axum::Json;
+use axum::http::header::FROM;
+use axum::http::{HeaderMap, StatusCode};
 use tokio::net::{TcpStream, UnixStream};
+
+use super::{Failure, Reply};
+
+/// The maximum length of a login name in utmp(5).
+const MAX_USER: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     /// A process with uid 0 on the control socket (`SO_PEERCRED`).
     Root,
     Other,
+}
+
+impl Caller {
+    /// `action` continues the sentence "only root can".
+    pub(super) fn require_root(self, action: &str) -> Result<(), Failure> {
+        if self == Self::Root {
+            return Ok(());
+        }
+        Err((
+            StatusCode::FORBIDDEN,
+            Json(Reply { done: false, message: format!("only root can {action}; use sudo") }),
+        ))
+    }
+}
+
+/// The name that the caller gives for the records. That name grants no rights.
+pub(super) fn user(headers: &HeaderMap) -> Option<String> {
+    Some(headers.get(FROM)?.to_str().ok()?.chars().filter(char::is_ascii_graphic).take(MAX_USER).collect())
 }
 
 pub(super) trait Connection {

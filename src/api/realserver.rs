@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Query, State};
-use axum::http::header::FROM;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use ipvs::Weight;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::caller::user;
 use super::openapi::ApiRouter;
 use super::{Control, Failure, refused};
 use crate::config;
@@ -19,8 +19,6 @@ use crate::realservers::overrides::Action;
 use crate::status::usage::Usage;
 
 const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
-/// The maximum length of a login name in utmp(5).
-const MAX_USER: usize = 32;
 
 /// The parameters of a realserver override. Unused parameters are omitted, since an older daemon rejects parameters that it does not know.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -96,9 +94,7 @@ async fn set_override(
     Query(query): Query<OverrideQuery>,
     headers: HeaderMap,
 ) -> Result<(StatusCode, Json<OverrideReply>), Failure> {
-    let user = headers.get(FROM).and_then(|user| user.to_str().ok());
-    let user = user.map(|user| user.chars().filter(char::is_ascii_graphic).take(MAX_USER).collect());
-    let command = command(query, user).map_err(refused)?;
+    let command = command(query, user(&headers)).map_err(refused)?;
     let Overridden { done, message, warnings } =
         control.request(|reply| Request::SetOverride { command, reply }).await?;
     let status = if done { StatusCode::OK } else { StatusCode::CONFLICT };

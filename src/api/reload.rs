@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Query, State};
-use axum::http::StatusCode;
+use axum::http::HeaderMap;
 use axum::routing::post;
 use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::caller::Caller;
+use super::caller::{Caller, user};
 use super::openapi::ApiRouter;
-use super::{Control, Failure, Reply};
+use super::{Control, Failure};
 use crate::config::{Difference, MAX_BYTES};
 use crate::director::{Applied, Preview, Request};
 use crate::realservers::checks::trial::Tried;
@@ -66,7 +66,7 @@ pub struct Reloaded {
 }
 
 impl From<Preview> for Planned {
-    fn from(Preview { differences, changes, summary, notes, tried }: Preview) -> Self {
+    fn from(Preview { differences, changes, summary, notes, tried, .. }: Preview) -> Self {
         Self { done: true, message: summary, changes, notes, differences, tried }
     }
 }
@@ -88,10 +88,8 @@ async fn plan(
     Query(PlanQuery { file, try_checks }): Query<PlanQuery>,
     text: Bytes,
 ) -> Result<Json<Planned>, Failure> {
-    if try_checks && caller != Caller::Root {
-        let message =
-            "only root can try a file, since its checks can run programs as root; use sudo".to_owned();
-        return Err((StatusCode::FORBIDDEN, Json(Reply { done: false, message })));
+    if try_checks {
+        caller.require_root("try a file, since its checks can run programs as root")?;
     }
     let mut preview =
         control.request(|reply| Request::Plan { path: file, text: text.into(), try_checks, reply }).await?;
@@ -103,9 +101,10 @@ async fn reload(
     State(control): State<Control>,
     Extension(caller): Extension<Caller>,
     Query(ReloadQuery { now }): Query<ReloadQuery>,
+    headers: HeaderMap,
 ) -> Result<Json<Reloaded>, Failure> {
     let Applied { differences, message } =
-        control.request(|reply| Request::Reload { cut: now, reply }).await?;
+        control.request(|reply| Request::Reload { cut: now, user: user(&headers), reply }).await?;
     Ok(Json(Reloaded { done: true, message, differences: visible(differences, caller) }))
 }
 

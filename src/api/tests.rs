@@ -21,6 +21,7 @@ mod prometheus;
 use super::server::{MAX_RENDERING, render};
 use super::{LOCAL, Limits, REMOTE, Reply, Socket, StatusApi, control, read_only, serve, with_headers};
 use crate::director::Request;
+use crate::rollout::Rollout;
 use crate::status::sample::{many, rich};
 use crate::status::{Health, RealserverState, Status, metrics};
 use crate::support::events::{Event, Events, Kind};
@@ -33,7 +34,7 @@ fn view(status: Status, events: &Events) -> StatusApi {
 
 /// The description of all routes of the control socket.
 pub(crate) fn description() -> serde_json::Value {
-    control(mpsc::channel(1).0, view(rich(), &Events::default()), XML).description()
+    control(mpsc::channel(1).0, idle_rollout(), view(rich(), &Events::default()), XML).description()
 }
 
 /// A control socket with a client.
@@ -47,7 +48,13 @@ impl ControlSocket {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("socket");
         let socket = Socket::bind(&path).unwrap();
-        tokio::spawn(socket.serve(director, view(rich(), events), XML, std::future::pending()));
+        tokio::spawn(socket.serve(
+            director,
+            idle_rollout(),
+            view(rich(), events),
+            XML,
+            std::future::pending(),
+        ));
         Self { client: client(|it| it.unix_socket(path.as_path())), _directory: directory }
     }
 
@@ -198,7 +205,8 @@ async fn the_control_socket_serves_the_status_until_shutdown() {
     let socket = Socket::bind(&path).unwrap();
     let (requests, _inbox) = mpsc::channel(1);
     let (end, ended) = oneshot::channel::<()>();
-    let serving = socket.serve(requests, view(rich(), &Events::default()), XML, async { drop(ended.await) });
+    let serving = socket
+        .serve(requests, idle_rollout(), view(rich(), &Events::default()), XML, async { drop(ended.await) });
     let serving = tokio::spawn(serving);
     let client = client(|it| it.unix_socket(path.as_path()));
     let answer = client.get("http://lvsd/v1/status").send().await.unwrap();
@@ -332,4 +340,9 @@ async fn alerts_are_one_line() {
         assert_eq!(answer.status(), status);
         assert_eq!(answer.text().await.unwrap(), line);
     }
+}
+
+/// A rollout that is never started.
+fn idle_rollout() -> Rollout {
+    Rollout::new(String::new(), "".into(), "".as_ref(), None, mpsc::channel(1).0, Events::default())
 }

@@ -1,11 +1,13 @@
 //! An HTTP client for the daemon's control socket.
 
+use std::env;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use healthcheck::tls;
+use nix::unistd::{Uid, User};
 use reqwest::header::FROM;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use rustls::RootCertStore;
@@ -76,14 +78,15 @@ impl Daemon {
         response.json().await.context(INVALID_ANSWER)
     }
 
-    /// Sends a command without a body, naming `user` in the `From` header for the daemon to record.
-    pub(super) async fn post_as<T: DeserializeOwned>(
+    /// Posts a command, naming the invoking user in the `From` header for the daemon to record.
+    pub(super) async fn post_as_user<T: DeserializeOwned>(
         &self,
-        user: &str,
         path: &str,
         query: &impl Serialize,
+        body: Vec<u8>,
     ) -> anyhow::Result<T> {
-        let response = self.send(self.request(Method::POST, path, query).header(FROM, user)).await?;
+        let response =
+            self.send(self.request(Method::POST, path, query).header(FROM, user()).body(body)).await?;
         response.json().await.context(INVALID_ANSWER)
     }
 
@@ -148,4 +151,11 @@ fn has_cause(error: &anyhow::Error, kinds: &[io::ErrorKind]) -> bool {
         .chain()
         .filter_map(|cause| cause.downcast_ref::<io::Error>())
         .any(|cause| kinds.contains(&cause.kind()))
+}
+
+/// The name of the invoking user (`SUDO_USER` under sudo), or else the numeric uid.
+fn user() -> String {
+    let uid = Uid::current();
+    let name = env::var("SUDO_USER").ok().or_else(|| Some(User::from_uid(uid).ok()??.name));
+    name.filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).unwrap_or_else(|| uid.to_string())
 }

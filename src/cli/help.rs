@@ -5,8 +5,9 @@ use std::fmt::Write as _;
 use clap::Command;
 
 /// Commands that are missing here appear under [`OTHERS`].
-const GROUPS: [(&str, &[&str]); 4] = [
+const GROUPS: [(&str, &[&str]); 5] = [
     ("Configure and run", &["check", "plan", "run", "reload", "release", "route"]),
+    ("Change all nodes", &["apply", "confirm", "rollback", "history", "allow-apply"]),
     ("Inspect", &["status", "explain", "connections", "events", "doctor", "report"]),
     ("Operate", &["realserver", "node", "vip", "cib", "alert", "log-level"]),
     ("Move from another program", &["import", "migrate", "ipvs"]),
@@ -16,6 +17,8 @@ const OTHERS: &str = "Other commands";
 pub(super) const EXAMPLES: &str = "\
 Examples:
   lvsd check new.toml                         Validate a file
+  lvsd apply new.toml                         Try it on all nodes, and switch to it
+  lvsd rollback                               Undo the last change
   lvsd status --watch                         Follow the state of all services
   lvsd explain realserver web1                Find out why a realserver is down
   lvsd connections --realserver web1          List its clients

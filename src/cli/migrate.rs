@@ -186,11 +186,17 @@ fn add_for(kernel: &mut Addresses, copies: &[InterfaceAddress], seconds: u32) {
 
 /// Whether a systemd unit has processes. A unit generated from an init script can be active without processes.
 fn is_running(unit: &str) -> bool {
-    let output = Command::new("systemctl").args(["show", "--property=SubState", "--value", unit]).output();
-    output.is_ok_and(|output| !matches!(output.stdout.trim_ascii(), b"" | b"dead" | b"exited" | b"failed"))
+    !matches!(property(unit, "SubState").as_str(), "" | "dead" | "exited" | "failed")
 }
 
-fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
+/// A property of a systemd unit. Empty without systemd.
+pub(super) fn property(unit: &str, name: &str) -> String {
+    let output =
+        Command::new("systemctl").args(["show", &format!("--property={name}"), "--value", unit]).output();
+    output.map(|it| String::from_utf8_lossy(it.stdout.trim_ascii()).into_owned()).unwrap_or_default()
+}
+
+pub(super) fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
     let output = Command::new("systemctl").args(arguments).stdin(Stdio::null()).output();
     let output = output.context(
         "cannot run systemctl; without systemd, follow the steps in docs/runbooks/moving-to-lvsd.md",

@@ -3,14 +3,12 @@
 mod setup;
 mod wait;
 
-use std::env;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use nix::unistd::{Uid, User};
 
 use super::client::{Daemon, converse};
 use super::names;
@@ -191,7 +189,7 @@ impl Action {
             wait::check_support(daemon, &target).await?;
         }
         let OverrideReply { done, message, warnings } =
-            daemon.post_as(&user(), "/v1/realserver", &query).await?;
+            daemon.post_as_user("/v1/realserver", &query, Vec::new()).await?;
         match (json, done) {
             (true, _) => {}
             (false, true) => println!("{message}"),
@@ -217,11 +215,4 @@ impl Action {
             _ => ExitCode::FAILURE,
         })
     }
-}
-
-/// The name of the invoking user (`SUDO_USER` under sudo), or else the numeric uid.
-fn user() -> String {
-    let uid = Uid::current();
-    let name = env::var("SUDO_USER").ok().or_else(|| Some(User::from_uid(uid).ok()??.name));
-    name.filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).unwrap_or_else(|| uid.to_string())
 }

@@ -26,7 +26,7 @@ pub(super) struct Options {
 pub(super) fn reload(socket: &Path, options: &Options) -> anyhow::Result<ExitCode> {
     let query = ReloadQuery { now: options.now };
     let mut reply: Reloaded =
-        converse(socket, async |daemon| daemon.post("/v1/reload", &query, Vec::new()).await)?;
+        converse(socket, async |daemon| daemon.post_as_user("/v1/reload", &query, Vec::new()).await)?;
     // Differences and refusals quote the configuration file, and must stay out of the log. systemd sets `MAINPID` for `ExecReload=`, which
     // also detects a unit that does not log to the journal.
     if log::is_journal() || env::var_os("MAINPID").is_some() {

@@ -58,7 +58,7 @@ impl Signals {
                     tasks.spawn(async move {
                         // The result of the reload is logged, so the reply is not needed.
                         let (reply, _) = oneshot::channel();
-                        drop(requests.send(Request::Reload { cut: false, reply }).await);
+                        drop(requests.send(Request::Reload { cut: false, user: None, reply }).await);
                     });
                 }
             }

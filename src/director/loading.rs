@@ -1,17 +1,18 @@
 //! Reads configurations and waits for the state file to be saved, without blocking the director. One load runs at a time.
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use failover::rollout::{Author, Origin};
 use jiff::Timestamp;
-use tokio::sync::oneshot;
+use tokio::sync::{broadcast, oneshot};
 use tokio::task::JoinSet;
 
 use super::discovery::Lookups;
 use super::{Applied, Preview, RequestError};
-use crate::cluster;
+use crate::cluster::{self, received_file};
 use crate::config::{Config, Diagnostic, Difference, Discovered, Purpose, Server, Source};
 use crate::realservers::checks::trial::Trial;
 use crate::realservers::discovery::{Lookup, look_up_all};
@@ -29,11 +30,15 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long newly discovered realservers wait for the state file to be saved before they are used nevertheless.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How many loaded files wait for the history. If its disk hangs, the history misses the oldest ones.
+const FILE_QUEUE: usize = 8;
+
 /// Why a configuration is loaded.
 pub(super) enum Job {
     /// A reload of the configuration file. `cut` ends connections instead of draining them.
     Reload {
         cut: bool,
+        input: Input,
         reply: oneshot::Sender<Result<Applied, RequestError>>,
     },
     Preview {
@@ -46,6 +51,31 @@ pub(super) enum Job {
         source: Source,
         servers: Vec<Server>,
     },
+}
+
+/// What a reload reads.
+pub(super) enum Input {
+    /// The configuration file, at the request of this user.
+    File(Option<String>),
+    /// A version that is not in the configuration file yet.
+    Version(Arc<[u8]>),
+}
+
+/// The text of a configuration that has become active.
+#[derive(Clone)]
+pub struct ActiveFile {
+    pub text: Arc<[u8]>,
+    /// Who has loaded the configuration file. `None` for the text of `Request::Load`.
+    pub author: Option<Author>,
+}
+
+/// What the director shows and tells its cluster about a change that is not complete.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RolloutStatus {
+    /// Whether this node lacks the file of the cluster's version.
+    pub is_behind: bool,
+    /// A problem for the status, with the command that helps.
+    pub problem: Option<(String, &'static str)>,
 }
 
 /// A fully loaded configuration, with its warnings and cluster settings.
@@ -73,12 +103,19 @@ pub(super) struct ConfigLoader {
     rejected: Option<(Timestamp, String)>,
     /// Whether to take over services and addresses of the configuration that other programs have added.
     pub(super) adopt: bool,
+    /// Whether the active version is still being written to the configuration file.
+    is_file_outdated: bool,
+    /// Why the last version was refused. Repeated attempts cause only one event.
+    version_error: Option<String>,
+    loaded_files: broadcast::Sender<ActiveFile>,
+    pub(super) rollout: (Timestamp, RolloutStatus),
     node: String,
+    state_directory: PathBuf,
     events: Events,
 }
 
 impl ConfigLoader {
-    pub(super) fn new(node: String, adopt: bool, events: Events) -> Self {
+    pub(super) fn new(node: String, state_directory: PathBuf, adopt: bool, events: Events) -> Self {
         Self {
             waiting: VecDeque::new(),
             running: JoinSet::new(),
@@ -86,7 +123,12 @@ impl ConfigLoader {
             file: ActiveConfig::of(&Config::default(), Timestamp::now()),
             rejected: None,
             adopt,
+            loaded_files: broadcast::Sender::new(FILE_QUEUE),
+            is_file_outdated: false,
+            version_error: None,
+            rollout: Default::default(),
             node,
+            state_directory,
             events,
         }
     }
@@ -133,9 +175,11 @@ impl ConfigLoader {
     pub(super) fn wait_for_disk(&mut self, job: Job, loaded: Box<Loaded>, store: &Arc<Store>) {
         let is_discovery = matches!(job, Job::Discovery { .. });
         let flushed = store.flushed(if is_discovery { DISCOVERY_TIMEOUT } else { RELOAD_TIMEOUT });
+        // A full disk must not prevent the return to the former version.
+        let needs_disk = matches!(job, Job::Reload { input: Input::File(_), .. });
         self.running.spawn(async move {
             let saved = flushed.await;
-            (job, Step::Saved(loaded, if is_discovery { Ok(()) } else { saved }))
+            (job, Step::Saved(loaded, if needs_disk { saved } else { Ok(()) }))
         });
     }
 
@@ -144,21 +188,62 @@ impl ConfigLoader {
         self.file = ActiveConfig::of(config, Timestamp::now());
     }
 
-    /// Records why a reload was refused, or clears the last refusal.
-    pub(super) fn report_reload(&mut self, path: &Path, error: Option<&RequestError>) {
-        self.rejected = error.map(|error| (Timestamp::now(), error.headline()));
+    /// Returns the file with which the daemon has started, and a queue of the later files.
+    pub(super) fn watch_files(&self, active: &Config) -> (ActiveFile, broadcast::Receiver<ActiveFile>) {
+        (self.active_file(active, Origin::Start, None), self.loaded_files.subscribe())
+    }
+
+    fn active_file(&self, active: &Config, origin: Origin, user: Option<String>) -> ActiveFile {
+        let author = Author {
+            origin,
+            at: Timestamp::now().as_millisecond(),
+            user,
+            node: self.node.clone(),
+            comment: None,
+        };
+        ActiveFile { text: active.text.expose().as_slice().into(), author: Some(author) }
+    }
+
+    /// Records why a reload was refused, or publishes the new file.
+    pub(super) fn report_reload(&mut self, active: &Config, input: Input, error: Option<&RequestError>) {
         if let Some(error) = error {
-            self.events.record(Kind::Refused, path.display().to_string(), error.to_string(), Cause::Reload);
+            if matches!(input, Input::File(_)) {
+                self.rejected = Some((Timestamp::now(), error.headline()));
+            } else if self.version_error.replace(error.headline()) == self.version_error {
+                return;
+            }
+            return self.events.record(
+                Kind::Refused,
+                active.path.display().to_string(),
+                error.to_string(),
+                Cause::Reload,
+            );
         }
+        (self.rejected, self.version_error) = (None, None);
+        self.is_file_outdated = matches!(input, Input::Version(_));
+        drop(self.loaded_files.send(match input {
+            Input::File(user) => self.active_file(active, Origin::Reload, user),
+            Input::Version(text) => ActiveFile { text, author: None },
+        }));
+    }
+
+    pub(super) fn resume_reloads(&mut self, active: &Config) {
+        self.is_file_outdated = false;
+        self.start_next_job(active);
     }
 
     pub(super) fn start_next_job(&mut self, active: &Config) {
         if !self.is_idle() {
             return;
         }
-        let Some(job) = self.waiting.pop_front() else { return };
-        let (active, node) = (active.clone(), self.node.clone());
+        let must_wait =
+            |job: &Job| self.is_file_outdated && matches!(job, Job::Reload { input: Input::File(_), .. });
+        let next = self.waiting.iter().position(|job| !must_wait(job));
+        let Some(job) = next.and_then(|it| self.waiting.remove(it)) else { return };
+        let (active, node, state_directory) =
+            (active.clone(), self.node.clone(), self.state_directory.clone());
         let (path, text) = match &job {
+            Job::Reload { input: Input::Version(text), .. } => (active.path.clone(), Some(text.to_vec())),
             Job::Reload { .. } | Job::Discovery { .. } => (active.path.clone(), None),
             Job::Preview { path, text, .. } => (path.clone(), Some(text.clone())),
         };
@@ -176,11 +261,15 @@ impl ConfigLoader {
             let config = match text {
                 _ if is_discovery => Ok(active.clone()),
                 Some(text) => Config::parse_for(&purpose, &path, &text),
-                None => Config::load_for(&purpose, &path),
+                None => Config::load_for(&purpose, &path)
+                    .map(|it| received_file::prefer(it, &state_directory, &node)),
             };
             let mut loaded =
                 complete(config.map_err(RequestError::File)?, known, &active, &node, is_discovery)?;
-            loaded.trial = is_trial.then(|| Trial::new(&loaded.config, &active));
+            if is_trial {
+                loaded.trial = Some(Trial::new(&loaded.config, &active));
+                loaded.warnings.extend(loaded.config.permission_warning());
+            }
             Ok(Box::new(loaded))
         };
         self.running.spawn(async move {

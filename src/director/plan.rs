@@ -55,6 +55,11 @@ pub struct Preview {
     pub notes: Vec<String>,
     /// The results of the new and changed checks, if they were tried.
     pub tried: Option<Vec<Tried>>,
+    /// The served services that would have no realserver, according to the tried checks.
+    pub emptied: Vec<String>,
+    pub warnings: Vec<String>,
+    /// Whether the file names another file with the keys of the cluster.
+    pub changes_keys: bool,
 }
 
 /// What a reload has changed, as text for the operator.

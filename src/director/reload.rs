@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 use failover::core::Shutdown;
 use tokio::sync::oneshot;
 
-use super::loading::{Job, Loaded, Step};
+use super::first_checks::ChangedServices;
+use super::loading::{Input, Job, Loaded, Step};
 use super::overrides::shared_overrides;
 use super::plan::{Applied, Current, ONLY_SETTINGS, Preview, ReloadPlan, check_interfaces, plan};
 use super::{Director, RequestError};
@@ -35,9 +36,13 @@ impl Director {
             Step::Saved(loaded, saved) => saved.map(|()| *loaded).map_err(RequestError::Store),
         };
         match job {
-            Job::Reload { cut, reply } => {
+            Job::Reload { cut, input, reply } => {
+                if let (Input::Version(_), Ok(new)) = (&input, &loaded) {
+                    self.changed_services =
+                        Some(ChangedServices::new(&new.config, &self.config, self.realservers.health()));
+                }
                 let result = self.reload(loaded, cut, Cause::Reload).await;
-                self.loader.report_reload(&self.config.path, result.as_ref().err());
+                self.loader.report_reload(&self.config, input, result.as_ref().err());
                 drop(reply.send(result));
             }
             Job::Preview { reply, .. } => self.answer_preview(loaded, reply),
@@ -82,28 +87,44 @@ impl Director {
         loaded: Result<Loaded, RequestError>,
         mut reply: oneshot::Sender<Result<Preview, RequestError>>,
     ) {
-        let (mut preview, trial) = match loaded.and_then(|loaded| Ok((self.preview(&loaded.config)?, loaded)))
-        {
-            Ok((preview, Loaded { differences, trial, .. })) => (Preview { differences, ..preview }, trial),
-            Err(error) => return drop(reply.send(Err(error))),
+        let (plan, Loaded { config, warnings, differences, trial, .. }) =
+            match loaded.and_then(|it| Ok((self.dry_run(&it.config, false)?, it))) {
+                Ok(planned) => planned,
+                Err(error) => return drop(reply.send(Err(error))),
+            };
+        let [keys, active_keys] = [&config, &self.config].map(|it| it.cluster.as_ref().map(|it| &it.keys));
+        let mut preview = Preview {
+            differences,
+            warnings: warnings.iter().map(ToString::to_string).collect(),
+            changes_keys: keys != active_keys,
+            ..self.describe(&plan)
         };
         if preview.changes.is_empty() && !preview.differences.is_empty() {
             ONLY_SETTINGS.clone_into(&mut preview.summary);
         }
         let Some(trial) = trial else { return drop(reply.send(Ok(preview))) };
         let directory = self.storage.store.directory().to_owned();
+        let (changed, health) =
+            (ChangedServices::new(&config, &self.config, self.realservers.health()), plan.health);
         self.realservers.checks().runtime.spawn(async move {
-            tokio::select! {
-                tried = trial.run(&directory) => preview.tried = Some(tried),
+            let tried = tokio::select! {
+                tried = trial.run(&directory) => tried,
                 () = reply.closed() => return,
-            }
+            };
+            preview.emptied = changed.emptied(&config, &health, &tried);
+            preview.tried = Some(tried);
             drop(reply.send(Ok(preview)));
         });
     }
 
     /// What a reload with this configuration would change in the kernel now.
+    #[cfg(test)]
     pub(super) fn preview(&mut self, config: &Config) -> Result<Preview, RequestError> {
-        self.dry_run(config, false).map(|plan| plan.preview(&self.nat.rules.changes(&plan.kernel.rules)))
+        self.dry_run(config, false).map(|plan| self.describe(&plan))
+    }
+
+    fn describe(&self, plan: &ReloadPlan) -> Preview {
+        plan.preview(&self.nat.rules.changes(&plan.kernel.rules))
     }
 
     /// Plans the changes for a configuration without applying them.

@@ -2,14 +2,17 @@
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::anyhow;
 use failover::core::Shutdown;
-use tokio::sync::oneshot;
+use jiff::Timestamp;
+use tokio::sync::{broadcast, oneshot};
 
 use super::cluster::ClusterMember;
 use super::error::Reply;
-use super::loading::Job;
+use super::first_checks::FirstChecks;
+use super::loading::{ActiveFile, Input, Job, RolloutStatus};
 use super::{
     Applied, CibSession, ConnectionNames, Director, FailedCheck, Overridden, OverrideCommand, Preview,
     RealserverQuery, RequestError,
@@ -21,8 +24,25 @@ pub enum Request {
     /// Reads the configuration file again. `cut` ends connections instead of draining them.
     Reload {
         cut: bool,
+        user: Option<String>,
         reply: oneshot::Sender<Result<Applied, RequestError>>,
     },
+    /// Reloads with this text in place of the content of the configuration file. Other reloads then wait for `ResumeReloads`, since they
+    /// would read the former file.
+    Load {
+        text: Arc<[u8]>,
+        reply: Reply<Applied>,
+    },
+    /// Returns how the services fare that the last `Load` has changed.
+    ReadFirstChecks {
+        reply: oneshot::Sender<FirstChecks>,
+    },
+    /// Returns the active file, and a queue of the files that become active later.
+    WatchFiles {
+        reply: oneshot::Sender<(ActiveFile, broadcast::Receiver<ActiveFile>)>,
+    },
+    ResumeReloads,
+    SetRolloutStatus(RolloutStatus),
     /// Returns what a reload with this configuration text would change.
     Plan {
         path: PathBuf,
@@ -120,7 +140,22 @@ impl Director {
     pub(super) async fn on_request(&mut self, request: Request) -> ControlFlow<anyhow::Result<()>> {
         let cluster = self.cluster.as_ref();
         match request {
-            Request::Reload { cut, reply } => self.loader.load(&self.config, Job::Reload { cut, reply }),
+            Request::Reload { cut, user, reply } => {
+                self.loader.load(&self.config, Job::Reload { cut, input: Input::File(user), reply })
+            }
+            Request::Load { text, reply } => {
+                self.loader.load(&self.config, Job::Reload { cut: false, input: Input::Version(text), reply })
+            }
+            Request::ReadFirstChecks { reply } => {
+                let checks = self.first_checks();
+                tokio::spawn(async move { drop(reply.send(checks.await)) });
+            }
+            Request::WatchFiles { reply } => drop(reply.send(self.loader.watch_files(&self.config))),
+            Request::ResumeReloads => self.loader.resume_reloads(&self.config),
+            Request::SetRolloutStatus(status) => {
+                self.loader.rollout = (Timestamp::now(), status);
+                self.status.invalidate();
+            }
             Request::Plan { path, text, try_checks, reply } => {
                 self.loader.load(&self.config, Job::Preview { path, text, try_checks, reply })
             }
@@ -183,21 +218,23 @@ impl Director {
                 self.hand_over(shutdown).await;
                 return ControlFlow::Break(Ok(()));
             }
-            Request::Release { reply } => {
-                let was_member = self.cluster.is_some();
-                let result = self.release().await;
-                let is_released = result.is_ok();
-                drop(reply.send(result));
-                if is_released {
-                    return ControlFlow::Break(Ok(()));
-                }
-                // Exit after a failed `lvsd release`: this director has left the cluster, and only a restart joins it again.
-                if was_member {
-                    let error =
-                        "the release failed after this director had left the cluster, so the daemon exits";
-                    return ControlFlow::Break(Err(anyhow!(error)));
-                }
-            }
+            Request::Release { reply } => return self.on_release(reply).await,
+        }
+        ControlFlow::Continue(())
+    }
+
+    async fn on_release(&mut self, reply: Reply) -> ControlFlow<anyhow::Result<()>> {
+        let was_member = self.cluster.is_some();
+        let result = self.release().await;
+        let is_released = result.is_ok();
+        drop(reply.send(result));
+        if is_released {
+            return ControlFlow::Break(Ok(()));
+        }
+        // Exit after a failed `lvsd release`: this director has left the cluster, and only a restart joins it again.
+        if was_member {
+            let error = "the release failed after this director had left the cluster, so the daemon exits";
+            return ControlFlow::Break(Err(anyhow!(error)));
         }
         ControlFlow::Continue(())
     }

@@ -55,6 +55,11 @@ impl StatusPublisher {
         self.past_findings.push((Instant::now() + FINDING_TIME, finding));
     }
 
+    /// Makes an idle director publish its status again.
+    pub(super) fn invalidate(&mut self) {
+        self.shown = Default::default();
+    }
+
     pub(super) fn latest(&self) -> Arc<Status> {
         Arc::clone(&self.status.borrow())
     }
@@ -143,6 +148,12 @@ impl Director {
             config,
             file: loader.file(),
             rejected: loader.rejected(),
+            rollout: loader
+                .rollout
+                .1
+                .problem
+                .as_ref()
+                .map(|(what, command)| (loader.rollout.0, &what[..], *command)),
             lookup_problems: loader.lookups.problems(),
             path_limits: realservers.path_limits(),
             overrides: realservers.overrides(),

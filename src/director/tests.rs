@@ -160,7 +160,7 @@ impl Director {
 
     pub(in crate::director) async fn reload_file(&mut self, cut: bool) -> Result<String, RequestError> {
         let (reply, result) = oneshot::channel();
-        self.loader.load(&self.config, Job::Reload { cut, reply });
+        self.loader.load(&self.config, Job::Reload { cut, input: loading::Input::File(None), reply });
         self.finish_jobs().await;
         result.await.unwrap().map(|applied| applied.message)
     }

@@ -23,6 +23,10 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, iter};
 
+use lvsd::rollout::Rollout;
+use lvsd::support::events::Events;
+use tokio::sync::mpsc;
+
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
@@ -34,4 +38,9 @@ fn lvsd_command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_lvsd"));
     command.env("PATH", path.expect("no colon in the path of the repository"));
     command
+}
+
+/// A rollout that is never started.
+fn idle_rollout() -> Rollout {
+    Rollout::new(String::new(), "".into(), "".as_ref(), None, mpsc::channel(1).0, Events::default())
 }

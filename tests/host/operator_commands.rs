@@ -76,6 +76,7 @@ fn commands_reach_the_daemon() {
     runtime.spawn(answer(inbox));
     runtime.spawn(socket.serve(
         requests,
+        crate::idle_rollout(),
         StatusApi::new(status, Events::default(), Watchdog::default()),
         XML,
         std::future::pending(),

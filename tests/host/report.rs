@@ -98,7 +98,7 @@ fn the_archive_has_the_data_of_the_daemon_but_no_secrets() {
     let (_, status) = watch::channel(Arc::new(snapshot));
     let socket = Socket::bind(&directory.join("socket")).unwrap();
     let api = StatusApi::new(status, events, Watchdog::default());
-    runtime.spawn(socket.serve(mpsc::channel(1).0, api, XML, std::future::pending()));
+    runtime.spawn(socket.serve(mpsc::channel(1).0, crate::idle_rollout(), api, XML, std::future::pending()));
     drop(entered);
 
     let printed = String::from_utf8(report(directory, &[]).stdout).unwrap();

@@ -48,7 +48,7 @@ fn with_daemon(snapshot: Status, test: impl FnOnce(&Path)) {
     let (_, status) = watch::channel(Arc::new(snapshot));
     let view = StatusApi::new(status, Events::default(), lvsd::support::watchdog::Watchdog::default());
     let socket = Socket::bind(&path).expect("the path is free");
-    runtime.spawn(socket.serve(requests, view, XML, std::future::pending()));
+    runtime.spawn(socket.serve(requests, crate::idle_rollout(), view, XML, std::future::pending()));
     drop(guard);
     test(&path);
     runtime.shutdown_background();

@@ -239,7 +239,10 @@ impl Core {
         let coverage = self.status.coverage.iter().filter(|it| faults.iter().all(|(vip, _)| *vip != it.vip));
         NodeStatus {
             leaving: self.leaving.is_some(),
-            not_ready: self.status.not_ready.or_else(|| self.missing().is_any().then_some(NotReady::Checks)),
+            not_ready: match self.status.not_ready {
+                None | Some(NotReady::Config) if self.missing().is_any() => Some(NotReady::Checks),
+                reason => reason,
+            },
             config_digest: self.status.config_digest,
             peers_heard: self.membership.alive(&self.env),
             connectivity: self.status.connectivity,

@@ -106,7 +106,7 @@ impl Readiness {
             Some(NotReady::Hung) => Self::Hung,
             Some(NotReady::Other) => Self::Other,
             None if has_majority_config => Self::Ready,
-            None => Self::Config,
+            Some(NotReady::Config) | None => Self::Config,
         }
     }
 

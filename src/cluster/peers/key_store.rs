@@ -1,8 +1,7 @@
 //! Keeps this node's private key and the pinned public keys in the state directory.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use tokio::time::timeout;
 
 use super::Settings;
 use super::trust::{NodeKey, Pins, PublicKey, Trust};
-use crate::reconcile::state::write_atomically;
+use crate::reconcile::state::{write_atomically, write_privately};
 use crate::support::background::Pending;
 
 pub(super) const KEY_FILE: &str = "node.key";
@@ -110,16 +109,10 @@ fn read_key(directory: &Path) -> anyhow::Result<NodeKey> {
     key.with_context(|| format!("{} is missing or damaged", path.display()))
 }
 
-/// Writes a new key. This need not be atomic: an incomplete file counts as damaged, and no node has pinned its key.
 fn create_key(directory: &Path) -> anyhow::Result<()> {
     let key = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new());
     let key = key.ok().context("the kernel provides no random numbers")?;
-    let path = directory.join(KEY_FILE);
-    remove(&path)?;
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(key.as_ref())?;
-    file.sync_all()?;
-    Ok(File::open(directory)?.sync_all()?)
+    Ok(write_privately(&directory.join(KEY_FILE), key.as_ref())?)
 }
 
 fn read(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {

@@ -37,13 +37,20 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
         }
         sleep(RETRY).await;
     };
-    let unknown = Arc::new(Semaphore::new(MAX_UNKNOWN));
+    // Idle connections from the host of a witness must not keep directors waiting.
+    let [unknown, others] = [(); 2].map(|()| Arc::new(Semaphore::new(MAX_UNKNOWN)));
     let mut peers = JoinSet::new();
     loop {
         while peers.try_join_next().is_some() {}
         let permit = Arc::clone(&unknown).acquire_owned().await?;
         match listener.accept().await {
             Ok((stream, from)) if settings.other_nodes().any(|node| node.links.contains(&from.ip())) => {
+                let is_director = settings.peers.iter().any(|peer| peer.links.contains(&from.ip()));
+                let Ok(permit) =
+                    (if is_director { Ok(permit) } else { Arc::clone(&others).try_acquire_owned() })
+                else {
+                    continue;
+                };
                 let (settings, serve) = (Arc::clone(&settings), serve.clone());
                 peers.spawn(async move {
                     let accepted = stream::accept(&settings, stream).await;

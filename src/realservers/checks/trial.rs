@@ -44,6 +44,9 @@ pub struct Trial {
 pub struct Tried {
     /// For example `service http` or `ping 192.0.2.1`.
     pub object: String,
+    /// The name of the service, if the object is a service.
+    #[serde(default)]
+    pub service: Option<String>,
     /// The number of all realservers of a service, including the realservers whose checks do not change.
     pub realservers: Option<usize>,
     pub results: Vec<TrialResult>,
@@ -70,6 +73,15 @@ pub enum TrialVerdict {
     Unknown,
     #[strum(to_string = "would fail")]
     Fail,
+}
+
+impl Tried {
+    /// The verdicts by service and realserver.
+    pub fn verdicts(&self) -> impl Iterator<Item = ((&str, &str), TrialVerdict)> {
+        self.results
+            .iter()
+            .filter_map(|it| Some(((self.service.as_deref()?, it.realserver.as_deref()?), it.verdict)))
+    }
 }
 
 impl Trial {
@@ -105,7 +117,12 @@ impl Trial {
             let result = TrialResult { realserver, verdict, detail };
             match tried.last_mut().filter(|last| last.object == object) {
                 Some(last) => last.results.push(result),
-                None => tried.push(Tried { object, realservers, results: vec![result] }),
+                None => tried.push(Tried {
+                    object,
+                    service: key.service().map(ToString::to_string),
+                    realservers,
+                    results: vec![result],
+                }),
             }
         }
         tried

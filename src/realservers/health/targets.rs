@@ -34,7 +34,7 @@ pub enum Key {
 pub type PathMonitors = BTreeMap<Key, Vec<Arc<Monitor>>>;
 
 impl Key {
-    pub(super) const fn service(&self) -> Option<&Name> {
+    pub(in crate::realservers) const fn service(&self) -> Option<&Name> {
         match self {
             Self::Realserver(service, _) | Self::Draining(service, _) => Some(service),
             Self::Ping(_) | Self::Monitor(..) | Self::VipMonitor { .. } => None,

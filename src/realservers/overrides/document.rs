@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use failover::cib::Cib;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use toml::{Table, Value};
+use toml::Value;
 
 use super::{Action, Override, Overrides};
 
@@ -32,13 +32,9 @@ struct Group {
     services: BTreeMap<String, i64>,
 }
 
-fn extensions(cib: &Cib) -> Table {
-    cib.extensions.parse::<Value>().ok().and_then(|value| value.try_into().ok()).unwrap_or_default()
-}
-
 #[must_use]
 pub fn read(cib: &Cib) -> Overrides {
-    let Some(Value::Table(entries)) = extensions(cib).remove(KEY) else { return Overrides::default() };
+    let Some(Value::Table(entries)) = cib.extension(KEY) else { return Overrides::default() };
     let mut overrides = Vec::new();
     for (realserver, groups) in entries {
         let groups =
@@ -60,13 +56,9 @@ pub fn read(cib: &Cib) -> Overrides {
     overrides.into_iter().collect()
 }
 
-/// Replaces the overrides in the cluster's replicated document. Without any, their TOML table is left out, so that lvsd's first releases
-/// can read the document.
+/// Replaces the overrides in the cluster's replicated document.
 pub fn write(cib: &mut Cib, overrides: &Overrides) {
-    let mut extensions = extensions(cib);
-    extensions.remove(KEY);
-    extensions.extend((!overrides.is_empty()).then(|| (KEY.to_owned(), table(overrides))));
-    cib.extensions = if extensions.is_empty() { String::new() } else { Value::Table(extensions).to_string() };
+    cib.set_extension(KEY, (!overrides.is_empty()).then(|| table(overrides)));
 }
 
 /// How many bytes the overrides take in the cluster's replicated document.

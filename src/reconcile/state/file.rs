@@ -7,6 +7,7 @@
 use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -150,9 +151,21 @@ pub(super) fn in_memory(path: &Path) -> Option<PathBuf> {
 
 /// Replaces a file. After a crash of the machine, it has either the old content or the new one.
 pub(crate) fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut file = fs::File::create(fresh(path))?;
-    file.write_all(content)?;
-    file.sync_all()?;
+    write_with_mode(path, content, 0o666)
+}
+
+/// Replaces a file atomically with one that only its owner can read.
+pub(crate) fn write_privately(path: &Path, content: &[u8]) -> io::Result<()> {
+    write_with_mode(path, content, 0o600)
+}
+
+fn write_with_mode(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    let mut file =
+        fs::File::options().write(true).create(true).truncate(true).mode(mode).open(fresh(path))?;
+    // A partial file would keep a disk full.
+    file.write_all(content)
+        .and_then(|()| file.sync_all())
+        .inspect_err(|_| drop(fs::remove_file(fresh(path))))?;
     fs::rename(fresh(path), path)?;
     path.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all())
 }

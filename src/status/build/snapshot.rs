@@ -32,6 +32,8 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) file: &'a ActiveConfig,
     /// When and why the latest version of the configuration file was rejected.
     pub(crate) rejected: Option<&'a (Timestamp, String)>,
+    /// Since when and why a change of the configuration is not complete, and the command that helps.
+    pub(crate) rollout: Option<(Timestamp, &'a str, &'static str)>,
     pub(crate) lookup_problems: Vec<(&'a Source, Timestamp, String)>,
     /// The warnings about health checks through VIPs for which no firewall mark was left.
     pub(crate) path_limits: &'a [Diagnostic],

@@ -127,7 +127,7 @@ fn fault() -> impl Strategy<Value = VipFault> {
 fn status() -> impl Strategy<Value = NodeStatus> {
     (
         any::<bool>(),
-        option::of(select(vec![NotReady::Ipvs, NotReady::Checks, NotReady::Hung])),
+        option::of(select(vec![NotReady::Ipvs, NotReady::Checks, NotReady::Hung, NotReady::Config])),
         any::<u64>(),
         any::<u16>().prop_map(NodeSet::from_bits),
         (any::<u8>(), 0..=2u8).prop_map(|(pings, realservers)| Connectivity { pings, realservers }),

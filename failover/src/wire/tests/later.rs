@@ -45,7 +45,7 @@ fn unknown_reasons_and_faults_have_a_safe_meaning() {
     let known = with(None, VipFault::LinkDown, PlacementReason::Dead(node(1)));
     let other =
         with(Some(NotReady::Other), VipFault::Other, PlacementReason::Fault(node(1), VipFault::Other));
-    for (not_ready, fault, reason) in [(4, 6, 0xe1), (255, 255, 0xf1)] {
+    for (not_ready, fault, reason) in [(5, 6, 0xe1), (255, 255, 0xf1)] {
         let mut body = body::write_heartbeat(&known);
         (body[18], body[36], body[59]) = (not_ready, fault, reason);
         assert_eq!(decode(&signed(1, &body)), Ok((header(), Body::Message(other.clone().into()))));

@@ -168,6 +168,9 @@ impl List<'_> {
             let what = "the changed file was refused; the previous configuration is still active".to_owned();
             self.add(Health::Degraded, Object::File, what, "lvsd check", *since);
         }
+        if let Some((since, what, command)) = snapshot.rollout {
+            self.add(Health::Degraded, Object::File, what.to_owned(), command, since);
+        }
         for (source, since, what) in &snapshot.lookup_problems {
             self.add(
                 Health::Degraded,

@@ -1,0 +1,100 @@
+//! The route of `lvsd allow-apply`.
+
+use anyhow::ensure;
+use axum::extract::{Query, State};
+use axum::routing::post;
+use axum::{Extension, Json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::caller::Caller;
+use super::openapi::ApiRouter;
+use super::{Failure, refused};
+use crate::cluster::peers::Calls;
+use crate::rollout::Rollout;
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct AllowApplyQuery {
+    /// Pin the keys only if they have this fingerprint.
+    pub fingerprint: Option<String>,
+    /// Only return the fingerprint.
+    pub print: bool,
+    /// Remove the pins.
+    pub off: bool,
+}
+
+/// The result of pinning the keys of all nodes.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AllowApplyReply {
+    pub done: bool,
+    /// What the command did, or why it failed.
+    pub message: String,
+    /// The hash of the cluster's name, and of the names, roles and public keys of all nodes.
+    pub fingerprint: Option<String>,
+    /// The configuration file, to whose directory the daemon needs write access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+}
+
+pub(super) fn router() -> ApiRouter<Rollout> {
+    let summary = "Pins the keys of all nodes, so that directors can replace this node's file. Only for root";
+    ApiRouter::new().post::<AllowApplyQuery, AllowApplyReply>("/v1/allow-apply", summary, post(allow))
+}
+
+async fn allow(
+    State(rollout): State<Rollout>,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<AllowApplyQuery>,
+) -> Result<Json<AllowApplyReply>, Failure> {
+    caller.require_root("decide who may replace the configuration")?;
+    if query.off && rollout.is_provisional() {
+        return Err(refused(
+            "a change may still have to be undone; run `lvsd confirm` or `lvsd rollback` first".to_owned(),
+        ));
+    }
+    let (message, fingerprint) =
+        change_pins(rollout.calls(), query).await.map_err(|error| refused(format!("{error:#}")))?;
+    let file = std::path::absolute(rollout.file())
+        .unwrap_or_else(|_| rollout.file().to_owned())
+        .display()
+        .to_string();
+    Ok(Json(AllowApplyReply { done: true, message, fingerprint, file: Some(file) }))
+}
+
+/// Returns the message and the fingerprint.
+async fn change_pins(
+    calls: Option<&Calls>,
+    query: AllowApplyQuery,
+) -> anyhow::Result<(String, Option<String>)> {
+    let AllowApplyQuery { fingerprint: expected, print, off } = query;
+    ensure!(!off || !print && expected.is_none(), "`off` cannot be combined with other parameters");
+    let Some(calls) = calls else {
+        ensure!(expected.is_none(), "this director is not in a cluster; leave the fingerprint out");
+        return Ok(("this director is not in a cluster, so it pins no keys".to_owned(), None));
+    };
+    if off {
+        calls.unpin().await?;
+        return Ok(("apply is turned off on this node".to_owned(), None));
+    }
+    let pins = calls.collect_keys().await.map_err(|error| error.context("nothing was pinned"))?;
+    let fingerprint = pins.fingerprint();
+    ensure!(
+        expected.as_ref().is_none_or(|it| it.eq_ignore_ascii_case(&fingerprint)),
+        "nothing was pinned: the fingerprint does not match the keys that this node sees. If you have copied it \
+         correctly, a key has changed or is forged: run `lvsd allow-apply --off` on the nodes that are already set \
+         up, and compare `lvsd allow-apply --print` on all nodes"
+    );
+    if print {
+        return Ok((fingerprint.clone(), Some(fingerprint)));
+    }
+    calls.pin(pins).await?;
+    let message = if expected.is_some() {
+        "apply is turned on for this node".to_owned()
+    } else {
+        format!(
+            "apply is turned on for this node. Run this on each other node:\n  lvsd allow-apply {fingerprint}"
+        )
+    };
+    Ok((message, Some(fingerprint)))
+}

@@ -1,0 +1,105 @@
+//! The routes that change the configuration of all nodes, and list its versions. They are only for root.
+
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{get, post};
+use axum::{Extension, Json};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::caller::{Caller, user};
+use super::openapi::ApiRouter;
+use super::realserver::parse_duration;
+use super::{Empty, Failure, Reply, refused};
+use crate::config::MAX_BYTES;
+use crate::rollout::{History, Options, Report, Rollout};
+
+const CHANGE: &str = "change the configuration, since a file can run programs as root";
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ApplyQuery {
+    /// Only for a rollback: the number or the checksum of the version to return to. Defaults to the version before the current one.
+    pub version: Option<String>,
+    /// Apply and keep the file even if a service loses its last realserver.
+    pub force: bool,
+    /// Also replace files that were edited by hand on other nodes.
+    pub overwrite: bool,
+    /// Only plan and try the file.
+    pub dry_run: bool,
+    /// Return to the former file unless `/v1/confirm` follows within this time, such as `60s`.
+    pub confirm: Option<String>,
+    /// Refuse the change unless this is the current version.
+    pub base: Option<u64>,
+    pub comment: Option<String>,
+}
+
+impl ApplyQuery {
+    fn options(self, headers: &HeaderMap) -> Result<Options, Failure> {
+        let Self { force, overwrite, dry_run, confirm, base, comment, .. } = self;
+        let confirm = confirm.as_deref().map(parse_duration).transpose().map_err(refused)?;
+        Ok(Options { force, overwrite, dry_run, confirm, base, comment, user: user(headers) })
+    }
+}
+
+pub(super) fn router() -> ApiRouter<Rollout> {
+    ApiRouter::new()
+        .post_text::<ApplyQuery, Report>(
+            "/v1/apply",
+            "Tries a file on all nodes, and switches them to it. The header `From` names the user",
+            "The configuration file.",
+            post(apply).layer(DefaultBodyLimit::max(MAX_BYTES)),
+        )
+        .post::<ApplyQuery, Report>("/v1/rollback", "Applies an earlier version again", post(rollback))
+        .post::<Empty, Reply>("/v1/confirm", "Keeps the change that awaits its confirmation", post(confirm))
+        .get::<(), History>("/v1/history", "Returns the last 100 versions of the configuration", get(history))
+}
+
+async fn apply(
+    State(rollout): State<Rollout>,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<ApplyQuery>,
+    headers: HeaderMap,
+    text: Bytes,
+) -> Result<(StatusCode, Json<Report>), Failure> {
+    caller.require_root(CHANGE)?;
+    if query.version.is_some() {
+        return Err(refused(
+            "`version` is for /v1/rollback; `base` names the version that a file replaces".to_owned(),
+        ));
+    }
+    Ok(response(rollout.apply(&text, query.options(&headers)?).await))
+}
+
+async fn rollback(
+    State(rollout): State<Rollout>,
+    Extension(caller): Extension<Caller>,
+    Query(mut query): Query<ApplyQuery>,
+    headers: HeaderMap,
+) -> Result<(StatusCode, Json<Report>), Failure> {
+    caller.require_root(CHANGE)?;
+    let version = query.version.take();
+    Ok(response(rollout.rollback(version.as_deref(), query.options(&headers)?).await))
+}
+
+const fn response(report: Report) -> (StatusCode, Json<Report>) {
+    (if report.done { StatusCode::OK } else { StatusCode::CONFLICT }, Json(report))
+}
+
+async fn confirm(
+    State(rollout): State<Rollout>,
+    Extension(caller): Extension<Caller>,
+) -> Result<Json<Reply>, Failure> {
+    caller.require_root(CHANGE)?;
+    let message = rollout.confirm().await.map_err(|error| refused(format!("{error:#}")))?;
+    Ok(Json(Reply { done: true, message }))
+}
+
+async fn history(
+    State(rollout): State<Rollout>,
+    Extension(caller): Extension<Caller>,
+) -> Result<Json<History>, Failure> {
+    caller.require_root("read the history, since it quotes the configuration")?;
+    rollout.history().await.map(Json).map_err(|error| refused(format!("{error:#}")))
+}

@@ -1,0 +1,123 @@
+//! `lvsd apply`, `lvsd rollback`, `lvsd confirm` and `lvsd history`.
+
+use std::fmt::Write as _;
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+
+use super::client::{converse, is_interrupted};
+use super::output::{Format, exit_status, print_json};
+use crate::api::{ApplyQuery, Reply};
+use crate::config::{MAX_BYTES, read_limited};
+use crate::rollout::{History, NodePlan, Report, Version};
+use crate::support::format::{instant, printable};
+
+#[derive(Args)]
+pub(super) struct Options {
+    /// Say in the history why the configuration changes.
+    #[arg(short = 'm', long, value_name = "TEXT")]
+    comment: Option<String>,
+    /// Return to the former file unless `lvsd confirm` follows within this time, such as 60s.
+    #[arg(long, value_name = "TIME")]
+    confirm: Option<String>,
+    /// Only try the file on all nodes, and print the plan.
+    #[arg(long)]
+    dry_run: bool,
+    /// Apply and keep the file even if a service loses its last realserver.
+    #[arg(long)]
+    force: bool,
+    /// Also replace files that were edited by hand on other nodes. Their history keeps them.
+    #[arg(long)]
+    overwrite: bool,
+    /// Change nothing unless this is still the current version.
+    #[arg(long, value_name = "VERSION")]
+    base: Option<u64>,
+    #[command(flatten)]
+    format: Format,
+}
+
+pub(super) fn apply(socket: &Path, file: &Path, options: Options) -> anyhow::Result<ExitCode> {
+    let text = read_limited(file, MAX_BYTES).with_context(|| format!("cannot read {}", file.display()))?;
+    change(socket, "/v1/apply", None, text, options)
+}
+
+pub(super) fn rollback(socket: &Path, version: Option<String>, options: Options) -> anyhow::Result<ExitCode> {
+    change(socket, "/v1/rollback", version, Vec::new(), options)
+}
+
+fn change(
+    socket: &Path,
+    route: &str,
+    version: Option<String>,
+    text: Vec<u8>,
+    options: Options,
+) -> anyhow::Result<ExitCode> {
+    let Options { comment, confirm, dry_run, force, overwrite, base, format } = options;
+    let query = ApplyQuery { version, force, overwrite, dry_run, confirm, base, comment };
+    let report: Report = converse(socket, async |daemon| {
+        daemon.post_as_user(route, &query, text).await.map_err(|error| {
+            if is_interrupted(&error) {
+                error.context("the result is unknown; see `lvsd history`")
+            } else {
+                error
+            }
+        })
+    })?;
+    if format.json {
+        print_json(&report)?;
+        return Ok(exit_status(report.done));
+    }
+    let mut out = String::new();
+    report.differences.iter().try_for_each(|it| writeln!(out, "{it}"))?;
+    for (nodes, plan) in report.joint(plan_text) {
+        writeln!(out, "on {nodes}:")?;
+        plan.lines().try_for_each(|line| writeln!(out, "  {line}"))?;
+    }
+    write!(io::stdout(), "{}", printable(&out))?;
+    conclude(report.done, &report.message)
+}
+
+fn plan_text(plan: &NodePlan) -> String {
+    let changes = plan.changes.iter().map(|it| format!("{it}\n"));
+    let notes = plan.notes.iter().map(|it| format!("note: {it}\n"));
+    changes.chain(plan.tried.iter().map(ToString::to_string)).chain(notes).collect()
+}
+
+fn conclude(is_done: bool, message: &str) -> anyhow::Result<ExitCode> {
+    ensure!(is_done, printable(message));
+    writeln!(io::stdout(), "{}", printable(message))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn confirm(socket: &Path, format: Format) -> anyhow::Result<ExitCode> {
+    let reply: Reply = converse(socket, async |daemon| daemon.post("/v1/confirm", &(), Vec::new()).await)?;
+    if format.json {
+        print_json(&reply).map(|()| exit_status(reply.done))
+    } else {
+        conclude(reply.done, &reply.message)
+    }
+}
+
+pub(super) fn history(socket: &Path, format: Format) -> anyhow::Result<ExitCode> {
+    let history: History = converse(socket, async |daemon| daemon.get("/v1/history", &()).await)?;
+    if format.json {
+        return print_json(&history).map(|()| ExitCode::SUCCESS);
+    }
+    let mut out = String::new();
+    for version @ Version { number, origin, at, user, node, comment, differences, .. } in &history.versions {
+        let remark = match number {
+            None => " (only on this node)",
+            _ if *number == history.current => " (current)",
+            Some(_) => "",
+        };
+        let user = user.as_ref().map(|it| format!(" by {it}")).unwrap_or_default();
+        writeln!(out, "version {}{remark}  {}  {origin}{user} on {node}", version.name(), instant(*at))?;
+        comment.iter().flat_map(|it| it.lines()).try_for_each(|line| writeln!(out, "  # {line}"))?;
+        differences.iter().try_for_each(|line| writeln!(out, "  {line}"))?;
+    }
+    write!(io::stdout(), "{}", printable(&out))?;
+    Ok(ExitCode::SUCCESS)
+}

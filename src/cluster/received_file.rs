@@ -1,0 +1,53 @@
+//! The file that a witness has received from the directors.
+//!
+//! A witness runs without privileges, and could become root if it could write a file that root loads. Therefore the received file is in its
+//! state directory. The name has the checksum of the operator's `lvsd.toml`, so that the next change of `lvsd.toml` takes precedence.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use sha2::{Digest as _, Sha256};
+
+use super::settings::ClusterSettings;
+use crate::config::{Config, MAX_BYTES, Role, read_limited};
+use crate::support::format::hex;
+
+const PREFIX: &str = "received-";
+
+/// The path of the file that stands in for the `lvsd.toml` with the content `original`.
+pub(crate) fn path(state_directory: &Path, original: &[u8]) -> PathBuf {
+    state_directory.join(format!("{PREFIX}{:.16}.toml", hex(&Sha256::digest(original))))
+}
+
+/// Returns the received configuration in place of the operator's, if `node` is a witness and has a valid one.
+pub(crate) fn prefer(config: Config, state_directory: &Path, node: &str) -> Config {
+    if config.cluster.as_ref().and_then(|it| it.node(node)).is_none_or(|it| it.role != Role::Witness) {
+        return config;
+    }
+    let path = path(state_directory, config.text.expose());
+    let Ok(text) = read_limited(&path, MAX_BYTES) else {
+        remove(state_directory);
+        return config;
+    };
+    let received = Config::parse_for(&config.purpose, &config.path, &text).ok();
+    received.filter(|it| ClusterSettings::refuse_change(&config, it).is_ok()).unwrap_or_else(|| {
+        tracing::warn!(
+            "{} is not valid here, so this witness uses {}",
+            path.display(),
+            config.path.display()
+        );
+        config
+    })
+}
+
+pub(crate) fn remove(state_directory: &Path) {
+    let files = fs::read_dir(state_directory).into_iter().flatten().flatten();
+    for file in files.filter(|it| it.file_name().to_string_lossy().starts_with(PREFIX)) {
+        drop(fs::remove_file(file.path()));
+    }
+}
+
+/// Whether a director has reduced this configuration for a witness.
+pub(crate) fn is_reduced(config: &Config) -> bool {
+    config.is_witness && config.digest()[..] != Sha256::digest(config.text.expose())[..]
+}

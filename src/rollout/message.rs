@@ -1,0 +1,70 @@
+//! The encrypted calls between nodes. A request and its answer are each one line of JSON, followed by the bytes of a file, if any.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use failover::rollout::{Checksum, Progress, Revision};
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::config::Difference;
+use crate::realservers::checks::trial::Tried;
+
+/// The content of a configuration file.
+pub(super) type Text = Arc<[u8]>;
+
+/// The answer to each request is a `Result` with a message as its error.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Message {
+    /// Plans and tries the attached file, which is to replace the file `base`. The answer is a [`NodePlan`].
+    Try {
+        base: Checksum,
+    },
+    /// Stores the attached file.
+    Store,
+    /// The answer has this file attached, reduced for a witness.
+    Fetch(Checksum),
+    /// Tells the caller's revision. The answer is a [`NodeState`].
+    Exchange(Option<Box<Revision>>),
+    History,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct NodeState {
+    pub(super) progress: Progress,
+    /// The highest number in the node's history.
+    pub(super) highest: u64,
+}
+
+/// What a file would change on one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct NodePlan {
+    pub node: String,
+    /// Why the node refuses the file, or has not switched to it.
+    pub error: Option<String>,
+    /// Whether the node's file was edited by hand.
+    pub edited: bool,
+    /// The served services that would have no realserver.
+    pub emptied: Vec<String>,
+    /// The first changes of the kernel, and a summary of all changes.
+    pub changes: Vec<String>,
+    pub tried: Vec<Tried>,
+    /// Warnings about the file, and effects on the host and on other services.
+    pub notes: Vec<String>,
+    #[serde(skip)]
+    pub(super) differences: Vec<Difference>,
+}
+
+pub(super) fn encode(head: &impl Serialize, text: &[u8]) -> Vec<u8> {
+    [&serde_json::to_vec(head).unwrap_or_default(), &b"\n"[..], text].concat()
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<(T, Text)> {
+    let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
+    let head = parts.next().and_then(|head| serde_json::from_slice(head).ok());
+    let head = head.context("the nodes do not understand each other; install the same release on all")?;
+    Ok((head, parts.next().unwrap_or_default().into()))
+}

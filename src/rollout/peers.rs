@@ -1,0 +1,99 @@
+//! The other nodes of the cluster, and calls to them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use failover::Role;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+use super::message::{Message, Text, decode, encode};
+use crate::cluster::peers::{Calls, Trust};
+use crate::cluster::{Handle, Proposer, Report};
+use crate::support::format::printable;
+
+/// Access to the cluster.
+pub struct Peers {
+    pub(super) calls: Calls,
+    pub(super) proposer: Proposer,
+    pub(super) report: watch::Receiver<Arc<Report>>,
+    pub(super) is_witness: bool,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Peer {
+    pub(super) name: String,
+    pub(super) is_director: bool,
+    pub(super) is_heard: bool,
+}
+
+impl Peers {
+    #[must_use]
+    pub fn of(handle: &Handle) -> Self {
+        Self {
+            calls: handle.sync.calls.clone(),
+            proposer: handle.proposer(),
+            report: handle.report.clone(),
+            is_witness: handle.witness,
+        }
+    }
+
+    /// The keys of the nodes, if `lvsd allow-apply` has run here.
+    pub(super) fn trust(&self) -> Option<Arc<Trust>> {
+        self.calls.trust().borrow().clone()
+    }
+
+    /// All nodes except `me`.
+    pub(super) fn others(&self, me: &str) -> Vec<Peer> {
+        let (report, trust) = (Arc::clone(&self.report.borrow()), self.trust());
+        let others = report.view.nodes.iter().filter(|node| node.name != me);
+        let is_trusted = |name| trust.as_ref().is_some_and(|trust| trust.is_director(name));
+        others
+            .map(|it| Peer {
+                name: it.name.clone(),
+                is_director: it.role == Role::Director && is_trusted(&it.name),
+                is_heard: it.state.is_heard(),
+            })
+            .collect()
+    }
+
+    /// The number of directors in the file, including this node.
+    pub(super) fn directors(&self) -> usize {
+        self.report.borrow().view.nodes.iter().filter(|node| node.role == Role::Director).count()
+    }
+
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        peer: &Peer,
+        message: &Message,
+        text: &[u8],
+    ) -> anyhow::Result<(T, Text)> {
+        let patience = Duration::from_secs(match message {
+            Message::Exchange(_) => 2,
+            // Reading the file can take 30 s, and the trial 60 s plus the longest timeout of a check.
+            Message::Try { .. } => 180,
+            Message::Store | Message::Fetch(_) | Message::History => 25,
+        });
+        let answer = self.calls.call_encrypted(&peer.name, &encode(message, text), patience).await;
+        let (answer, text): (Result<T, String>, _) = decode(&answer.map_err(|error| anyhow!("{error}"))?)?;
+        Ok((answer.map_err(|error| anyhow!(printable(&error)))?, text))
+    }
+
+    /// Waits for another document, for a change of the quorum or of the nodes that are heard, or for `lvsd allow-apply`.
+    pub(super) fn change(&self) -> impl Future<Output = ()> + use<> {
+        let (mut report, mut trust) = (self.report.clone(), self.calls.trust());
+        let essence = |Report { view, .. }: &Report| {
+            let heard: Vec<_> = view.nodes.iter().map(|node| node.state.is_heard()).collect();
+            (view.latest_document().digest(), view.quorate, heard)
+        };
+        let (known, is_on) = (essence(&report.borrow()), trust.borrow_and_update().is_some());
+        async move {
+            tokio::select! {
+                true = async { report.wait_for(|it| essence(it) != known).await.is_ok() }, if is_on => {}
+                Ok(()) = trust.changed() => {}
+                else => std::future::pending().await,
+            }
+        }
+    }
+}

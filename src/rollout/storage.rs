@@ -1,0 +1,180 @@
+//! The folder `versions` of the state directory. Only the daemon's user can read it.
+//!
+//! | file | content |
+//! |---|---|
+//! | `CHECKSUM.toml` | one version |
+//! | `history.json` | the [`History`] |
+//! | `follower.json` | the [`Saved`] follower |
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use failover::rollout::{Checksum, Follower};
+use jiff::Timestamp;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::config_file::ConfigFile;
+use super::history::{History, Version};
+use crate::cluster::received_file;
+use crate::config::{self, MAX_BYTES, read_limited};
+use crate::reconcile::state::write_privately;
+use crate::support::background::Pending;
+
+/// How long an operation waits for its turn, and then for the disk.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How many files stay that the history does not name. The revisions of the newest ones may be on their way.
+const MAX_UNLISTED: usize = 8;
+const HISTORY: &str = "history.json";
+const FOLLOWER: &str = "follower.json";
+
+pub(super) fn checksum(text: &[u8]) -> Checksum {
+    Checksum(config::checksum(text))
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Saved {
+    pub(super) follower: Follower,
+    /// Whether the follower's revision is that of a cluster.
+    pub(super) is_shared: bool,
+    /// The follower's deadline by the wall clock, which outlasts a reboot.
+    pub(super) deadline: Option<Timestamp>,
+}
+
+/// Runs one operation on files at a time. A disk that hangs therefore blocks only one thread.
+pub(super) struct Disk(Arc<Mutex<Storage>>);
+
+impl Disk {
+    pub(super) fn new(state_directory: &Path, file: PathBuf, is_witness: bool) -> Self {
+        let (directory, state_directory) = (state_directory.join("versions"), state_directory.to_owned());
+        Self(Arc::new(Mutex::new(Storage { directory, state_directory, file, is_witness })))
+    }
+
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Storage) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        const HUNG: &str = "the disk does not answer";
+        let storage = timeout(TIMEOUT, Arc::clone(&self.0).lock_owned()).await.ok().context(HUNG)?;
+        Pending::start("versions", TIMEOUT, move || work(&storage)).result().await.context(HUNG)?
+    }
+}
+
+pub(super) struct Storage {
+    directory: PathBuf,
+    state_directory: PathBuf,
+    /// The path of `lvsd.toml`.
+    file: PathBuf,
+    is_witness: bool,
+}
+
+impl Storage {
+    /// The file that the daemon would load at its next start.
+    pub(super) fn config_file(&self) -> anyhow::Result<ConfigFile> {
+        let file = ConfigFile::at(&self.file);
+        if self.is_witness { file.for_witness(&self.state_directory) } else { Ok(file) }
+    }
+
+    /// Lets a witness load the operator's file again.
+    pub(super) fn remove_received_file(&self) {
+        received_file::remove(&self.state_directory);
+    }
+
+    /// The text of a version, unless its file is missing or damaged.
+    pub(super) fn text(&self, file: Checksum) -> Option<Vec<u8>> {
+        read_limited(&self.directory.join(file_name(file)), MAX_BYTES)
+            .ok()
+            .filter(|text| checksum(text) == file)
+    }
+
+    pub(super) fn store(&self, text: &[u8]) -> anyhow::Result<()> {
+        let file = checksum(text);
+        // A former witness has reduced files with the checksums of the full ones.
+        if self.text(file).is_some_and(|stored| stored == text) {
+            return Ok(());
+        }
+        self.prune()?;
+        self.write(&file_name(file), text)
+    }
+
+    pub(super) fn history(&self) -> anyhow::Result<History> {
+        self.read(HISTORY)
+    }
+
+    /// Adds a version to the history, with its differences from the file `former`, or else from the newest entry.
+    pub(super) fn record(
+        &self,
+        mut version: Version,
+        text: &[u8],
+        former: Option<Checksum>,
+    ) -> anyhow::Result<()> {
+        self.store(text)?;
+        let mut history = self.history()?;
+        if history.has(&version) {
+            return Ok(());
+        }
+        let former = former.or_else(|| history.versions.first().map(|it| it.checksum));
+        if let Some(old) = former.and_then(|it| self.text(it)) {
+            version.compare(&old, text);
+        }
+        history.add(version);
+        self.write(HISTORY, &serde_json::to_vec(&history)?)
+    }
+
+    pub(super) fn saved(&self) -> anyhow::Result<Saved> {
+        self.read(FOLLOWER)
+    }
+
+    pub(super) fn save(&self, saved: &Saved) -> anyhow::Result<()> {
+        self.write(FOLLOWER, &serde_json::to_vec(saved)?)
+    }
+
+    /// Deletes the oldest files that neither the history nor the revision names.
+    fn prune(&self) -> anyhow::Result<()> {
+        let mut listed: BTreeSet<_> =
+            self.history()?.versions.iter().map(|it| file_name(it.checksum)).collect();
+        if let Some(revision) = self.saved()?.follower.revision() {
+            listed.extend(revision.former.into_iter().chain([revision.file]).map(file_name));
+        }
+        let files = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let files =
+            files.filter(|it| !listed.contains(&*it.file_name().to_string_lossy())).map(|it| it.path());
+        let mut unlisted: Vec<_> = files.filter(|it| it.extension().is_some_and(|it| it == "toml")).collect();
+        unlisted.sort_by_cached_key(|it| it.metadata().and_then(|it| it.modified()).ok());
+        unlisted.into_iter().rev().skip(MAX_UNLISTED).for_each(|it| drop(fs::remove_file(it)));
+        Ok(())
+    }
+
+    /// Reads a JSON file. A damaged file is renamed, and counts as missing.
+    fn read<T: DeserializeOwned + Default>(&self, name: &str) -> anyhow::Result<T> {
+        let path = self.directory.join(name);
+        let bytes = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(T::default()),
+            bytes => bytes.with_context(|| format!("cannot read {}", path.display()))?,
+        };
+        Ok(serde_json::from_slice(&bytes).unwrap_or_else(|_| {
+            tracing::warn!("{} is damaged; lvsd continues without that file", path.display());
+            drop(fs::rename(&path, path.with_extension("damaged")));
+            T::default()
+        }))
+    }
+
+    fn write(&self, name: &str, content: &[u8]) -> anyhow::Result<()> {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
+        let written = created.and_then(|()| write_privately(&self.directory.join(name), content));
+        written.with_context(|| format!("cannot write to {}", self.directory.display()))
+    }
+}
+
+fn file_name(file: Checksum) -> String {
+    format!("{file}.toml")
+}
