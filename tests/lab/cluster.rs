@@ -2,6 +2,7 @@
 
 mod addresses;
 mod agent;
+mod apply;
 mod attacks;
 mod cib_conflicts;
 mod cib_editing;

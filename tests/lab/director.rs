@@ -1,5 +1,6 @@
 //! The daemon as a whole: start, reload, restart, and a host whose services fail.
 
+pub(crate) mod apply;
 pub(crate) mod daemon;
 pub(crate) mod idle;
 pub(crate) mod no_ipvs;

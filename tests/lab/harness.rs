@@ -1,5 +1,6 @@
 //! What the packet tests are made of: networks of namespaces, directors, servers, clients and faults.
 
+mod apply;
 pub(crate) mod arp_watcher;
 pub(crate) mod background;
 pub(crate) mod client;
