@@ -9,6 +9,7 @@ mod config;
 mod forwarders;
 mod model;
 mod network;
+mod operator;
 mod oracle;
 #[path = "../simulation/src/random.rs"]
 #[expect(dead_code, reason = "the simulation uses the other functions")]
@@ -82,6 +83,7 @@ fn run_seed(seed: u64) {
     println!("seed {seed}\n{}", config::file(&model));
     println!("repeat it with: {prefix}LVSD_CAMPAIGN_SEED={seed} ./scripts/test campaign::chosen_seed");
 
+    let uses_apply = release.is_none() && seed & 1 == 0;
     let mut run = Run::start(model, release.map_or_else(|| LVSD.into(), |commit| release_program(&commit)));
     let (mut report, mut numbers, mut violations) = (String::new(), Vec::new(), 0);
     // Idle clients send their last request before the loss of the majority, which may end all connections.
@@ -93,7 +95,10 @@ fn run_seed(seed: u64) {
             continue;
         }
         println!("==== step {number}: {step}");
-        let found = run.step(&step, number == last);
+        let found = run.step(number, &step, number == last);
+        if number == 0 && uses_apply && found.is_empty() {
+            run.allow_apply(seed);
+        }
         writeln!(report, "{number:3}. {step} [{}]", run.placement()).unwrap();
         for violation in &found {
             writeln!(report, "       VIOLATION of {violation}").unwrap();

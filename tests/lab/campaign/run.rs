@@ -12,6 +12,7 @@ use super::clients::{self, Clients, Traffic};
 use super::config::WEBHOOK_PORT;
 use super::forwarders::ForwarderWatcher;
 use super::model::Model;
+use super::operator::Operator;
 use super::oracle::connections::Tracked;
 use super::oracle::reports::{self, Alerts};
 use super::oracle::{History, Phase, Rule, Violation, placement, requests};
@@ -43,6 +44,7 @@ pub(super) struct Run {
     alerts: Alerts,
     /// The violations of the previous step. Those that continue are neither waited for nor reported again.
     known: BTreeSet<String>,
+    operator: Option<Operator>,
     testbed: Testbed,
 }
 
@@ -66,9 +68,14 @@ impl Run {
             webhook: Webhook::start(&cluster.client, WEBHOOK_PORT, None),
             alerts: Alerts::default(),
             known: BTreeSet::new(),
+            operator: None,
             testbed,
             model,
         }
+    }
+
+    pub(super) fn allow_apply(&mut self, seed: u64) {
+        self.operator = Some(Operator::start(seed, &self.testbed.cluster));
     }
 
     pub(super) fn allows(&self, step: &Step) -> bool {
@@ -81,10 +88,10 @@ impl Run {
         self.forwarders.current().iter().map(|it| names(&it.last)).collect::<Vec<_>>().join(", ")
     }
 
-    pub(super) fn step(&mut self, step: &Step, is_last: bool) -> Vec<Violation> {
+    pub(super) fn step(&mut self, number: usize, step: &Step, is_last: bool) -> Vec<Violation> {
         let traffic = Traffic::start(self.clients.clone());
         let mut violations = Vec::new();
-        let mut history = self.apply(step, &mut violations);
+        let mut history = self.apply(number, step, &mut violations);
         sleep(history.shortest_wait());
         while !self.observe(&mut history, is_last, &mut violations) {
             sleep(PAUSE.max(history.now().applied.elapsed() / 6));
@@ -106,7 +113,7 @@ impl Run {
         distinct.into_values().filter(|it| !known.contains(&it.what)).collect()
     }
 
-    fn apply(&mut self, step: &Step, violations: &mut Vec<Violation>) -> History {
+    fn apply(&mut self, number: usize, step: &Step, violations: &mut Vec<Violation>) -> History {
         let mut history = History { before: self.model.clone(), phases: Vec::new() };
         let phase = |action, began, model: &Model| Phase {
             action,
@@ -122,7 +129,11 @@ impl Run {
             println!("{:.3} {action}", jiff::Timestamp::now());
             let began = Instant::now();
             self.model.apply(action);
-            if let Err(answer) = self.testbed.apply(&self.model, action) {
+            let is_settled = history.phases.is_empty() && self.model.faults.is_empty();
+            let operator = self.operator.as_mut().filter(|_| is_settled);
+            let result =
+                operator.and_then(|it| it.carry_out(number, &self.testbed.cluster, &self.model, action));
+            if let Err(answer) = result.unwrap_or_else(|| self.testbed.apply(&self.model, action)) {
                 violations.push(Rule::Commands.violated(format!("lvsd has answered {answer}")));
             }
             self.forwarders.update(&self.model, &self.testbed.cluster);
