@@ -24,7 +24,7 @@ use crate::kernel::Routes;
 /// How long another director must be able to serve more of a VIP's services before this one withdraws its route, since directors notice
 /// failures at different times. After a start, a director waits as long for the reports of the others, unless it can serve everything.
 const DAMPEN: Duration = Duration::from_secs(5);
-/// The longest time for which routes wait for new checks after this director hung.
+/// The longest time for which routes wait for new checks after this director hung or was cut off.
 const MAX_OUTDATED: Duration = Duration::from_secs(60);
 
 /// The routed VIPs of the configuration.
@@ -42,6 +42,10 @@ pub struct RoutedVip {
     dampened_until: Option<Instant>,
     /// After the kernel has withdrawn the route, the time by which the checks have caught up.
     outdated_until: Option<Instant>,
+    /// When this director was last cut off, until its checks have caught up.
+    cut_off_at: Option<Instant>,
+    /// How long the checks of the VIP's realservers take to catch up.
+    catch_up: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
@@ -65,6 +69,8 @@ pub struct RouteInputs {
     /// The highest number of the VIP's services that another advertising director serves. `None` if no other director advertises the VIP.
     pub elsewhere: Option<u8>,
     pub realservers: Realservers,
+    /// Whether the checks of any realserver of the VIP fail here.
+    pub has_failures: bool,
     /// Whether this director gets no heartbeats from a majority of its cluster, and reaches none of the realservers that it checks.
     pub cut_off: bool,
     /// Whether an operator has put this director into standby.
@@ -156,13 +162,31 @@ impl RoutedVips {
                 (false, true) => RouteState::Withdrawn,
                 (false, false) => RouteState::Starting,
             };
-            let (state, since, outdated_until) = former
-                .remove(&vip.name)
-                .map_or((state, now, None), |it| (it.state, it.since, it.outdated_until));
+            let (state, since, outdated_until, cut_off_at) =
+                former.remove(&vip.name).map_or((state, now, None, None), |it| {
+                    (it.state, it.since, it.outdated_until, it.cut_off_at)
+                });
+            let monitors = config
+                .services
+                .iter()
+                .filter(|it| vip.has_service(it))
+                .flat_map(VirtualService::all_monitors);
+            let detection =
+                monitors.map(|it| (it.pace.interval + it.timeout).saturating_mul(it.pace.fall.get()));
+            let catch_up = detection.max().unwrap_or_default().clamp(DAMPEN, MAX_OUTDATED);
             let (addresses, withdraw_delay) = (vip.addresses.clone(), vip.withdraw_delay);
             (
                 vip.name.clone(),
-                RoutedVip { addresses, withdraw_delay, state, since, dampened_until: None, outdated_until },
+                RoutedVip {
+                    addresses,
+                    withdraw_delay,
+                    state,
+                    since,
+                    dampened_until: None,
+                    outdated_until,
+                    cut_off_at,
+                    catch_up,
+                },
             )
         }));
     }
@@ -176,12 +200,9 @@ impl RoutedVips {
             else {
                 continue;
             };
-            let services = config.services.iter().filter(|it| configured.has_service(it));
-            let detection = services
-                .flat_map(VirtualService::all_monitors)
-                .map(|it| (it.pace.interval + it.timeout).saturating_mul(it.pace.fall.get()));
-            let wait = detection.max().unwrap_or_default().clamp(DAMPEN, MAX_OUTDATED);
-            (vip.state, vip.since, vip.outdated_until) = (RouteState::Starting, now, Some(now + wait));
+
+            (vip.state, vip.since, vip.outdated_until) =
+                (RouteState::Starting, now, Some(now + vip.catch_up));
             changes.push(Change {
                 vip: configured.name.clone(),
                 advertised: false,
@@ -200,7 +221,18 @@ impl RoutedVips {
             let is_alone = inputs.elsewhere.is_none_or(|serving| serving == 0);
             let current_from =
                 vip.outdated_until.map(|until| if is_alone { vip.since + DAMPEN } else { until });
-            if let Some(advertised) = vip.update(now, inputs.decision(), current_from) {
+            // The failures of a director that was cut off are outdated. With them, `mh` would send open connections to other realservers.
+            let wait = if is_alone { DAMPEN } else { vip.catch_up };
+            vip.cut_off_at = if inputs.cut_off {
+                Some(now)
+            } else {
+                vip.cut_off_at.filter(|at| inputs.has_failures && now < *at + wait)
+            };
+            let decision = match inputs.decision() {
+                Decision::Advertise | Decision::AdvertiseAnyway if vip.cut_off_at.is_some() => Decision::Keep,
+                decision => decision,
+            };
+            if let Some(advertised) = vip.update(now, decision, current_from) {
                 changes.push(Change { vip: name.clone(), advertised, inputs });
             }
         }

@@ -8,6 +8,7 @@ use healthcheck::Health;
 
 use crate::config::{Config, Name, RoutedVip, VirtualService};
 use crate::director::cluster::ClusterMember;
+use crate::realservers::ServiceState;
 use crate::realservers::health::{HealthTracker, Key};
 use crate::realservers::peers::PeerHealth;
 use crate::reconcile::Reconciler;
@@ -53,6 +54,10 @@ impl Routing<'_> {
             services: number(services.len()),
             elsewhere: others.map(|(_, serving)| *serving).max(),
             realservers,
+            has_failures: services
+                .iter()
+                .filter_map(|it| self.health.service(&it.name))
+                .any(|it| it.state != ServiceState::Up),
             cut_off: routes.is_some_and(|routes| routes.isolated) && self.reaches_no_realserver(vip),
             standby: self.is_standby(),
         }

@@ -141,3 +141,17 @@ fn an_expired_route_waits_for_new_checks_only_while_another_director_serves() {
         assert_eq!(advertised(&vips), 1);
     }
 }
+
+#[test]
+fn a_director_that_was_cut_off_waits_until_its_checks_have_caught_up() {
+    // The carrier is back, so the fallbacks count as serving before any peer is heard.
+    let outdated = RouteInputs { has_failures: true, ..here(2) };
+    for (later, inputs) in [(DAMPEN / 2, here(2)), (DAMPEN, outdated)] {
+        let (mut vips, start) = (RoutedVips::default(), Instant::now());
+        vips.configure(&config(&["web"]), &BTreeSet::new(), false, start);
+        vips.update(start, |_| RouteInputs { cut_off: true, ..outdated });
+        assert_eq!(vips.update(start + DAMPEN / 4, |_| outdated), []);
+        vips.update(start + later, |_| inputs);
+        assert_eq!(advertised(&vips), 1);
+    }
+}

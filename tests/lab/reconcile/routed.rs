@@ -2,6 +2,7 @@
 
 mod cluster;
 mod network;
+mod outdated_checks;
 mod routing_daemon;
 
 use std::io;

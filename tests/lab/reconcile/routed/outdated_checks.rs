@@ -1,0 +1,27 @@
+//! A director returns to its network with the failures that it has seen without a cable.
+
+use crate::harness::three_directors::{BOTH_WAYS, CLUSTER, ThreeDirectors};
+use crate::harness::wait::until;
+
+const ROUTED: &str = "[[vip]]\nname = 'web'\naddresses = ['203.0.113.1']\nrouted = true\n\
+    [[service]]\nname = 'http'\nvip = 'web'\nport = 80\nforward = 'dr'\nfallback = '192.168.71.99'\n\
+    realservers = ['192.168.71.220', '192.168.71.221']\n\
+    monitor = { type = 'tcp', via = 'realserver', interval = '500ms', timeout = '500ms' }\n";
+
+#[test]
+fn the_route_returns_after_the_realservers_even_with_a_fallback() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_with(&format!("{CLUSTER}{ROUTED}"));
+    let kinds = || -> Vec<String> { cluster.directors[1].events().into_iter().map(|it| it.kind).collect() };
+    let count = |kind: &str| kinds().iter().filter(|it| *it == kind).count();
+    until("the VIP is advertised", || count("vip_advertised") == 1);
+    // The carrier returns before the first heartbeat.
+    cluster.drop_heartbeats(1, BOTH_WAYS);
+    cluster.cut_off(1);
+    until("the VIP is withdrawn", || count("vip_withdrawn") == 1);
+    let before = kinds().len();
+    cluster.reconnect(1);
+    until("the VIP is advertised again", || count("vip_advertised") == 2);
+    let earlier = kinds().into_iter().skip(before).take_while(|it| it != "vip_advertised");
+    assert_eq!(earlier.filter(|it| it == "realserver_up").count(), 2, "{:?}", kinds());
+}
