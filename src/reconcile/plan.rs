@@ -84,7 +84,19 @@ impl Plan {
             self.desired.tracks_for_drains && self.state.sysctls.contains_key(&Sysctl::IpvsConntrack);
         let ended = (ends_later || self.changes.contains(&end))
             .then(|| Sysctl::IpvsConntrack.side_effect(&false.into()));
-        set.map(|(sysctl, value)| sysctl.side_effect(value)).chain(ended).flatten().collect()
+        set.map(|(sysctl, value)| sysctl.side_effect(value))
+            .chain(ended)
+            .flatten()
+            .chain(self.scheduler_gaps())
+            .collect()
+    }
+
+    /// `ip_vs_edit_service` leaves a service without a scheduler for an RCU grace period.
+    fn scheduler_gaps(&self) -> impl Iterator<Item = String> {
+        let changed = self.desired.table.iter().filter(|(id, new)| {
+            self.before.table.get(id).is_some_and(|old| old.service.scheduler != new.service.scheduler)
+        });
+        changed.map(|(id, _)| format!("while the kernel changes the scheduler of {id}, it refuses new connections for some milliseconds"))
     }
 
     /// Summarises the planned changes to the kernel, with a count for each kind.

@@ -90,11 +90,19 @@ fn a_typo_is_refused_and_a_change_is_rolled_back_under_load() {
         ALL.map(|it| cluster.directors[it].events().iter().filter(|it| it.kind.starts_with("vip_")).count())
     };
     let before = vip_events();
-    cluster.directors[1]
-        .fail_to_apply(&file("wrr").replace("/health", "/helth"), &["nothing was changed", "404", "--force"]);
+    cluster.directors[1].fail_to_apply(
+        &file("wrr").replace("/health", "/helth"),
+        &["nothing was changed", "404", "--force", "refuses new connections"],
+    );
     assert_all_use(&cluster, "rr");
-    cluster.directors[1].apply(&file("wrr"), "-m weighted");
-    assert_all_use(&cluster, "wrr");
+    // A change of the scheduler would refuse some clients, as the plan above has said.
+    let new = file("rr")
+        .replace("/health", "/healthz")
+        .replace("'192.168.71.221'", "{ address = '192.168.71.221', weight = 7 }");
+    cluster.directors[1].apply(&new, "-m weighted");
+    for (director, node) in cluster.directors.iter().zip(&cluster.nodes) {
+        assert!(director.file() == new && node.run(["ipvsadm", "-Sn"]).contains("-w 7"));
+    }
     let text = cluster.directors[2].expect_exit(0, "history");
     assert!(["weighted", NAMES[1], "root"].iter().all(|it| text.contains(it)), "{text}");
     cluster.run(2, ["rollback"]);
