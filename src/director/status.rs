@@ -28,6 +28,7 @@ pub(super) struct StatusPublisher {
     status: watch::Sender<Arc<Status>>,
     problem_starts: ProblemStarts,
     handshakes: Handshakes,
+    is_outdated: bool,
     /// The findings about past events, each with the time when it leaves the status.
     past_findings: Vec<(Instant, Finding)>,
     /// The kernel state and counters that the latest status was built from.
@@ -41,6 +42,7 @@ impl StatusPublisher {
             status: watch::Sender::new(Arc::new(unknown)),
             problem_starts: ProblemStarts::default(),
             handshakes: Handshakes::default(),
+            is_outdated: false,
             past_findings: Vec::new(),
             shown: Default::default(),
         }
@@ -55,9 +57,9 @@ impl StatusPublisher {
         self.past_findings.push((Instant::now() + FINDING_TIME, finding));
     }
 
-    /// Makes an idle director publish its status again.
+    /// Makes the next request get a new status, even if the last one is recent.
     pub(super) fn invalidate(&mut self) {
-        self.shown = Default::default();
+        self.is_outdated = true;
     }
 
     pub(super) fn latest(&self) -> Arc<Status> {
@@ -68,7 +70,8 @@ impl StatusPublisher {
     /// kernel.
     pub(super) fn is_current(&self, snapshot: u64, file: &ActiveConfig, reconciler: &Reconciler) -> bool {
         let (last, (kernel, counters)) = (self.status.borrow(), &self.shown);
-        last.snapshot == snapshot
+        !self.is_outdated
+            && last.snapshot == snapshot
             && last.config.loaded_at == file.loaded_at
             && kernel.as_ptr() == Arc::as_ptr(reconciler.observed())
             && counters.as_ptr() == Arc::as_ptr(&reconciler.counters())
@@ -97,7 +100,8 @@ impl Director {
     /// Publishes a new status, unless the last status is recent.
     pub(super) async fn publish_status(&mut self) {
         let now = Timestamp::now();
-        if self.status.is_recent(self.cluster.as_ref(), now) {
+        if !std::mem::take(&mut self.status.is_outdated) && self.status.is_recent(self.cluster.as_ref(), now)
+        {
             return;
         }
         // The `kernel` thread can read the table between these two lines, which must not make the counters look newer.

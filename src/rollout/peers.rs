@@ -25,6 +25,7 @@ pub struct Peers {
 pub(super) struct Peer {
     pub(super) name: String,
     pub(super) is_director: bool,
+    /// A node that is stopping does not count as heard.
     pub(super) is_heard: bool,
 }
 
@@ -53,7 +54,7 @@ impl Peers {
             .map(|it| Peer {
                 name: it.name.clone(),
                 is_director: it.role == Role::Director && is_trusted(&it.name),
-                is_heard: it.state.is_heard(),
+                is_heard: it.state.is_heard() && !it.status.leaving,
             })
             .collect()
     }
@@ -84,7 +85,8 @@ impl Peers {
     pub(super) fn change(&self) -> impl Future<Output = ()> + use<> {
         let (mut report, mut trust) = (self.report.clone(), self.calls.trust());
         let essence = |Report { view, .. }: &Report| {
-            let heard: Vec<_> = view.nodes.iter().map(|node| node.state.is_heard()).collect();
+            let heard: Vec<_> =
+                view.nodes.iter().map(|node| (node.state.is_heard(), node.status.leaving)).collect();
             (view.latest_document().digest(), view.quorate, heard)
         };
         let (known, is_on) = (essence(&report.borrow()), trust.borrow_and_update().is_some());

@@ -166,7 +166,7 @@ fn an_earlier_release_ignores_neither_wait_nor_keep() {
     cluster.launch();
     cluster.until_settled();
     let changed = config(CLUSTER, VIPS).replace("\"rr\"", "\"wrr\"");
-    cluster.directors[0].fail_to_apply(&changed, &["earlier release", NAMES[1]]);
+    cluster.directors[0].fail_to_apply(&changed, &["earlier release", "nothing was changed"]);
     cluster.directors[2].expect_exit(0, "realserver drain 192.168.71.220 --keep 5 --wait --timeout 30s");
     cluster.run(0, ["vip", "move", "web", NAMES[1]]);
     until("the owner is asked in vain", || {
