@@ -20,6 +20,8 @@ const CHANGE: &str = "change the configuration, since a file can run programs as
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ApplyQuery {
+    /// The name of the file in error messages.
+    pub file: Option<String>,
     /// Only for a rollback: the number or the checksum of the version to return to. Defaults to the version before the current one.
     pub version: Option<String>,
     /// Apply and keep the file even if a service loses its last realserver.
@@ -37,9 +39,9 @@ pub struct ApplyQuery {
 
 impl ApplyQuery {
     fn options(self, headers: &HeaderMap) -> Result<Options, Failure> {
-        let Self { force, overwrite, dry_run, confirm, base, comment, .. } = self;
+        let Self { file, force, overwrite, dry_run, confirm, base, comment, .. } = self;
         let confirm = confirm.as_deref().map(parse_duration).transpose().map_err(refused)?;
-        Ok(Options { force, overwrite, dry_run, confirm, base, comment, user: user(headers) })
+        Ok(Options { file, force, overwrite, dry_run, confirm, base, comment, user: user(headers) })
     }
 }
 

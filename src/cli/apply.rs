@@ -41,22 +41,23 @@ pub(super) struct Options {
 
 pub(super) fn apply(socket: &Path, file: &Path, options: Options) -> anyhow::Result<ExitCode> {
     let text = read_limited(file, MAX_BYTES).with_context(|| format!("cannot read {}", file.display()))?;
-    change(socket, "/v1/apply", None, text, options)
+    let subject = ApplyQuery { file: Some(file.display().to_string()), ..ApplyQuery::default() };
+    change(socket, "/v1/apply", subject, text, options)
 }
 
 pub(super) fn rollback(socket: &Path, version: Option<String>, options: Options) -> anyhow::Result<ExitCode> {
-    change(socket, "/v1/rollback", version, Vec::new(), options)
+    change(socket, "/v1/rollback", ApplyQuery { version, ..ApplyQuery::default() }, Vec::new(), options)
 }
 
 fn change(
     socket: &Path,
     route: &str,
-    version: Option<String>,
+    subject: ApplyQuery,
     text: Vec<u8>,
     options: Options,
 ) -> anyhow::Result<ExitCode> {
     let Options { comment, confirm, dry_run, force, overwrite, base, format } = options;
-    let query = ApplyQuery { version, force, overwrite, dry_run, confirm, base, comment };
+    let query = ApplyQuery { force, overwrite, dry_run, confirm, base, comment, ..subject };
     let report: Report = converse(socket, async |daemon| {
         daemon.post_as_user(route, &query, text).await.map_err(|error| {
             if is_interrupted(&error) {

@@ -1,6 +1,6 @@
 //! Reads configurations and waits for the state file to be saved, without blocking the director. One load runs at a time.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -268,6 +268,8 @@ impl ConfigLoader {
                 complete(config.map_err(RequestError::File)?, known, &active, &node, is_discovery)?;
             if is_trial {
                 loaded.trial = Some(Trial::new(&loaded.config, &active));
+                let known: BTreeSet<_> = active.warnings().into_iter().collect();
+                loaded.warnings.retain(|it| !known.contains(it));
                 loaded.warnings.extend(loaded.config.permission_warning());
             }
             Ok(Box::new(loaded))

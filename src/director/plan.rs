@@ -57,6 +57,7 @@ pub struct Preview {
     pub tried: Option<Vec<Tried>>,
     /// The served services that would have no realserver, according to the tried checks.
     pub emptied: Vec<String>,
+    /// After a trial: the warnings that the active file does not have.
     pub warnings: Vec<String>,
     /// Whether the file names another file with the keys of the cluster.
     pub changes_keys: bool,

@@ -26,6 +26,8 @@ const MAX_LISTED: usize = 5;
 
 /// The options of `lvsd apply` and `lvsd rollback`.
 pub struct Options {
+    /// The name of the file in error messages.
+    pub file: Option<String>,
     pub force: bool,
     pub overwrite: bool,
     pub dry_run: bool,
@@ -178,11 +180,11 @@ impl Change<'_> {
     }
 
     async fn try_everywhere(&mut self, for_witness: &[u8]) -> anyhow::Result<()> {
-        let own = try_file(self.node, Arc::clone(&self.text), self.former);
+        let file = self.options.file.as_deref().unwrap_or("the new file");
+        let own = try_file(self.node, Arc::clone(&self.text), self.former, file);
+        let message = Message::Try { base: self.former, name: file.to_owned() };
         let mut refusals = Vec::new();
-        for (name, answer) in
-            self.on_all(Message::Try { base: self.former }, [&self.text, for_witness], own).await
-        {
+        for (name, answer) in self.on_all(message, [&self.text, for_witness], own).await {
             let is_own = name == self.node.name;
             let mut plan = match answer {
                 Ok(plan) => plan,

@@ -13,7 +13,7 @@ use super::node::Node;
 use super::storage::{Storage, checksum};
 use crate::cluster::peers::Call;
 use crate::config::reduce_for_witness;
-use crate::director::{Preview, Request};
+use crate::director::{Preview, Request, RequestError};
 
 /// How many calls are answered at the same time. Each can hold a file in memory.
 const MAX_RUNNING: usize = 16;
@@ -54,7 +54,7 @@ async fn answer(node: &Node, caller: &str, request: &[u8]) -> anyhow::Result<Vec
             success((), &if is_director { text } else { reduced(text).await? })
         }
         _ if !is_director => bail!("it accepts files only from directors, and {caller} is none"),
-        Message::Try { base } => success(try_file(node, text, base).await?, &[]),
+        Message::Try { base, name } => success(try_file(node, text, base, &name).await?, &[]),
         Message::Store => {
             store(node, text).await?;
             success((), &[])
@@ -70,11 +70,21 @@ pub(super) async fn reduced(text: Text) -> anyhow::Result<Text> {
 }
 
 /// Checks a file on this machine, runs its new checks once, and tests that it can be written.
-pub(super) async fn try_file(node: &Node, text: Text, base: Checksum) -> anyhow::Result<NodePlan> {
+pub(super) async fn try_file(
+    node: &Node,
+    text: Text,
+    base: Checksum,
+    name: &str,
+) -> anyhow::Result<NodePlan> {
     let plan =
         |reply| Request::Plan { path: node.file.clone(), text: text.to_vec(), try_checks: true, reply };
     let Preview { differences, mut changes, summary, notes, tried, emptied, warnings, changes_keys } =
-        node.ask(plan).await?.map_err(|error| anyhow!(error.for_caller()))?;
+        node.ask(plan).await?.map_err(|error| match error {
+            RequestError::File(report) => {
+                anyhow!(RequestError::File(report.in_file(name.into())).for_caller())
+            }
+            error => anyhow!(error.for_caller()),
+        })?;
     ensure!(
         !changes_keys,
         "`lvsd apply` cannot change [cluster] keys; edit the file and run `lvsd reload` on each node"

@@ -18,9 +18,10 @@ pub(super) type Text = Arc<[u8]>;
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Message {
-    /// Plans and tries the attached file, which is to replace the file `base`. The answer is a [`NodePlan`].
+    /// Plans and tries the attached file, which is to replace the file `base`. Errors call it `name`. The answer is a [`NodePlan`].
     Try {
         base: Checksum,
+        name: String,
     },
     /// Stores the attached file.
     Store,
@@ -52,7 +53,7 @@ pub struct NodePlan {
     /// The first changes of the kernel, and a summary of all changes.
     pub changes: Vec<String>,
     pub tried: Vec<Tried>,
-    /// Warnings about the file, and effects on the host and on other services.
+    /// New warnings about the file, and effects on the host and on other services.
     pub notes: Vec<String>,
     #[serde(skip)]
     pub(super) differences: Vec<Difference>,

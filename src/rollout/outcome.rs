@@ -127,6 +127,9 @@ pub(super) async fn wait(node: &Node, proposed: &Revision, mut report: Report) -
             return report;
         }
         if is_settled || is_late {
+            if let Some(peers) = &node.peers {
+                peers.await_heartbeats().await;
+            }
             describe(node, [proposed, &current], stages, &mut report);
             return report;
         }

@@ -1,10 +1,12 @@
 //! The other nodes of the cluster, and calls to them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use failover::Role;
+use failover::placement::file_digest;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
@@ -12,6 +14,9 @@ use super::message::{Message, Text, decode, encode};
 use crate::cluster::peers::{Calls, Trust};
 use crate::cluster::{Handle, Proposer, Report};
 use crate::support::format::printable;
+
+/// How long a command waits for heartbeats that show its effect.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Access to the cluster.
 pub struct Peers {
@@ -79,6 +84,18 @@ impl Peers {
         let answer = self.calls.call_encrypted(&peer.name, &encode(message, text), patience).await;
         let (answer, text): (Result<T, String>, _) = decode(&answer.map_err(|error| anyhow!("{error}"))?)?;
         Ok((answer.map_err(|error| anyhow!(printable(&error)))?, text))
+    }
+
+    /// Waits until the heartbeats of all nodes show the same file and document, so that the next status reports no difference.
+    pub(super) async fn await_heartbeats(&self) {
+        let mut report = self.report.clone();
+        let agreement = report.wait_for(|report| {
+            let heard = report.view.nodes.iter().filter(|it| it.state.is_heard());
+            let states =
+                heard.map(|it| (it.config_digest().map(file_digest), it.document.map(|it| it.digest)));
+            states.collect::<BTreeSet<_>>().len() == 1
+        });
+        drop(tokio::time::timeout(HEARTBEAT_TIMEOUT, agreement).await);
     }
 
     /// Waits for another document, for a change of the quorum or of the nodes that are heard, or for `lvsd allow-apply`.

@@ -155,6 +155,12 @@ impl Report {
     /// How many problems a report shows. Further problems are only counted.
     pub(crate) const SHOWN: usize = 100;
 
+    /// Names another file as the place of the problems, for a text that was read as if it were the daemon's file.
+    #[must_use]
+    pub fn in_file(self, path: PathBuf) -> Self {
+        Self { path, ..self }
+    }
+
     /// Returns the number of problems; at least one.
     #[must_use]
     pub fn count(&self) -> usize {

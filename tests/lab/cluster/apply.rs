@@ -106,6 +106,7 @@ fn a_typo_is_refused_and_a_change_is_rolled_back_under_load() {
     let text = cluster.directors[2].expect_exit(0, "history");
     assert!(["weighted", NAMES[1], "root"].iter().all(|it| text.contains(it)), "{text}");
     cluster.run(2, ["rollback"]);
+    cluster.run(2, ["status"]);
     assert_all_use(&cluster, "rr");
     let outcome = load.stop();
     guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
@@ -131,6 +132,7 @@ fn a_refusal_of_one_node_changes_no_node() {
         fs::write(&path, "http://192.168.71.99:9001/\n").unwrap();
         fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
     }
+    refuse(&new.replace("port = 80\n", "prot = 80\n"), "new.toml:");
     refuse(&format!("{new}{SEPARATE_FILE}"), NAMES[2]);
     refuse(&new.replace("192.168.68.203", "192.168.68.204"), "nodes");
     for node in &cluster.nodes {
@@ -190,9 +192,10 @@ fn nodes_agree_after_simultaneous_changes_an_absence_and_reloads() {
     for hook in BOTH_WAYS {
         drop_packets(&cluster.nodes[2], hook, "tcp dport 694");
     }
-    cluster.directors[2].launch(&["--node", NAMES[2]]);
+    cluster.start_again(2);
     until("the director is not ready with its old file", || {
-        cluster.status(0).vips[0].obstacles.get(NAMES[2]).is_some_and(|it| it.contains("file"))
+        cluster.status(0).vips[0].obstacles.contains_key(NAMES[2])
+            && cluster.status(2).problems.iter().any(|it| it.what.contains("is not complete on this node"))
     });
     accept_all(&cluster.nodes[2]);
     until_used(&cluster, &ALL, "wlc");
