@@ -171,8 +171,9 @@ impl RoutedVips {
                 .iter()
                 .filter(|it| vip.has_service(it))
                 .flat_map(VirtualService::all_monitors);
-            let detection =
-                monitors.map(|it| (it.pace.interval + it.timeout).saturating_mul(it.pace.fall.get()));
+            let detection = monitors.map(|it| {
+                (it.pace.interval + it.timeout).saturating_mul(it.pace.fall.max(it.pace.rise).get())
+            });
             let catch_up = detection.max().unwrap_or_default().clamp(DAMPEN, MAX_OUTDATED);
             let (addresses, withdraw_delay) = (vip.addresses.clone(), vip.withdraw_delay);
             (
