@@ -26,7 +26,6 @@ pub(crate) fn prefer(config: Config, state_directory: &Path, node: &str) -> Conf
     }
     let path = path(state_directory, config.text.expose());
     let Ok(text) = read_limited(&path, MAX_BYTES) else {
-        remove(state_directory);
         return config;
     };
     let received = Config::parse_for(&config.purpose, &config.path, &text).ok();
@@ -40,8 +39,11 @@ pub(crate) fn prefer(config: Config, state_directory: &Path, node: &str) -> Conf
     })
 }
 
-pub(crate) fn remove(state_directory: &Path) {
-    let files = fs::read_dir(state_directory).into_iter().flatten().flatten();
+/// Removes all received files, except the file that stands in for `original`.
+pub(crate) fn remove(state_directory: &Path, original: Option<&[u8]>) {
+    let current = original.map(|it| path(state_directory, it));
+    let files =
+        fs::read_dir(state_directory).into_iter().flatten().flatten().filter(|it| Some(it.path()) != current);
     for file in files.filter(|it| it.file_name().to_string_lossy().starts_with(PREFIX)) {
         drop(fs::remove_file(file.path()));
     }

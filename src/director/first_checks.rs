@@ -79,8 +79,11 @@ impl Director {
         let Some(member) = &self.cluster else { return false };
         let view = &member.handle.report.borrow().view;
         view.vips.iter().filter(|vip| vip.reserved_for.is_none()).any(|vip| {
-            vip.lease == LeaseState::Requested
-                || vip.owner.and_then(|it| view.node(it)).is_some_and(|it| !it.state.is_heard())
+            vip.owner == member.me && !matches!(vip.lease, LeaseState::Held { .. })
+                || vip
+                    .owner
+                    .and_then(|it| view.node(it))
+                    .is_some_and(|it| !it.state.is_heard() || it.status.leaving)
         })
     }
 

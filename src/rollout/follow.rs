@@ -113,9 +113,6 @@ impl Task {
         let is_new = std::mem::replace(&mut self.node.state().active, file) != file;
         self.keep(file, &text);
         if let Some(author) = author.filter(|_| is_new) {
-            if author.origin == Origin::Reload {
-                self.node.state().follower.on_reload();
-            }
             self.unrecorded.drain(..self.unrecorded.len().saturating_sub(MAX_UNRECORDED));
             self.unrecorded.push((Version::new(file, author.clone()), text));
             (self.author, self.on_disk) = (author, file);
@@ -142,13 +139,12 @@ impl Task {
     /// Returns whether work is left.
     async fn round(&mut self) -> bool {
         let is_shared = self.node.peers.as_ref().is_some_and(|it| it.trust().is_some());
-        if std::mem::replace(&mut self.node.state().is_shared, is_shared) != is_shared {
+        let was_shared = std::mem::replace(&mut self.node.state().is_shared, is_shared);
+        if was_shared != is_shared {
             self.node.state().follower = Follower::default();
-            let removed = self.node.disk.run(|storage| {
-                storage.remove_received_file();
-                Ok(())
-            });
-            drop(removed.await);
+        }
+        if self.node.is_witness() && (was_shared != is_shared || !self.unrecorded.is_empty()) {
+            drop(self.node.disk.run(move |storage| storage.remove_received_files(is_shared)).await);
         }
         let is_in_document = self.node.read_document();
         self.take_steps().await;

@@ -84,9 +84,11 @@ impl Storage {
         if self.is_witness { file.for_witness(&self.state_directory) } else { Ok(file) }
     }
 
-    /// Lets a witness load the operator's file again.
-    pub(super) fn remove_received_file(&self) {
-        received_file::remove(&self.state_directory);
+    /// Removes what a witness has received in place of an earlier `lvsd.toml`, or of any.
+    pub(super) fn remove_received_files(&self, keeps_current: bool) -> anyhow::Result<()> {
+        let original = if keeps_current { Some(read_limited(&self.file, MAX_BYTES)?) } else { None };
+        received_file::remove(&self.state_directory, original.as_deref());
+        Ok(())
     }
 
     /// The text of a version, unless its file is missing or damaged.

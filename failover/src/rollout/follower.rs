@@ -70,6 +70,8 @@ pub struct Follower {
     expected: Option<Checksum>,
     /// Whether `lvsd.toml` may have been edited after the version was made. [`Revision::overwrite`] does not cover such edits.
     protects_edits: bool,
+    /// The content of `lvsd.toml` when the switch began. A later edit can be the repair of a node that is stuck.
+    overwritable: Option<Checksum>,
     has_expired: bool,
     /// The result of the switch and the first checks.
     verdict: Option<Result<(), String>>,
@@ -136,7 +138,7 @@ impl Follower {
         let target = (revision.version, revision.file);
         if self.revision.as_ref().map(|own| (own.version, own.file)) != Some(target) {
             (self.has_expired, self.verdict, self.deadline) = (false, None, None);
-            self.guarded_until = now + GUARD_TIMEOUT;
+            (self.overwritable, self.guarded_until) = (None, now + GUARD_TIMEOUT);
             // The first revision of a node that has lost its state, or has turned apply on again, can be months old.
             self.protects_edits = self.revision.is_none() && self.expected != Some(revision.file);
         }
@@ -162,7 +164,9 @@ impl Follower {
         let file = revision.former.filter(|_| is_withdrawn).unwrap_or(revision.file);
         if self.reached != Some((revision.version, file)) {
             (self.reached, self.reloaded) = (None, None);
-            let may_overwrite = !is_withdrawn && !self.protects_edits && revision.overwrite.contains(node);
+            let is_unchanged = *self.overwritable.get_or_insert(on_disk) == on_disk;
+            let may_overwrite =
+                is_unchanged && !is_withdrawn && !self.protects_edits && revision.overwrite.contains(node);
             let is_edited =
                 |it| it != revision.file && Some(it) != revision.former && !self.replaceable.contains(&it);
             let keeps_file = is_edited(on_disk) && !may_overwrite;
@@ -196,11 +200,6 @@ impl Follower {
     /// Notes that a director is about to commit this file.
     pub const fn expect(&mut self, file: Checksum) {
         self.expected = Some(file);
-    }
-
-    /// Notes that an operator has reloaded another file, for example to repair a node that is stuck.
-    pub const fn on_reload(&mut self) {
-        self.protects_edits = true;
     }
 
     /// Asks for the first checks again while the change is guarded, since this node may have acquired a VIP.

@@ -28,9 +28,9 @@ fn the_repair_of_a_stuck_node_becomes_the_next_version() {
     follower.learn(NOW, &overwriting());
     assert_eq!(follower.step(NOW, "lb1", EDITED), Some(Step::Load(NEW)));
     follower.fail("refused".to_owned());
-    follower.on_reload();
-    assert_eq!(follower.step(NOW, "lb1", EDITED), None);
-    assert_eq!(follower.proposal(NOW, &[], 1, Author::default()).unwrap().file, EDITED.active);
+    let repaired = Files { active: Checksum([3; 32]), on_disk: Checksum([3; 32]) };
+    assert_eq!(follower.step(NOW, "lb1", repaired), None);
+    assert_eq!(follower.proposal(NOW, &[], 1, Author::default()).unwrap().file, repaired.active);
 }
 
 #[test]

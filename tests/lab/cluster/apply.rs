@@ -170,6 +170,18 @@ fn a_change_that_fails_after_its_trial_is_undone_unless_forced() {
 }
 
 #[test]
+fn the_first_checks_of_the_next_owner_count_if_the_owner_stops() {
+    let cluster = start(&file("rr"));
+    let failing = file("wrr").replace("/health", "/once");
+    thread::scope(|scope| {
+        scope.spawn(|| cluster.directors[1].fail_to_apply(&failing, &["returned to the former file"]));
+        until("all have switched", || cluster.directors.iter().all(|it| it.file() == failing));
+        cluster.directors[0].signal(Signal::SIGTERM);
+    });
+    until_used(&cluster, &[1, 2], "rr");
+}
+
+#[test]
 fn nodes_agree_after_simultaneous_changes_an_absence_and_reloads() {
     let mut cluster = start(&file("rr"));
     let base = format!("--base {}", cluster.directors[0].history()["current"]);

@@ -55,9 +55,11 @@ fn directors_get_each_byte_and_neither_the_witness_nor_the_links_a_secret() {
         }
     }
 
-    // The received file outlasts a reload and a restart, but not a change of the operator's file.
+    // The received file outlasts reloads, also refused ones, and a restart, but not a change of the operator's file.
     let checksum = cluster.status(0).config.sha256;
-    cluster.directors[2].request_reload();
+    let other_deadtime = file_with_witness("rr").replace("deadtime = \"1s", "deadtime = \"2s");
+    assert!(!cluster.directors[2].reload(&other_deadtime).status.success());
+    assert!(cluster.directors[2].reload(&file_with_witness("rr")).status.success());
     assert_eq!(cluster.status(2).config.sha256, checksum);
     cluster.stop(2, Signal::SIGTERM);
     cluster.start_again(2);
