@@ -1,16 +1,21 @@
 //! Whether a new configuration leaves a service without realservers: the forecast before a change, and the result after it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use failover::NodeId;
 use failover::core::LeaseState;
 use healthcheck::{Check, LastCheck, Status, Via};
 
 use super::Director;
+use crate::cluster::now;
 use crate::config::{Config, Name, Realserver, VirtualService};
 use crate::realservers::checks::trial::{TrialVerdict, Tried};
 use crate::realservers::health::{HealthTracker, Key};
 use crate::status::usage::ForwardingRole;
+
+/// The time in which the new owner of a VIP gets the addresses, and takes back the result that it had as a standby director.
+const TAKEOVER: Duration = Duration::from_secs(2);
 
 /// The state of the changed services on the director that forwards their clients.
 pub enum FirstChecks {
@@ -24,6 +29,9 @@ pub enum FirstChecks {
 pub(super) struct ChangedServices {
     names: BTreeSet<Name>,
     since: Instant,
+    /// The owners of the VIPs at the last look, and when they were last seen to change.
+    owners: Option<Vec<Option<NodeId>>>,
+    moved_at: Option<Instant>,
 }
 
 impl ChangedServices {
@@ -36,7 +44,12 @@ impl ChangedServices {
         let changed = config.services.iter().filter(|new| {
             served.get(&new.name).map_or_else(|| new.ids.iter().any(|id| ids.contains(id)), |old| old != new)
         });
-        Self { names: changed.map(|it| it.name.clone()).collect(), since: Instant::now() }
+        Self {
+            names: changed.map(|it| it.name.clone()).collect(),
+            since: Instant::now(),
+            owners: None,
+            moved_at: None,
+        }
     }
 
     fn of<'a>(&self, config: &'a Config) -> impl Iterator<Item = &'a VirtualService> {
@@ -74,21 +87,29 @@ const fn fails(status: Status) -> bool {
 }
 
 impl Director {
-    /// Whether a VIP is about to get a new owner, whose first checks then count.
-    fn is_failing_over(&self) -> bool {
-        let Some(member) = &self.cluster else { return false };
+    /// Whether a VIP is about to get a new owner or has just got one, whose first checks then count.
+    fn is_failing_over(&mut self) -> bool {
+        let changed = self.changed_services.as_mut().filter(|it| !it.names.is_empty());
+        let (Some(member), Some(changed)) = (&self.cluster, changed) else { return false };
         let view = &member.handle.report.borrow().view;
-        view.vips.iter().filter(|vip| vip.reserved_for.is_none()).any(|vip| {
-            vip.owner == member.me && !matches!(vip.lease, LeaseState::Held { .. })
-                || vip
-                    .owner
-                    .and_then(|it| view.node(it))
-                    .is_some_and(|it| !it.state.is_heard() || it.status.leaving)
-        })
+        let owners: Vec<_> = view.vips.iter().map(|vip| vip.owner).collect();
+        if changed.owners.replace(owners.clone()).is_some_and(|before| before != owners) {
+            changed.moved_at = Some(Instant::now());
+        }
+        changed.moved_at.is_some_and(|at| at.elapsed() < TAKEOVER)
+            || view.vips.iter().filter(|vip| vip.reserved_for.is_none()).any(|vip| {
+                vip.owner == member.me
+                    && !matches!(vip.lease, LeaseState::Held { since, .. } if since + TAKEOVER < now())
+                    || vip
+                        .owner
+                        .and_then(|it| view.node(it))
+                        .is_some_and(|it| !it.state.is_heard() || it.status.leaving)
+            })
     }
 
     /// A changed service passes as soon as one of its realservers has passed all its checks.
-    pub(super) fn first_checks(&self) -> impl Future<Output = FirstChecks> + use<> {
+    pub(super) fn first_checks(&mut self) -> impl Future<Output = FirstChecks> + use<> {
+        let is_moving = self.is_failing_over();
         let (health, checker) = (self.realservers.health(), self.realservers.checks().checker.clone());
         let since = self.changed_services.as_ref().map(|it| it.since);
         let changed = self.changed_services.iter().flat_map(|it| it.of(&self.config));
@@ -102,14 +123,13 @@ impl Director {
             )
         };
         let services: Vec<(Name, Vec<_>)> = forwarded.map(members).collect();
-        let is_failing_over = self.is_failing_over();
         // A check through the VIP keeps its result when the way of forwarding changes.
         let passes = move |it: &LastCheck| match it.monitor.check {
             Check::Agent(_) => true,
             _ => it.streak.passed && (it.monitor.origin.via != Some(Via::Vip) || Some(it.at) > since),
         };
         async move {
-            let mut state = if is_failing_over { FirstChecks::Running } else { FirstChecks::Passed };
+            let mut state = if is_moving { FirstChecks::Running } else { FirstChecks::Passed };
             'services: for (service, members) in services {
                 let (mut is_open, mut cause) = (false, None);
                 for (key, status) in members {

@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use super::history::Version;
 use super::message::Text;
 use super::node::Node;
+use super::peers::Peer;
 use super::storage::{Saved, checksum};
 use crate::director::{ActiveFile, Request, RolloutStatus};
 use crate::support::events::{Cause, Kind};
@@ -147,9 +148,11 @@ impl Task {
             drop(self.node.disk.run(move |storage| storage.remove_received_files(is_shared)).await);
         }
         let is_in_document = self.node.read_document();
+        // An owner that stops during this round must not drop out of the directors whose first checks count.
+        let directors = self.node.heard_directors();
         self.take_steps().await;
         self.report().await;
-        self.propose(is_in_document).await;
+        self.propose(&directors, is_in_document).await;
         let stored = self.record().await.and(self.save().await);
         if let Err(error) = &stored {
             tracing::debug!("the history of the configuration is incomplete: {error:#}");
@@ -168,15 +171,14 @@ impl Task {
             || revision.is_some_and(|it| it.is_guarded)
     }
 
-    async fn propose(&mut self, is_in_document: bool) {
+    async fn propose(&mut self, directors: &[Peer], is_in_document: bool) {
         let node = Arc::clone(&self.node);
         let Progress { revision, stage, reloaded } = node.progress();
         let has_passed =
             revision.as_ref().is_some_and(|it| it.is_guarded) && matches!(stage, Stage::Done | Stage::Edited);
-        let (directors, may_propose) =
-            (node.heard_directors(), !node.is_witness() || node.cluster().is_none());
+        let may_propose = !node.is_witness() || node.cluster().is_none();
         let others = if !is_in_document || may_propose && (has_passed || reloaded.is_some()) {
-            node.exchange(&directors).await
+            node.exchange(directors).await
         } else {
             vec![None; directors.len()]
         };
