@@ -13,6 +13,7 @@
 //! add the new key to the file of every node, then select it in each, then remove the old key. A secret extends from its
 //! method to the end of the line.
 
+mod rotation;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,8 @@ use sha1::Sha1;
 use sha2::Sha256;
 
 use crate::types::{ClusterId, NodeId};
+
+pub use rotation::{Rotation, RotationStep};
 
 /// Secrets shorter than this many bytes cause a warning, because they can be guessed.
 const MIN_SECRET: usize = 16;
