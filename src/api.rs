@@ -20,6 +20,7 @@ mod cib;
 mod doctor;
 mod host;
 mod log;
+mod membership;
 mod openapi;
 mod pages;
 mod realserver;
@@ -64,7 +65,7 @@ pub use doctor::DoctorQuery;
 pub use log::LogLevelQuery;
 pub use realserver::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
 pub use reload::{PlanQuery, Planned, ReloadQuery, Reloaded};
-pub use rollout::ApplyQuery;
+pub use rollout::{ApplyQuery, RemoveQuery};
 pub use status::{EventQuery, StatusApi};
 
 /// The default path of the control socket.
@@ -242,7 +243,8 @@ fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi,
         .merge(doctor::router())
         .merge(log::router())
         .with_state(Control { director, xml });
-    let changes = rollout::router().merge(allow_apply::router()).with_state(rollout);
+    let changes =
+        rollout::router().merge(allow_apply::router()).merge(membership::router()).with_state(rollout);
     commands.merge(changes).merge(read_only(status, LOCAL))
 }
 

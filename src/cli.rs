@@ -15,6 +15,7 @@ mod apply;
 mod check;
 mod cib;
 mod client;
+mod cluster;
 mod compare;
 mod connections;
 mod doctor;
@@ -154,6 +155,13 @@ enum Command {
         #[command(subcommand)]
         command: realserver::Command,
     },
+    /// Form a cluster, and add or remove nodes while it serves.
+    Cluster {
+        #[command(subcommand)]
+        command: cluster::Command,
+        #[command(flatten)]
+        format: Format,
+    },
     /// Put a cluster node into standby, or bring it back online.
     Node {
         #[command(subcommand)]
@@ -283,6 +291,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Status(options) => status::status(&socket, &options),
         Command::Doctor(options) => doctor::doctor(&socket, options),
         Command::Realserver { command } => realserver::run(&socket, command),
+        Command::Cluster { command, format } => cluster::cluster(&socket, command, format),
         Command::Node { command, format } => operator::node(&socket, command, format),
         Command::Vip { command, format } => operator::vip(&socket, command, format),
         Command::AllowApply(options) => allow_apply::allow_apply(&socket, options),

@@ -7,6 +7,7 @@
 //!
 //! - `cli` is the command line. `lvsd run` calls `daemon`, which starts the threads and handles signals.
 //! - `api` serves operator commands, the status and metrics over HTTP, on the main thread.
+//! - `membership` founds a cluster, and admits new nodes.
 //! - `rollout` keeps the versions of the configuration, and applies a version to all nodes.
 //! - `director` is the event loop that connects the other components, on its own thread. Start reading there.
 //! - `realservers` covers health checks, discovery and operator overrides.
@@ -25,6 +26,7 @@ pub mod daemon;
 pub mod director;
 pub mod doctor;
 pub mod kernel;
+pub mod membership;
 pub mod realservers;
 pub mod reconcile;
 pub mod rollout;

@@ -37,6 +37,15 @@ pub struct ApplyQuery {
     pub comment: Option<String>,
 }
 
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveQuery {
+    pub node: String,
+    /// Also remove the node if only two voters remain.
+    #[serde(default)]
+    pub force: bool,
+}
+
 impl ApplyQuery {
     fn options(self, headers: &HeaderMap) -> Result<Options, Failure> {
         let Self { file, force, overwrite, dry_run, confirm, base, comment, .. } = self;

@@ -94,7 +94,10 @@ fn conclude(is_done: bool, message: &str) -> anyhow::Result<ExitCode> {
 }
 
 pub(super) fn confirm(socket: &Path, format: Format) -> anyhow::Result<ExitCode> {
-    let reply: Reply = converse(socket, async |daemon| daemon.post("/v1/confirm", &(), Vec::new()).await)?;
+    print_reply(&converse(socket, async |daemon| daemon.post("/v1/confirm", &(), Vec::new()).await)?, format)
+}
+
+pub(super) fn print_reply(reply: &Reply, format: Format) -> anyhow::Result<ExitCode> {
     if format.json {
         print_json(&reply).map(|()| exit_status(reply.done))
     } else {

@@ -7,7 +7,7 @@ use clap::Command;
 /// Commands that are missing here appear under [`OTHERS`].
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Configure and run", &["check", "plan", "run", "reload", "release", "route"]),
-    ("Change all nodes", &["apply", "confirm", "rollback", "history", "allow-apply"]),
+    ("Change all nodes", &["apply", "confirm", "rollback", "history", "allow-apply", "cluster"]),
     ("Inspect", &["status", "explain", "connections", "events", "doctor", "report"]),
     ("Operate", &["realserver", "node", "vip", "cib", "alert", "log-level"]),
     ("Move from another program", &["import", "migrate", "ipvs"]),

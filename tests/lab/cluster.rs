@@ -18,6 +18,7 @@ mod drill;
 mod failures;
 mod lease;
 mod maintenance;
+mod members;
 mod membership;
 mod no_quorum_policy;
 mod operator_commands;

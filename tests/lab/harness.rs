@@ -15,6 +15,7 @@ pub(crate) mod held;
 pub(crate) mod limit;
 pub(crate) mod load;
 pub(crate) mod mail_server;
+pub(crate) mod members;
 pub(crate) mod name_server;
 pub(crate) mod network;
 pub(crate) mod nginx;

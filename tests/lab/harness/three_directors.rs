@@ -112,6 +112,11 @@ impl ThreeDirectors {
         node.address("eth0", &format!("fd00:71::{number}/64"))
     }
 
+    /// Adds a machine with the links of a director. The first three directors have the numbers 1 to 3.
+    pub(crate) fn add_machine(&self, name: &str, number: usize) -> Node {
+        connect_director(self.lab.node(name), number, &self.service, &self.heartbeat)
+    }
+
     /// Gives a director that is cut off an empty kernel and new links, as a reboot does. Its [`Director`] must be replaced, too.
     pub(crate) fn replace_node(&mut self, index: usize) {
         let node = self.lab.replace(&self.nodes[index]);

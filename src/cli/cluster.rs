@@ -1,0 +1,45 @@
+//! `lvsd cluster`: changes the members of a running cluster.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use serde::Serialize;
+
+use super::apply::print_reply;
+use super::client::converse;
+use super::output::Format;
+use crate::api::RemoveQuery;
+
+#[derive(Subcommand)]
+pub(super) enum Command {
+    /// Retire a node, alive or dead.
+    ///
+    /// Run this on another director. The VIPs of the node move first. Then the node loses its vote, and its key is revoked.
+    Remove {
+        /// The node to remove.
+        #[arg(value_name = "NODE")]
+        name: String,
+        /// Also remove the node if only two voters remain.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Replace the key of the heartbeats on all nodes, without an interruption.
+    RotateKey,
+}
+
+pub(super) fn cluster(socket: &Path, command: Command, format: Format) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Remove { name, force } => {
+            post(socket, "/v1/cluster/remove", &RemoveQuery { node: name, force }, format)
+        }
+        Command::RotateKey => post(socket, "/v1/cluster/rotate-key", &(), format),
+    }
+}
+
+fn post(socket: &Path, route: &str, query: &impl Serialize, format: Format) -> anyhow::Result<ExitCode> {
+    print_reply(
+        &converse(socket, async |daemon| daemon.post_as_user(route, query, Vec::new()).await)?,
+        format,
+    )
+}

@@ -1,0 +1,1 @@
+//! The members of a cluster change while it serves.
