@@ -1,8 +1,9 @@
 //! The types that the failover state machine, the CIB and the wire format share.
 
 use std::fmt;
+use std::num::NonZeroU16;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 /// The maximum number of nodes in a cluster. The wire format has a bit for each node.
@@ -10,7 +11,7 @@ pub const MAX_NODES: usize = 9;
 /// The maximum number of VIPs in a cluster. A heartbeat with a placement for each VIP has to fit into one datagram.
 pub const MAX_VIPS: usize = 64;
 
-/// A node: its index in the configuration's list of nodes, which is the same on every node.
+/// A node's slot in messages and tables, which follows from its [`MemberId`]. Slots can be empty, and a later member can reuse a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(u8);
 
@@ -34,6 +35,42 @@ impl NodeId {
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {}", self.0)
+    }
+}
+
+/// A node's `id` in the configuration, or its position from 1 in a configuration without ids. A cluster never reuses an id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct MemberId(NonZeroU16);
+
+impl MemberId {
+    /// Returns `None` for 0.
+    #[must_use]
+    pub fn new(id: u16) -> Option<Self> {
+        NonZeroU16::new(id).map(Self)
+    }
+
+    /// The lowest id with this slot, which the node has in a configuration without ids.
+    #[must_use]
+    pub fn of_slot(slot: NodeId) -> Self {
+        Self(NonZeroU16::MIN.saturating_add(slot.0.into()))
+    }
+
+    #[must_use]
+    pub const fn get(self) -> u16 {
+        self.0.get()
+    }
+
+    /// The member's slot. The members of a cluster need different slots.
+    #[must_use]
+    pub fn slot(self) -> NodeId {
+        NodeId(u8::try_from(usize::from(self.get() - 1) % MAX_NODES).unwrap_or_default())
+    }
+}
+
+impl fmt::Display for MemberId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }
 
@@ -185,7 +222,7 @@ impl NoQuorumPolicy {
 
 /// The state of a node, as the reporting node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantArray)]
-#[cfg_attr(feature = "status", derive(serde::Serialize, Deserialize, schemars::JsonSchema))]
+#[cfg_attr(feature = "status", derive(Serialize, Deserialize, schemars::JsonSchema))]
 #[cfg_attr(feature = "status", serde(rename_all = "snake_case"))]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub enum NodeState {
@@ -266,7 +303,7 @@ pub struct RoutedVip {
 
 /// How well a node reaches ping hosts and realservers. Greater values are better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(feature = "status", derive(serde::Serialize, Deserialize, schemars::JsonSchema))]
+#[cfg_attr(feature = "status", derive(Serialize, Deserialize, schemars::JsonSchema))]
 pub struct Connectivity {
     /// The number of ping hosts that answer, and of monitors of the director that pass.
     pub pings: u8,
