@@ -5,7 +5,7 @@
 //! `Digest` and its `DocumentId`. These types are plain values, which the module `core::replica` replicates.
 //!
 //! All releases refuse unknown sections and keys, since these are usually typing errors. What the placement does not need is in the
-//! table `extensions`. This crate ignores its content, and keeps it in each document that it writes. The first releases refuse a
+//! table `extensions`. This crate reads only its entry `voters`, and keeps the rest in each document. The first releases refuse a
 //! document with this table, so only a node that knows that all others can read it may add the table: see the format level in
 //! [`wire`](crate::wire).
 
@@ -14,6 +14,7 @@ pub(crate) mod arbitrary;
 mod document;
 mod duration;
 mod text;
+mod voters;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,7 @@ use crate::score::Score;
 pub use document::{Digest, Document, DocumentId, InvalidVersion, Version};
 pub use duration::Time;
 pub use text::{MAX_BYTES, Problems};
+pub use voters::Voters;
 
 /// The lowest [format level](crate::wire) at which nodes know `with` and the monitors of VIPs.
 pub const MONITORS_LEVEL: u8 = 4;
@@ -48,6 +50,8 @@ pub struct Cib {
     pub failures: BTreeMap<(String, String), u32>,
     /// The VIPs that only one chosen node may own, by VIP name.
     pub reservations: BTreeMap<String, Reservation>,
+    /// The members that vote, which the text has in `extensions`. `None` in a cluster whose nodes have no ids.
+    pub voters: Option<Voters>,
     /// The operators' overrides of realservers, and data that later releases add to the CIB, as an inline TOML table. Empty if there are
     /// none.
     pub extensions: String,

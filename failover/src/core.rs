@@ -125,24 +125,23 @@ impl Core {
             stored = HardState { term: replica.accepted().term, vote: None, ..stored };
         }
         let env = Env { now, started: now, settings, disabled: None };
-        let nodes = env.settings.count();
         let mut core = Self {
             status: LocalStatus::default(),
             leaving: None,
             configured: configured(&env.settings),
-            constraints: Constraints::new(replica.committed().cib(), &env.settings.declaration.nodes),
+            constraints: constraints(&replica, &env.settings),
             placements: LatestPlacements::default(),
             membership: Membership::new(&env),
-            heartbeats: Heartbeats::new(nodes),
+            heartbeats: Heartbeats::default(),
             election: Election::new(now, stored, random),
             leases: Leases::default(),
             grantor: Grantor::new(now + hold_off),
             replica,
             fail_counts: FailCounts::default(),
             notified_faults: BTreeMap::new(),
-            trust: FlapDamping::new(nodes),
+            trust: FlapDamping::default(),
             coordinator: Coordinator::default(),
-            out: Outbox::new(nodes),
+            out: Outbox::new(),
             timeout: Some(now),
             env,
         };
@@ -175,7 +174,7 @@ impl Core {
         self.expire();
         match event {
             Event::Timeout => {}
-            Event::Message(origin, _) if origin.from == self.env.settings.me => {}
+            Event::Message(origin, _) if self.env.settings.others().all(|node| node != origin.from) => {}
             Event::Message(origin, Message::Heartbeat(heartbeat)) => {
                 let arrival = self.on_heartbeat(origin, *heartbeat);
                 if matches!(arrival, Arrival::Copy | Arrival::Unchanged) && self.is_at_rest() {
@@ -210,13 +209,7 @@ impl Core {
                     self.fail_counts.failed(&self.env, vip, &self.constraints, &mut self.out);
                 }
             }
-            Event::Reconfigured(settings) => {
-                self.env.settings = *settings;
-                self.configured = configured(&self.env.settings);
-                self.constraints =
-                    Constraints::new(self.replica.committed().cib(), &self.env.settings.declaration.nodes);
-                self.election.store_lease(self.env.settings.deadtime, &mut self.out);
-            }
+            Event::Reconfigured(settings) => self.on_reconfigured(*settings),
         }
         self.update_membership();
         self.update_election();
@@ -420,6 +413,25 @@ impl Core {
         self.notified_faults = faults;
     }
 
+    fn on_reconfigured(&mut self, settings: Settings) {
+        let before = std::mem::replace(&mut self.env.settings, settings);
+        for node in before.others().chain(self.env.settings.others()) {
+            if before.member(node) != self.env.settings.member(node) {
+                self.membership.forget(&self.env, node);
+                self.heartbeats.forget(node);
+                self.election.forget(node);
+                self.leases.forget(node);
+                self.grantor.forget(node);
+                self.trust.forget(node);
+                self.coordinator.forget(node);
+                self.out.urgent = true;
+            }
+        }
+        self.configured = configured(&self.env.settings);
+        self.constraints = constraints(&self.replica, &self.env.settings);
+        self.election.store_lease(self.env.settings.deadtime, &mut self.out);
+    }
+
     fn on_local_status(&mut self, status: LocalStatus) {
         if self.status == status {
             return;
@@ -474,8 +486,7 @@ impl Core {
 
     /// Applies a newly committed CIB document to the constraints, flap damping and fail counts.
     fn on_committed(&mut self) {
-        let constraints =
-            Constraints::new(self.replica.committed().cib(), &self.env.settings.declaration.nodes);
+        let constraints = constraints(&self.replica, &self.env.settings);
         let before = std::mem::replace(&mut self.constraints, constraints);
         self.constraints.begin_moves(&before);
         for node in self.env.settings.nodes() {
@@ -649,6 +660,14 @@ impl Core {
         };
         Some(last + interval)
     }
+}
+
+fn constraints(replica: &Replica, settings: &Settings) -> Constraints {
+    let members = settings.members().zip(&settings.declaration.nodes);
+    Constraints::of_members(
+        replica.committed().cib(),
+        members.map(|(id, (name, role))| (id, name.as_str(), *role)),
+    )
 }
 
 fn configured(settings: &Settings) -> BTreeSet<VipId> {

@@ -44,6 +44,8 @@ impl fmt::Display for NodeId {
 pub struct MemberId(NonZeroU16);
 
 impl MemberId {
+    pub const FIRST: Self = Self(NonZeroU16::MIN);
+
     /// Returns `None` for 0.
     #[must_use]
     pub fn new(id: u16) -> Option<Self> {
@@ -97,6 +99,11 @@ impl NodeSet {
     #[must_use]
     pub const fn contains(self, node: NodeId) -> bool {
         self.0 & (1 << node.0) != 0
+    }
+
+    #[must_use]
+    pub const fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
     }
 
     pub fn iter(self) -> impl Iterator<Item = NodeId> {

@@ -133,6 +133,7 @@ pub(crate) fn cib() -> impl Strategy<Value = Cib> {
             moves,
             failures,
             reservations,
+            voters: None,
             extensions: extensions.to_owned(),
         },
     )

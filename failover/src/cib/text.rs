@@ -15,7 +15,7 @@ use toml::ser::ValueSerializer;
 use super::duration::Time;
 use super::{
     Cib, Colocation, Constraint, Declaration, Expression, InvalidVersion, Location, LocationScore, Order,
-    Reservation, Resource, Rule, Version,
+    Reservation, Resource, Rule, Version, Voters, voters,
 };
 use crate::score::Score;
 use crate::types::{MAX_NODES, MAX_VIPS, NoQuorumPolicy, Role};
@@ -195,7 +195,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn document(&mut self, text: DocumentText) -> Cib {
+    fn document(&mut self, mut text: DocumentText) -> Cib {
         let version = text.version.parse().unwrap_or_else(|error: InvalidVersion| {
             self.problem(error);
             Version::default()
@@ -205,6 +205,7 @@ impl Reader<'_> {
         self.count(multiplier);
         let declaration = Declaration { policy, multiplier, ..Declaration::default() };
         let mut cib = Cib { version, declaration, ..Cib::default() };
+        cib.voters = text.extensions.remove(voters::KEY).and_then(|entry| self.voters(entry));
         if !text.extensions.is_empty() {
             cib.extensions = Toml(text.extensions).to_string();
         }
@@ -257,6 +258,15 @@ impl Reader<'_> {
             cib.reservations.insert(vip, Reservation { node, unmanaged });
         }
         cib
+    }
+
+    fn voters(&mut self, entry: toml::Value) -> Option<Voters> {
+        let voters = entry.try_into().ok().filter(Voters::is_valid);
+        match &voters {
+            Some(voters) => self.strings(NAME, voters.nodes.values()),
+            None => self.problem("`voters` in `extensions` is invalid; copy the entry from `lvsd cib query`"),
+        }
+        voters
     }
 
     fn constraints(&mut self, text: ConstraintsText) -> BTreeMap<String, Constraint> {
@@ -345,7 +355,11 @@ impl Display for Cib {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Declaration { policy, multiplier, nodes, vips } = &self.declaration;
         writeln!(f, "version = \"{}\"", self.version)?;
-        if !self.extensions.is_empty() {
+        if let Some(entry) = &self.voters {
+            let mut table = self.extension_table();
+            table.insert(voters::KEY.to_owned(), toml::Value::try_from(entry).map_err(|_| fmt::Error)?);
+            writeln!(f, "extensions = {}", Toml(table))?;
+        } else if !self.extensions.is_empty() {
             writeln!(f, "extensions = {}", self.extensions)?;
         }
         writeln!(f, "\n[properties]")?;

@@ -92,6 +92,13 @@ impl Coordinator {
         Self { reach: Reach::new(reports), wait_for_document, ..Self::default() }
     }
 
+    /// Clears the slot of a former member.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.reach.forget(node);
+        self.failures.retain(|(_, failed), _| *failed != node);
+        self.preemptions.retain(|_, (preferred, _)| *preferred != node);
+    }
+
     /// Returns the placement of each VIP, or `None` while the cluster leader (DC) waits for a commit or for nodes to start.
     pub(super) fn place(
         &mut self,
@@ -116,8 +123,11 @@ impl Coordinator {
             return None;
         }
         let (_, config) = config_digests(env, reports)?;
+        let last = reports.last()?.node;
+        let slots = || (0..=last.index()).filter_map(NodeId::new).map(|node| Report::find(reports, node));
         let facts = |owner: Option<NodeId>| -> Vec<NodeFacts<'_>> {
-            let facts = reports.iter().map(|report| {
+            let facts = slots().map(|report| {
+                let Some(report) = report else { return NodeFacts::VACANT };
                 let status = report.connected();
                 let reach = self.reach.get(env, report.node, owner);
                 let connectivity = reach.map(|it| it.connectivity).unwrap_or_default();
@@ -140,7 +150,7 @@ impl Coordinator {
         };
         // Describe the nodes once for each possible owner of a VIP, since their rank depends on the owner, and once more for VIPs without a
         // connected owner.
-        let owners = reports.iter().map(|report| report.connected().map(|_| report.node));
+        let owners = slots().map(|report| report.filter(|it| it.connected().is_some()).map(|it| it.node));
         let facts: Vec<_> = owners.chain([None]).map(facts).collect();
         let nodes = |owner: Option<NodeId>| {
             let facts = owner.and_then(|owner| facts.get(owner.index())).or_else(|| facts.last());

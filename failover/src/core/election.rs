@@ -105,7 +105,7 @@ impl State {
             (Candidate { votes, since, .. }, Majority) => {
                 let until = *since + usable_leader_lease(env, settings.deadtime);
                 let mut followers = Grants::default();
-                for (node, follower) in settings.nodes().zip(&mut followers) {
+                for (node, follower) in (0..).map_while(NodeId::new).zip(&mut followers) {
                     *follower = votes.contains(node).then_some(until);
                 }
                 Leader { followers }
@@ -237,6 +237,20 @@ impl Election {
             && granted_by(followers, context.majority) <= Some(env.now)
         {
             self.step_down(env, context);
+        }
+    }
+
+    /// Drops the votes and the leadership of a former member.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.leader.take_if(|leader| leader.node == node);
+        match &mut self.state {
+            State::Follower => {}
+            State::PreCandidate { votes, .. } | State::Candidate { votes, .. } => {
+                *votes = votes.iter().filter(|voter| *voter != node).collect();
+            }
+            State::Leader { followers } => {
+                followers.get_mut(node.index()).into_iter().for_each(|it| *it = None)
+            }
         }
     }
 

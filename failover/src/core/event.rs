@@ -9,7 +9,7 @@ use crate::cib::{Digest, Document, DocumentId, Version};
 use crate::coverage::Coverage;
 use crate::message::{Message, Origin};
 use crate::types::{
-    Connectivity, LinkId, NodeId, NotReady, PlacementReason, RoutedVip, Term, VipFault, VipId,
+    Connectivity, LinkId, MAX_NODES, NodeId, NotReady, PlacementReason, RoutedVip, Term, VipFault, VipId,
 };
 use crate::verdicts::Verdicts;
 use crate::wire::SEQUENCE_START;
@@ -37,7 +37,7 @@ pub enum Event {
     Released(VipId),
     /// A VIP's addresses cannot be added, and none of them is on the interface.
     AcquireFailed(VipId),
-    /// The cluster's configuration was reloaded. Its nodes and heartbeat links are unchanged.
+    /// The cluster's configuration was reloaded. Other nodes may have joined or left; this node's id and the number of links are unchanged.
     Reconfigured(Box<Settings>),
 }
 
@@ -195,14 +195,14 @@ pub enum ProposalError {
 pub(super) struct Outbox {
     outputs: VecDeque<Output>,
     /// For each node, the sequence number of the last message to it.
-    sequences: Vec<u64>,
+    sequences: [u64; MAX_NODES],
     /// Something changed that other nodes should know before the next heartbeat is due.
     pub(super) urgent: bool,
 }
 
 impl Outbox {
-    pub(super) fn new(nodes: usize) -> Self {
-        Self { outputs: VecDeque::new(), sequences: vec![SEQUENCE_START; nodes], urgent: true }
+    pub(super) fn new() -> Self {
+        Self { outputs: VecDeque::new(), sequences: [SEQUENCE_START; MAX_NODES], urgent: true }
     }
 
     pub(super) fn push(&mut self, output: Output) {

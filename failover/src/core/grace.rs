@@ -49,7 +49,7 @@ impl GracePeriods {
             };
             match awaited {
                 Awaited::Restart(node) => {
-                    let report = reports.get(node.index());
+                    let report = Report::find(reports, node);
                     let keeps = |it: &Report<'_>| it.is_connected && it.lease_requests.contains(&vip.id);
                     vip.kept_by = placements.owner(vip.id).filter(|_| report.is_some_and(keeps));
                     let own = report.and_then(verdicts);
@@ -86,7 +86,7 @@ fn awaited(
         return Some(Awaited::Restart(node));
     }
     let owner = placement.owner?;
-    let report = reports.get(owner.index())?;
+    let report = Report::find(reports, owner)?;
     let status = report.status?;
     let runs_monitors = Verdicts::complete(&status.verdicts, vip.id, &vip.declared).is_some();
     // The first heartbeats of the next process can arrive before that process hears the DC.

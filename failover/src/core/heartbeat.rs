@@ -7,15 +7,15 @@ use super::event::Outbox;
 use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::message::{Ack, Heartbeat};
-use crate::types::{NodeId, VipId};
+use crate::types::{MAX_NODES, NodeId, VipId};
 
 /// How many sent heartbeats are remembered per peer. Acknowledgements of older heartbeats are ignored.
 const UNACKNOWLEDGED: usize = 64;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Heartbeats {
     /// The heartbeat state of each peer, indexed by node id.
-    peers: Vec<Peer>,
+    peers: [Peer; MAX_NODES],
     /// Number of heartbeats sent to all nodes.
     count: u64,
     last_broadcast: Option<BootTime>,
@@ -54,8 +54,11 @@ pub(super) struct Sent {
 }
 
 impl Heartbeats {
-    pub(super) fn new(nodes: usize) -> Self {
-        Self { peers: vec![Peer::default(); nodes], count: 0, last_broadcast: None }
+    /// Clears the slot of a former member.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        if let Some(peer) = self.peers.get_mut(node.index()) {
+            *peer = Peer::default();
+        }
     }
 
     /// The serial number of the last heartbeat that this node sent, counted across all peers.

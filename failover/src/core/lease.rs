@@ -183,6 +183,11 @@ impl Leases {
         }
     }
 
+    /// Drops the grants in a slot that has got another member.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.0.values_mut().filter_map(|lease| lease.grants.get_mut(node.index())).for_each(|it| *it = None);
+    }
+
     /// Acquires the wanted VIPs that a majority grants, and releases those that are not wanted any more.
     pub(super) fn update(&mut self, env: &Env, wanted: &[VipId], quorum: Quorum, out: &mut Outbox) {
         for vip in self.requests() {
@@ -256,7 +261,8 @@ pub(super) struct Grantor {
 
 #[derive(Clone, Copy, Debug)]
 struct Grant {
-    to: NodeId,
+    /// The holder, or `None` if it is no longer a member.
+    to: Option<NodeId>,
     until: BootTime,
 }
 
@@ -282,7 +288,7 @@ impl Grantor {
             return Vec::new();
         }
         let is_free = |vip: &VipId| {
-            let allows = |grant: &Grant| grant.to == to || grant.until <= env.now;
+            let allows = |grant: &Grant| grant.to == Some(to) || grant.until <= env.now;
             self.grants.get(vip).is_none_or(allows) || !env.guards(Guard::ExclusiveGrant)
         };
         let is_placed = |vip: &VipId| placements.owner(*vip) == Some(to);
@@ -293,21 +299,26 @@ impl Grantor {
     pub(super) fn grant(&mut self, now: BootTime, to: NodeId, vips: &[VipId], lease: Duration) {
         let until = now + grantor_lease(lease);
         for vip in vips {
-            let earlier = self.grants.get(vip).filter(|grant| grant.to == to);
+            let earlier = self.grants.get(vip).filter(|grant| grant.to == Some(to));
             let until = earlier.map_or(until, |grant| grant.until.max(until));
-            self.grants.insert(*vip, Grant { to, until });
+            self.grants.insert(*vip, Grant { to: Some(to), until });
         }
+    }
+
+    /// Lets the grants to a former member expire. The next member in its slot can neither use nor free them.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.grants.values_mut().filter(|grant| grant.to == Some(node)).for_each(|grant| grant.to = None);
     }
 
     /// Frees the VIPs that their holder no longer requests, and therefore no longer answers for.
     pub(super) fn retain_requested(&mut self, by: NodeId, requested: &[VipId]) {
-        self.grants.retain(|vip, grant| grant.to != by || requested.contains(vip));
+        self.grants.retain(|vip, grant| grant.to != Some(by) || requested.contains(vip));
     }
 
     /// When this node can next grant a lease: the end of its waiting time after a start, and the expiry of each grant that keeps a VIP from
     /// its new owner.
     pub(super) fn timeouts(&self, placements: &Placements) -> impl Iterator<Item = BootTime> {
-        let is_misplaced = |(vip, grant): &(&VipId, &Grant)| placements.owner(**vip) != Some(grant.to);
+        let is_misplaced = |(vip, grant): &(&VipId, &Grant)| placements.owner(**vip) != grant.to;
         self.grants.iter().filter(is_misplaced).map(|(_, grant)| grant.until).chain([self.hold_off])
     }
 }

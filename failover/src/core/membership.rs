@@ -9,7 +9,7 @@ use crate::boot_time::BootTime;
 use crate::guard::Guard;
 use crate::lease_duration::{grantor_lease, release_deadline};
 use crate::message::{FailCount, Heartbeat, NodeStatus, Origin};
-use crate::types::{LinkId, NoQuorumPolicy, NodeId, NodeSet, NotReady, Term, VipFault, VipId};
+use crate::types::{LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Term, VipFault, VipId};
 use crate::wire::{FORMAT_LEVEL, format_level};
 
 #[derive(Debug)]
@@ -86,6 +86,10 @@ pub(super) struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
+    pub(super) fn find(reports: &[Self], node: NodeId) -> Option<&Self> {
+        reports.iter().find(|report| report.node == node)
+    }
+
     /// The node's status, if the node is connected.
     pub(super) fn connected(&self) -> Option<&'a NodeStatus> {
         self.status.filter(|_| self.is_connected)
@@ -108,12 +112,18 @@ pub(super) enum Arrival {
 
 impl Membership {
     pub(super) fn new(env: &Env) -> Self {
-        let peer = Peer { links: vec![Link::default(); env.settings.links], ..Peer::default() };
         Self {
-            peers: vec![peer; env.settings.count()],
+            peers: vec![Peer::new(env); MAX_NODES],
             connected_since: env.now,
             has_majority: None,
             resumed: None,
+        }
+    }
+
+    /// Clears the slot of a former member.
+    pub(super) fn forget(&mut self, env: &Env, node: NodeId) {
+        if let Some(peer) = self.peers.get_mut(node.index()) {
+            *peer = Peer::new(env);
         }
     }
 
@@ -394,7 +404,7 @@ impl Membership {
 
     pub(super) fn timeouts(&self, env: &Env) -> impl Iterator<Item = BootTime> {
         let deadtime = env.settings.deadtime;
-        self.peers.iter().flat_map(move |peer| {
+        self.peers.iter().filter(|peer| peer.heard.is_some()).flat_map(move |peer| {
             let heard = peer.links.iter().map(|link| link.heard).chain([peer.heard]);
             heard.flatten().map(move |heard| heard + deadtime).chain(peer.silent_from(deadtime))
         })
@@ -402,6 +412,10 @@ impl Membership {
 }
 
 impl Peer {
+    fn new(env: &Env) -> Self {
+        Self { links: vec![Link::default(); env.settings.links], ..Self::default() }
+    }
+
     fn start_session(&mut self, session: u64) {
         self.session = session;
         self.sequence = 0;

@@ -15,9 +15,9 @@ use crate::guard::Guard;
 use crate::message::NodeStatus;
 use crate::types::{Connectivity, NodeId};
 
-/// The recent connectivity of each node, indexed by node id.
+/// The recent connectivity of each node.
 #[derive(Debug, Default)]
-pub(super) struct Reach(Vec<NodeReach>);
+pub(super) struct Reach(BTreeMap<NodeId, NodeReach>);
 
 #[derive(Clone, Debug, Default)]
 struct NodeReach {
@@ -75,11 +75,12 @@ impl Reach {
             latest,
             ..NodeReach::default()
         };
-        Self(reports.iter().map(Sample::of).map(node).collect())
+        Self(reports.iter().map(|report| (report.node, node(Sample::of(report)))).collect())
     }
 
     pub(super) fn update(&mut self, env: &Env, reports: &[Report<'_>]) {
-        for (node, report) in self.0.iter_mut().zip(reports) {
+        for report in reports {
+            let node = self.0.entry(report.node).or_default();
             let before = std::mem::replace(&mut node.latest, Sample::of(report));
             let is_changed = before != node.latest;
             if is_changed {
@@ -96,9 +97,13 @@ impl Reach {
         }
     }
 
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
     /// Registers whether a node hears a majority of the nodes.
     pub(super) fn update_majority(&mut self, env: &Env, node: NodeId, has_majority: bool) {
-        if let Some(node) = self.0.get_mut(node.index()) {
+        if let Some(node) = self.0.get_mut(&node) {
             node.minority_since = (!has_majority).then(|| node.minority_since.unwrap_or(env.now));
         }
     }
@@ -107,14 +112,14 @@ impl Reach {
     /// and a node that has just started takes a moment to hear its peers.
     pub(super) fn is_minority(&self, env: &Env, node: NodeId, owner: Option<NodeId>) -> bool {
         let grace = if owner == Some(node) { env.settings.deadtime } else { Duration::ZERO };
-        let since = self.0.get(node.index()).and_then(|node| node.minority_since);
+        let since = self.0.get(&node).and_then(|node| node.minority_since);
         since.is_some_and(|since| since + grace <= env.now) && env.guards(Guard::Majority)
     }
 
     /// The connectivity by which `node` is ranked for the VIPs of `owner`: the owner's best recent value, and any other node's worst.
     /// Without a connected owner, the latest value applies.
     pub(super) fn get(&self, env: &Env, node: NodeId, owner: Option<NodeId>) -> Option<&Sample> {
-        let NodeReach { latest, best, worst, .. } = self.0.get(node.index())?;
+        let NodeReach { latest, best, worst, .. } = self.0.get(&node)?;
         Some(match owner {
             None => latest,
             Some(owner) if owner != node && env.guards(Guard::LostConnectivity) => worst,
@@ -124,9 +129,10 @@ impl Reach {
 
     pub(super) fn timeouts(&self, env: &Env) -> impl Iterator<Item = BootTime> {
         let (dampen, deadtime) = (dampen(env), env.settings.deadtime);
-        let regained = self.0.iter().flat_map(|node| node.earlier.values()).map(move |until| *until + dampen);
+        let regained =
+            self.0.values().flat_map(|node| node.earlier.values()).map(move |until| *until + dampen);
         regained
-            .chain(self.0.iter().filter_map(|node| node.minority_since).map(move |since| since + deadtime))
+            .chain(self.0.values().filter_map(|node| node.minority_since).map(move |since| since + deadtime))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::boot_time::BootTime;
 use crate::cib::Declaration;
 use crate::guard::Guard;
-use crate::types::{NodeId, Role};
+use crate::types::{MemberId, NodeId, NodeSet, Role};
 
 /// The cluster's settings, which are meant to be equal on all nodes except for `me`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,9 +22,11 @@ pub struct Settings {
     /// How long VIPs without an owner wait for nodes that were not heard since the start, and how long a node that lost its stored election
     /// state grants no lease.
     pub initdead: Duration,
-    /// The nodes in the order of their ids, the VIPs and the no-quorum policy, as the configuration declares them.
+    /// The nodes, the VIPs and the no-quorum policy, as the configuration declares them.
     pub declaration: Declaration,
-    /// In a two-node cluster, a node that reaches a ping host has quorum on its own while its peer is silent.
+    /// The id of each node in `declaration`. Empty if the configuration has no ids.
+    pub ids: Vec<MemberId>,
+    /// Of two voters, one that reaches a ping host has quorum on its own while its peer is silent.
     pub tie_break: bool,
     /// Whether ping hosts are configured.
     pub pings: bool,
@@ -41,21 +43,39 @@ impl Settings {
 
     #[must_use]
     pub fn role(&self, node: NodeId) -> Role {
-        self.declaration.nodes.get(node.index()).map(|(_, role)| *role).unwrap_or_default()
+        self.declared(node).map(|(_, role)| *role).unwrap_or_default()
     }
 
     #[must_use]
     pub fn name(&self, node: NodeId) -> &str {
-        self.declaration.nodes.get(node.index()).map_or("", |(name, _)| name)
+        self.declared(node).map_or("", |(name, _)| name)
     }
 
     #[must_use]
     pub fn node(&self, name: &str) -> Option<NodeId> {
-        NodeId::new(self.declaration.nodes.iter().position(|(known, _)| known == name)?)
+        let position = self.declaration.nodes.iter().position(|(known, _)| known == name)?;
+        self.members().nth(position).map(MemberId::slot)
     }
 
-    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
-        (0..self.count()).filter_map(NodeId::new)
+    /// The member in a slot.
+    #[must_use]
+    pub fn member(&self, node: NodeId) -> Option<MemberId> {
+        self.members().find(|id| id.slot() == node)
+    }
+
+    /// The ids of all nodes, in the order of the configuration.
+    pub fn members(&self) -> impl Iterator<Item = MemberId> {
+        let positions = 0..if self.ids.is_empty() { self.count() } else { 0 };
+        self.ids.iter().copied().chain(positions.filter_map(NodeId::new).map(MemberId::of_slot))
+    }
+
+    /// The occupied slots, in ascending order.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
+        self.members().map(MemberId::slot).collect::<NodeSet>().iter()
+    }
+
+    fn declared(&self, node: NodeId) -> Option<&(String, Role)> {
+        self.declaration.nodes.get(self.members().position(|id| id.slot() == node)?)
     }
 
     /// All nodes but this one.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::boot_time::BootTime;
-use crate::types::NodeId;
+use crate::types::{MAX_NODES, NodeId};
 
 /// Flap damping: a node that recovers from another failure within this time after its last penalty ended gets a longer penalty.
 const OBSERVATION: Duration = Duration::from_secs(600);
@@ -13,8 +13,8 @@ const FIRST: Duration = Duration::from_secs(30);
 const LONGEST: Duration = Duration::from_secs(3600);
 
 /// The flap damping state of each node, indexed by node id.
-#[derive(Debug)]
-pub(super) struct FlapDamping(Vec<Record>);
+#[derive(Debug, Default)]
+pub(super) struct FlapDamping([Record; MAX_NODES]);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
@@ -38,8 +38,11 @@ enum State {
 }
 
 impl FlapDamping {
-    pub(super) fn new(nodes: usize) -> Self {
-        Self(vec![Record::default(); nodes])
+    /// Clears the slot of a former member.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        if let Some(record) = self.0.get_mut(node.index()) {
+            *record = Record::default();
+        }
     }
 
     /// Records whether a node works now. For a failed node, `is_to_blame` says whether the failure counts towards a flap damping penalty.

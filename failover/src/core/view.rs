@@ -7,9 +7,12 @@ use super::election::Leadership;
 use super::lease::State;
 use super::recovery::Missing;
 use crate::boot_time::BootTime;
-use crate::cib::{Document, MONITORS_LEVEL};
+use crate::cib::{Cib, Document, MONITORS_LEVEL};
 use crate::message::{Heartbeat, NodeStatus, ReplicaStatus};
-use crate::types::{MAX_VIPS, NodeId, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId};
+use crate::placement::Constraints;
+use crate::types::{
+    MAX_VIPS, MemberId, NodeId, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId,
+};
 
 /// The cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,8 +22,10 @@ pub struct View {
     /// The current cluster leader (DC), if this node knows of any.
     pub leader: Option<NodeId>,
     pub term: Term,
-    /// The number of nodes needed for quorum.
+    /// The number of voters needed for quorum.
     pub needed: usize,
+    /// The number of voters. 0 on a new node that waits for the CIB document.
+    pub voters: usize,
     /// The latest CIB document on this node's disk that is known to be committed.
     pub document: Document,
     /// A later committed CIB document, which this node has only in memory because its disk is slow or fails.
@@ -32,7 +37,7 @@ pub struct View {
     pub missing: Missing,
     /// The protocol feature level ([format level](crate::wire)) that all nodes can read, except those that were never heard.
     pub format_level: u8,
-    /// All nodes, in the order of their ids.
+    /// All members, in the order of their slots. Slots can be empty, so use [`Self::node`] to find a node.
     pub nodes: Vec<NodeView>,
     /// The VIPs, in the order of the configuration.
     pub vips: Vec<VipView>,
@@ -46,12 +51,18 @@ impl View {
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeView)> {
-        (0..).map_while(NodeId::new).zip(&self.nodes)
+        self.nodes.iter().map(|node| (node.member.slot(), node))
     }
 
     #[must_use]
     pub fn node(&self, id: NodeId) -> Option<&NodeView> {
-        self.nodes.get(id.index())
+        self.nodes.iter().find(|node| node.member.slot() == id)
+    }
+
+    /// Resolves the names in a CIB document to the slots of these nodes.
+    #[must_use]
+    pub fn constraints(&self, cib: &Cib) -> Constraints {
+        Constraints::of_members(cib, self.nodes.iter().map(|it| (it.member, it.name.as_str(), it.role)))
     }
 
     #[must_use]
@@ -63,6 +74,8 @@ impl View {
 /// A node, as the local node sees it. The optional fields are `None` for a peer that was never heard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
+    pub member: MemberId,
+    pub is_voter: bool,
     pub name: String,
     pub role: Role,
     pub state: NodeState,
@@ -140,6 +153,7 @@ impl Core {
             leader: leadership.leader,
             term: leadership.term,
             needed: self.quorum().acquire,
+            voters: settings.count(),
             document: self.replica.committed().clone(),
             unstored: self.replica.unstored().cloned(),
             returned: self.membership.returned(&self.env),
@@ -167,6 +181,8 @@ impl Core {
             lost: link.lost,
         });
         NodeView {
+            member: settings.member(node).unwrap_or_else(|| MemberId::of_slot(node)),
+            is_voter: true,
             name: settings.name(node).to_owned(),
             role: settings.role(node),
             state: self.node_state(node, reported.as_ref().map(|(status, ..)| status), silence),

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cib::{Cib, Expression, Location, LocationScore, Operation, Resource, Rule};
 use crate::score::Score;
 use crate::types::Role;
-use crate::types::{NodeId, NodeSet, Placements, VipId};
+use crate::types::{MemberId, NodeId, NodeSet, Placements, VipId};
 
 /// Everything in a CIB document that affects placement. It is resolved once, when the document changes.
 #[derive(Clone, Debug)]
 pub struct Constraints {
-    /// The nodes that may own no VIP until an operator ends their standby.
+    /// The nodes that may own no VIP because they are in standby or retiring.
     pub standby: NodeSet,
     /// The declared VIPs, in the order of the CIB document.
     pub vips: Vec<Vip>,
@@ -91,6 +91,24 @@ impl Constraints {
             pingd_multiplier: declared.multiplier,
             sequence,
         }
+    }
+
+    /// Resolves the names in a CIB document to the slots of `members`. An empty slot counts as an undeclared node without a name, and a
+    /// retiring member as a standby.
+    #[must_use]
+    pub fn of_members<'a>(cib: &Cib, members: impl IntoIterator<Item = (MemberId, &'a str, Role)>) -> Self {
+        let (mut slots, mut retiring) = (Vec::new(), NodeSet::default());
+        for (id, name, role) in members {
+            slots.resize(slots.len().max(id.slot().index() + 1), Default::default());
+            if let Some(slot) = slots.get_mut(id.slot().index()) {
+                *slot = (name.to_owned(), role);
+            }
+            if cib.voters.as_ref().is_some_and(|it| it.retiring.contains(&id)) {
+                retiring.insert(id.slot());
+            }
+        }
+        let constraints = Self::new(cib, &slots);
+        Self { standby: constraints.standby.iter().chain(retiring.iter()).collect(), ..constraints }
     }
 
     /// Resolves the names in a CIB document, and numbers its nodes in its own order.

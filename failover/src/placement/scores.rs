@@ -37,6 +37,18 @@ pub struct NodeFacts<'a> {
 }
 
 impl NodeFacts<'_> {
+    /// The facts for a slot without a member.
+    pub const VACANT: Self = Self {
+        state: NodeState::Dead,
+        pings: None,
+        realservers: 0,
+        coverage: &[],
+        is_dc: false,
+        faults: &[],
+        verdicts: &[],
+        readiness: Readiness::Minority,
+    };
+
     pub(super) fn verdicts_of(&self, vip: &Vip) -> Verdicts {
         Verdicts::find(self.verdicts, vip.id, &vip.declared)
     }

@@ -78,6 +78,7 @@ fn settings(random: &mut Random, kind: Kind) -> Settings {
             vips: vips(random, count, kind != Kind::NoFaults),
             ..Declaration::default()
         },
+        ids: Vec::new(),
         tie_break: pair && kind == Kind::AllFaults,
         pings: true,
         dampen: random.time(deadtime..deadtime * 2),

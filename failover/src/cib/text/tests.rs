@@ -42,6 +42,7 @@ fn everything() -> Cib {
         ("web-first", Constraint::Order(Order { first: name("web"), then: name("mail") })),
     ];
     Cib {
+        voters: None,
         version: Version { admin_epoch: 0, epoch: 3, num_updates: 1 },
         declaration: Declaration {
             policy: NoQuorumPolicy::Freeze,

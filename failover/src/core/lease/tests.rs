@@ -19,6 +19,7 @@ fn node(index: usize) -> NodeId {
 fn env(milliseconds: u64) -> Env {
     let nodes = ["a", "b", "c"].map(|name| (name.to_owned(), Role::Director)).to_vec();
     let settings = Settings {
+        ids: Vec::new(),
         me: node(0),
         links: 1,
         keepalive: LEASE / 5,
@@ -63,7 +64,7 @@ fn held(out: &mut Outbox) -> Leases {
 
 #[test]
 fn a_lease_needs_a_majority_of_grants() {
-    let mut out = Outbox::new(3);
+    let mut out = Outbox::new();
     let mut leases = Leases::default();
     leases.request(&[VIP], 0, &mut out);
     leases.granted(&env(10), node(1), 1, &[VIP], at(890));
@@ -73,7 +74,7 @@ fn a_lease_needs_a_majority_of_grants() {
 
 #[test]
 fn a_vip_is_released_before_it_is_granted_to_another_node() {
-    let mut out = Outbox::new(3);
+    let mut out = Outbox::new();
     let mut leases = held(&mut out);
     assert_eq!(leases.end(VIP, MAJORITY), Some(at(890)));
     leases.expire(&env(889), MAJORITY, &mut out);
@@ -89,7 +90,7 @@ fn a_vip_is_released_before_it_is_granted_to_another_node() {
 
 #[test]
 fn a_lease_is_requested_until_the_addresses_are_removed() {
-    let mut out = Outbox::new(3);
+    let mut out = Outbox::new();
     let mut leases = held(&mut out);
     leases.update(&env(20), &[], MAJORITY, &mut out);
     assert_eq!(outputs(&mut out), ["Release"]);
@@ -100,7 +101,7 @@ fn a_lease_is_requested_until_the_addresses_are_removed() {
 
 #[test]
 fn grants_before_a_release_do_not_count_for_the_next_lease() {
-    let mut out = Outbox::new(3);
+    let mut out = Outbox::new();
     let mut leases = held(&mut out);
     leases.update(&env(20), &[], MAJORITY, &mut out);
     leases.released(VIP, &mut out);

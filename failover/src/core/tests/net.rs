@@ -39,6 +39,7 @@ pub(super) fn three() -> Settings {
         deadtime: ms(1_000),
         initdead: ms(5_000),
         declaration: declared(3),
+        ids: Vec::new(),
         tie_break: false,
         pings: false,
         dampen: ms(2_000),
