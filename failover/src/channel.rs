@@ -55,13 +55,14 @@ mod session;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
 use crate::keys::{KeyRing, Mac, Method};
 use crate::message::{Message, Origin};
-use crate::types::{ClusterId, LinkId, NodeId};
+use crate::types::{ClusterId, LinkId, MemberId, NodeId};
 use crate::wire::{self, Body, Header, Hello, Unverified};
 use rejection::Counters;
 use session::{Keys, Peer};
@@ -79,9 +80,9 @@ pub struct Channel {
     secret: Mac,
     /// The number of handshake datagrams (hellos) that this node has sent.
     hellos: u64,
-    /// The HMAC keys for each peer, indexed by node id.
-    keys: Vec<Keys>,
-    peers: Vec<Peer>,
+    /// The HMAC keys for each peer.
+    keys: BTreeMap<NodeId, Keys>,
+    peers: BTreeMap<NodeId, Peer>,
     rejections: Counters,
     /// The safeguard of the protocol that a test has disabled, to show that it is needed. `None` in production.
     disabled: Option<Guard>,
@@ -102,11 +103,12 @@ pub enum Received {
 
 impl Channel {
     /// Creates this node's authenticated channel to its peers. `session` and `secret` have to be random, and generated anew at each start.
+    /// `members` includes this node.
     #[must_use]
     pub fn new(
         me: NodeId,
         cluster: &str,
-        nodes: usize,
+        members: &[MemberId],
         links: u8,
         session: NonZeroU64,
         secret: [u8; 32],
@@ -119,19 +121,31 @@ impl Channel {
             session: session.get(),
             secret: Mac::new(Method::Sha256, &secret),
             hellos: 0,
-            keys: Vec::new(),
-            peers: (0..nodes).map(|_| Peer::new(links)).collect(),
+            keys: BTreeMap::new(),
+            peers: BTreeMap::new(),
             rejections: Counters::default(),
             disabled: None,
         };
-        channel.set_keys(keys);
+        channel.set_members(members, keys);
         channel
+    }
+
+    /// Replaces the members, which include this node, and the keys. The sessions with the remaining members stay valid.
+    pub fn set_members(&mut self, members: &[MemberId], ring: &KeyRing) {
+        self.peers.retain(|_, peer| members.contains(&peer.member));
+        for &member in members {
+            // Each epoch takes at least one hello, so a member that is listed again gets none of its former tokens.
+            self.peers.entry(member.slot()).or_insert_with(|| Peer::new(member, self.links, self.hellos));
+        }
+        self.set_keys(ring);
     }
 
     /// Replaces the keys that authenticate cluster datagrams. The sessions with peers and their tokens stay valid.
     pub fn set_keys(&mut self, ring: &KeyRing) {
-        let nodes = (0..self.peers.len()).map_while(NodeId::new);
-        self.keys = nodes.map(|peer| Keys::derive(ring, self.cluster, self.me, peer)).collect();
+        let me = self.peers.get(&self.me).map(|me| me.member);
+        let derive =
+            |peer: &Peer| Some((peer.member.slot(), Keys::derive(ring, self.cluster, me?, peer.member)));
+        self.keys = self.peers.values().filter_map(derive).collect();
     }
 
     /// Removes a safeguard of the failover protocol, so that the simulation can show that it is needed.
@@ -146,12 +160,9 @@ impl Channel {
 
     /// Returns the datagram that transfers a message on a link, or a hello request if there is no token for the peer yet.
     /// `sequence` has to increase with each message, and to be the same for each link on which a message is sent.
-    ///
-    /// # Panics
-    ///
-    /// If the cluster does not have the node `to`.
+    /// The result is empty if `to` is no member.
     pub fn seal(&mut self, to: NodeId, link: LinkId, sequence: u64, message: &Message) -> Vec<u8> {
-        match self.peers.get(to.index()).and_then(Peer::token) {
+        match self.peers.get(&to).and_then(Peer::token) {
             Some(token) => self.encode(to, link, token, sequence, &Body::Message(message)),
             None => self.hello(to, link, Hello::Request),
         }
@@ -173,7 +184,7 @@ impl Channel {
         let body = verified.body()?;
         let checks_token = self.guards(Guard::SessionToken);
         let checks_replay = self.guards(Guard::ReplayWindow);
-        let peer = self.peers.get_mut(from.index()).ok_or(Rejection::UnknownNode)?;
+        let peer = self.peers.get_mut(&from).ok_or(Rejection::UnknownNode)?;
         let issued = peer.issue_token(session, from, &self.secret);
         let responds = match body {
             Body::Message(message) if token == issued || !checks_token => {
@@ -209,7 +220,7 @@ impl Channel {
         if header.link.0 >= self.links {
             return Err(Rejection::UnknownLink);
         }
-        let keys = self.keys.get(header.sender.index()).ok_or(Rejection::UnknownNode)?;
+        let keys = self.keys.get(&header.sender).ok_or(Rejection::UnknownNode)?;
         keys.accepted(header.key).ok_or(Rejection::UnknownKey)
     }
 
@@ -219,7 +230,7 @@ impl Channel {
     }
 
     fn encode(&self, to: NodeId, link: LinkId, token: u64, sequence: u64, body: &Body<&Message>) -> Vec<u8> {
-        let (key, mac) = self.keys.get(to.index()).expect("a node of the cluster").signer();
+        let Some((key, mac)) = self.keys.get(&to).map(Keys::signer) else { return Vec::new() };
         let header = Header {
             key,
             sender: self.me,

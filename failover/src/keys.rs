@@ -23,7 +23,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha1::Sha1;
 use sha2::Sha256;
 
-use crate::types::{ClusterId, NodeId};
+use crate::types::{ClusterId, MemberId, NodeId};
 
 pub use rotation::{Rotation, RotationStep};
 
@@ -76,8 +76,19 @@ impl Key {
     /// redirected to a third node or another cluster.
     #[must_use]
     pub fn derive(&self, cluster: ClusterId, sender: NodeId, receiver: NodeId) -> Mac {
-        let context =
-            [&b"lvsd"[..], &cluster.bits().to_be_bytes(), &[sender.byte(), receiver.byte()]].concat();
+        self.derive_for_members(cluster, MemberId::of_slot(sender), MemberId::of_slot(receiver))
+    }
+
+    /// Like [`derive`](Self::derive), but a member gets other keys than the former members with its slot.
+    #[must_use]
+    pub fn derive_for_members(&self, cluster: ClusterId, sender: MemberId, receiver: MemberId) -> Mac {
+        let members = [sender, receiver];
+        let slots = members.map(|member| member.slot().byte());
+        let mut context = [&b"lvsd"[..], &cluster.bits().to_be_bytes(), &slots].concat();
+        // The first member of each slot has the keys of the releases without member ids.
+        if members.iter().any(|member| *member != MemberId::of_slot(member.slot())) {
+            context.extend(members.iter().flat_map(|member| member.get().to_be_bytes()));
+        }
         Mac::new(self.method, &Mac::new(self.method, self.secret.as_bytes()).sign(&context))
     }
 }

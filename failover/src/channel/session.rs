@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::boot_time::BootTime;
 use crate::keys::{KeyRing, Mac};
-use crate::types::{ClusterId, LinkId, NodeId};
+use crate::types::{ClusterId, LinkId, MemberId, NodeId};
 
 /// The minimum time between handshake (hello) responses to one session on one link, so that replayed datagrams cannot cause a flood of
 /// responses.
@@ -25,10 +25,14 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    pub(super) fn derive(ring: &KeyRing, cluster: ClusterId, me: NodeId, peer: NodeId) -> Self {
-        let accepted = ring.keys().iter().map(|key| (key.number(), key.derive(cluster, peer, me)));
+    pub(super) fn derive(ring: &KeyRing, cluster: ClusterId, me: MemberId, peer: MemberId) -> Self {
+        let accepted =
+            ring.keys().iter().map(|key| (key.number(), key.derive_for_members(cluster, peer, me)));
         let signer = ring.signer();
-        Self { signer: (signer.number(), signer.derive(cluster, me, peer)), accepted: accepted.collect() }
+        Self {
+            signer: (signer.number(), signer.derive_for_members(cluster, me, peer)),
+            accepted: accepted.collect(),
+        }
     }
 
     pub(super) const fn signer(&self) -> (u8, &Mac) {
@@ -42,6 +46,7 @@ impl Keys {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Peer {
+    pub(super) member: MemberId,
     /// The anti-replay token that this node puts into its messages to the peer, with the peer's session that issued it.
     outgoing: Option<Outgoing>,
     /// A spare anti-replay token from another session of the peer, which arrived while the current session was alive. The token is used
@@ -84,9 +89,9 @@ struct Response {
 }
 
 impl Peer {
-    pub(super) fn new(links: u8) -> Self {
+    pub(super) fn new(member: MemberId, links: u8, epoch: u64) -> Self {
         let links = vec![Link::default(); links.into()];
-        Self { outgoing: None, offered: None, incoming: None, epoch: 0, links }
+        Self { member, outgoing: None, offered: None, incoming: None, epoch, links }
     }
 
     /// The anti-replay token that this node's messages to the peer must carry. `None` until a handshake has supplied one.

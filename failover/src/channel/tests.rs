@@ -2,6 +2,7 @@
 
 mod forged;
 mod handshake;
+mod members;
 mod replayed;
 mod session;
 mod world;
@@ -13,7 +14,7 @@ use super::{Channel, Received, Rejection};
 use crate::keys::KeyRing;
 use crate::message::{Heartbeat, Message, NodeStatus, Origin, ReplicaStatus};
 use crate::types::{Connectivity, Placements, Term};
-use crate::{BootTime, LinkId, NodeId, NodeSet};
+use crate::{BootTime, LinkId, MemberId, NodeId, NodeSet};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -21,6 +22,10 @@ const LINK: LinkId = LinkId(0);
 
 fn node(index: usize) -> NodeId {
     NodeId::new(index).unwrap()
+}
+
+fn ids(ids: impl IntoIterator<Item = u16>) -> Vec<MemberId> {
+    ids.into_iter().filter_map(MemberId::new).collect()
 }
 
 fn ring(text: &str) -> KeyRing {
@@ -31,7 +36,7 @@ fn ring(text: &str) -> KeyRing {
 fn start(me: usize, session: u64) -> Channel {
     let secret = [u8::try_from(session).unwrap(); 32];
     let keys = ring("auth 1\n1 sha256 a secret of some length\n");
-    Channel::new(node(me), "web", 3, 2, NonZeroU64::new(session).unwrap(), secret, &keys)
+    Channel::new(node(me), "web", &ids(1..=3), 2, NonZeroU64::new(session).unwrap(), secret, &keys)
 }
 
 fn message(term: u64) -> Message {

@@ -11,13 +11,13 @@ fn keyed(text: &str) -> Channel {
 
 fn in_cluster(name: &str) -> Channel {
     let keys = ring("auth 1\n1 sha256 a secret of some length\n");
-    Channel::new(node(A), name, 3, 2, NonZeroU64::MIN, [0; 32], &keys)
+    Channel::new(node(A), name, &ids(1..=3), 2, NonZeroU64::MIN, [0; 32], &keys)
 }
 
 /// In a cluster of nine nodes and three links.
 fn large(me: usize) -> Channel {
     let keys = ring("auth 1\n1 sha256 a secret of some length\n");
-    Channel::new(node(me), "web", 9, 3, NonZeroU64::MIN, [0; 32], &keys)
+    Channel::new(node(me), "web", &ids(1..=9), 3, NonZeroU64::MIN, [0; 32], &keys)
 }
 
 fn changed(mut datagram: Vec<u8>, at: usize, byte: u8) -> Vec<u8> {

@@ -50,7 +50,8 @@ impl World {
         let secret = [(); 4].map(|()| self.random.number().to_be_bytes()).concat();
         let secret = secret.try_into().unwrap_or([0; 32]);
         let links = u8::try_from(self.config.links).unwrap_or(u8::MAX);
-        let mut channel = Channel::new(id, "simulated", count, links, session, secret, &self.keys);
+        let members: Vec<_> = (0..count).filter_map(NodeId::new).map(failover::MemberId::of_slot).collect();
+        let mut channel = Channel::new(id, "simulated", &members, links, session, secret, &self.keys);
         let settings = Settings { me: id, ..self.config.clone() };
         let node = self.nodes.get_mut(id.index()).expect("a known node");
         if node.process.is_some() {
