@@ -9,13 +9,14 @@
 //! - `KeyCall` requests the public part of the node's own key. `key_store` keeps that key and the pinned keys of all nodes (see `Trust`).
 //! - `EncryptedCall` continues with `tls`, for a call that the shared keys can neither read nor forge.
 //!
-//! A witness takes part only in the last two.
+//! A witness takes part only in the last two. Machines that are not members use the same port (see `strangers`).
 
 pub(super) mod calls;
 mod key_store;
 pub(super) mod listener;
 pub(super) mod message;
 mod report;
+mod strangers;
 pub(super) mod stream;
 pub(super) mod summaries;
 mod tls;
@@ -32,7 +33,9 @@ use failover::{NodeId, Role, VipId};
 use crate::kernel::error_text;
 
 pub use calls::{Call, CallError, Calls, Pseudonyms, Topic};
+pub use key_store::{node_key, pin_keys_of};
 pub use report::PeerReport;
+pub use strangers::{Purpose, Strangers};
 pub use summaries::Summaries;
 pub use trust::{Pins, Trust};
 

@@ -352,7 +352,7 @@ impl Worker {
             }
         };
         for own in settings.own.clone() {
-            tasks.spawn(listener::listen(Arc::clone(settings), own, serve.clone()));
+            tasks.spawn(listener::listen(Arc::clone(settings), own, self.calls.clone(), serve.clone()));
         }
         for peer in settings.peers.clone() {
             tasks.spawn(self.summaries.clone().receive(Arc::clone(settings), peer));

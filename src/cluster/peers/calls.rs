@@ -7,6 +7,7 @@ mod pinning;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 
 use super::key_store::KeyStore;
 use super::message::Message;
+use super::strangers::{Handlers, Purpose, Strangers};
 use super::stream::{self, Reader, Text, Writer};
 use super::{Peer, PeerError, Settings};
 
@@ -90,6 +92,7 @@ pub struct Calls {
     settings: watch::Sender<Option<Arc<Settings>>>,
     callees: watch::Sender<BTreeMap<Topic, mpsc::Sender<Call>>>,
     keys: KeyStore,
+    pub(super) handlers: Handlers,
 }
 
 impl Calls {
@@ -99,7 +102,27 @@ impl Calls {
     }
 
     pub(in crate::cluster) fn configure(&self, settings: Option<Arc<Settings>>) {
+        if let Some(settings) = &settings {
+            self.keys.configure(Arc::clone(settings));
+        }
         self.settings.send_replace(settings);
+    }
+
+    /// The keys of the heartbeats; `None` without a cluster.
+    #[must_use]
+    pub fn keys(&self) -> Option<KeyRing> {
+        self.settings.borrow().as_ref().map(|it| it.keys.clone())
+    }
+
+    /// Returns all future connections with this purpose from the addresses that `admits` accepts. `admits` runs on the `sync` thread for each
+    /// connection, and must be quick.
+    #[must_use]
+    pub fn strangers(
+        &self,
+        purpose: Purpose,
+        admits: impl Fn(IpAddr) -> bool + Send + Sync + 'static,
+    ) -> Strangers {
+        self.handlers.register(purpose, Box::new(admits))
     }
 
     /// The other directors, beginning with the one after this one in the configuration file.
@@ -190,7 +213,7 @@ impl Calls {
         }
     }
 
-    fn settings(&self) -> Result<Arc<Settings>, CallError> {
+    pub(crate) fn settings(&self) -> Result<Arc<Settings>, CallError> {
         self.settings.borrow().clone().ok_or(CallError::Starting)
     }
 

@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use ring::rand::SystemRandom;
 use ring::signature::Ed25519KeyPair;
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
 use super::Settings;
-use super::trust::{NodeKey, Pins, PublicKey, Trust};
+use super::trust::{NodeKey, Pin, Pins, PublicKey, Trust};
+use crate::config::Cluster;
 use crate::reconcile::state::{write_atomically, write_privately};
 use crate::support::background::Pending;
 
@@ -27,54 +28,69 @@ pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct KeyStore {
     /// The state directory. It is locked during each access, so that a hung disk holds only one thread.
     directory: Option<Arc<Mutex<PathBuf>>>,
+    sources: watch::Sender<Sources>,
     pub(super) trust: watch::Sender<Option<Arc<Trust>>>,
+}
+
+/// What a [`Trust`] is built from.
+#[derive(Debug, Default)]
+struct Sources {
+    stored: Option<(Arc<NodeKey>, Pins)>,
+    settings: Option<Arc<Settings>>,
 }
 
 impl KeyStore {
     /// Reads the pins, and writes nothing. Unusable files turn `lvsd apply` off.
     pub(super) fn open(directory: &Path, settings: &Settings) -> Self {
-        let trust = read_trust(directory, settings).unwrap_or_else(|error| {
+        let stored = read_stored(directory, settings).unwrap_or_else(|error| {
             tracing::warn!("`lvsd apply` is turned off: {error:#}; run `lvsd allow-apply` on all nodes");
             None
         });
-        Self {
-            directory: Some(Arc::new(Mutex::new(directory.to_owned()))),
-            trust: watch::Sender::new(trust.map(Arc::new)),
-        }
+        let store = Self { directory: Some(Arc::new(Mutex::new(directory.to_owned()))), ..Self::default() };
+        store.update(|it| *it = Sources { stored, settings: Some(Arc::new(settings.clone())) });
+        store
     }
 
-    /// Returns this node's public key. Creates a key if the file is missing or damaged.
-    pub(super) async fn public_key(&self) -> anyhow::Result<PublicKey> {
-        self.access(|directory| {
-            let path = directory.join(KEY_FILE);
-            if let Some(key) = read(&path)?.and_then(|it| NodeKey::parse(&it)) {
-                return Ok(key.public);
+    /// Trusts the nodes that these settings add, and revokes the keys of the nodes that they lack.
+    pub(super) fn configure(&self, settings: Arc<Settings>) {
+        self.update(|it| it.settings = Some(settings));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Sources)) {
+        // The sources stay locked, so that another thread cannot publish an older result later.
+        self.sources.send_modify(|sources| {
+            change(sources);
+            let both = sources.stored.clone().zip(sources.settings.as_ref());
+            let new = both.and_then(|((own, pins), settings)| Trust::new(own, pins, settings));
+            if self.trust.borrow().as_ref().map(|it| &it.pins) != new.as_ref().map(|it| &it.pins) {
+                self.trust.send_replace(new.map(Arc::new));
             }
-            create_key(directory).with_context(|| format!("cannot write {}", path.display()))?;
-            Ok(read_key(directory)?.public)
-        })
-        .await
+        });
+    }
+
+    pub(super) async fn public_key(&self) -> anyhow::Result<PublicKey> {
+        self.access(node_key).await.map(PublicKey)
     }
 
     pub(super) async fn pin(&self, pins: Pins, settings: Arc<Settings>) -> anyhow::Result<()> {
-        let current = self.trust.clone();
+        let store = self.clone();
         self.access(move |directory| {
-            let (path, json) = (directory.join(PINS_FILE), serde_json::to_vec_pretty(&pins)?);
-            let trust = Trust::new(read_key(directory)?, pins, &settings)
+            let own = Arc::new(read_key(directory)?);
+            Trust::new(Arc::clone(&own), pins.clone(), &settings)
                 .context("the key of this node has just changed; try again")?;
-            write_atomically(&path, &json).with_context(|| format!("cannot write {}", path.display()))?;
-            current.send_replace(Some(Arc::new(trust)));
+            write_pins(directory, &pins)?;
+            store.update(|it| it.stored = Some((own, pins)));
             Ok(())
         })
         .await
     }
 
     pub(super) async fn unpin(&self) -> anyhow::Result<()> {
-        let current = self.trust.clone();
+        let store = self.clone();
         self.access(move |directory| {
             let path = directory.join(PINS_FILE);
             remove(&path).with_context(|| format!("cannot remove {}", path.display()))?;
-            current.send_replace(None);
+            store.update(|it| it.stored = None);
             Ok(File::open(directory)?.sync_all()?)
         })
         .await
@@ -95,12 +111,39 @@ impl KeyStore {
     }
 }
 
-fn read_trust(directory: &Path, settings: &Settings) -> anyhow::Result<Option<Trust>> {
+/// Returns the public key of the node with this state directory. Creates a key if the file is missing or damaged.
+pub fn node_key(directory: &Path) -> anyhow::Result<[u8; 32]> {
+    let path = directory.join(KEY_FILE);
+    if let Some(key) = read(&path)?.and_then(|it| NodeKey::parse(&it)) {
+        return Ok(key.public.0);
+    }
+    create_key(directory).with_context(|| format!("cannot write {}", path.display()))?;
+    Ok(read_key(directory)?.public.0)
+}
+
+/// Pins the keys that the nodes have in the configuration. This turns `lvsd apply` on for the next daemon with this state directory.
+pub fn pin_keys_of(directory: &Path, cluster: &Cluster) -> anyhow::Result<()> {
+    let own = read_key(directory)?.public.0;
+    ensure!(cluster.nodes.iter().any(|it| it.key == Some(own)), "[cluster] nodes lacks the key of this node");
+    let nodes = cluster.nodes.iter().filter_map(|it| Some((it.name.to_string(), Pin::new(it.role, it.key?))));
+    write_pins(directory, &Pins { cluster: cluster.name.to_string(), nodes: nodes.collect() })
+}
+
+fn write_pins(directory: &Path, pins: &Pins) -> anyhow::Result<()> {
+    let path = directory.join(PINS_FILE);
+    write_atomically(&path, &serde_json::to_vec_pretty(pins)?)
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
+fn read_stored(directory: &Path, settings: &Settings) -> anyhow::Result<Option<(Arc<NodeKey>, Pins)>> {
     let path = directory.join(PINS_FILE);
     let Some(json) = read(&path)? else { return Ok(None) };
-    let pins = serde_json::from_slice(&json).with_context(|| format!("{} is damaged", path.display()))?;
-    let trust = Trust::new(read_key(directory)?, pins, settings);
-    trust.map(Some).with_context(|| format!("{} is for another cluster, node or key", path.display()))
+    let pins: Pins =
+        serde_json::from_slice(&json).with_context(|| format!("{} is damaged", path.display()))?;
+    let own = Arc::new(read_key(directory)?);
+    Trust::new(Arc::clone(&own), pins.clone(), settings)
+        .with_context(|| format!("{} is for another cluster, node or key", path.display()))?;
+    Ok(Some((own, pins)))
 }
 
 fn read_key(directory: &Path) -> anyhow::Result<NodeKey> {

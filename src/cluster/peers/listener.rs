@@ -9,9 +9,9 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Settings;
 use super::message::Message;
 use super::stream::{self, Reader, Writer};
+use super::{Calls, Settings};
 
 /// The delay after a failure to listen or accept, for example because the address of a link is missing.
 const RETRY: Duration = Duration::from_secs(1);
@@ -22,6 +22,7 @@ const MAX_UNKNOWN: usize = 16;
 pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
     settings: Arc<Settings>,
     own: IpAddr,
+    calls: Calls,
     serve: impl Fn(NodeId, Message, Reader, Writer) -> F + Clone + Send + 'static,
 ) -> anyhow::Result<()> {
     let mut is_reported = false;
@@ -37,8 +38,8 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
         }
         sleep(RETRY).await;
     };
-    // Idle connections from the host of a witness must not keep directors waiting.
-    let [unknown, others] = [(); 2].map(|()| Arc::new(Semaphore::new(MAX_UNKNOWN)));
+    // Idle connections from the host of a witness, or from strangers, must not keep directors waiting.
+    let [unknown, others, strangers] = [(); 3].map(|()| Arc::new(Semaphore::new(MAX_UNKNOWN)));
     let mut peers = JoinSet::new();
     loop {
         while peers.try_join_next().is_some() {}
@@ -51,8 +52,11 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
                 else {
                     continue;
                 };
-                let (settings, serve) = (Arc::clone(&settings), serve.clone());
+                let (settings, serve, handlers) =
+                    (Arc::clone(&settings), serve.clone(), calls.handlers.clone());
                 peers.spawn(async move {
+                    // A machine that repeats its join, or a former member, can have the address of a member.
+                    let Ok(Some(stream)) = handlers.dispatch(stream).await else { return };
                     let accepted = stream::accept(&settings, stream).await;
                     drop(permit);
                     match accepted {
@@ -62,6 +66,14 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
                         Ok((peer, first, reader, writer)) => serve(peer, first, reader, writer).await,
                         Err(error) => tracing::debug!(%error, %from, "refused a connection"),
                     }
+                });
+            }
+            Ok((stream, from)) if calls.handlers.admit(from.ip()) => {
+                let Ok(permit) = Arc::clone(&strangers).try_acquire_owned() else { continue };
+                let handlers = calls.handlers.clone();
+                peers.spawn(async move {
+                    drop(handlers.dispatch(stream).await);
+                    drop(permit);
                 });
             }
             Ok(_) => {}

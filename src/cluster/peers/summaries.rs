@@ -226,7 +226,12 @@ mod tests {
                 drop(sending.send(reader, writer).await);
             }
         };
-        let listening = tokio::spawn(listener::listen(settings(0, port), ADDRESSES[0], serve));
+        let listening = tokio::spawn(listener::listen(
+            settings(0, port),
+            ADDRESSES[0],
+            super::super::Calls::default(),
+            serve,
+        ));
         let (settings, receiver) = (settings(1, port), Summaries::default());
         tokio::spawn(receiver.clone().receive(Arc::clone(&settings), settings.peers[0].clone()));
         while sender.own_summary.receiver_count() == 0 {

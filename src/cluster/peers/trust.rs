@@ -55,14 +55,20 @@ impl NodeKey {
     }
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pin {
     pub(super) is_director: bool,
     pub(super) key: PublicKey,
 }
 
+impl Pin {
+    pub(super) fn new(role: Role, key: [u8; 32]) -> Self {
+        Self { is_director: role == Role::Director, key: PublicKey(key) }
+    }
+}
+
 /// The roles and public keys of all nodes of a cluster.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pins {
     pub(super) cluster: String,
     /// The pin of each node, by its name in lower case.
@@ -85,18 +91,24 @@ impl Pins {
 /// This node's key, and the pins of the nodes in its configuration. It exists while `lvsd apply` is turned on.
 #[derive(Debug)]
 pub struct Trust {
-    pub(super) own: NodeKey,
-    pins: Pins,
+    pub(super) own: Arc<NodeKey>,
+    pub(super) pins: Pins,
 }
 
 impl Trust {
-    /// Returns `None` if the pins are of another cluster, or have another key for this node.
-    pub(super) fn new(own: NodeKey, mut pins: Pins, settings: &Settings) -> Option<Self> {
+    /// A `key` in the configuration overrides the stored pin. Returns `None` if the pins are of another cluster, or have another key for
+    /// this node.
+    pub(super) fn new(own: Arc<NodeKey>, mut pins: Pins, settings: &Settings) -> Option<Self> {
         pins.nodes.retain(|name, pin| {
             let role = settings.node_named(name).map(|(_, role)| *role);
             pin.is_director &= role == Some(Role::Director);
             role.is_some()
         });
+        pins.nodes.extend(
+            settings.nodes.iter().filter_map(|(node, role)| {
+                Some((node.name.to_ascii_lowercase(), Pin::new(*role, node.key?)))
+            }),
+        );
         let trust = Self { own, pins };
         let pinned = trust.pin(&settings.node(settings.me)?.name)?.key;
         (trust.pins.cluster == settings.cluster && pinned == trust.own.public).then_some(trust)
@@ -104,6 +116,12 @@ impl Trust {
 
     pub(super) fn pin(&self, node: &str) -> Option<&Pin> {
         self.pins.nodes.get(&node.to_ascii_lowercase())
+    }
+
+    /// The public key that this node accepts from a node.
+    #[must_use]
+    pub fn key_of(&self, node: &str) -> Option<[u8; 32]> {
+        self.pin(node).map(|pin| pin.key.0)
     }
 
     /// Whether a node is a director according to both its pin and the configuration.

@@ -30,13 +30,19 @@ impl Calls {
         let mut nodes = BTreeMap::<String, Pin>::new();
         for (node, role) in &settings.nodes {
             let key = self.key_of(&settings, node, *role).await.with_context(|| node.name.clone())?;
+            if node.key.is_some_and(|listed| listed != key.0) {
+                bail!(
+                    "{0} has another key than in [cluster] nodes; run `lvsd cluster remove {0}`, and let that machine join again",
+                    node.name
+                );
+            }
             if let Some((other, _)) = nodes.iter().find(|(_, pin)| pin.key == key) {
                 bail!(
                     "{other} and {} have the same key; remove {KEY_FILE} from both state directories",
                     node.name
                 );
             }
-            nodes.insert(node.name.to_ascii_lowercase(), Pin { is_director: *role == Role::Director, key });
+            nodes.insert(node.name.to_ascii_lowercase(), Pin::new(*role, key.0));
         }
         Ok(Pins { cluster: settings.cluster.clone(), nodes })
     }

@@ -59,7 +59,8 @@ impl Node {
         }
         let callee = calls.clone();
         let serve = move |node, first, reader, writer| callee.clone().answer(node, first, reader, writer);
-        let listener = tokio::spawn(listener::listen(settings.clone().into(), settings.own[0], serve));
+        let listener =
+            tokio::spawn(listener::listen(settings.clone().into(), settings.own[0], calls.clone(), serve));
         Self { calls, settings, directory, listener }
     }
 
@@ -139,7 +140,7 @@ async fn a_witness_cannot_pose_as_a_director() {
 
     // The director's public key does not help without its private key.
     let mut trust = Arc::into_inner(b.trust_after_restart().unwrap()).unwrap();
-    Arc::make_mut(&mut trust.own.tls).key =
+    Arc::make_mut(&mut Arc::get_mut(&mut trust.own).unwrap().tls).key =
         Arc::clone(&w.calls.trust().borrow().as_ref().unwrap().own.tls.key);
     b.calls.keys.trust.send_replace(Some(trust.into()));
     assert!(b.call("a").await.is_err());
