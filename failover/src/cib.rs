@@ -34,6 +34,8 @@ pub use voters::Voters;
 
 /// The lowest [format level](crate::wire) at which nodes know `with` and the monitors of VIPs.
 pub const MONITORS_LEVEL: u8 = 4;
+/// The lowest format level at which nodes count only the [`Voters`].
+pub const VOTERS_LEVEL: u8 = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cib {

@@ -18,7 +18,8 @@
 //! connections over. After `Event::Released`, its heartbeats omit the VIP, and the grantors can grant the VIP to the next owner.
 //!
 //! `Core` connects components that each own their state: `membership` and `heartbeat` (peers and acknowledgements), `election`, `lease`,
-//! `replica` (the document), `fail_counts`, `trust` (flap damping) and `coordinator` (the DC's decisions).
+//! `replica` (the document), `fail_counts`, `trust` (flap damping) and `coordinator` (the DC's decisions). Majorities count only
+//! the voters, which `voting` changes.
 
 mod coordinator;
 mod election;
@@ -42,15 +43,17 @@ mod tests;
 mod transfer;
 mod trust;
 mod view;
+mod voting;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
-use crate::lease_duration::{grantor_lease, leader_lease};
+use crate::lease_duration::{leader_lease, longest_grant};
 use crate::message::{Ack, Heartbeat, Message, Origin};
 use crate::placement::Constraints;
-use crate::types::{NoQuorumPolicy, NodeId, PlacementReason, PlacementRevision, VipFault, VipId};
+use crate::types::{NoQuorumPolicy, NodeId, NodeSet, PlacementReason, PlacementRevision, VipFault, VipId};
 
 pub use event::{Event, HardState, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown};
 pub use recovery::Missing;
@@ -66,7 +69,7 @@ use heartbeat::{AckRequest, Heartbeats};
 use lease::{Grantor, Leases};
 use membership::{Arrival, Membership};
 use placements::LatestPlacements;
-use quorum::Quorum;
+use quorum::{Electorate, Quorum};
 use replica::Replica;
 use settings::Env;
 use trust::FlapDamping;
@@ -111,12 +114,11 @@ impl Core {
         documents: StoredDocuments,
         random: u64,
     ) -> Self {
-        // How long the leases that this node granted before its restart last at most. The clock may have run slower before the restart than
-        // after it.
-        let longest = |lease| grantor_lease(grantor_lease(lease));
         let hold_off = match stored.filter(|_| documents.accepted.is_some()) {
-            Some(stored) => longest(stored.lease.max(settings.deadtime)),
-            None => settings.initdead.max(longest(settings.deadtime)),
+            Some(stored) => longest_grant(stored.lease.max(settings.deadtime)),
+            // A new cluster of one node has never granted a lease to another node.
+            None if settings.ids.len() == 1 && documents == StoredDocuments::default() => Duration::ZERO,
+            None => settings.initdead.max(longest_grant(settings.deadtime)),
         };
         let replica = Replica::new(documents);
         let mut stored = stored.unwrap_or_default();
@@ -124,7 +126,8 @@ impl Core {
         if replica.accepted().term > stored.term {
             stored = HardState { term: replica.accepted().term, vote: None, ..stored };
         }
-        let env = Env { now, started: now, settings, disabled: None };
+        let voters = Electorate::new(replica.accepted_cib(), &settings);
+        let env = Env { now, started: now, settings, voters, disabled: None };
         let mut core = Self {
             status: LocalStatus::default(),
             leaving: None,
@@ -194,7 +197,10 @@ impl Core {
                     self.heartbeats.send(&self.env, to, heartbeat, &mut self.out);
                 }
             }
-            Event::DocumentStored(id) => self.replica.stored(id, &mut self.out),
+            Event::DocumentStored(id) => {
+                self.replica.stored(id, &mut self.out);
+                self.adopt_voters();
+            }
             Event::LocalStatus(status) => self.on_local_status(status),
             Event::Propose { ticket, base, document } => {
                 self.replica.proposals.push(&self.env, ticket, base, document, &mut self.out);
@@ -216,6 +222,7 @@ impl Core {
         self.update_replica();
         self.notify_faults();
         self.coordinate();
+        self.revise_voters();
         self.constraints.end_moves(&self.placements, self.membership.alive(&self.env));
         self.update_leases();
         self.election.update_quorum(&self.env, &mut self.out);
@@ -255,10 +262,10 @@ impl Core {
         Some(if is_frozen { BootTime::MAX } else { end })
     }
 
-    /// Whether a VIP of this node has a lease that never ends.
+    /// Whether a VIP of this node has a lease that never ends, because the VIP is unmanaged or this node is the sole voter.
     #[must_use]
     pub fn is_unmanaged(&self, vip: VipId) -> bool {
-        self.leases.is_unmanaged(vip)
+        self.leases.is_unmanaged(vip) || self.leases.is_sole(vip)
     }
 
     /// Whether the previous owner handed a VIP over to this node. If not, a host may still answer for its addresses although no
@@ -309,11 +316,12 @@ impl Core {
         let leader_lease = leader_lease(settings.deadtime, settings.keepalive);
         ElectionContext {
             recently_heard: self.membership.heard_within(&self.env, leader_lease),
-            alive: self.membership.alive(&self.env).len(),
+            alive: self.env.voters.among(self.membership.alive(&self.env)),
             majority: self.quorum().acquire,
             may_vote: self.grantor.may_grant(self.env.now),
             document: self.replica.accepted(),
-            leaving: self.leaving.is_some(),
+            may_stand: self.leaving.is_none()
+                && (self.env.voters.nodes.contains(settings.me) || self.replica.has_uncommitted()),
             handed_over: self.is_handed_over(),
         }
     }
@@ -344,7 +352,7 @@ impl Core {
             // without it. The acknowledgement is then piggybacked on the next heartbeat, which is due after `keepalive`.
             let can_wait = heartbeat.ack.is_some()
                 && heartbeat.lease_requests.is_empty()
-                && heartbeat.status.peers_heard.len() > self.quorum().acquire;
+                && self.env.voters.among(heartbeat.status.peers_heard) > self.quorum().acquire;
             self.heartbeats.request_ack(from, AckRequest { sequence, lease: heartbeat.lease, can_wait });
         }
         self.on_ack(from, &heartbeat);
@@ -415,6 +423,7 @@ impl Core {
 
     fn on_reconfigured(&mut self, settings: Settings) {
         let before = std::mem::replace(&mut self.env.settings, settings);
+        self.adopt_voters();
         for node in before.others().chain(self.env.settings.others()) {
             if before.member(node) != self.env.settings.member(node) {
                 self.membership.forget(&self.env, node);
@@ -469,16 +478,20 @@ impl Core {
         }
     }
 
-    fn update_replica(&mut self) {
-        let leadership = self.leadership();
+    /// This node, and the live peers that have accepted its CIB document.
+    fn accepted_by(&self) -> NodeSet {
         let has_accepted = |node: &NodeId| {
             let heartbeat = self.membership.heartbeat(&self.env, *node);
             // A peer that has entered a later election term does not count: it may have accepted the CIB document too late.
             let accepted = heartbeat.map(|it| (it.term, it.document.id));
-            accepted == Some((leadership.term, self.replica.accepted()))
+            accepted == Some((self.election.term(), self.replica.accepted()))
         };
-        let accepted_by = 1 + self.env.settings.others().filter(has_accepted).count();
-        let votes = (accepted_by, self.quorum().acquire);
+        self.env.settings.others().filter(has_accepted).chain([self.env.settings.me]).collect()
+    }
+
+    fn update_replica(&mut self) {
+        let leadership = self.leadership();
+        let votes = (self.env.voters.among(self.accepted_by()), self.quorum().acquire);
         if self.replica.tick(&self.env, leadership, votes, &mut self.out) {
             self.on_committed();
         }
@@ -527,9 +540,15 @@ impl Core {
             }
         }
         self.coordinator.grace.update(&self.env, &reports, &self.placements, &mut self.constraints);
+        for vip in &mut self.constraints.vips {
+            if self.leaving.is_some() && self.leases.is_sole(vip.id) {
+                vip.kept_by = Some(self.env.settings.me);
+            }
+        }
+        let fenced = self.env.settings.others().filter(|node| self.is_fenced(*node)).collect();
         let majority = self.quorum().acquire;
         let has_uncommitted = self.replica.has_uncommitted();
-        let nodes = Nodes { reports: &reports, trust: &self.trust, majority };
+        let nodes = Nodes { reports: &reports, trust: &self.trust, majority, fenced };
         let vips =
             self.coordinator.place(&self.env, &nodes, &self.constraints, &self.placements, has_uncommitted);
         if let Some(vips) = vips.filter(|vips| *vips != self.placements.vips) {
@@ -556,7 +575,7 @@ impl Core {
         }
         wanted.retain(is_wanted);
         let quorum = self.quorum();
-        self.leases.update_unmanaged(self.env.now, quorum, |vip| {
+        self.leases.update_endless(self.env.now, quorum, self.is_sole_voter(), |vip| {
             let vip = self.constraints.vip(vip).filter(|vip| vip.reserved_for == Some(me));
             vip.is_some_and(|vip| vip.unmanaged)
         });
@@ -623,8 +642,16 @@ impl Core {
     /// The requested VIPs on which this node can grant a lease.
     fn grantable(&self, to: NodeId, requested: &[VipId]) -> Vec<VipId> {
         let mut vips = self.grantor.grantable(&self.env, to, requested, &self.placements);
-        vips.retain(|vip| self.replica.allows(&self.env, *vip, to));
+        vips.retain(|vip| self.replica.allows(&self.env, *vip, to) && !self.is_fenced(to));
+        if to != self.env.settings.me && self.replica.accepted_cib().voters.is_some() {
+            // The lease of a sole voter can outlast its grant to itself.
+            vips.retain(|vip| self.leases.state(*vip).is_none_or(|it| it == lease::State::Requested));
+        }
         vips
+    }
+
+    fn is_fenced(&self, node: NodeId) -> bool {
+        self.membership.last_heartbeat(node).is_some_and(|it| self.replica.is_fenced(it.document.id))
     }
 
     /// Whether this node has leases or votes to renew.

@@ -62,6 +62,11 @@ pub enum Guard {
     CurrentTerm,
     /// Prevents a proposal from overwriting a change that its author has not seen. In `core/replica.rs`.
     CompareAndSwap,
+    /// Prevents two majorities without a common node: the voters change only after the former change is committed in the present term. In
+    /// `core/voting.rs`.
+    CommittedVoters,
+    /// Prevents new voters from granting a VIP on which former voters have granted a lease that has not ended. In `core/voting.rs`.
+    FormerLeases,
 }
 
 impl Guard {

@@ -15,6 +15,11 @@ pub(crate) fn grantor_lease(lease: Duration) -> Duration {
     lease + lease / CLOCK_DRIFT
 }
 
+/// How long a grant lasts at most on another clock than the grantor's, or after a restart of the grantor.
+pub(crate) fn longest_grant(lease: Duration) -> Duration {
+    grantor_lease(grantor_lease(lease))
+}
+
 /// How long a node may rely on a lease that it was granted, counted from the sending of its request.
 pub(crate) fn holder_lease(lease: Duration) -> Duration {
     lease.saturating_sub(lease / CLOCK_DRIFT)

@@ -182,7 +182,7 @@ impl<'a> Allocation<'a> {
         let mut reasons = obstacles.filter_map(|term| match term.reason {
             Reason::Undeclared | Reason::Witness => Some(PlacementReason::NoCandidate),
             Reason::Left => Some(PlacementReason::Left(from)),
-            Reason::Standby => Some(PlacementReason::Standby(from)),
+            Reason::Standby | Reason::NoVote => Some(PlacementReason::Standby(from)),
             Reason::Fault(fault) => Some(PlacementReason::Fault(from, fault)),
             Reason::Failed(_) => Some(PlacementReason::Fault(from, VipFault::FailedTooOften)),
             Reason::MonitorFails { .. } | Reason::NoResult { .. } => {

@@ -106,6 +106,14 @@ impl NodeSet {
         Self(self.0 & other.0)
     }
 
+    pub(crate) const fn with(self, node: NodeId) -> Self {
+        Self(self.0 | 1 << node.0)
+    }
+
+    pub(crate) const fn without(self, node: NodeId) -> Self {
+        Self(self.0 & !(1 << node.0))
+    }
+
     pub fn iter(self) -> impl Iterator<Item = NodeId> {
         (0..MAX_NODES).filter_map(NodeId::new).filter(move |node| self.contains(*node))
     }

@@ -296,7 +296,11 @@ impl Driver {
                     }
                 }
                 Output::StoreHardState(hard_state) => self.storage.hard_state.write(hard_state),
-                Output::StoreDocument(document) => self.storage.accepted.write(document),
+                Output::StoreDocument(document) => {
+                    // The leases of a sole voter must be finite before a second voter is on disk.
+                    self.leases.renew(&self.core);
+                    self.storage.accepted.write(document);
+                }
                 Output::Committed(document) => self.storage.committed.write(document),
                 Output::ProposalDone(ticket, result) => {
                     self.proposal_results.extend(self.proposals.remove(&ticket).map(|reply| (reply, result)));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Cib, Constraint, LocationScore, Version};
+use super::{Cib, Constraint, DocumentId, LocationScore, Version};
 use crate::score::Score;
 use crate::types::{MemberId, NodeSet};
 
@@ -15,9 +15,9 @@ pub(super) const KEY: &str = "voters";
 pub struct Voters {
     /// The number of changes of `nodes`.
     pub generation: u32,
-    /// The version of the document that last changed `nodes`.
-    #[serde(with = "version")]
-    pub since: Version,
+    /// A node with an earlier document than this one gets no lease, because it may count other voters.
+    #[serde(with = "fence")]
+    pub fence: DocumentId,
     /// The names of the voters.
     #[serde(with = "nodes")]
     pub nodes: BTreeMap<MemberId, String>,
@@ -38,12 +38,17 @@ impl Voters {
         let highest = nodes.keys().copied().fold(MemberId::FIRST, MemberId::max);
         Self {
             generation: 0,
-            since: Version::default(),
+            fence: DocumentId::default(),
             nodes,
             retiring: BTreeSet::new(),
             highest,
             provisional: None,
         }
+    }
+
+    /// Whether a member can become a voter: no voter has its slot, and neither the member nor a later one in its slot is retiring.
+    pub(crate) fn admits(&self, id: MemberId) -> bool {
+        self.nodes.keys().chain(self.retiring.range(id..)).all(|other| other.slot() != id.slot())
     }
 
     /// Whether there are voters, and each has its own slot.
@@ -64,7 +69,6 @@ impl Cib {
         let before = self.voters.as_ref();
         let voters = Voters {
             generation: before.map_or(0, |it| it.generation).saturating_add(1),
-            since: version,
             highest: before.map(|it| it.highest).into_iter().chain(last_position).fold(me, MemberId::max),
             ..Voters::new([(me, name.to_owned())].into())
         };
@@ -81,19 +85,28 @@ impl Cib {
     }
 }
 
-/// A version as a string.
-mod version {
+/// The id of a document as a table.
+mod fence {
     use serde::de::Error;
-    use serde::{Deserialize, Deserializer, Serializer};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::Version;
+    use super::DocumentId;
+    use crate::types::Term;
 
-    pub(super) fn serialize<S: Serializer>(version: &Version, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(version)
+    /// The term is signed, like all integers of TOML.
+    #[derive(Serialize, Deserialize)]
+    struct Id {
+        term: i64,
+        version: String,
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Version, D::Error> {
-        String::deserialize(from)?.parse().map_err(Error::custom)
+    pub(super) fn serialize<S: Serializer>(id: &DocumentId, to: S) -> Result<S::Ok, S::Error> {
+        Id { term: id.term.0.cast_signed(), version: id.version.to_string() }.serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<DocumentId, D::Error> {
+        let Id { term, version } = Id::deserialize(from)?;
+        Ok(DocumentId { term: Term(term.cast_unsigned()), version: version.parse().map_err(Error::custom)? })
     }
 }
 

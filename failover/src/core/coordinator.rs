@@ -8,17 +8,19 @@ use super::membership::Report;
 use super::reach::Reach;
 use super::settings::Env;
 use super::trust::FlapDamping;
+use super::voting::Preparation;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Declaration, Document};
 use crate::guard::Guard;
 use crate::message::NodeStatus;
 use crate::placement::{Constraints, NodeFacts, Readiness, file_digest, majority_config};
-use crate::types::{NodeId, NodeState, Placement, PlacementReason, Placements, VipId};
+use crate::types::{NodeId, NodeSet, NodeState, Placement, PlacementReason, Placements, VipId};
 
 #[derive(Debug, Default)]
 pub(super) struct Coordinator {
     reach: Reach,
     pub(super) grace: GracePeriods,
+    pub(super) preparation: Preparation,
     /// Until when a new cluster leader (DC) postpones placement, so that the previous DC's uncommitted CIB document can be committed first.
     wait_for_document: Option<BootTime>,
     /// The last revision of the CIB document that was invalid (too large, for example), kept so that it is reported only once.
@@ -37,6 +39,8 @@ pub(super) struct Nodes<'a> {
     pub(super) reports: &'a [Report<'a>],
     pub(super) trust: &'a FlapDamping,
     pub(super) majority: usize,
+    /// The nodes that get no lease because their CIB document is too old.
+    pub(super) fenced: NodeSet,
 }
 
 impl Nodes<'_> {
@@ -58,15 +62,16 @@ impl Nodes<'_> {
     }
 }
 
-/// The digests of this node's configuration file and of the majority's.
+/// The digests of this node's configuration file and of the file that most voters have.
 fn config_digests(env: &Env, reports: &[Report<'_>]) -> Option<(u64, u64)> {
     let own = reports.iter().find(|report| report.node == env.settings.me)?.status?.config_digest;
     let own = file_digest(own);
     let digests = |statuses: &mut dyn Iterator<Item = &NodeStatus>| -> Vec<u64> {
         statuses.map(|status| file_digest(status.config_digest)).collect()
     };
-    let connected = digests(&mut reports.iter().filter_map(Report::connected));
-    let known = digests(&mut reports.iter().filter_map(|report| report.status));
+    let voters = || reports.iter().filter(|report| env.voters.nodes.contains(report.node));
+    let connected = digests(&mut voters().filter_map(Report::connected));
+    let known = digests(&mut voters().filter_map(|report| report.status));
     Some((own, majority_config(&connected, &known, Some(own)).unwrap_or(own)))
 }
 
@@ -108,17 +113,21 @@ impl Coordinator {
         placements: &Placements,
         has_uncommitted: bool,
     ) -> Option<Vec<Placement>> {
-        let Nodes { reports, majority, .. } = *nodes;
+        let Nodes { reports, majority, fenced, .. } = *nodes;
         self.reach.update(env, reports);
         for report in reports {
-            let has_majority = report.connected().is_none_or(|status| status.peers_heard.len() >= majority);
+            let has_majority = report.connected().is_none_or(|status| {
+                env.voters.among(status.peers_heard) >= majority && !fenced.contains(report.node)
+            });
             self.reach.update_majority(env, report.node, has_majority);
         }
         if has_uncommitted && self.wait_for_document.is_some_and(|until| env.now < until) {
             return None;
         }
         let is_starting = env.now < env.started + env.settings.initdead;
-        let is_incomplete = reports.iter().any(|report| report.connected().is_none());
+        let is_incomplete = reports
+            .iter()
+            .any(|report| env.voters.nodes.contains(report.node) && report.connected().is_none());
         if is_starting && is_incomplete && placements.vips.iter().all(|vip| vip.owner.is_none()) {
             return None;
         }
@@ -197,6 +206,11 @@ impl Coordinator {
         if !is_declared {
             cib.declare(declaration.clone());
         }
+        self.document(cib, out)
+    }
+
+    /// Writes a revised CIB document, or reports why it is invalid.
+    pub(super) fn document(&mut self, cib: Cib, out: &mut Outbox) -> Option<Document> {
         if self.rejected.as_ref() == Some(&cib) {
             return None;
         }

@@ -123,7 +123,7 @@ impl State {
 pub(super) struct ElectionContext {
     /// The nodes that were heard recently: within the time for which followers wait for a silent leader.
     pub(super) recently_heard: NodeSet,
-    /// Number of nodes that are alive, this one included.
+    /// Number of voters that are alive.
     pub(super) alive: usize,
     /// Number of votes that elect a cluster leader (DC).
     pub(super) majority: usize,
@@ -131,8 +131,8 @@ pub(super) struct ElectionContext {
     pub(super) may_vote: bool,
     /// The term and version of the CIB document on this node's disk. Candidates with an older one get no vote from this node.
     pub(super) document: DocumentId,
-    /// This node is about to stop.
-    pub(super) leaving: bool,
+    /// This node is not about to stop, and has a vote or an uncommitted CIB document.
+    pub(super) may_stand: bool,
     /// This node is about to stop, and all live nodes know that it owns no managed VIP.
     pub(super) handed_over: bool,
 }
@@ -193,6 +193,11 @@ impl Election {
         lease <= self.stored.lease
     }
 
+    /// The longest lease that any node has requested from this one.
+    pub(super) const fn longest_lease(&self) -> Duration {
+        self.hard_state.lease
+    }
+
     /// Writes the length of a lease to disk before the lease is granted, so that a restarted node knows how long its grants may last.
     pub(super) fn store_lease(&mut self, lease: Duration, out: &mut Outbox) {
         if lease > self.hard_state.lease {
@@ -234,7 +239,7 @@ impl Election {
     /// Steps down if no majority follows this node any more.
     pub(super) fn expire(&mut self, env: &Env, context: &ElectionContext) {
         if let State::Leader { followers } = &self.state
-            && granted_by(followers, context.majority) <= Some(env.now)
+            && granted_by(followers, env.voters.nodes, context.majority) <= Some(env.now)
         {
             self.step_down(env, context);
         }
@@ -258,6 +263,12 @@ impl Election {
         self.state.advance(Input::StepDown, env);
         self.leader = None;
         self.restart_timeout(env, context);
+    }
+
+    /// Steps down, and leaves the next election to the other nodes.
+    pub(super) fn resign(&mut self, env: &Env, context: &ElectionContext) {
+        self.step_down(env, context);
+        self.wait_for(env, env.settings.deadtime);
     }
 
     /// Restarts the election timeout, staggered by `priority` and with jitter, so that nodes do not stand at the same time.
@@ -436,7 +447,7 @@ impl Election {
         }
         match &mut self.state {
             State::Follower if self.leader.is_none() && env.now >= self.timeout => {
-                if context.may_vote && !context.leaving && context.alive >= context.majority {
+                if context.may_vote && context.may_stand && context.alive >= context.majority {
                     self.state.advance(Input::Timeout, env);
                     out.urgent = true;
                     self.count_pre_votes(env, context, out);
@@ -455,7 +466,7 @@ impl Election {
 
     fn count_pre_votes(&mut self, env: &Env, context: &ElectionContext, out: &mut Outbox) {
         let State::PreCandidate { votes, until } = &self.state else { return };
-        if votes.len() >= context.majority || !env.guards(Guard::PreVote) {
+        if env.voters.among(*votes) >= context.majority || !env.guards(Guard::PreVote) {
             self.hard_state.term = self.term().next();
             self.hard_state.vote = Some(env.settings.me);
             self.state.advance(Input::Majority, env);
@@ -472,7 +483,7 @@ impl Election {
         if own {
             votes.insert(me);
         }
-        if votes.len() < context.majority {
+        if env.voters.among(*votes) < context.majority {
             if *until <= env.now {
                 self.give_up(env, context);
             }
@@ -509,7 +520,7 @@ impl Election {
             State::PreCandidate { .. } | State::Candidate { .. } => true,
             State::Leader { followers } => {
                 let renewed = last_broadcast + usable_leader_lease(env, env.settings.deadtime);
-                granted_by(followers, votes) < Some(renewed)
+                granted_by(followers, env.voters.nodes, votes) < Some(renewed)
             }
         }
     }
@@ -536,16 +547,16 @@ impl Election {
         let state = match &self.state {
             State::Follower => None,
             State::PreCandidate { until, .. } | State::Candidate { until, .. } => Some(*until),
-            State::Leader { followers } => granted_by(followers, votes),
+            State::Leader { followers } => granted_by(followers, env.voters.nodes, votes),
         };
         let leader = self.leader.map(|leader| leader.until);
         [Some(self.timeout), leader, state, self.quorum_timeout(env)].into_iter().flatten()
     }
 }
 
-/// Directors become the cluster leader (DC) before witnesses, and a lower id comes first.
-fn priority(env: &Env, node: NodeId) -> (bool, NodeId) {
-    (env.settings.role(node) == Role::Witness, node)
+/// Directors become the cluster leader (DC) before witnesses, and a lower id comes first. Nodes that retire or have no vote come last.
+fn priority(env: &Env, node: NodeId) -> (bool, bool, NodeId) {
+    (!env.voters.stays(node), env.settings.role(node) == Role::Witness, node)
 }
 
 /// How long a cluster leader (DC) may rely on a follower, counted from the sending of the heartbeat that it acknowledged.

@@ -184,7 +184,9 @@ pub enum ProposalError {
     /// The cluster leader (DC) may have received the proposed CIB document, but no majority confirmed it in time.
     #[error("no majority has confirmed it in time; it may still take effect")]
     Uncertain,
-    #[error("the DC rejected the change: it cannot read the document, or the version is not newer")]
+    #[error(
+        "the DC rejected the change: it cannot read the document, the version is not newer, or the voters differ"
+    )]
     Invalid,
     #[error("too many changes are pending; try again later")]
     Busy,

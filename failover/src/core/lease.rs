@@ -2,8 +2,8 @@
 //!
 //! # Why at most one node owns a VIP
 //!
-//! A node answers for a VIP only while a majority of the nodes grants it a lease on that VIP. A node grants a VIP to one node at a
-//! time, and two majorities have a node in common.
+//! A node answers for a VIP only while a majority of the voters grants it a lease on that VIP. A node grants a VIP to one node at a
+//! time, and two majorities have a node in common. `voting.rs` explains why this also holds while the voters change.
 //!
 //! There are two exceptions, and both are reported as unsafe. The policies `freeze` and `ignore`, and a tie-break between two nodes,
 //! let a node own VIPs without a majority. And if the kernel cannot enforce the leases, a daemon that hangs or was killed can
@@ -66,6 +66,10 @@ struct Lease {
     state: State,
     /// An operator has made the VIP unmanaged: the lease does not expire, so the VIP stays even if this process stops.
     unmanaged: bool,
+    /// This node is the sole voter: the lease does not expire, but the node still releases a VIP that it should not own.
+    is_sole: bool,
+    /// The end of the lease when the voters last changed.
+    former_end: Option<BootTime>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,15 +83,20 @@ pub(super) enum State {
 }
 
 impl Lease {
+    fn new(epoch: u64, state: State) -> Self {
+        Self { epoch, grants: Grants::default(), state, unmanaged: false, is_sole: false, former_end: None }
+    }
+
     fn is_held(&self) -> bool {
         matches!(self.state, State::Held { .. })
     }
 
     fn end(&self, quorum: Quorum) -> Option<BootTime> {
-        if self.unmanaged {
+        if self.unmanaged || self.is_sole {
             return Some(BootTime::MAX);
         }
-        granted_by(&self.grants, if self.is_held() { quorum.keep } else { quorum.acquire })
+        let votes = if self.is_held() { quorum.keep } else { quorum.acquire };
+        granted_by(&self.grants, quorum.voters, votes).max(self.former_end)
     }
 }
 
@@ -138,15 +147,30 @@ impl Leases {
         self.0.get(&vip).is_some_and(|lease| lease.unmanaged)
     }
 
-    /// Updates which VIPs are unmanaged. `is_unmanaged` returns the value in the committed CIB document.
-    pub(super) fn update_unmanaged(
+    /// Whether this node holds a lease as the sole voter.
+    pub(super) fn is_sole(&self, vip: VipId) -> bool {
+        self.0.get(&vip).is_some_and(|lease| lease.is_sole)
+    }
+
+    /// Lets the held leases last as long as the present voters have granted them, whoever votes next.
+    pub(super) fn keep_ends(&mut self, quorum: Quorum) {
+        for lease in self.0.values_mut().filter(|lease| lease.is_held()) {
+            lease.former_end = lease.former_end.max(granted_by(&lease.grants, quorum.voters, quorum.acquire));
+        }
+    }
+
+    /// Updates which leases never end. `is_unmanaged` returns the value in the committed CIB document.
+    pub(super) fn update_endless(
         &mut self,
         now: BootTime,
         quorum: Quorum,
+        is_sole_voter: bool,
         is_unmanaged: impl Fn(VipId) -> bool,
     ) {
         for (vip, lease) in &mut self.0 {
-            lease.unmanaged = lease.is_held() && lease.end(quorum) > Some(now) && is_unmanaged(*vip);
+            let is_valid = lease.is_held() && lease.end(quorum) > Some(now);
+            lease.unmanaged = is_valid && is_unmanaged(*vip);
+            lease.is_sole = is_valid && is_sole_voter;
         }
     }
 
@@ -159,7 +183,7 @@ impl Leases {
             false => env.now + usable(env, env.settings.deadtime),
         };
         let state = State::Held { since: env.now };
-        self.0.insert(vip, Lease { epoch: 0, grants: [Some(end); MAX_NODES], state, unmanaged });
+        self.0.insert(vip, Lease { grants: [Some(end); MAX_NODES], unmanaged, ..Lease::new(0, state) });
     }
 
     /// Requests a lease on each wanted VIP that has no lease or request yet. `epoch` is the number of the last heartbeat.
@@ -167,7 +191,7 @@ impl Leases {
         for vip in wanted {
             self.0.entry(*vip).or_insert_with(|| {
                 out.urgent = true;
-                Lease { epoch, grants: Grants::default(), state: State::Requested, unmanaged: false }
+                Lease::new(epoch, State::Requested)
             });
         }
     }
@@ -207,7 +231,7 @@ impl Leases {
 
     fn release(&mut self, env: &Env, vip: VipId, out: &mut Outbox) {
         if let Some(lease) = self.0.get_mut(&vip) {
-            (lease.state, lease.unmanaged) = (State::Releasing, false);
+            (lease.state, lease.unmanaged, lease.is_sole) = (State::Releasing, false, false);
             out.push(Output::Release(vip));
         }
         if !env.guards(Guard::ReadBack) {
@@ -243,7 +267,9 @@ impl Leases {
     /// them.
     pub(super) fn await_grants(&self, until: BootTime, has_quorum: bool, quorum: Quorum) -> bool {
         let counts = |lease: &Lease| lease.is_held() || has_quorum && lease.state == State::Requested;
-        self.0.values().any(|lease| counts(lease) && granted_by(&lease.grants, quorum.acquire) < Some(until))
+        self.0.values().any(|lease| {
+            counts(lease) && granted_by(&lease.grants, quorum.voters, quorum.acquire) < Some(until)
+        })
     }
 
     pub(super) fn timeouts(&self, quorum: Quorum) -> impl Iterator<Item = BootTime> {

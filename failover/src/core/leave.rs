@@ -14,7 +14,7 @@ impl Core {
     /// Whether a VIP of this node keeps its addresses and its lease when this process ends.
     #[must_use]
     pub fn stays(&self, vip: VipId) -> bool {
-        self.leases.is_unmanaged(vip)
+        self.is_unmanaged(vip)
             || self.leaving == Some(Shutdown::Restart)
                 && self.depends_on_required_monitor(vip)
                 && self.leases.end(vip, self.quorum()) > Some(self.env.now)
@@ -24,6 +24,7 @@ impl Core {
     pub(super) fn abandons(&self, vip: VipId) -> bool {
         match self.leaving {
             None => false,
+            Some(_) if self.leases.is_sole(vip) => false,
             Some(Shutdown::Unknown) if self.depends_on_required_monitor(vip) => true,
             Some(_) => self.leadership().leader.is_none() && !self.stays(vip),
         }

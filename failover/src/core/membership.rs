@@ -7,7 +7,7 @@ use super::quorum::Quorum;
 use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
-use crate::lease_duration::{grantor_lease, release_deadline};
+use crate::lease_duration::{longest_grant, release_deadline};
 use crate::message::{FailCount, Heartbeat, NodeStatus, Origin};
 use crate::types::{LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Term, VipFault, VipId};
 use crate::wire::{FORMAT_LEVEL, format_level};
@@ -18,7 +18,7 @@ pub(super) struct Membership {
     peers: Vec<Peer>,
     /// When this node started, or last recovered from a fault that may have kept it from hearing its peers.
     connected_since: BootTime,
-    /// Whether a majority of the nodes is connected; `None` until the first time that a majority is.
+    /// Whether a majority of the voters is connected; `None` until the first time that a majority is.
     has_majority: Option<bool>,
     /// When this node last continued after a pause, see [`Self::resumed`].
     resumed: Option<BootTime>,
@@ -28,6 +28,8 @@ pub(super) struct Membership {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peer {
     session: u64,
+    /// When the peer's present process was first heard.
+    started: BootTime,
     /// The sequence number of the peer's latest heartbeat.
     sequence: u64,
     /// The sequence number of the peer's latest CIB document message.
@@ -151,6 +153,7 @@ impl Membership {
                 (false, _) => None,
             };
             peer.start_session(session);
+            peer.started = env.now;
             if peer.reconnecting_until.is_none() {
                 peer.connection = Connection::Starting;
             }
@@ -270,9 +273,7 @@ impl Membership {
                 out.urgent = true;
             }
         }
-        let connected =
-            1 + self.peers.iter().filter(|peer| peer.connection == Connection::Established).count();
-        let has_majority = connected > env.settings.count() / 2;
+        let has_majority = env.voters.is_majority(self.connected(env));
         // A node that starts later than the others may have been disconnected until now.
         let is_late = env.started + deadtime < env.now;
         match self.has_majority {
@@ -283,6 +284,18 @@ impl Membership {
         }
         self.has_majority = Some(has_majority);
         silent
+    }
+
+    /// This node, and the peers that were connected to it at the last [`tick`](Self::tick).
+    pub(super) fn connected(&self, env: &Env) -> NodeSet {
+        let is_connected =
+            |node: &NodeId| self.peer(*node).is_some_and(|peer| peer.connection == Connection::Established);
+        env.settings.others().filter(is_connected).chain([env.settings.me]).collect()
+    }
+
+    /// Whether a peer's process may be younger than `time`.
+    pub(super) fn has_started_within(&self, env: &Env, node: NodeId, time: Duration) -> bool {
+        self.peer(node).is_some_and(|peer| env.now < peer.started + time)
     }
 
     /// When this node and a peer began to hear each other, or this node last recovered from a fault, whichever is later. The value is kept
@@ -307,7 +320,7 @@ impl Membership {
         if node == env.settings.me {
             // A lost majority is not held against this node in a two-node cluster, where the peer may have failed, nor with the policy
             // `ignore`, where the cluster leader (DC) of a minority partition would distrust itself.
-            let is_connected = self.has_majority? || env.settings.count() == 2 || ignores_quorum(env);
+            let is_connected = self.has_majority? || env.voters.count == 2 || ignores_quorum(env);
             return Some(is_connected && is_well(own));
         }
         let (peer, status) = (self.peer(node)?, &self.last_heartbeat(node)?.status);
@@ -318,7 +331,7 @@ impl Membership {
 
     /// Whether a peer's silence counts as a failure of the peer, rather than as isolation of this node.
     pub(super) fn can_blame_others(&self, env: &Env) -> bool {
-        self.has_majority == Some(true) || env.settings.count() == 2
+        self.has_majority == Some(true) || env.voters.count == 2
     }
 
     pub(super) fn peer(&self, node: NodeId) -> Option<&Peer> {
@@ -384,22 +397,25 @@ impl Membership {
 
     /// The quorum sizes that apply now. With a tie-break, `reaches_ping_host` decides between two nodes that do not hear each other.
     pub(super) fn quorum(&self, env: &Env, reaches_ping_host: bool) -> Quorum {
-        let count = env.settings.count();
-        let has_tie_break = env.settings.tie_break && count == 2 && reaches_ping_host;
+        let voters = env.voters;
+        let has_tie_break = env.settings.tie_break && voters.count == 2 && reaches_ping_host;
         let acquire = match env.settings.declaration.policy {
-            NoQuorumPolicy::Ignore => self.alive(env).len() / 2 + 1,
-            _ if has_tie_break && self.is_sole_survivor(env) => 1,
-            _ => count / 2 + 1,
+            NoQuorumPolicy::Ignore => voters.among(self.alive(env)) / 2 + 1,
+            _ if has_tie_break && self.has_sole_survivor(env) => 1,
+            _ => voters.majority(),
         };
-        Quorum { acquire, keep: if has_tie_break { 1 } else { acquire } }
+        Quorum { voters: voters.nodes, acquire, keep: if has_tie_break { 1 } else { acquire } }
     }
 
-    /// Whether all peers have been silent for longer than they may rely on a grant. Silence before this node's last recovery does not
-    /// count.
-    fn is_sole_survivor(&self, env: &Env) -> bool {
-        let silence = grantor_lease(grantor_lease(env.settings.deadtime));
+    /// Whether all voters but one have been silent for longer than they may rely on a grant. Silence before this node's last recovery does
+    /// not count.
+    fn has_sole_survivor(&self, env: &Env) -> bool {
+        let silence = longest_grant(env.settings.deadtime);
         let heard = |node: NodeId| self.peer(node).and_then(|peer| peer.heard).unwrap_or(env.started);
-        env.settings.others().all(|node| env.now >= heard(node).max(self.connected_since) + silence)
+        let survives = |node: &NodeId| {
+            *node == env.settings.me || env.now < heard(*node).max(self.connected_since) + silence
+        };
+        env.voters.nodes.iter().filter(survives).count() <= 1
     }
 
     pub(super) fn timeouts(&self, env: &Env) -> impl Iterator<Item = BootTime> {

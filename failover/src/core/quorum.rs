@@ -1,14 +1,71 @@
-//! Quorum sizes, and the time until which a quorum of nodes grants a lease.
+//! The voters, the sizes of their quorums, and the time until which a quorum grants a lease.
 
+use super::settings::Settings;
 use crate::boot_time::BootTime;
-use crate::types::MAX_NODES;
+use crate::cib::Cib;
+use crate::types::{MAX_NODES, MemberId, NodeId, NodeSet};
 
-/// The quorum sizes: how many cluster nodes have to agree to a decision.
+/// The voters of a CIB document, resolved to the slots of this node's configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Electorate {
+    /// The voters that the configuration has.
+    pub(super) nodes: NodeSet,
+    /// The number of all voters. Those that the configuration lacks count as silent.
+    pub(super) count: usize,
+    /// The members that an operator is removing, with or without a vote.
+    pub(super) retiring: NodeSet,
+}
+
+impl Electorate {
+    pub(super) fn new(cib: &Cib, settings: &Settings) -> Self {
+        let Some(voters) = &cib.voters else {
+            // New nodes wait for the document, since several of them could otherwise form a majority of their own.
+            let all_vote = settings.ids.len() <= 1;
+            let nodes: NodeSet = settings.nodes().filter(|_| all_vote).collect();
+            return Self { nodes, count: nodes.len(), retiring: NodeSet::default() };
+        };
+        let known = settings
+            .members()
+            .filter(|id| voters.nodes.get(id).is_some_and(|name| name == settings.name(id.slot())));
+        let retiring = settings.members().filter(|id| voters.retiring.contains(id));
+        Self {
+            nodes: known.map(MemberId::slot).collect(),
+            count: voters.nodes.len(),
+            retiring: retiring.map(MemberId::slot).collect(),
+        }
+    }
+
+    pub(super) const fn majority(self) -> usize {
+        self.count / 2 + 1
+    }
+
+    /// The number of voters among `nodes`.
+    pub(super) const fn among(self, nodes: NodeSet) -> usize {
+        self.nodes.intersection(nodes).len()
+    }
+
+    /// Whether `nodes` include more than half of the voters, whatever the no-quorum policy and the tie-break allow.
+    pub(super) const fn is_majority(self, nodes: NodeSet) -> bool {
+        self.among(nodes) >= self.majority()
+    }
+
+    pub(super) const fn is_sole(self, node: NodeId) -> bool {
+        self.count == 1 && self.nodes.contains(node)
+    }
+
+    /// Whether a node has a vote, and is not retiring.
+    pub(super) const fn stays(self, node: NodeId) -> bool {
+        self.nodes.contains(node) && !self.retiring.contains(node)
+    }
+}
+
+/// The quorum sizes: how many voters have to agree to a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Quorum {
-    /// The number of nodes needed to acquire a VIP, elect a cluster leader (DC) or commit a CIB document.
+    pub(super) voters: NodeSet,
+    /// The number of voters needed to acquire a VIP, elect a cluster leader (DC) or commit a CIB document.
     pub(super) acquire: usize,
-    /// The number of nodes needed to keep a VIP. Smaller than `acquire` only with a tie-break; see
+    /// The number of voters needed to keep a VIP. Smaller than `acquire` only with a tie-break; see
     /// [`Membership::quorum`](super::membership::Membership::quorum).
     pub(super) keep: usize,
 }
@@ -16,9 +73,12 @@ pub(super) struct Quorum {
 /// Until when the holder of a lease may rely on each node's grant, indexed by node id.
 pub(super) type Grants = [Option<BootTime>; MAX_NODES];
 
-/// Until when at least `votes` nodes grant a lease. `None`, which sorts before any time, if there are fewer grants.
-pub(super) fn granted_by(grants: &Grants, votes: usize) -> Option<BootTime> {
-    let mut latest_first = *grants;
+/// Until when at least `votes` of the `voters` grant a lease. `None`, which sorts before any time, if there are fewer grants.
+pub(super) fn granted_by(grants: &Grants, voters: NodeSet, votes: usize) -> Option<BootTime> {
+    let mut latest_first = Grants::default();
+    for (counted, voter) in latest_first.iter_mut().zip(voters.iter()) {
+        *counted = *grants.get(voter.index())?;
+    }
     latest_first.sort_unstable_by(|a, b| b.cmp(a));
     *latest_first.get(votes.checked_sub(1)?)?
 }

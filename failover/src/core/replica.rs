@@ -10,8 +10,9 @@ use super::event::{Notice, Outbox, Output};
 use super::proposals::Proposals;
 use super::settings::Env;
 use super::transfer::{Download, Purpose, chunk};
+use super::voting::may_propose;
 use crate::boot_time::BootTime;
-use crate::cib::{Digest, Document, DocumentId, Version};
+use crate::cib::{Cib, Digest, Document, DocumentId, Version};
 use crate::guard::Guard;
 use crate::message::{DocumentMessage, Heartbeat, ProposalOutcome, ReplicaStatus};
 use crate::types::{NodeId, Term, VipId};
@@ -67,6 +68,15 @@ impl Replica {
         self.accepted.id()
     }
 
+    pub(super) fn accepted_cib(&self) -> &Cib {
+        self.accepted.cib()
+    }
+
+    /// Whether a node with this document may count former voters, and so gets no lease.
+    pub(super) fn is_fenced(&self, document: DocumentId) -> bool {
+        self.accepted.cib().voters.as_ref().is_some_and(|voters| document < voters.fence)
+    }
+
     /// Whether the accepted CIB document lets a node own a VIP. A majority has accepted what is committed, so no other node gets a lease on
     /// a reserved VIP, even if a new cluster leader (DC) does not know yet that the document is committed.
     pub(super) fn allows(&self, env: &Env, vip: VipId, node: NodeId) -> bool {
@@ -87,7 +97,7 @@ impl Replica {
     }
 
     /// The newest CIB document on this node: the one being written to disk, or else the one on disk.
-    fn latest(&self) -> &Document {
+    pub(super) fn latest(&self) -> &Document {
         self.writing.as_ref().unwrap_or(&self.accepted)
     }
 
@@ -308,7 +318,8 @@ impl Replica {
         if outcome.is_some() || !self.is_writable(env, leadership) {
             return outcome;
         }
-        if document.version() <= self.committed.version() {
+        let [before, after] = [&self.committed, document].map(|it| it.cib().voters.as_ref());
+        if document.version() <= self.committed.version() || !may_propose(&env.settings, before, after) {
             return Some(ProposalOutcome::Invalid);
         }
         self.proposer = proposer.map(|node| (node, digest));
@@ -317,7 +328,7 @@ impl Replica {
         None
     }
 
-    /// Commits a CIB document that a majority has, repeats lost requests and continues proposals. `accepted_by` is the number of nodes that
+    /// Commits a CIB document that a majority has, repeats lost requests and continues proposals. `accepted_by` is the number of voters that
     /// have accepted this node's document in its election term. Returns whether a document was committed.
     pub(super) fn tick(
         &mut self,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::quorum::Electorate;
 use crate::boot_time::BootTime;
 use crate::cib::Declaration;
 use crate::guard::Guard;
@@ -92,6 +93,8 @@ pub(super) struct Env {
     /// When this node's failover state machine started.
     pub(super) started: BootTime,
     pub(super) settings: Settings,
+    /// The voters of the accepted CIB document.
+    pub(super) voters: Electorate,
     /// The safeguard of the protocol that the simulation has disabled, to show that it is needed. `None` in production.
     pub(super) disabled: Option<Guard>,
 }

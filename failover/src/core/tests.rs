@@ -6,6 +6,7 @@ mod heartbeats;
 mod monitors;
 mod net;
 mod returns;
+mod voters;
 
 use std::time::Duration;
 

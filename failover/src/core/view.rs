@@ -153,7 +153,7 @@ impl Core {
             leader: leadership.leader,
             term: leadership.term,
             needed: self.quorum().acquire,
-            voters: settings.count(),
+            voters: self.env.voters.count,
             document: self.replica.committed().clone(),
             unstored: self.replica.unstored().cloned(),
             returned: self.membership.returned(&self.env),
@@ -182,7 +182,7 @@ impl Core {
         });
         NodeView {
             member: settings.member(node).unwrap_or_else(|| MemberId::of_slot(node)),
-            is_voter: true,
+            is_voter: self.env.voters.nodes.contains(node),
             name: settings.name(node).to_owned(),
             role: settings.role(node),
             state: self.node_state(node, reported.as_ref().map(|(status, ..)| status), silence),

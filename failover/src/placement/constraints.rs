@@ -13,6 +13,8 @@ use crate::types::{MemberId, NodeId, NodeSet, Placements, VipId};
 pub struct Constraints {
     /// The nodes that may own no VIP because they are in standby or retiring.
     pub standby: NodeSet,
+    /// The director that has the only vote, unless it is in standby. Another owner would fail whenever either of the two nodes fails.
+    pub(super) sole_voter: Option<NodeId>,
     /// The declared VIPs, in the order of the CIB document.
     pub vips: Vec<Vip>,
     /// Names and roles, by node id. A node that the CIB document does not declare has no role.
@@ -86,6 +88,7 @@ impl Constraints {
         }
         Self {
             standby: cib.standby.iter().filter_map(node_id).collect(),
+            sole_voter: None,
             vips,
             nodes: nodes.iter().map(|node| (node.0.clone(), role(node))).collect(),
             pingd_multiplier: declared.multiplier,
@@ -94,21 +97,29 @@ impl Constraints {
     }
 
     /// Resolves the names in a CIB document to the slots of `members`. An empty slot counts as an undeclared node without a name, and a
-    /// retiring member as a standby.
+    /// retiring member as a standby, unless it is the sole voter.
     #[must_use]
     pub fn of_members<'a>(cib: &Cib, members: impl IntoIterator<Item = (MemberId, &'a str, Role)>) -> Self {
         let (mut slots, mut retiring) = (Vec::new(), NodeSet::default());
+        let mut sole_voter = None;
         for (id, name, role) in members {
             slots.resize(slots.len().max(id.slot().index() + 1), Default::default());
             if let Some(slot) = slots.get_mut(id.slot().index()) {
                 *slot = (name.to_owned(), role);
             }
-            if cib.voters.as_ref().is_some_and(|it| it.retiring.contains(&id)) {
+            let Some(voters) = &cib.voters else { continue };
+            if voters.nodes.keys().eq([&id]) && role == Role::Director && !cib.standby.contains(name) {
+                sole_voter = Some(id.slot());
+            } else if voters.retiring.contains(&id) {
                 retiring.insert(id.slot());
             }
         }
         let constraints = Self::new(cib, &slots);
-        Self { standby: constraints.standby.iter().chain(retiring.iter()).collect(), ..constraints }
+        Self {
+            standby: constraints.standby.iter().chain(retiring.iter()).collect(),
+            sole_voter,
+            ..constraints
+        }
     }
 
     /// Resolves the names in a CIB document, and numbers its nodes in its own order.

@@ -143,6 +143,8 @@ pub enum Reason<'a> {
     /// The CIB document does not declare the node.
     Undeclared,
     Witness,
+    /// Another node is the sole voter.
+    NoVote,
     Standby,
     Left,
     Offline,
@@ -193,6 +195,7 @@ impl fmt::Display for ScoreTerm<'_> {
         match self.reason {
             Reason::Undeclared => f.write_str("is not declared by the document"),
             Reason::Witness => f.write_str("is a witness"),
+            Reason::NoVote => f.write_str("has no vote yet"),
             Reason::Standby => f.write_str("is in standby"),
             Reason::Left => f.write_str("has left"),
             Reason::Offline => f.write_str("is not heard"),
@@ -243,7 +246,7 @@ impl Constraints {
         self.vips.get(vip).into_iter().flat_map(move |it| {
             let facts = nodes.get(node.index());
             let role = match self.nodes.get(node.index()).and_then(|(_, role)| *role) {
-                Some(Role::Director) => None,
+                Some(Role::Director) => self.sole_voter.filter(|sole| *sole != node).map(|_| Reason::NoVote),
                 Some(Role::Witness) => Some(Reason::Witness),
                 None => Some(Reason::Undeclared),
             };

@@ -266,6 +266,7 @@ fn sentence(veto: &ScoreTerm<'_>) -> String {
         Reason::Preferred { .. } => "lvsd.toml has prefer = \"never\" for it".to_owned(),
         Reason::Failed(_)
         | Reason::Left
+        | Reason::NoVote
         | Reason::Offline
         | Reason::Standby
         | Reason::Undeclared
@@ -293,6 +294,7 @@ fn remedy(vip: &str, node: &str, veto: Reason<'_>) -> Option<String> {
             format!("find out why {first} has no owner, or remove order {id} {FROM_DOCUMENT}")
         }
         Reason::Fault(VipFault::NotConfigured) | Reason::Undeclared => SAME_FILE.to_owned(),
+        Reason::NoVote => "let a third node join first; see `lvsd cluster token`".to_owned(),
         Reason::Follows { leader } => format!("move {leader} there"),
         Reason::MonitorFails { .. } | Reason::Fault(VipFault::Monitor) => {
             format!("`lvsd explain vip {vip}` on {node} shows the last check")

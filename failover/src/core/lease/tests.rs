@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::cib::Declaration;
+use crate::cib::{Cib, Declaration};
 use crate::core::Settings;
-use crate::types::{Placement, PlacementReason, PlacementRevision, Role};
+use crate::core::quorum::Electorate;
+use crate::types::{NodeSet, Placement, PlacementReason, PlacementRevision, Role};
 
 const VIP: VipId = VipId::from_bits(1);
 const LEASE: Duration = Duration::from_secs(1);
-const MAJORITY: Quorum = Quorum { acquire: 2, keep: 2 };
+const MAJORITY: Quorum = Quorum { voters: NodeSet::from_bits(0b111), acquire: 2, keep: 2 };
 
 fn node(index: usize) -> NodeId {
     NodeId::new(index).unwrap()
@@ -32,7 +33,8 @@ fn env(milliseconds: u64) -> Env {
         dampen: LEASE * 2,
     };
     let now = at(milliseconds);
-    Env { now, started: BootTime::default(), settings, disabled: None }
+    let voters = Electorate::new(&Cib::default(), &settings);
+    Env { now, started: BootTime::default(), settings, voters, disabled: None }
 }
 
 fn at(milliseconds: u64) -> BootTime {
@@ -147,6 +149,6 @@ fn a_majority_ends_with_the_earliest_of_its_grants() {
     for (index, end) in ends {
         grants[index] = Some(at(end));
     }
-    let majorities = [0, 1, 2, 3, 4].map(|votes| granted_by(&grants, votes));
+    let majorities = [0, 1, 2, 3, 4].map(|votes| granted_by(&grants, MAJORITY.voters, votes));
     assert_eq!(majorities, [None, Some(at(300)), Some(at(200)), Some(at(100)), None]);
 }

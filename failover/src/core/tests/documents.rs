@@ -5,6 +5,7 @@ use crate::cib::{
     Cib, Constraint, Declaration, Digest, Document, Location, LocationScore, MAX_BYTES, Reservation, Rule,
     Version,
 };
+use crate::core::quorum::Electorate;
 use crate::core::{Env, Event, ProposalError, Replica, Settings, StoredDocuments};
 use crate::score::Score;
 use crate::types::{NoQuorumPolicy, NodeState, PlacementReason, VipFault, VipId};
@@ -279,7 +280,8 @@ fn a_reservation_applies_once_it_is_accepted() {
     let accepted = Some(Document::write(&cib).unwrap());
     let replica = Replica::new(StoredDocuments { accepted, committed: None });
     let (now, settings) = (BootTime::default(), three());
-    let env = Env { now, started: now, settings, disabled: None };
+    let voters = Electorate::new(&Cib::default(), &three());
+    let env = Env { voters, now, started: now, settings, disabled: None };
     let allows = |vip| [0, 1].map(|id| replica.allows(&env, vip, node(id)));
     assert_eq!(allows(VipId::of("web")), [true, false]);
     assert_eq!(allows(VipId::of("mail")), [true, true]);

@@ -12,8 +12,8 @@ use crate::core::{
 use crate::message::{Message, Origin};
 use crate::score::Score;
 use crate::types::{
-    Connectivity, LinkId, NoQuorumPolicy, NodeId, Placement, PlacementReason, PlacementRevision, Placements,
-    Role, Term, VipFault, VipId,
+    Connectivity, LinkId, MAX_NODES, MemberId, NoQuorumPolicy, NodeId, Placement, PlacementReason,
+    PlacementRevision, Placements, Role, Term, VipFault, VipId,
 };
 use crate::wire::SEQUENCE_START;
 
@@ -68,7 +68,7 @@ fn declared(nodes: usize) -> Declaration {
 }
 
 pub(super) fn name(node: usize) -> String {
-    ["a", "b", "c"][node].into()
+    ["a", "b", "c", "d", "e"][node].into()
 }
 
 /// A cluster with another policy.
@@ -80,6 +80,15 @@ pub(super) fn with_policy(policy: NoQuorumPolicy) -> Settings {
 /// Two directors.
 pub(super) fn two() -> Settings {
     Settings { declaration: declared(2), ..three() }
+}
+
+/// Directors with these ids, which are named after their slots.
+pub(super) fn with_ids(ids: &[u16]) -> Settings {
+    let mut settings =
+        Settings { ids: ids.iter().map(|id| MemberId::new(*id).unwrap()).collect(), ..three() };
+    settings.declaration.nodes =
+        settings.ids.iter().map(|id| (name(id.slot().index()), Role::Director)).collect();
+    settings
 }
 
 /// Placements in which a node owns the VIP.
@@ -122,7 +131,7 @@ pub(super) struct Net {
 
 impl Net {
     pub(super) fn new(settings: &Settings) -> Self {
-        let count = settings.count();
+        let count = MAX_NODES;
         let reach = Connectivity { pings: 0, realservers: 2 };
         let status =
             LocalStatus { not_ready: None, config_digest: 1, connectivity: reach, ..LocalStatus::default() };
@@ -149,7 +158,7 @@ impl Net {
             faults: Vec::new(),
             stored: Vec::new(),
         };
-        (0..count).for_each(|id| net.start(id));
+        settings.nodes().for_each(|id| net.start(id.index()));
         net
     }
 
@@ -230,6 +239,25 @@ impl Net {
     pub(super) fn configure(&mut self, id: usize, settings: Settings) {
         let settings = Settings { me: node(id), ..settings };
         self.deliver(id, Event::Reconfigured(Box::new(settings)));
+    }
+
+    /// Gives all nodes a file with other members. Former members stop, and new ones start with empty disks.
+    pub(super) fn set_members(&mut self, ids: &[u16]) {
+        let before = self.settings.clone();
+        let Settings { ids, declaration, .. } = with_ids(ids);
+        (self.settings.ids, self.settings.declaration.nodes) = (ids, declaration.nodes);
+        for id in 0..MAX_NODES {
+            let member = self.settings.member(node(id));
+            if member == before.member(node(id)) {
+                self.configure(id, self.settings.clone());
+                continue;
+            }
+            self.kill(id);
+            (self.hard_states[id], self.documents[id]) = Default::default();
+            if member.is_some() {
+                self.start(id);
+            }
+        }
     }
 
     /// Passes placements to a node.
