@@ -26,6 +26,7 @@ pub mod cib;
 mod driver;
 #[cfg(test)]
 pub(crate) mod fake;
+pub mod former;
 mod handovers;
 pub(crate) mod history;
 mod leases;
