@@ -124,7 +124,7 @@ async fn explain(
         None => state,
         Some(name) => match names.node_named(name) {
             Some(node) => state.without(node),
-            None => return Err(unknown("node", name, names.nodes().iter().map(String::as_str))),
+            None => return Err(unknown("node", name, names.nodes())),
         },
     };
     let mut explanations = state.explain();

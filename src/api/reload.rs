@@ -91,8 +91,15 @@ async fn plan(
     if try_checks {
         caller.require_root("try a file, since its checks can run programs as root")?;
     }
-    let mut preview =
-        control.request(|reply| Request::Plan { path: file, text: text.into(), try_checks, reply }).await?;
+    let mut preview = control
+        .request(|reply| Request::Plan {
+            path: file,
+            text: text.into(),
+            try_checks,
+            is_version: false,
+            reply,
+        })
+        .await?;
     preview.differences = visible(preview.differences, caller);
     Ok(Json(preview.into()))
 }

@@ -129,8 +129,7 @@ impl Driver {
             handovers.acquired(vip, lease);
         }
         let session = NonZeroU64::new(u64::from_ne_bytes(random()?)).unwrap_or(NonZeroU64::MIN);
-        let members: Vec<_> =
-            (0..settings.core.count()).filter_map(NodeId::new).map(failover::MemberId::of_slot).collect();
+        let members: Vec<_> = settings.core.members().collect();
         let links = u8::try_from(settings.core.links).unwrap_or(u8::MAX);
         let channel = Channel::new(
             settings.core.me,

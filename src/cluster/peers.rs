@@ -28,7 +28,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use failover::keys::KeyRing;
-use failover::{NodeId, Role, VipId};
+use failover::{MemberId, NodeId, Role, VipId};
 
 use crate::kernel::error_text;
 
@@ -59,7 +59,11 @@ pub struct Settings {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
+    /// The slot of `member`. A later member can have the same slot.
     pub id: NodeId,
+    pub member: MemberId,
+    /// The peer's public key, if the configuration has it.
+    pub key: Option<[u8; 32]>,
     pub name: String,
     /// The peer's address on each heartbeat link.
     pub links: Vec<IpAddr>,

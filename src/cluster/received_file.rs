@@ -29,14 +29,16 @@ pub(crate) fn prefer(config: Config, state_directory: &Path, node: &str) -> Conf
         return config;
     };
     let received = Config::parse_for(&config.purpose, &config.path, &text).ok();
-    received.filter(|it| ClusterSettings::refuse_change(&config, it).is_ok()).unwrap_or_else(|| {
-        tracing::warn!(
-            "{} is not valid here, so this witness uses {}",
-            path.display(),
-            config.path.display()
-        );
-        config
-    })
+    received.filter(|it| ClusterSettings::refuse_change(&config, it, node, true).is_ok()).unwrap_or_else(
+        || {
+            tracing::warn!(
+                "{} is not valid here, so this witness uses {}",
+                path.display(),
+                config.path.display()
+            );
+            config
+        },
+    )
 }
 
 /// Removes all received files, except the file that stands in for `original`.

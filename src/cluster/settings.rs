@@ -10,7 +10,7 @@ use failover::{NodeId, PlacementReason, Role, VipFault, VipId};
 use sha2::{Digest, Sha256};
 
 use super::peers;
-use crate::config::{Config, Name, Server, VipMonitor, VirtualService};
+use crate::config::{Cluster, Config, Name, Node, Server, VipMonitor, VirtualService};
 use crate::kernel::InterfaceAddress;
 
 /// The configuration of the cluster thread.
@@ -59,12 +59,18 @@ pub enum SettingsError {
          (run `lvsd node standby` first to avoid an interruption)"
     )]
     Fixed(&'static str),
+    /// An operator's file has other nodes than the active configuration.
+    #[error(
+        "[cluster] nodes cannot change while lvsd runs, except with `lvsd cluster join` and `lvsd cluster remove`: \
+         keep the nodes of the active configuration, or restart lvsd if the other nodes already use this file"
+    )]
+    Nodes,
 }
 
 /// The configured names of nodes and VIPs by their IDs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
-    nodes: Vec<String>,
+    nodes: Vec<(NodeId, String)>,
     vips: Vec<(VipId, String)>,
     routed_vips: Vec<(VipId, String)>,
     /// The monitors that decide about each VIP: its own, or those of its leader.
@@ -74,7 +80,7 @@ pub struct Names {
 impl Names {
     #[must_use]
     pub fn of(config: &Config) -> Self {
-        let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes);
+        let nodes = config.cluster.iter().flat_map(Cluster::slots);
         let vip = |name: &Name| (VipId::of(name.as_str()), name.to_string());
         let monitors = config.vips.iter().flat_map(|vip| {
             let leader = config.vips.iter().find(|it| vip.with.as_ref() == Some(&it.name)).unwrap_or(vip);
@@ -82,7 +88,7 @@ impl Names {
         });
         Self {
             monitors: monitors.collect(),
-            nodes: nodes.map(|node| node.name.to_string()).collect(),
+            nodes: nodes.map(|(id, node)| (id, node.name.to_string())).collect(),
             vips: config.vips.iter().map(|it| vip(&it.name)).collect(),
             routed_vips: config.routed_vips.iter().map(|it| vip(&it.name)).collect(),
         }
@@ -90,18 +96,18 @@ impl Names {
 
     #[must_use]
     pub fn node(&self, node: NodeId) -> String {
-        self.nodes.get(node.index()).cloned().unwrap_or_else(|| node.to_string())
+        let known = self.nodes.iter().find(|(id, _)| *id == node);
+        known.map_or_else(|| "a former node".to_owned(), |(_, name)| name.clone())
     }
 
     /// The node with this name, in upper or lower case.
     #[must_use]
     pub fn node_named(&self, name: &str) -> Option<NodeId> {
-        NodeId::new(self.nodes.iter().position(|known| known.eq_ignore_ascii_case(name))?)
+        self.nodes.iter().find(|(_, known)| known.eq_ignore_ascii_case(name)).map(|(id, _)| *id)
     }
 
-    #[must_use]
-    pub fn nodes(&self) -> &[String] {
-        &self.nodes
+    pub fn nodes(&self) -> impl Iterator<Item = &str> {
+        self.nodes.iter().map(|(_, name)| name.as_str())
     }
 
     /// The names of the failover VIPs, which have one owner at a time, unlike routed VIPs.
@@ -166,13 +172,14 @@ impl ClusterSettings {
     pub fn new(config: &Config, node: &str) -> Result<Option<Self>, SettingsError> {
         let Some(cluster) = &config.cluster else { return Ok(None) };
         let names = Names::of(config);
-        let not_a_member =
-            || SettingsError::NotAMember { node: node.to_owned(), present: names.nodes().to_vec() };
-        let me = names.node_named(node).ok_or_else(not_a_member)?;
-        let numbered = || (0..).map_while(NodeId::new).zip(&cluster.nodes);
-        let ids: Vec<NodeId> = numbered().map(|(id, _)| id).collect();
+        let not_a_member = || SettingsError::NotAMember {
+            node: node.to_owned(),
+            present: names.nodes().map(str::to_owned).collect(),
+        };
+        let own = cluster.node(node).ok_or_else(not_a_member)?;
+        let (me, role) = (own.id.slot(), own.role);
+        let others = || cluster.nodes.iter().filter(|node| node.id != own.id);
         let path = cluster.keys.display().to_string();
-        let role = cluster.node(node).map(|node| node.role).unwrap_or_default();
         let keys =
             config.files.keys(&cluster.keys, role).map_err(|cause| SettingsError::Keys { path, cause })?;
 
@@ -186,20 +193,26 @@ impl ClusterSettings {
         }
         let core = Settings {
             me,
-            links: cluster.nodes.first().map_or(0, |node| node.links.len()),
+            links: own.links.len(),
             keepalive: cluster.keepalive,
             warntime: cluster.warntime,
             deadtime: cluster.deadtime,
             initdead: cluster.initdead,
             declaration: cluster.declares(&config.vips),
+            ids: cluster.nodes.iter().map(|node| node.id).filter(|_| cluster.has_ids).collect(),
             tie_break: cluster.tie_break.is_some(),
             pings: cluster.ping.is_some() || !cluster.monitors.is_empty(),
             dampen: cluster.dampen(),
         };
         let servers = config.services.iter().flat_map(VirtualService::servers);
-        let links = |id: NodeId| cluster.nodes.get(id.index()).map(|it| it.links.clone()).unwrap_or_default();
-        let peer = |id| peers::Peer { id, name: names.node(id), links: links(id) };
-        let is_peer = |id: &NodeId| *id != me && role == Role::Director && core.role(*id) == Role::Director;
+        let peer = |node: &Node| peers::Peer {
+            id: node.id.slot(),
+            member: node.id,
+            key: node.key,
+            name: node.name.to_string(),
+            links: node.links.clone(),
+        };
+        let is_peer = |node: &&Node| role == Role::Director && node.role == Role::Director;
         let vip = |(id, addresses): &(VipId, Vec<InterfaceAddress>)| peers::Vip {
             id: *id,
             name: names.vip(*id),
@@ -210,9 +223,9 @@ impl ClusterSettings {
             me,
             keys: keys.clone(),
             port: cluster.port,
-            own: links(me),
-            peers: ids.iter().copied().filter(is_peer).map(peer).collect(),
-            nodes: numbered().map(|(id, node)| (peer(id), node.role)).collect(),
+            own: own.links.clone(),
+            peers: others().filter(is_peer).map(peer).collect(),
+            nodes: cluster.nodes.iter().map(|node| (peer(node), node.role)).collect(),
             vips: vips.iter().map(vip).collect(),
             connections: role == Role::Director && config.syncs_connections(),
         };
@@ -222,8 +235,8 @@ impl ClusterSettings {
             core,
             keys,
             port: cluster.port,
-            own: links(me),
-            peers: ids.into_iter().filter(|id| *id != me).map(|id| (id, links(id))).collect(),
+            own: own.links.clone(),
+            peers: others().map(|node| (node.id.slot(), node.links.clone())).collect(),
             vips,
             ping_hosts: cluster.ping.iter().flat_map(|ping| ping.hosts.iter().copied()).collect(),
             realservers: servers.map(|(endpoint, _)| endpoint.address()).collect(),
@@ -264,13 +277,21 @@ impl ClusterSettings {
         self.keys.warnings()
     }
 
-    /// Rejects a reload that changes a setting which must be the same on all running directors.
-    pub fn refuse_change(before: &Config, after: &Config) -> Result<(), SettingsError> {
+    /// Rejects a reload that changes a setting which must be the same on all running directors. In a version that the cluster has
+    /// distributed, nodes other than `node` may have joined or left.
+    pub fn refuse_change(
+        before: &Config,
+        after: &Config,
+        node: &str,
+        is_version: bool,
+    ) -> Result<(), SettingsError> {
         let fixed = match (&before.cluster, &after.cluster) {
             (None, None) => None,
+            (Some(before), Some(after)) if !allows_nodes(before, after, node, is_version) => {
+                return Err(SettingsError::Nodes);
+            }
             (Some(before), Some(after)) => [
                 ("name", before.name != after.name),
-                ("nodes", before.nodes != after.nodes),
                 ("port", before.port != after.port),
                 ("deadtime", before.deadtime != after.deadtime),
             ]
@@ -280,6 +301,15 @@ impl ClusterSettings {
         };
         fixed.map_or(Ok(()), |key| Err(SettingsError::Fixed(key)))
     }
+}
+
+fn allows_nodes(before: &Cluster, after: &Cluster, node: &str, is_version: bool) -> bool {
+    if !is_version || !(before.has_ids || after.has_ids) {
+        return (before.has_ids, &before.nodes) == (after.has_ids, &after.nodes);
+    }
+    let [old, new] = [before, after].map(|cluster| cluster.node(node).map(|it| (it.id, it.role, &it.links)));
+    let keeps_name = |new: &Node| before.nodes.iter().all(|old| old.id != new.id || old.name == new.name);
+    old == new && after.nodes.iter().all(keeps_name)
 }
 
 /// A hash of this node's configuration, by which peers notice that their configurations differ.

@@ -45,6 +45,7 @@ pub(super) enum Job {
         path: PathBuf,
         text: Vec<u8>,
         try_checks: bool,
+        is_version: bool,
         reply: oneshot::Sender<Result<Preview, RequestError>>,
     },
     Discovery {
@@ -249,6 +250,10 @@ impl ConfigLoader {
         };
         let is_discovery = matches!(job, Job::Discovery { .. });
         let is_trial = matches!(job, Job::Preview { try_checks: true, .. });
+        let is_version = matches!(
+            job,
+            Job::Preview { is_version: true, .. } | Job::Reload { input: Input::Version(_), .. }
+        );
         let known = match &job {
             Job::Discovery { source, servers } => {
                 active.discovered.clone().into_iter().chain([(source.clone(), servers.clone())]).collect()
@@ -264,8 +269,9 @@ impl ConfigLoader {
                 None => Config::load_for(&purpose, &path)
                     .map(|it| received_file::prefer(it, &state_directory, &node)),
             };
-            let mut loaded =
-                complete(config.map_err(RequestError::File)?, known, &active, &node, is_discovery)?;
+            let config = config.map_err(RequestError::File)?;
+            cluster::ClusterSettings::refuse_change(&active, &config, &node, is_version)?;
+            let mut loaded = complete(config, known, &active, &node, is_discovery)?;
             if is_trial {
                 loaded.trial = Some(Trial::new(&loaded.config, &active));
                 let known: BTreeSet<_> = active.warnings().into_iter().collect();
@@ -299,7 +305,6 @@ fn complete(
         }
         config = config.with_discovered(&known).map_err(RequestError::File)?;
     }
-    cluster::ClusterSettings::refuse_change(active, &config)?;
     let cluster = cluster::ClusterSettings::new(&config, node)?;
     let mut config = if active.is_witness { config.for_witness() } else { config };
     // Skip the status page's warnings for discovered realservers: computing them reads its certificate, on which discovery must not depend.

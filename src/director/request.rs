@@ -49,6 +49,8 @@ pub enum Request {
         text: Vec<u8>,
         /// Also runs the new and changed checks, including their programs.
         try_checks: bool,
+        /// Whether the text is a version of the cluster, in which other nodes may have joined or left.
+        is_version: bool,
         reply: oneshot::Sender<Result<Preview, RequestError>>,
     },
     /// Runs `lvsd doctor` on this director, for one service or for all.
@@ -156,8 +158,8 @@ impl Director {
                 self.loader.rollout = (Timestamp::now(), status);
                 self.status.invalidate();
             }
-            Request::Plan { path, text, try_checks, reply } => {
-                self.loader.load(&self.config, Job::Preview { path, text, try_checks, reply })
+            Request::Plan { path, text, try_checks, is_version, reply } => {
+                self.loader.load(&self.config, Job::Preview { path, text, try_checks, is_version, reply })
             }
             Request::Examine { service, reply } => self.examine(service, reply).await,
             Request::SetOverride { command, reply } => self.set_override(command, reply),

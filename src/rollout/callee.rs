@@ -76,8 +76,13 @@ pub(super) async fn try_file(
     base: Checksum,
     name: &str,
 ) -> anyhow::Result<NodePlan> {
-    let plan =
-        |reply| Request::Plan { path: node.file.clone(), text: text.to_vec(), try_checks: true, reply };
+    let plan = |reply| Request::Plan {
+        path: node.file.clone(),
+        text: text.to_vec(),
+        try_checks: true,
+        is_version: true,
+        reply,
+    };
     let Preview { differences, mut changes, summary, notes, tried, emptied, warnings, changes_keys } =
         node.ask(plan).await?.map_err(|error| match error {
             RequestError::File(report) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::cib::{Cib, Declaration, MAX_BYTES, Resource, Time};
-use failover::{NoQuorumPolicy, Role};
+use failover::{NoQuorumPolicy, NodeId, Role};
 use healthcheck::Monitor;
 
 use crate::director_monitor::{self, VipMonitor};
@@ -61,8 +61,10 @@ const DEFAULT_DAMPEN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     pub name: Name,
-    /// The cluster's 2 to 9 nodes in the file's order, at least one of them a director. Each has a vote.
+    /// The cluster's 1 to 9 nodes in the file's order, at least one of them a director. A node's position is not its slot.
     pub nodes: Vec<Node>,
+    /// Whether the file gives the nodes ids. The CIB then says which nodes vote.
+    pub has_ids: bool,
     /// The UDP port for heartbeats.
     pub port: u16,
     /// The absolute path of the file with the keys that sign heartbeats. It may be unreadable to the user who checks a
@@ -78,7 +80,7 @@ pub struct Cluster {
     pub initdead: Duration,
     /// What a director does with its VIPs when it has no majority.
     pub policy: NoQuorumPolicy,
-    /// How quorum is decided when two nodes lose contact. Only set if there are exactly two voters and a ping host.
+    /// How quorum is decided when the only two voters lose contact. Only set if there is a ping host.
     pub tie_break: Option<TieBreak>,
     pub ping: Option<Ping>,
     /// Checks that each director runs for itself. A passing monitor adds to the director's connectivity like a reachable ping host.
@@ -115,6 +117,11 @@ impl Cluster {
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name))
+    }
+
+    /// The nodes with their slots, in the file's order.
+    pub fn slots(&self) -> impl Iterator<Item = (NodeId, &Node)> {
+        self.nodes.iter().map(|node| (node.id.slot(), node))
     }
 
     /// Returns the part of the cluster document (CIB) that `lvsd.toml` declares.
@@ -171,11 +178,12 @@ fn read_cluster(
     let policy = section.optional("no_quorum_policy", value::word(&POLICIES.map(|it| (it.name(), it))));
     let ping = ping(section, context);
     let monitors = director_monitor::of_cluster(section, monitors);
-    let tie_break = tie_break(section, &nodes, &ping);
+    let tie_break = tie_break(section, &nodes, context.has_ids, &ping);
     let [keepalive, warntime, deadtime, initdead] = times?;
     Ok(Cluster {
         name: name?,
         nodes: nodes?,
+        has_ids: context.has_ids,
         port: port?.unwrap_or(DEFAULT_PORT),
         keys: keys?,
         keepalive,
@@ -294,13 +302,14 @@ fn ping_hosts(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec
 fn tie_break(
     section: &Section<'_>,
     nodes: &Result<Vec<Node>, Reported>,
+    has_ids: bool,
     ping: &Result<Option<Ping>, Reported>,
 ) -> Result<Option<TieBreak>, Reported> {
     let Some(at) = section.optional_at("tie_break", value::variant)? else {
         return Ok(None);
     };
     let voters = nodes.as_ref()?.len();
-    if voters != 2 {
+    if voters != 2 && !has_ids {
         let what = format!("a tie is broken between two voters, and here are {voters}");
         return Err(section.problems.add(at.span, what, "take it out: the majority decides"));
     }

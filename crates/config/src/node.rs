@@ -1,8 +1,10 @@
 //! The nodes of a cluster.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use failover::{MAX_NODES, Role};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use failover::{MAX_NODES, MemberId, NodeId, Role};
 use toml::de::{DeTable, DeValue};
 
 use crate::name::Name;
@@ -13,12 +15,13 @@ use crate::value::{self, Fault};
 const NODE: Schema = Schema {
     title: "a node",
     help: "write { name = \"litsha21\", links = [\"192.0.2.21\"] }",
-    keys: &["name", "links", "role"],
+    keys: &["name", "links", "role", "id", "key"],
 };
 
 const ROLES: [(&str, Role); 2] =
     [(Role::Director.name(), Role::Director), (Role::Witness.name(), Role::Witness)];
 
+/// The fewest nodes of a cluster without ids.
 const MIN_NODES: usize = 2;
 const MAX_LINKS: usize = 4;
 
@@ -35,13 +38,28 @@ pub struct Node {
     /// of links. No address belongs to two nodes.
     pub links: Vec<IpAddr>,
     pub role: Role,
+    /// The number that no other member ever had. In a file without ids, the position from 1. Each node has its own slot.
+    pub id: MemberId,
+    /// The node's public Ed25519 key, unique in the cluster.
+    pub key: Option<[u8; 32]>,
 }
 
-/// A node with the spans of its links, for reporting mismatches between nodes.
+impl Node {
+    /// The public key as the file has it.
+    #[must_use]
+    pub fn key_text(&self) -> Option<String> {
+        self.key.map(|key| BASE64_STANDARD.encode(key))
+    }
+}
+
+/// A node with the spans of its values, for reporting mismatches between nodes.
 struct NodeSpec {
     name: Name,
     role: Role,
     links: At<Vec<At<IpAddr>>>,
+    id: Option<At<MemberId>>,
+    key: Option<At<[u8; 32]>>,
+    span: Span,
 }
 
 /// The nodes, links and ping hosts against which VIPs are validated. Available even if other parts of `[cluster]` are invalid.
@@ -50,11 +68,12 @@ pub(crate) struct ClusterContext {
     nodes: Result<Option<Vec<(Name, Role)>>, Reported>,
     links: Unique<IpAddr>,
     ping_hosts: Unique<IpAddr>,
+    pub(crate) has_ids: bool,
 }
 
 impl ClusterContext {
     pub(crate) fn without_cluster() -> Self {
-        Self { nodes: Ok(None), links: Unique::new(), ping_hosts: Unique::new() }
+        Self { nodes: Ok(None), links: Unique::new(), ping_hosts: Unique::new(), has_ids: false }
     }
 
     pub(crate) fn invalid(reported: Reported) -> Self {
@@ -118,11 +137,53 @@ pub(crate) fn nodes(section: &Section<'_>, context: &mut ClusterContext) -> Resu
         Err(reported) => Err(*reported),
     };
     let nodes = nodes?;
+    context.has_ids = nodes.iter().any(|node| node.id.is_some());
+    let identities = check_ids(&nodes, section.problems).and(check_keys(&nodes, section.problems));
     if let Some((first, others)) = nodes.split_first() {
         collect_all::<_, ()>(others.iter().map(|other| first.check_links(other, section.problems)))?;
     }
-    let links = |node: &NodeSpec| node.links.value.iter().map(|link| link.value).collect();
-    Ok(nodes.into_iter().map(|node| Node { links: links(&node), name: node.name, role: node.role }).collect())
+    identities?;
+    let node = |(node, position): (NodeSpec, NodeId)| Node {
+        name: node.name,
+        links: node.links.value.iter().map(|link| link.value).collect(),
+        role: node.role,
+        id: node.id.map_or_else(|| MemberId::of_slot(position), |id| id.value),
+        key: node.key.map(|key| key.value),
+    };
+    Ok(nodes.into_iter().zip((0..).map_while(NodeId::new)).map(node).collect())
+}
+
+/// Checks that all nodes or none have an id, and that each id has its own slot.
+fn check_ids(nodes: &[NodeSpec], problems: &Problems) -> Result<(), Reported> {
+    const HELP: &str = "copy `nodes` from a running director; `lvsd cluster join` gives a new node its id";
+    let Some(numbered) = nodes.iter().find(|node| node.id.is_some()) else { return Ok(()) };
+    let mut slots = BTreeMap::new();
+    collect_all(nodes.iter().map(|node| {
+        let Some(id) = node.id else {
+            let what = format!("{} has no `id`, but {} has one", node.name, numbered.name);
+            return Err(problems.add(node.span, what, HELP));
+        };
+        let Some(earlier) = slots.insert(id.value.slot(), id) else { return Ok(()) };
+        let what = if earlier.value == id.value {
+            format!("there is already a node with the id {}", id.value)
+        } else {
+            format!(
+                "the ids {} and {} differ by a multiple of {MAX_NODES}, so heartbeats cannot tell the nodes apart",
+                earlier.value, id.value
+            )
+        };
+        Err(problems.add_collision(id.span, earlier.span, what, HELP))
+    }))
+}
+
+fn check_keys(nodes: &[NodeSpec], problems: &Problems) -> Result<(), Reported> {
+    let mut keys = Unique::new();
+    collect_all(nodes.iter().filter_map(|node| node.key).map(|key| {
+        keys.claim(key.value, key.span).map_err(|earlier| {
+            let help = "each node needs its own key, so do not copy a state directory to another machine";
+            problems.add_collision(key.span, earlier, "there is already a node with this key", help)
+        })
+    }))
 }
 
 fn node_specs(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec<NodeSpec>, Reported> {
@@ -133,7 +194,7 @@ fn node_specs(section: &Section<'_>, context: &mut ClusterContext) -> Result<Vec
         node_spec(&section, &mut names, context)
     }));
     let span = section.key_or_table_span("nodes");
-    if values.len() < MIN_NODES {
+    if values.len() < MIN_NODES && values.iter().all(|node| node.get_ref().get("id").is_none()) {
         let what = format!("a cluster of {} is none", values.len());
         return Err(section.problems.add(span, what, "add a node, or take [cluster] out"));
     }
@@ -164,7 +225,27 @@ fn node_spec(
     });
     let role = section.optional("role", value::word(&ROLES));
     let links = links(section, context);
-    Ok(NodeSpec { name: name?, role: role?.unwrap_or_default(), links: links? })
+    let (id, key) = (section.optional_at("id", member_id), section.optional_at("key", public_key));
+    Ok(NodeSpec {
+        name: name?,
+        role: role?.unwrap_or_default(),
+        links: links?,
+        id: id?,
+        key: key?,
+        span: section.span,
+    })
+}
+
+fn member_id(value: &DeValue<'_>) -> Result<MemberId, Fault> {
+    let id = value::integer(1..=u16::MAX.into())(value)?;
+    Ok(u16::try_from(id).ok().and_then(MemberId::new).unwrap_or(MemberId::FIRST))
+}
+
+/// Reads a public key. The error does not quote the value, which could be a secret by mistake.
+fn public_key(value: &DeValue<'_>) -> Result<[u8; 32], Fault> {
+    const HELP: &str = "copy `key` from the file of a running director";
+    let key = BASE64_STANDARD.decode(value::text(value, HELP)?).ok().and_then(|key| key.try_into().ok());
+    key.ok_or_else(|| Fault::new("the public key of a node must be 32 bytes in Base64", HELP))
 }
 
 /// Reads a host name in lower case, as `uname -n` prints it.

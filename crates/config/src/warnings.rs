@@ -36,7 +36,7 @@ impl QuorumRisk {
 
 impl Cluster {
     pub(crate) fn warnings(&self) -> impl Iterator<Item = Diagnostic> {
-        let quorum = QuorumRisk::of(self.nodes.len(), self.policy).map(|risk| self.quorum_warning(risk));
+        let quorum = self.quorum_risks().map(|risk| self.quorum_warning(risk));
         let all =
             self.single_link().into_iter().chain(self.loopback_link()).chain(quorum).chain(self.timing());
         all.map(|it| Diagnostic::warning(Place::Named(format!("cluster {}", self.name)), it.message, it.help))
@@ -45,9 +45,16 @@ impl Cluster {
     /// Returns the settings with which two directors may own a VIP at once.
     #[must_use]
     pub fn risks(&self) -> Vec<String> {
-        let all = QuorumRisk::of(self.nodes.len(), self.policy);
+        let all = self.quorum_risks();
         let risks = all.filter(|risk| self.tie_break.is_some() || !matches!(risk, QuorumRisk::EvenVoters(_)));
         risks.map(|risk| self.quorum_warning(risk).to_string()).collect()
+    }
+
+    /// With ids, the DC keeps the number of voters odd, except for two nodes with a tie-break. The status reports too few voters.
+    fn quorum_risks(&self) -> impl Iterator<Item = QuorumRisk> {
+        let all_vote = !self.has_ids || (self.nodes.len() == 2 && self.tie_break.is_some());
+        QuorumRisk::of(self.nodes.len(), self.policy)
+            .filter(move |risk| all_vote || !matches!(risk, QuorumRisk::EvenVoters(_)))
     }
 
     fn single_link(&self) -> Option<Diagnostic> {

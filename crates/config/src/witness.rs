@@ -38,7 +38,7 @@ fn allowed_keys(name: &str, table: &InlineTable) -> Vec<String> {
             "ping",
             "monitor",
         ],
-        "nodes" => &["name", "links", "role"],
+        "nodes" => &["name", "links", "role", "id", "key"],
         "ping" => &["hosts", "dampen", "multiplier"],
         "vip" => &[
             "name",

@@ -56,6 +56,7 @@ fn cluster(cluster: &Cluster) -> Keys {
     let Cluster {
         name,
         nodes,
+        has_ids,
         port,
         keys,
         keepalive,
@@ -68,7 +69,11 @@ fn cluster(cluster: &Cluster) -> Keys {
         monitors: own,
     } = cluster;
     let nodes = nodes.iter().map(|node| {
-        named(&node.name).with("links", Value::texts(&node.links)).with("role", Role::name(node.role))
+        named(&node.name)
+            .with("links", Value::texts(&node.links))
+            .with("role", Role::name(node.role))
+            .with_some("id", has_ids.then(|| node.id.get()))
+            .with_some("key", node.key_text())
     });
     let ping = ping.as_ref().map(|config::Ping { hosts, dampen, multiplier }| {
         Keys::default()

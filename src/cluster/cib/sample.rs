@@ -6,7 +6,7 @@ use std::time::Duration;
 use failover::cib::Document;
 use failover::core::{LeaseState, Missing, NodeView, View, VipView};
 use failover::message::NodeStatus;
-use failover::{BootTime, Connectivity, NodeId, NodeState, Role, Term, VipId};
+use failover::{BootTime, Connectivity, MemberId, NodeId, NodeState, Role, Term, VipId};
 
 use super::ClusterState;
 use super::connectivity_checks::ConnectivityChecks;
@@ -21,7 +21,9 @@ pub(crate) fn id(index: usize) -> NodeId {
 
 /// A fully connected test cluster with the VIP `web` on node `a` and `mail` on node `b`, adjusted by `change`.
 pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> ClusterState {
-    let node = |name: &str, role| NodeView {
+    let node = |slot, name: &str, role| NodeView {
+        member: MemberId::of_slot(id(slot)),
+        is_voter: true,
         name: name.to_owned(),
         role,
         state: NodeState::Online,
@@ -54,12 +56,13 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         leader: Some(id(0)),
         term: Term(7),
         needed: 2,
+        voters: 3,
         document: Document::read(Term(7), text.as_bytes()).unwrap(),
         unstored: None,
         returned: None,
         missing: Missing::default(),
         format_level: 2,
-        nodes: vec![node("a", Role::Director), node("b", Role::Director), node("c", Role::Witness)],
+        nodes: vec![node(0, "a", Role::Director), node(1, "b", Role::Director), node(2, "c", Role::Witness)],
         vips: vec![vip("web", 0), vip("mail", 1)],
     };
     change(&mut view);

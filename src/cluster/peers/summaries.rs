@@ -195,7 +195,13 @@ mod tests {
     /// The settings of one of two directors on the loopback interface.
     fn settings(me: usize, port: u16) -> Arc<Settings> {
         let id = |index| NodeId::new(index).unwrap();
-        let peer = Peer { id: id(1 - me), name: "peer".into(), links: vec![ADDRESSES[1 - me]] };
+        let peer = Peer {
+            id: id(1 - me),
+            member: failover::MemberId::of_slot(id(1 - me)),
+            key: None,
+            name: "peer".into(),
+            links: vec![ADDRESSES[1 - me]],
+        };
         Arc::new(Settings {
             cluster: "test".into(),
             me: id(me),

@@ -190,7 +190,7 @@ impl ClusterMember {
         names.node_named(name).ok_or_else(|| RequestError::Unknown {
             what: "node",
             name: name.to_owned(),
-            present: names.nodes().to_vec(),
+            present: names.nodes().map(str::to_owned).collect(),
         })
     }
 }

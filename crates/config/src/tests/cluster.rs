@@ -492,3 +492,51 @@ fn monitors_and_groups_that_cannot_work_are_refused() {
     assert!(refusal(&file(&format!("{NODES}\n{monitor}"))).contains("only a monitor of a [[vip]]"));
     assert!(refusal(&format!("{}{monitor}", super::VIP)).contains("without a [cluster]"));
 }
+
+/// A list of nodes, each with these further keys.
+fn nodes_with(keys: &[&str]) -> String {
+    let node = |(n, keys)| format!("{{ name = 'n{n}', links = ['192.0.2.2{n}', '2001:db8::2{n}'], {keys} }}");
+    format!("nodes = [{}]", keys.iter().enumerate().map(node).collect::<Vec<_>>().join(", "))
+}
+
+const KEY: &str = "key = 'AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE='";
+
+#[test]
+fn ids_decide_the_slots_and_reach_a_witness() {
+    let slots = |cluster: &Cluster| cluster.slots().map(|(slot, _)| slot.index()).collect::<Vec<_>>();
+    assert_eq!((slots(&cluster(NODES)), cluster(NODES).has_ids), (vec![0, 1, 2], false));
+    let nodes = nodes_with(&["id = 5", &format!("id = 11, {KEY}")]);
+    let full = cluster(&nodes);
+    assert_eq!((slots(&full), full.has_ids, full.nodes[1].key), (vec![4, 1], true, Some([1; 32])));
+    assert_eq!(full.warnings().count(), 0);
+    let reduced = crate::reduce_for_witness(file(&nodes).as_bytes()).unwrap();
+    let reduced =
+        Config::parse_for(&crate::Purpose::Node("witness".into()), Path::new("f"), &reduced).unwrap();
+    assert_eq!(reduced.cluster.unwrap().nodes, full.nodes);
+}
+
+#[test]
+fn with_ids_a_tie_break_is_a_risk_only_for_two_nodes() {
+    for (count, risks) in [(1, 0), (2, 1), (3, 0), (4, 0)] {
+        let nodes = nodes_with(&["id = 1", "id = 2", "id = 3", "id = 4"][..count]);
+        let cluster = cluster(&format!("{nodes}\ntie_break = 'ping'\nping.hosts = ['192.0.2.1']"));
+        assert_eq!(cluster.risks().len(), risks, "{count} nodes");
+    }
+}
+
+#[test]
+fn ambiguous_ids_and_keys_are_refused() {
+    let table = [
+        (["id = 1", KEY], "n1 has no `id`, but n0 has one"),
+        (["id = 2", "id = 2"], "there is already a node with the id 2"),
+        (["id = 2", "id = 20"], "the ids 2 and 20 differ by a multiple of 9"),
+        (["id = 1", "id = 0"], "0 is out of range"),
+        (["id = 1", "id = 65536"], "65536 is out of range"),
+        ([KEY, KEY], "there is already a node with this key"),
+        ([KEY, "key = 'AQEB'"], "the public key of a node must be 32 bytes"),
+    ];
+    for (keys, expected) in table {
+        let refusal = refusal(&file(&nodes_with(&keys)));
+        assert!(refusal.starts_with(expected), "{keys:?}: {refusal}");
+    }
+}

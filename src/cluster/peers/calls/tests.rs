@@ -31,7 +31,11 @@ impl Node {
         let nodes = [(0_u8, "a", Role::Director), (1, "B", Role::Director), (2, "w", Role::Witness)].map(
             |(id, name, role)| {
                 let links = vec![IpAddr::from([127, 0, 64, id + 1])];
-                (Peer { id: NodeId::new(id.into()).unwrap(), name: name.into(), links }, role)
+                let id = NodeId::new(id.into()).unwrap();
+                (
+                    Peer { id, member: failover::MemberId::of_slot(id), key: None, name: name.into(), links },
+                    role,
+                )
             },
         );
         let (me, role) = nodes[index].clone();

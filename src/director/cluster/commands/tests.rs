@@ -34,6 +34,8 @@ fn id(index: usize) -> NodeId {
 
 fn node(name: &str) -> NodeView {
     NodeView {
+        member: failover::MemberId::of_slot(id("abc".find(name).unwrap())),
+        is_voter: true,
         name: name.to_owned(),
         role: Role::Director,
         state: NodeState::Online,
@@ -65,6 +67,7 @@ fn view(owner: Option<usize>, moved_to: Option<usize>, lease: LeaseState) -> Vie
         leader: Some(id(0)),
         term: Term(1),
         needed: 2,
+        voters: 3,
         document: Document::read(Term(1), TEXT.as_bytes()).unwrap(),
         unstored: None,
         returned: None,

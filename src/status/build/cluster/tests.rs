@@ -70,6 +70,8 @@ fn id(index: usize) -> NodeId {
 
 fn node(name: &str, state: NodeState, silence: Option<u64>) -> NodeView {
     NodeView {
+        member: failover::MemberId::of_slot(id("abc".find(name).unwrap())),
+        is_voter: true,
         name: name.to_owned(),
         role: Role::Director,
         state,
@@ -117,6 +119,7 @@ fn report() -> Report {
             leader: Some(id(0)),
             term: Term(7),
             needed: 2,
+            voters: 3,
             document: Document::read(Term(7), DOCUMENT.as_bytes()).unwrap(),
             unstored: None,
             returned: None,
