@@ -73,12 +73,12 @@ pub(super) struct Quorum {
 /// Until when the holder of a lease may rely on each node's grant, indexed by node id.
 pub(super) type Grants = [Option<BootTime>; MAX_NODES];
 
-/// Until when at least `votes` of the `voters` grant a lease. `None`, which sorts before any time, if there are fewer grants.
-pub(super) fn granted_by(grants: &Grants, voters: NodeSet, votes: usize) -> Option<BootTime> {
+/// Until when at least `needed` of the `voters` grant a lease. `None`, which sorts before any time, if there are fewer grants.
+pub(super) fn granted_by(grants: &Grants, voters: NodeSet, needed: usize) -> Option<BootTime> {
     let mut latest_first = Grants::default();
     for (counted, voter) in latest_first.iter_mut().zip(voters.iter()) {
         *counted = *grants.get(voter.index())?;
     }
     latest_first.sort_unstable_by(|a, b| b.cmp(a));
-    *latest_first.get(votes.checked_sub(1)?)?
+    *latest_first.get(needed.checked_sub(1)?)?
 }
