@@ -9,6 +9,7 @@ use failover::keys::KeyRing;
 use failover::stream::{GREETING_BYTES, Greeting};
 use ipvs::ConnectionEntry;
 use ipvs::sync::messages;
+use lvsd::kernel::nat::conntrack::transfer;
 use lvsd::status::{Finding, ServiceState};
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
@@ -435,6 +436,26 @@ fn connections_with_source_nat_survive_planned_moves() {
             connections.assert_alive(COUNT, what);
         }
     }
+}
+
+/// After a handover that timed out, the flows arrive while the next owner forwards. A packet that finds no entry ends its connection.
+#[test]
+fn a_late_transfer_keeps_the_conntrack_entries_that_are_in_use() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_first(1, &(VIPS.replace("prefer", "#") + &SOURCE_NAT.replace("1080", "80")));
+    let (node, server) = (&cluster.nodes[0], format!("{VIP}:80"));
+    node.set_sysctl("netfilter/nf_conntrack_acct", "1");
+    until("the service answers", || cluster.client.request(&server).is_ok());
+    let mut connection = cluster.client.connect_from("192.168.4.100:20000", &server).unwrap();
+    let table = node.enter(|| {
+        let flows = transfer::list(&[VIP, "192.168.71.21"].map(|it| it.parse().unwrap()).into()).unwrap();
+        assert!(flows.iter().any(|it| it.client.port() == 20000), "{flows:?}");
+        transfer::add(&flows).unwrap();
+        std::fs::read_to_string("/proc/thread-self/net/nf_conntrack").unwrap()
+    });
+    let entry = table.lines().find(|it| it.contains("sport=20000")).expect(&table);
+    assert!(!entry.contains("packets=0"), "the entry was created again: {entry}");
+    connection.request().unwrap();
 }
 
 #[test]

@@ -128,8 +128,15 @@ impl ServiceFlow {
         }
         attributes.extend(nat(CTA_NAT_SRC, self.source)?);
         attributes.extend(self.ftp.map(FtpFlow::attributes).transpose()?.unwrap_or_default());
-        append_attribute(&mut attributes, CTA_TIMEOUT, &self.timeout.to_be_bytes())?;
         append_attribute(&mut attributes, CTA_STATUS, &ESTABLISHED_STATUS.to_be_bytes())?;
+        attributes.extend(self.state()?);
+        Ok(attributes)
+    }
+
+    /// The attributes that can also change in an existing entry.
+    fn state(&self) -> io::Result<Vec<u8>> {
+        let mut attributes = Vec::new();
+        append_attribute(&mut attributes, CTA_TIMEOUT, &self.timeout.to_be_bytes())?;
         if self.protocol == IpProtocol::Tcp.number() {
             attributes.extend(liberal_tcp(Some(if self.is_closed {
                 TCP_TIME_WAIT
@@ -190,16 +197,16 @@ pub fn list(vips: &BTreeSet<IpAddr>) -> io::Result<Vec<ServiceFlow>> {
 
 /// Adds flows to the conntrack table. If some cannot be added, adds the others, and returns the last error.
 ///
-/// Replaces conflicting entries from before the VIP moved away: conntrack would refuse newer sequence numbers of the same connection, and
-/// another connection may use the port by now.
+/// Entries from before the VIP moved away are refreshed, since conntrack would refuse newer sequence numbers. They are replaced if another
+/// connection uses the port by now.
 pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
     let mut requests = NetlinkClient::open(NETLINK_NETFILTER)?;
     let outcomes = create(&mut requests, flows.iter())?;
     let exists = |outcome: &io::Result<()>| matches!(outcome, Err(error) if error.raw_os_error() == Some(libc::EEXIST));
-    let existing =
-        || flows.iter().zip(&outcomes).filter(|(_, outcome)| exists(outcome)).map(|(flow, _)| flow);
+    let existing = flows.iter().zip(&outcomes).filter(|(_, outcome)| exists(outcome)).map(|(flow, _)| flow);
+    let conflicting = refresh(&mut requests, &existing.collect::<Vec<_>>())?;
     let mut former = Vec::new();
-    for flow in existing() {
+    for flow in &conflicting {
         let header = header(flow.client.ip());
         let original = tuple(CTA_TUPLE_ORIG, flow.protocol, flow.client, flow.service)?;
         let reply = tuple(CTA_TUPLE_REPLY, flow.protocol, flow.realserver, flow.source)?;
@@ -207,7 +214,7 @@ pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
     }
     // Usually only one of the two deletions per flow finds an entry, so their results are ignored.
     requests.request_each(DELETE, ACKNOWLEDGE, &former)?;
-    let replaced = create(&mut requests, existing())?;
+    let replaced = create(&mut requests, conflicting.into_iter())?;
     outcomes
         .into_iter()
         .filter(|outcome| !exists(outcome))
@@ -215,6 +222,31 @@ pub fn add(flows: &[ServiceFlow]) -> io::Result<()> {
         .filter(Result::is_err)
         .last()
         .unwrap_or(Ok(()))
+}
+
+/// Updates the entries that translate as their flows do, and returns the other flows in their order. After a late handover, such entries
+/// are in use, and a packet between deletion and creation would end its connection.
+fn refresh<'a>(requests: &mut NetlinkClient, flows: &[&'a ServiceFlow]) -> io::Result<Vec<&'a ServiceFlow>> {
+    let key = |it: &&ServiceFlow| {
+        Ok([&header(it.client.ip())[..], &tuple(CTA_TUPLE_ORIG, it.protocol, it.client, it.service)?]
+            .concat())
+    };
+    let keys = flows.iter().map(key).collect::<io::Result<Vec<_>>>()?;
+    let entries = requests.request_each(GET, 0, &keys)?;
+    let (mut positions, mut updates) = (Vec::new(), Vec::new());
+    for (position, ((flow, mut update), entry)) in flows.iter().zip(keys).zip(entries).enumerate() {
+        let entry = entry.and_then(|it| ServiceFlow::parse(&it)).ok().flatten();
+        // The helper of FTP remembers sequence numbers that no request can update.
+        if flow.ftp.is_none() && entry.is_some_and(|it| ServiceFlow { timeout: flow.timeout, ..it } == **flow)
+        {
+            update.extend(flow.state()?);
+            positions.push(position);
+            updates.push(update);
+        }
+    }
+    let done = positions.into_iter().zip(requests.request_each(NEW, ACKNOWLEDGE, &updates)?);
+    let done: BTreeSet<_> = done.filter_map(|(position, it)| it.is_ok().then_some(position)).collect();
+    Ok(flows.iter().enumerate().filter(|(it, _)| !done.contains(it)).map(|(_, flow)| *flow).collect())
 }
 
 fn create<'a>(
