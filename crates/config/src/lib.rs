@@ -29,6 +29,7 @@ mod diagnostic;
 mod difference;
 mod director_monitor;
 mod discovered;
+pub mod edit;
 mod event_kind;
 mod file_cache;
 mod files;
