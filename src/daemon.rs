@@ -71,7 +71,8 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
     let config = discover(received_file::prefer(config, store.directory(), &node), &store, &node);
-    let settings = ClusterSettings::new(&config, &node)?;
+    let settings =
+        ClusterSettings::new(&config, &node)?.map(|it| received_file::prefer_keys(it, store.directory()));
     let warnings = settings.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
     let (kernel, nat) = open_kernel(settings.as_ref().is_some_and(ClusterSettings::is_witness), &store)?;

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `apply`, `outcome` | the applying director's part: before the commit, and the wait for the result |
 //! | `commands` | `confirm`, `rollback` and `history` |
+//! | `members`, `rotation` | versions with other nodes, and a new key for the heartbeats |
 //! | `follow` | the task that carries out the steps of this node's follower |
 //! | `callee`, `message` | the answers to other nodes, and their format |
 //! | `peers`, `document` | the calls to other nodes, and the signed revision in the CIB |
@@ -21,10 +22,12 @@ mod config_file;
 mod document;
 mod follow;
 mod history;
+mod members;
 mod message;
 mod node;
 mod outcome;
 mod peers;
+mod rotation;
 mod storage;
 
 use std::path::{Path, PathBuf};
@@ -38,6 +41,7 @@ use crate::support::events::Events;
 
 pub use apply::Options;
 pub use history::{History, Version};
+pub use members::NewMember;
 pub use message::NodePlan;
 pub use outcome::{Outcome, Report};
 pub use peers::Peers;

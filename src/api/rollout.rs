@@ -50,7 +50,17 @@ impl ApplyQuery {
     fn options(self, headers: &HeaderMap) -> Result<Options, Failure> {
         let Self { file, force, overwrite, dry_run, confirm, base, comment, .. } = self;
         let confirm = confirm.as_deref().map(parse_duration).transpose().map_err(refused)?;
-        Ok(Options { file, force, overwrite, dry_run, confirm, base, comment, user: user(headers) })
+        Ok(Options {
+            file,
+            force,
+            overwrite,
+            dry_run,
+            confirm,
+            base,
+            comment,
+            user: user(headers),
+            members: None,
+        })
     }
 }
 
@@ -65,6 +75,12 @@ pub(super) fn router() -> ApiRouter<Rollout> {
         .post::<ApplyQuery, Report>("/v1/rollback", "Applies an earlier version again", post(rollback))
         .post::<Empty, Reply>("/v1/confirm", "Keeps the change that awaits its confirmation", post(confirm))
         .get::<(), History>("/v1/history", "Returns the last 100 versions of the configuration", get(history))
+        .post::<RemoveQuery, Reply>("/v1/cluster/remove", "Retires a node, alive or dead", post(remove))
+        .post::<Empty, Reply>(
+            "/v1/cluster/rotate-key",
+            "Replaces the key of the heartbeats on all nodes",
+            post(rotate_key),
+        )
 }
 
 async fn apply(
@@ -105,6 +121,32 @@ async fn confirm(
     caller.require_root(CHANGE)?;
     let message = rollout.confirm().await.map_err(|error| refused(format!("{error:#}")))?;
     Ok(Json(Reply { done: true, message }))
+}
+
+async fn remove(
+    State(rollout): State<Rollout>,
+    Extension(caller): Extension<Caller>,
+    Query(RemoveQuery { node, force }): Query<RemoveQuery>,
+    headers: HeaderMap,
+) -> Result<Json<Reply>, Failure> {
+    caller.require_root("remove a node")?;
+    to_its_end(async move { rollout.remove_member(&node, force, user(&headers)).await }).await
+}
+
+async fn rotate_key(
+    State(rollout): State<Rollout>,
+    Extension(caller): Extension<Caller>,
+) -> Result<Json<Reply>, Failure> {
+    caller.require_root("replace the key of the heartbeats")?;
+    to_its_end(async move { rollout.rotate_key().await }).await
+}
+
+/// Runs a command with several steps, which continues if the operator's connection ends.
+async fn to_its_end(
+    command: impl Future<Output = anyhow::Result<String>> + Send + 'static,
+) -> Result<Json<Reply>, Failure> {
+    let result = tokio::spawn(command).await.unwrap_or_else(|error| Err(error.into()));
+    result.map(|message| Json(Reply { done: true, message })).map_err(|error| refused(format!("{error:#}")))
 }
 
 async fn history(

@@ -1,4 +1,4 @@
-//! The file that a witness has received from the directors.
+//! The file and the keys that a witness has received from the directors.
 //!
 //! A witness runs without privileges, and could become root if it could write a file that root loads. Therefore the received file is in its
 //! state directory. The name has the checksum of the operator's `lvsd.toml`, so that the next change of `lvsd.toml` takes precedence.
@@ -6,10 +6,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use failover::keys::KeyRing;
 use sha2::{Digest as _, Sha256};
 
 use super::settings::ClusterSettings;
-use crate::config::{Config, MAX_BYTES, Role, read_limited};
+use crate::config::{Config, MAX_BYTES, Role, read_keys, read_limited};
 use crate::support::format::hex;
 
 const PREFIX: &str = "received-";
@@ -39,6 +40,22 @@ pub(crate) fn prefer(config: Config, state_directory: &Path, node: &str) -> Conf
             config
         },
     )
+}
+
+/// The path of the file that stands in for the operator's keys after `lvsd cluster rotate-key`, and the keys that count.
+pub(crate) fn keys(state_directory: &Path, original: &KeyRing) -> (PathBuf, KeyRing) {
+    let path = state_directory.join(format!("authkeys-{:.16}", hex(&Sha256::digest(original.to_text()))));
+    let keys = read_keys(&path, Role::Witness).unwrap_or_else(|_| original.clone());
+    (path, keys)
+}
+
+/// Gives a witness the received keys in place of the operator's.
+pub(crate) fn prefer_keys(mut settings: ClusterSettings, state_directory: &Path) -> ClusterSettings {
+    if settings.is_witness() {
+        (_, settings.keys) = keys(state_directory, &settings.keys);
+        settings.sync.keys = settings.keys.clone();
+    }
+    settings
 }
 
 /// Removes all received files, except the file that stands in for `original`.

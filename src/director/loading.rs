@@ -60,6 +60,8 @@ pub(super) enum Input {
     File(Option<String>),
     /// A version that is not in the configuration file yet.
     Version(Arc<[u8]>),
+    /// The active text, with the present content of the files that it names.
+    Active,
 }
 
 /// The text of a configuration that has become active.
@@ -220,12 +222,14 @@ impl ConfigLoader {
                 Cause::Reload,
             );
         }
-        (self.rejected, self.version_error) = (None, None);
-        self.is_file_outdated = matches!(input, Input::Version(_));
-        drop(self.loaded_files.send(match input {
+        let file = match input {
             Input::File(user) => self.active_file(active, Origin::Reload, user),
             Input::Version(text) => ActiveFile { text, author: None },
-        }));
+            Input::Active => return,
+        };
+        (self.rejected, self.version_error) = (None, None);
+        self.is_file_outdated = file.author.is_none();
+        drop(self.loaded_files.send(file));
     }
 
     pub(super) fn resume_reloads(&mut self, active: &Config) {
@@ -245,6 +249,9 @@ impl ConfigLoader {
             (active.clone(), self.node.clone(), self.state_directory.clone());
         let (path, text) = match &job {
             Job::Reload { input: Input::Version(text), .. } => (active.path.clone(), Some(text.to_vec())),
+            Job::Reload { input: Input::Active, .. } => {
+                (active.path.clone(), Some(active.text.expose().clone()))
+            }
             Job::Reload { .. } | Job::Discovery { .. } => (active.path.clone(), None),
             Job::Preview { path, text, .. } => (path.clone(), Some(text.clone())),
         };
@@ -272,6 +279,7 @@ impl ConfigLoader {
             let config = config.map_err(RequestError::File)?;
             cluster::ClusterSettings::refuse_change(&active, &config, &node, is_version)?;
             let mut loaded = complete(config, known, &active, &node, is_discovery)?;
+            loaded.cluster = loaded.cluster.map(|it| received_file::prefer_keys(it, &state_directory));
             if is_trial {
                 loaded.trial = Some(Trial::new(&loaded.config, &active));
                 let known: BTreeSet<_> = active.warnings().into_iter().collect();

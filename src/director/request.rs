@@ -33,6 +33,14 @@ pub enum Request {
         text: Arc<[u8]>,
         reply: Reply<Applied>,
     },
+    /// Returns the path of the file with the keys of the heartbeats.
+    LocateKeys {
+        reply: oneshot::Sender<Option<PathBuf>>,
+    },
+    /// Reads those keys again.
+    LoadKeys {
+        reply: Reply<Applied>,
+    },
     /// Returns how the services fare that the last `Load` has changed.
     ReadFirstChecks {
         reply: oneshot::Sender<FirstChecks>,
@@ -147,6 +155,12 @@ impl Director {
             }
             Request::Load { text, reply } => {
                 self.loader.load(&self.config, Job::Reload { cut: false, input: Input::Version(text), reply })
+            }
+            Request::LocateKeys { reply } => {
+                drop(reply.send(self.config.cluster.as_ref().map(|it| it.keys.clone())))
+            }
+            Request::LoadKeys { reply } => {
+                self.loader.load(&self.config, Job::Reload { cut: false, input: Input::Active, reply })
             }
             Request::ReadFirstChecks { reply } => {
                 let checks = self.first_checks();

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use failover::core::ProposalError;
-use failover::rollout::{Author, Checksum, LEVEL, Origin, Revision, Stage};
+use failover::rollout::{Author, Checksum, Origin, Revision, Stage};
 use futures_util::future::join_all;
 
 use super::Rollout;
-use super::callee::{reduced, store, try_file};
+use super::callee::{nodes_of, reduced, store, try_file};
 use super::message::{Message, NodePlan, Text};
 use super::node::Node;
 use super::outcome::{self, Outcome, Report};
@@ -25,6 +25,7 @@ const MAX_COMMENT: usize = 1000;
 const MAX_LISTED: usize = 5;
 
 /// The options of `lvsd apply` and `lvsd rollback`.
+#[derive(Default)]
 pub struct Options {
     /// The name of the file in error messages.
     pub file: Option<String>,
@@ -36,6 +37,8 @@ pub struct Options {
     pub base: Option<u64>,
     pub user: Option<String>,
     pub comment: Option<String>,
+    /// Only for `lvsd cluster`: the names of the nodes after the change.
+    pub members: Option<Vec<String>>,
 }
 
 impl Rollout {
@@ -53,7 +56,7 @@ pub(super) async fn prepare(node: &Node) -> anyhow::Result<()> {
     if let Some(peers) = &node.peers {
         let report = Arc::clone(&peers.report.borrow());
         ensure!(
-            report.view.format_level >= LEVEL,
+            !peers.has_earlier_release(),
             "a node has an earlier release, which accepts no files. Upgrade all nodes, or copy the file to each node and run `lvsd reload` there"
         );
         ensure!(
@@ -73,7 +76,9 @@ pub(super) async fn prepare(node: &Node) -> anyhow::Result<()> {
 }
 
 pub(super) async fn run(node: &Node, text: Text, origin: Origin, options: Options) -> Report {
-    let (base, peers) = (node.revision(), node.others().into_iter().filter(|it| it.is_heard).collect());
+    let takes_part =
+        |peer: &Peer| peer.is_heard && options.members.as_ref().is_none_or(|it| it.contains(&peer.name));
+    let (base, peers) = (node.revision(), node.others().into_iter().filter(takes_part).collect());
     let former = base.as_ref().map_or_else(|| node.state().active, |it| it.file);
     let mut change = Change { node, peers, base, former, text, origin, options, report: Report::default() };
     match change.propose().await {
@@ -99,6 +104,7 @@ impl Change<'_> {
     /// Returns the revision if the cluster has committed it, or may have.
     async fn propose(&mut self) -> anyhow::Result<Option<Revision>> {
         self.check_base()?;
+        self.check_nodes().await?;
         let for_witness = self.for_witness(&self.text).await;
         self.try_everywhere(for_witness.as_deref().unwrap_or_default()).await?;
         let version = self.base.as_ref().map(|it| it.version);
@@ -146,10 +152,28 @@ impl Change<'_> {
                 "another change, version {version}, is in its first checks; try again after them"
             );
         }
-        let has_second = self.node.peers.as_ref().is_some_and(|it| it.directors() > 1);
+        // A dead director must not prevent its own replacement.
+        let has_second =
+            self.options.members.is_none() && self.node.peers.as_ref().is_some_and(|it| it.directors() > 1);
         ensure!(
             !has_second || self.peers.iter().any(|it| it.is_director),
             "two directors must store the file, but no other director with `lvsd allow-apply` is heard. Start one, or edit this director's file and run `lvsd reload`"
+        );
+        Ok(())
+    }
+
+    /// Refuses other nodes, links or node keys than the current version has. The trial reports nodes that are invalid.
+    async fn check_nodes(&self) -> anyhow::Result<()> {
+        if self.options.members.is_some() || self.node.peers.is_none() {
+            return Ok(());
+        }
+        let Some(new) = nodes_of(&self.text).await else { return Ok(()) };
+        let current = nodes_of(&self.node.text(self.former).await?).await;
+        ensure!(
+            current.is_none_or(|it| it == new),
+            "the file has other [cluster] nodes than the cluster. Only `lvsd cluster join` and `lvsd cluster remove` change them; \
+             apply a file with the `nodes` of {}",
+            self.node.file.display()
         );
         Ok(())
     }
@@ -197,6 +221,9 @@ impl Change<'_> {
                 plan.error = Some(format!(
                     "service {services} would have no realserver; correct the file, or use --force"
                 ));
+            } else if plan.edited && self.options.members.is_some() {
+                plan.error =
+                    Some("its file was edited by hand; run `lvsd apply --overwrite FILE` first".to_owned());
             } else if plan.edited && !is_own && !self.options.overwrite {
                 plan.error = Some("its file was edited by hand; --overwrite replaces that file, and keeps it in the history there".to_owned());
             }

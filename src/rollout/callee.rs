@@ -12,7 +12,7 @@ use super::message::{Message, NodePlan, NodeState, Text, decode, encode};
 use super::node::Node;
 use super::storage::{Storage, checksum};
 use crate::cluster::peers::Call;
-use crate::config::reduce_for_witness;
+use crate::config::{self, reduce_for_witness};
 use crate::director::{Preview, Request, RequestError};
 
 /// How many calls are answered at the same time. Each can hold a file in memory.
@@ -59,6 +59,7 @@ async fn answer(node: &Node, caller: &str, request: &[u8]) -> anyhow::Result<Vec
             store(node, text).await?;
             success((), &[])
         }
+        Message::Rotate(step) => success(super::rotation::take_step(node, step).await?, &[]),
         Message::History => success(node.disk.run(Storage::history).await?, &[]),
     })
 }
@@ -67,6 +68,11 @@ async fn answer(node: &Node, caller: &str, request: &[u8]) -> anyhow::Result<Vec
 pub(super) async fn reduced(text: Text) -> anyhow::Result<Text> {
     let reduced = tokio::task::spawn_blocking(move || reduce_for_witness(&text)).await?;
     Ok(reduced.context("the file is invalid")?.into())
+}
+
+pub(super) async fn nodes_of(text: &Text) -> Option<Vec<config::Node>> {
+    let text = Arc::clone(text);
+    tokio::task::spawn_blocking(move || config::edit::nodes(&text)).await.ok()?
 }
 
 /// Checks a file on this machine, runs its new checks once, and tests that it can be written.
@@ -92,7 +98,7 @@ pub(super) async fn try_file(
         })?;
     ensure!(
         !changes_keys,
-        "`lvsd apply` cannot change [cluster] keys; edit the file and run `lvsd reload` on each node"
+        "`lvsd apply` cannot change [cluster] keys; `lvsd cluster rotate-key` makes a new key. For another path, edit the file and run `lvsd reload` on each node"
     );
     if changes.len() > MAX_CHANGES {
         let rest = changes.drain(MAX_CHANGES..).count();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use failover::keys::{Rotation, RotationStep};
 use failover::rollout::{Checksum, Progress, Revision};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -30,6 +31,8 @@ pub(super) enum Message {
     /// Tells the caller's revision. The answer is a [`NodeState`].
     Exchange(Option<Box<Revision>>),
     History,
+    /// Takes a step towards a new key, if one is given. The answer has the numbers of the node's keys.
+    Rotate(Option<(Rotation, RotationStep)>),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -36,6 +36,8 @@ pub(super) struct Node {
     /// How often the follower's task was asked for a round, and up to which of these requests it has finished a round.
     pub(super) requested: watch::Sender<u64>,
     pub(super) finished: watch::Sender<u64>,
+    /// Held by the command that changes the members or their keys.
+    pub(super) membership: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
@@ -62,8 +64,8 @@ impl Node {
         director: mpsc::Sender<Request>,
         events: Events,
     ) -> Self {
-        let (requested, finished, state) = Default::default();
-        Self { name, file, disk, peers, director, events, requested, finished, state }
+        let (requested, finished, membership, state) = Default::default();
+        Self { name, file, disk, peers, director, events, requested, finished, membership, state }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use failover::Role;
+use failover::cib::Version;
 use failover::placement::file_digest;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -17,6 +18,8 @@ use crate::support::format::printable;
 
 /// How long a command waits for heartbeats that show its effect.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a change of the members waits for the disks of the nodes.
+const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Access to the cluster.
 pub struct Peers {
@@ -50,6 +53,27 @@ impl Peers {
         self.calls.trust().borrow().clone()
     }
 
+    pub(super) fn has_earlier_release(&self) -> bool {
+        self.report.borrow().view.format_level < failover::rollout::LEVEL
+    }
+
+    /// Waits until the nodes that are heard have stored a version of the CIB. Retiring nodes do not count.
+    pub(super) async fn await_document(&self, version: Version) -> anyhow::Result<()> {
+        let late = |Report { view, .. }: &Report| {
+            let voters = view.latest_document().cib().voters.as_ref();
+            let staying =
+                view.nodes.iter().filter(|node| voters.is_none_or(|it| !it.retiring.contains(&node.member)));
+            let mut heard = staying.filter(|it| it.state.is_heard());
+            heard.find(|it| it.document.is_some_and(|it| it.id.version < version)).map(|it| it.name.clone())
+        };
+        let mut report = self.report.clone();
+        drop(tokio::time::timeout(DOCUMENT_TIMEOUT, report.wait_for(|it| late(it).is_none())).await);
+        let late = late(&report.borrow());
+        late.map_or(Ok(()), |node| {
+            Err(anyhow!("{node} has not stored the cluster's document; see `lvsd status` there"))
+        })
+    }
+
     /// All nodes except `me`.
     pub(super) fn others(&self, me: &str) -> Vec<Peer> {
         let (report, trust) = (Arc::clone(&self.report.borrow()), self.trust());
@@ -78,7 +102,7 @@ impl Peers {
         let patience = Duration::from_secs(match message {
             Message::Exchange(_) => 2,
             // Reading the file can take 30 s, and the trial 60 s plus the longest timeout of a check.
-            Message::Try { .. } => 180,
+            Message::Try { .. } | Message::Rotate(_) => 180,
             Message::Store | Message::Fetch(_) | Message::History => 25,
         });
         let answer = self.calls.call_encrypted(&peer.name, &encode(message, text), patience).await;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use failover::keys::KeyRing;
 use failover::rollout::{Checksum, Follower};
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
@@ -25,7 +26,7 @@ use tokio::time::timeout;
 use super::config_file::ConfigFile;
 use super::history::{History, Version};
 use crate::cluster::received_file;
-use crate::config::{self, MAX_BYTES, read_limited};
+use crate::config::{self, MAX_BYTES, Role, read_limited};
 use crate::reconcile::state::write_privately;
 use crate::support::background::Pending;
 
@@ -82,6 +83,17 @@ impl Storage {
     pub(super) fn config_file(&self) -> anyhow::Result<ConfigFile> {
         let file = ConfigFile::at(&self.file);
         if self.is_witness { file.for_witness(&self.state_directory) } else { Ok(file) }
+    }
+
+    /// The keys of the heartbeats, and the file in which this node replaces them. `path` is `keys` of `[cluster]`.
+    pub(super) fn keys_file(&self, path: &Path) -> anyhow::Result<(ConfigFile, KeyRing)> {
+        let role = if self.is_witness { Role::Witness } else { Role::Director };
+        let keys = config::read_keys(path, role).with_context(|| format!("keys {}", path.display()))?;
+        if !self.is_witness {
+            return Ok((ConfigFile::at(path), keys));
+        }
+        let (path, keys) = received_file::keys(&self.state_directory, &keys);
+        Ok((ConfigFile::at(&path), keys))
     }
 
     /// Removes what a witness has received in place of an earlier `lvsd.toml`, or of any.

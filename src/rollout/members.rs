@@ -1,0 +1,178 @@
+//! Versions that change the nodes in the file. Only `lvsd cluster` makes them, and no node reverts them.
+
+mod remove;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail, ensure};
+use failover::cib::Voters;
+use failover::rollout::{Origin, Stage};
+use failover::{MAX_NODES, MemberId, Role};
+
+use super::Rollout;
+use super::apply::{self, Options};
+use super::callee::{nodes_of, reduced};
+use super::message::Text;
+use super::node::Node;
+use super::peers::Peers;
+use crate::config::{self, Name, edit};
+
+/// A machine that wants to join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewMember {
+    pub name: String,
+    pub role: Role,
+    pub links: Vec<IpAddr>,
+    pub key: [u8; 32],
+}
+
+impl Rollout {
+    /// Fails with the reason if this node cannot change the members now.
+    pub async fn can_change_members(&self) -> anyhow::Result<()> {
+        Members::read(&self.0).await.map(drop)
+    }
+
+    /// Tries the file with a new member on all nodes, and changes nothing. Returns the file that the new member would get.
+    pub async fn file_with(&self, new: &NewMember) -> anyhow::Result<Vec<u8>> {
+        self.admit(new, true).await
+    }
+
+    /// Adds a node without a vote, unless the cluster has that node already. Returns its file.
+    pub async fn add_member(&self, new: &NewMember) -> anyhow::Result<Vec<u8>> {
+        self.admit(new, false).await
+    }
+
+    pub async fn rotate_key(&self) -> anyhow::Result<String> {
+        let _turn = self.0.membership.lock().await;
+        self.can_change_members().await?;
+        super::rotation::rotate(&self.0).await
+    }
+
+    pub async fn active_text(&self) -> anyhow::Result<Arc<[u8]>> {
+        self.0.catch_up().await?;
+        let active = self.0.state().active;
+        self.0.text(active).await
+    }
+
+    async fn admit(&self, new: &NewMember, dry_run: bool) -> anyhow::Result<Vec<u8>> {
+        let _turn = self.0.membership.lock().await;
+        let members = Members::read(&self.0).await?;
+        let text = match members.entry_for(new)? {
+            None => members.text,
+            Some(entry) => {
+                if !dry_run {
+                    members.edit_voters(|_| {}).await?;
+                }
+                let comment = Some(format!("{} joins as a {}", entry.name, entry.role.name()));
+                let nodes = [members.nodes.clone(), vec![entry]].concat();
+                members.change(&nodes, Options { dry_run, comment, ..Options::default() }).await?
+            }
+        };
+        Ok(if new.role == Role::Witness { reduced(text).await? } else { text }.to_vec())
+    }
+}
+
+/// The nodes of the current version.
+struct Members<'a> {
+    node: &'a Node,
+    peers: &'a Peers,
+    version: u64,
+    text: Text,
+    /// Each node has its pinned key, even if the file lacks that key.
+    nodes: Vec<config::Node>,
+}
+
+impl<'a> Members<'a> {
+    async fn read(node: &'a Node) -> anyhow::Result<Self> {
+        let peers = node.peers.as_ref().context("this director has no cluster; run `lvsd cluster init`")?;
+        ensure!(!peers.has_earlier_release(), "a node has an earlier release; upgrade all nodes first");
+        apply::prepare(node).await?;
+        let progress = node.progress();
+        let revision = progress.revision.filter(|_| progress.reloaded.is_none()).with_context(|| {
+            format!(
+                "the directors have not agreed on the file of {}; run `lvsd apply {}`",
+                node.name,
+                node.file.display()
+            )
+        })?;
+        let version = revision.version;
+        ensure!(
+            !revision.is_provisional() && progress.stage == Stage::Done,
+            "another change, version {version}, is not complete; see `lvsd status`, and try again"
+        );
+        let text = node.text(revision.file).await?;
+        let mut nodes = nodes_of(&text).await.context("the current version has no nodes")?;
+        for member in &mut nodes {
+            member.key = member.key.or_else(|| peers.trust()?.key_of(member.name.as_str()));
+        }
+        Ok(Self { node, peers, version, text, nodes })
+    }
+
+    fn named(&self, name: &str) -> Option<&config::Node> {
+        self.nodes.iter().find(|it| it.name.as_str().eq_ignore_ascii_case(name))
+    }
+
+    /// The entry that the file needs for a new member. `None` if the file has that entry.
+    fn entry_for(
+        &self,
+        NewMember { name, role, links, key }: &NewMember,
+    ) -> anyhow::Result<Option<config::Node>> {
+        let name = Name::new(&name.to_ascii_lowercase())
+            .context("the name of the node is no host name; use --node")?;
+        let voters = self.peers.proposer.committed().cib().voters.clone();
+        for other in &self.nodes {
+            let is_same =
+                (&other.name, other.role, &other.links, other.key) == (&name, *role, links, Some(*key));
+            let shared = match links.iter().find(|it| other.links.contains(it)) {
+                _ if is_same && voters.as_ref().is_none_or(|it| !it.retiring.contains(&other.id)) => {
+                    return Ok(None);
+                }
+                _ if other.name == name => "this name".to_owned(),
+                Some(link) => format!("the address {link}"),
+                None if other.key == Some(*key) => "the node key of this machine".to_owned(),
+                None => continue,
+            };
+            bail!(
+                "the member {0} has {shared}; to replace that node, run `lvsd cluster remove {0}` on a director first",
+                other.name
+            );
+        }
+        // An id is never used again, so that a former member cannot pass for its successor.
+        let highest = self
+            .nodes
+            .iter()
+            .map(|it| it.id)
+            .chain(voters.map(|it| it.highest))
+            .max()
+            .map_or(0, MemberId::get);
+        let mut ids = (highest..=u16::MAX).skip(1).take(MAX_NODES).filter_map(MemberId::new);
+        let id = ids.find(|id| self.nodes.iter().all(|it| it.id.slot() != id.slot()));
+        let id = id.with_context(|| {
+            format!("a cluster has at most {MAX_NODES} nodes; run `lvsd cluster remove NODE` first")
+        })?;
+        Ok(Some(config::Node { name, links: links.clone(), role: *role, id, key: Some(*key) }))
+    }
+
+    /// Edits the voters in the CIB. A cluster that never had this list gets one with all nodes.
+    async fn edit_voters(&self, change: impl Fn(&mut Voters)) -> anyhow::Result<()> {
+        let all = || Voters::new(self.nodes.iter().map(|it| (it.id, it.name.to_string())).collect());
+        let mut proposer = self.peers.proposer.clone();
+        let edit = proposer.edit(|cib| change(cib.voters.get_or_insert_with(all)));
+        let version = edit.await.context("the cluster has not accepted the change")?;
+        // A node whose file has ids counts no vote until it has the list.
+        self.peers.await_document(version).await
+    }
+
+    /// Applies the current file with other nodes, and returns that file.
+    async fn change(&self, nodes: &[config::Node], options: Options) -> anyhow::Result<Text> {
+        let (text, list) = (Arc::clone(&self.text), nodes.to_vec());
+        let text = tokio::task::spawn_blocking(move || edit::with_nodes(&text, &list)).await?;
+        let text: Text = text.context("lvsd cannot edit [cluster] nodes in the file")?.into();
+        let members = Some(nodes.iter().map(|it| it.name.to_string()).collect());
+        let options = Options { force: true, base: Some(self.version), members, ..options };
+        let report = apply::run(self.node, Arc::clone(&text), Origin::Apply, options).await;
+        ensure!(report.done, report.message);
+        Ok(text)
+    }
+}

@@ -1,0 +1,135 @@
+//! `lvsd cluster remove`. Each step can be repeated:
+//!
+//! 1. The CIB marks the node as retiring. The DC moves its VIPs, and then takes its vote.
+//! 2. The CIB lists the node as a former member, so that directors can tell it why it is not heard.
+//! 3. A new version of the file lacks the node, which revokes its key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use failover::core::View;
+use tokio::time::timeout;
+
+use super::Members;
+use crate::cluster::former::{self, Reason};
+use crate::config;
+use crate::rollout::Rollout;
+use crate::rollout::apply::Options;
+
+/// The DC needs a few leases for each change of the voters. A spare must also have caught up.
+const LEASES: u32 = 15;
+const CATCH_UP: Duration = Duration::from_secs(30);
+
+impl Rollout {
+    pub async fn remove_member(
+        &self,
+        name: &str,
+        force: bool,
+        user: Option<String>,
+    ) -> anyhow::Result<String> {
+        let _turn = self.0.membership.lock().await;
+        let members = Members::read(&self.0).await?;
+        let Some(leaver) = members.named(name) else {
+            let names: Vec<_> = members.nodes.iter().map(|it| it.name.as_str()).collect();
+            bail!("there is no node {name:?}; the nodes are {}", names.join(", "));
+        };
+        let name = leaver.name.as_str();
+        // The other nodes could not verify a version that a former member has signed.
+        ensure!(name != self.0.name, "a director cannot remove itself; run this command on another director");
+        let report = Arc::clone(&members.peers.report.borrow());
+        check(&report.view, leaver, force)?;
+        members.change(&members.without(leaver), Options { dry_run: true, ..Options::default() }).await?;
+
+        let steps = async {
+            members.retire(leaver).await?;
+            let members = Members::read(&self.0).await?;
+            let options = Options { user, comment: Some(format!("{name} is removed")), ..Options::default() };
+            members.change(&members.without(leaver), options).await
+        };
+        steps
+            .await
+            .with_context(|| format!("the removal is not complete; repeat `lvsd cluster remove {name}`"))?;
+        let report = members.peers.report.borrow();
+        let voters: Vec<_> =
+            report.view.nodes.iter().filter(|it| it.is_voter).map(|it| it.name.as_str()).collect();
+        Ok(format!(
+            "{name} is removed; voters: {}\n{name} still has the key of the heartbeats; `lvsd cluster rotate-key` replaces that key",
+            voters.join(", ")
+        ))
+    }
+}
+
+impl Members<'_> {
+    fn without(&self, leaver: &config::Node) -> Vec<config::Node> {
+        self.nodes.iter().filter(|it| it.id != leaver.id).cloned().collect()
+    }
+
+    async fn retire(&self, leaver: &config::Node) -> anyhow::Result<()> {
+        self.edit_voters(|voters| {
+            voters.retiring.insert(leaver.id);
+            voters.highest = voters.highest.max(leaver.id);
+        })
+        .await?;
+        let mut report = self.peers.report.clone();
+        let lease = report.borrow().view.nodes.iter().filter_map(|it| it.lease).max().unwrap_or_default();
+        let retired = report.wait_for(|report| has_retired(&report.view, leaver));
+        let is_retired = timeout(CATCH_UP + lease * LEASES, retired).await.is_ok_and(|it| it.is_ok());
+        ensure!(
+            is_retired,
+            "{} still has its vote or a vip; `lvsd status` shows which nodes are not ready",
+            leaver.name
+        );
+        let mut proposer = self.peers.proposer.clone();
+        let version = proposer.edit(|cib| former::add(cib, leaver, Reason::Removed, &self.node.name)).await?;
+        self.peers.await_document(version).await
+    }
+}
+
+fn has_retired(view: &View, leaver: &config::Node) -> bool {
+    let (voters, slot) = (&view.document.cib().voters, leaver.id.slot());
+    voters.as_ref().is_some_and(|it| !it.nodes.contains_key(&leaver.id))
+        && view.leader.is_some_and(|dc| dc != slot)
+        && view.vips.iter().all(|vip| vip.owner != Some(slot))
+}
+
+/// Refuses a removal that would harm clients, or could not end.
+fn check(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
+    let (name, cib) = (leaver.name.as_str(), view.latest_document().cib());
+    if let Some((vip, _)) = cib.reservations.iter().find(|(_, it)| it.node == name) {
+        bail!("only {name} may own the vip {vip}; run `lvsd vip manage {vip}` first");
+    }
+    let is_retiring = |id| cib.voters.as_ref().is_some_and(|it| it.retiring.contains(&id));
+    if is_retiring(leaver.id) {
+        return Ok(());
+    }
+    if let Some(other) = view.nodes.iter().find(|it| is_retiring(it.member)) {
+        bail!("the removal of {0} is not complete; run `lvsd cluster remove {0}` first", other.name);
+    }
+    let others = || view.nodes.iter().filter(|it| it.member != leaver.id);
+    let has_heir = others().any(|it| {
+        it.role == config::Role::Director && it.state.is_heard() && !cib.standby.contains(&it.name)
+    });
+    ensure!(
+        has_heir || leaver.role == config::Role::Witness,
+        "all other directors are down or in standby; run `lvsd node online` first"
+    );
+    if !view.node(leaver.id.slot()).is_some_and(|it| it.is_voter) {
+        return Ok(());
+    }
+    let absent: Vec<_> =
+        others().filter(|it| it.is_voter && !it.state.is_heard()).map(|it| it.name.as_str()).collect();
+    let (heard, voters) =
+        (others().filter(|it| it.state.is_heard()).count(), others().filter(|it| it.is_voter).count());
+    ensure!(
+        absent.is_empty() || 2 * absent.len() < voters,
+        "without {name}, no majority of the voters would be heard; start or remove {} first",
+        absent.join(", ")
+    );
+    ensure!(
+        force || voters != 2 || heard > 2,
+        "only two voters would remain, and the failure of either would stop all vips; \
+         let another node join first (`lvsd cluster token`), or use --force"
+    );
+    Ok(())
+}

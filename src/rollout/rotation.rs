@@ -1,0 +1,100 @@
+//! `lvsd cluster rotate-key`: takes all nodes through the steps of a [`Rotation`], by encrypted calls.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use failover::keys::{Key, KeyRing, Rotation, RotationStep};
+use tokio::time::{sleep, timeout};
+
+use super::message::Message;
+use super::node::Node;
+use crate::director::Request;
+use crate::kernel::random;
+use crate::support::events::{Cause, Kind};
+
+/// How long the streams may take to use new keys, and how often that is checked.
+const STREAMS_TIMEOUT: Duration = Duration::from_secs(10);
+const STREAMS_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(super) async fn rotate(node: &Node) -> anyhow::Result<String> {
+    let absent: Vec<_> = node.others().into_iter().filter(|it| !it.is_heard).map(|it| it.name).collect();
+    ensure!(
+        absent.is_empty(),
+        "{} would miss the new key; start or remove each node that is not heard",
+        absent.join(", ")
+    );
+    let names = names_of(node);
+    let used = on_each(node, &names, None).await.context("nothing was changed")?;
+    let rotation = Rotation::new(&used, random()?);
+    let rotation = rotation
+        .context("all 15 numbers of keys are in use; remove unused keys from the file of each node")?;
+    for step in [RotationStep::Accept, RotationStep::Sign, RotationStep::Finish] {
+        let taken = on_each(node, &names, Some((rotation, step))).await;
+        taken.context("the former key is still valid, and the nodes hear each other; repeat the command")?;
+    }
+    node.events.record(
+        Kind::OperatorCommand,
+        "keys",
+        "the key of the heartbeats was replaced",
+        Cause::Operator,
+    );
+    Ok(format!("the heartbeats have a new key on {}", Vec::from_iter(names).join(", ")))
+}
+
+/// All nodes, in an order that is the same on each director.
+fn names_of(node: &Node) -> BTreeSet<String> {
+    node.others().into_iter().map(|it| it.name).chain([node.name.clone()]).collect()
+}
+
+/// Lets one node after the other take a step. Returns the numbers of all keys.
+async fn on_each(
+    node: &Node,
+    names: &BTreeSet<String>,
+    step: Option<(Rotation, RotationStep)>,
+) -> anyhow::Result<Vec<u8>> {
+    let mut used = Vec::new();
+    for name in names {
+        ensure!(names_of(node) == *names, "the members have changed meanwhile");
+        let numbers = match node.others().iter().find(|it| it.name == *name) {
+            Some(peer) => node.call(peer, &Message::Rotate(step), &[]).await.map(|(numbers, _)| numbers),
+            None => take_step(node, step).await,
+        };
+        used.extend(numbers.with_context(|| name.clone())?);
+    }
+    Ok(used)
+}
+
+/// Stores and loads this node's keys after a step, and returns their numbers. Without a step, only tests that the file can be written.
+pub(super) async fn take_step(
+    node: &Node,
+    step: Option<(Rotation, RotationStep)>,
+) -> anyhow::Result<Vec<u8>> {
+    let (peers, path) = (node.peers.as_ref(), node.ask(|reply| Request::LocateKeys { reply }).await?);
+    let (peers, path) = peers.zip(path).context("there is no cluster")?;
+    let active = peers.calls.keys();
+    let stored = node.disk.run(move |storage| {
+        let (file, keys) = storage.keys_file(&path)?;
+        // A step whose load has failed leaves a further key in the file, or another signer.
+        ensure!(
+            active.is_some_and(|it| it.signer().number() == keys.signer().number()),
+            "{} has changed since the daemon has read it; run `lvsd reload` there",
+            path.display()
+        );
+        let Some((rotation, step)) = step else { return file.test(keys.to_text().as_bytes()).map(|()| keys) };
+        let keys = rotation.apply(step, &keys).context("another rotation has changed its keys")?;
+        file.replace(keys.to_text().as_bytes(), false).map(|()| keys)
+    });
+    let keys: KeyRing = stored.await?;
+    if step.is_some() {
+        let loaded = node.ask(|reply| Request::LoadKeys { reply }).await?;
+        loaded.map_err(|error| anyhow::anyhow!(error.for_caller()))?;
+        let in_use = async {
+            while peers.calls.keys().as_ref() != Some(&keys) {
+                sleep(STREAMS_INTERVAL).await;
+            }
+        };
+        timeout(STREAMS_TIMEOUT, in_use).await.ok().context("its daemon does not use the new keys")?;
+    }
+    Ok(keys.keys().iter().map(Key::number).collect())
+}
