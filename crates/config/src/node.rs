@@ -138,11 +138,11 @@ pub(crate) fn nodes(section: &Section<'_>, context: &mut ClusterContext) -> Resu
     };
     let nodes = nodes?;
     context.has_ids = nodes.iter().any(|node| node.id.is_some());
-    let identities = check_ids(&nodes, section.problems).and(check_keys(&nodes, section.problems));
+    let (ids, keys) = (check_ids(&nodes, section.problems), check_keys(&nodes, section.problems));
     if let Some((first, others)) = nodes.split_first() {
         collect_all::<_, ()>(others.iter().map(|other| first.check_links(other, section.problems)))?;
     }
-    identities?;
+    ids.and(keys)?;
     let node = |(node, position): (NodeSpec, NodeId)| Node {
         name: node.name,
         links: node.links.value.iter().map(|link| link.value).collect(),
