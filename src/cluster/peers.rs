@@ -14,6 +14,7 @@
 pub(super) mod calls;
 mod key_store;
 pub(super) mod listener;
+pub(super) mod live;
 pub(super) mod message;
 mod report;
 mod strangers;
@@ -74,6 +75,13 @@ pub struct Vip {
     pub id: VipId,
     pub name: String,
     pub addresses: Vec<IpAddr>,
+}
+
+impl Peer {
+    /// Whether a stream to this peer also reaches `other`. Only encrypted calls depend on the key.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.member == other.member && self.links == other.links
+    }
 }
 
 impl Settings {

@@ -43,6 +43,7 @@ use failover::{NodeId, VipId};
 use tokio::sync::{Mutex as AsyncMutex, broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::peers::live::LiveSettings;
 use super::peers::message::Message;
 use super::peers::{Calls, PeerError, Settings, Summaries, listener};
 use crate::config::Marks;
@@ -187,21 +188,23 @@ impl SyncThread {
     }
 
     /// Starts, reconfigures or (with `None`) stops the exchange with the other directors. Removes the kernel's sync daemons unless
-    /// connections are synchronised.
+    /// connections are synchronised. If only the nodes have changed, the streams of the remaining nodes continue.
     pub fn configure(&self, settings: Option<Settings>) {
-        let mode = settings.map_or(Mode::Disabled, |settings| Mode::Enabled(Arc::new(settings)));
-        if let Some(current) = &self.settings {
-            current.send_if_modified(|current| {
-                let is_changed = *current != mode;
-                if is_changed {
-                    self.reporter.reset(match &mode {
-                        Mode::Enabled(settings) if settings.connections => Some(&settings.peers),
-                        _ => None,
-                    });
-                    *current = mode;
+        let Some(mode) = &self.settings else { return };
+        let current = mode.borrow().clone();
+        self.calls.configure(settings.clone().map(Arc::new));
+        match (current, settings) {
+            (Mode::Disabled, None) => {}
+            (Mode::Enabled(live), Some(settings)) if live.accepts(&settings) => {
+                if settings.connections {
+                    self.reporter.set_peers(&settings.peers);
                 }
-                is_changed
-            });
+                live.set(settings);
+            }
+            (_, settings) => {
+                self.reporter.reset(settings.as_ref().filter(|it| it.connections).map(|it| &it.peers[..]));
+                mode.send_replace(settings.map_or(Mode::Disabled, |it| Mode::Enabled(it.into())));
+            }
         }
     }
 
@@ -225,13 +228,13 @@ impl Drop for SyncThread {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 enum Mode {
     /// Before the first configuration, the IPVS sync daemons stay as an earlier process left them.
     #[default]
     Starting,
     Disabled,
-    Enabled(Arc<Settings>),
+    Enabled(LiveSettings),
 }
 
 struct Worker {
@@ -248,6 +251,7 @@ struct Worker {
 
 /// The state that the connection sync tasks of all peers share.
 struct Context {
+    /// The settings at the start of the synchronisation. Their nodes can be outdated.
     settings: Arc<Settings>,
     owned: watch::Receiver<BTreeMap<VipId, Lease>>,
     inputs: watch::Receiver<Inputs>,
@@ -300,9 +304,7 @@ impl Worker {
                 mode = current;
             }
             let result = match &mode {
-                Mode::Enabled(settings) if settings.connections => {
-                    self.synchronise(Arc::clone(settings)).await
-                }
+                Mode::Enabled(live) if live.get().connections => self.synchronise(live.clone()).await,
                 Mode::Starting => self.process_requests(None).await,
                 Mode::Enabled(_) | Mode::Disabled => match self.remove_daemons().await {
                     Ok(()) => self.process_requests(None).await,
@@ -327,11 +329,7 @@ impl Worker {
     fn start_streams(&self, mode: &Mode) -> JoinSet<anyhow::Result<()>> {
         let mut tasks = JoinSet::new();
         self.summaries.forget_others();
-        let Mode::Enabled(settings) = mode else {
-            self.calls.configure(None);
-            return tasks;
-        };
-        self.calls.configure(Some(Arc::clone(settings)));
+        let Mode::Enabled(live) = mode else { return tasks };
         let shared = (self.connections.subscribe(), self.summaries.clone(), self.calls.clone());
         let serve = move |peer, first, reader, writer| {
             let (mut connections, summaries, calls) = shared.clone();
@@ -351,17 +349,15 @@ impl Worker {
                 }
             }
         };
-        for own in settings.own.clone() {
-            tasks.spawn(listener::listen(Arc::clone(settings), own, self.calls.clone(), serve.clone()));
+        for own in live.get().own.clone() {
+            tasks.spawn(listener::listen(live.clone(), own, self.calls.clone(), serve.clone()));
         }
-        for peer in settings.peers.clone() {
-            tasks.spawn(self.summaries.clone().receive(Arc::clone(settings), peer));
-        }
+        tasks.spawn(self.summaries.clone().receive_all(live.clone()));
         tasks
     }
 
     /// Synchronises connections until the settings change or the IPVS sync daemons fail.
-    async fn synchronise(&mut self, settings: Arc<Settings>) -> anyhow::Result<()> {
+    async fn synchronise(&mut self, live: LiveSettings) -> anyhow::Result<()> {
         let daemons = tokio::task::spawn_blocking(Daemons::start).await??;
         let context = Arc::new(Context {
             owned: self.owned.subscribe(),
@@ -372,7 +368,7 @@ impl Worker {
             listings: Listings::open().await?,
             streams: Mutex::default(),
             reporter: self.reporter.clone(),
-            settings,
+            settings: live.get(),
         });
         let master = MasterSocket::open(daemons.interface())?;
         // Dropping the `JoinSet` aborts all tasks.
@@ -380,9 +376,7 @@ impl Worker {
         tasks.spawn(relay(Arc::clone(&context), master));
         tasks.spawn(watch_daemons(Arc::clone(&context), daemons));
         tasks.spawn(connections::keep_reading(Arc::clone(&context)));
-        for peer in context.settings.peers.clone() {
-            tasks.spawn(receiver::run(Arc::clone(&context), peer));
-        }
+        tasks.spawn(receiver::run_all(Arc::clone(&context), live));
         self.connections.send_replace(Some(Arc::clone(&context)));
         tokio::select! {
             result = self.process_requests(Some(&context)) => result,

@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::live::LiveSettings;
 use super::message::Message;
 use super::stream::{self, Reader, Writer};
 use super::{Calls, Settings};
@@ -20,17 +21,17 @@ const MAX_UNKNOWN: usize = 16;
 
 /// Accepts TCP streams from other nodes on one link, and serves each according to its first message.
 pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
-    settings: Arc<Settings>,
+    live: LiveSettings,
     own: IpAddr,
     calls: Calls,
     serve: impl Fn(NodeId, Message, Reader, Writer) -> F + Clone + Send + 'static,
 ) -> anyhow::Result<()> {
     let mut is_reported = false;
     let listener = loop {
-        match stream::listen(&settings, own) {
+        match stream::listen(&live.get(), own) {
             Ok(listener) => break listener,
             Err(error) if !is_reported => {
-                let port = settings.port;
+                let port = live.get().port;
                 tracing::warn!(%error, "cannot listen for other directors at TCP port {port} of {own}");
                 is_reported = true;
             }
@@ -44,7 +45,9 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
     loop {
         while peers.try_join_next().is_some() {}
         let permit = Arc::clone(&unknown).acquire_owned().await?;
-        match listener.accept().await {
+        let incoming = listener.accept().await;
+        let settings = live.get();
+        match incoming {
             Ok((stream, from)) if settings.other_nodes().any(|node| node.links.contains(&from.ip())) => {
                 let is_director = settings.peers.iter().any(|peer| peer.links.contains(&from.ip()));
                 let Ok(permit) =
@@ -52,8 +55,7 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
                 else {
                     continue;
                 };
-                let (settings, serve, handlers) =
-                    (Arc::clone(&settings), serve.clone(), calls.handlers.clone());
+                let (live, serve, handlers) = (live.clone(), serve.clone(), calls.handlers.clone());
                 peers.spawn(async move {
                     // A machine that repeats its join, or a former member, can have the address of a member.
                     let Ok(Some(stream)) = handlers.dispatch(stream).await else { return };
@@ -63,7 +65,14 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
                         Ok((node, first, ..)) if !is_allowed(&settings, node, from.ip(), &first) => {
                             tracing::debug!(%from, "refused a stream that is only for directors");
                         }
-                        Ok((peer, first, reader, writer)) => serve(peer, first, reader, writer).await,
+                        Ok((peer, first, reader, writer)) => {
+                            let Some(node) = settings.node(peer) else { return };
+                            tokio::select! {
+                                biased;
+                                () = live.until_removed(node) => {}
+                                () = serve(peer, first, reader, writer) => {}
+                            }
+                        }
                         Err(error) => tracing::debug!(%error, %from, "refused a connection"),
                     }
                 });

@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
+use super::live::LiveSettings;
 use super::message::Message;
 use super::stream::{self, MAX_TEXT, Reader, Text, Writer};
 use super::{Peer, PeerError, PeerReport, Settings};
@@ -128,8 +129,19 @@ impl Summaries {
         }
     }
 
+    /// Receives the status summaries and reports of all present and future peers.
+    pub(in crate::cluster) async fn receive_all(self, live: LiveSettings) -> anyhow::Result<()> {
+        live.for_each_peer(|settings, peer| self.clone().receive(settings, peer), |peer| self.forget(peer))
+            .await
+    }
+
+    fn forget(&self, peer: &Peer) {
+        self.received.send_if_modified(|all| all.remove(&peer.id).is_some());
+        self.peer_reports.send_if_modified(|all| all.remove(&peer.id).is_some());
+    }
+
     /// Receives one peer's status summaries and reports, and reconnects whenever the stream ends.
-    pub(in crate::cluster) async fn receive(self, settings: Arc<Settings>, peer: Peer) -> anyhow::Result<()> {
+    async fn receive(self, settings: Arc<Settings>, peer: Peer) -> anyhow::Result<()> {
         let mut first_link = 0;
         loop {
             let next_attempt = Instant::now() + INTERVAL;
@@ -146,8 +158,7 @@ impl Summaries {
             };
             let Err(error) = result.await;
             tracing::debug!(%error, peer = peer.name, "no summaries of the status");
-            self.received.send_if_modified(|all| all.remove(&peer.id).is_some());
-            self.peer_reports.send_if_modified(|all| all.remove(&peer.id).is_some());
+            self.forget(&peer);
             first_link += 1;
             sleep_until(next_attempt).await;
         }
@@ -233,7 +244,7 @@ mod tests {
             }
         };
         let listening = tokio::spawn(listener::listen(
-            settings(0, port),
+            Settings::clone(&settings(0, port)).into(),
             ADDRESSES[0],
             super::super::Calls::default(),
             serve,

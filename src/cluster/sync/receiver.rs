@@ -17,9 +17,10 @@ use super::connections::Tally;
 use super::inventory::{Comparison, Inventory};
 use super::report::{Moved, State};
 use super::sender::COMPARE_LEVEL;
+use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
-use crate::cluster::peers::{Peer, PeerError};
+use crate::cluster::peers::{Peer, PeerError, Settings};
 use crate::kernel::Destinations;
 
 /// The time between two attempts to connect to another director.
@@ -27,13 +28,22 @@ const RETRY: Duration = Duration::from_millis(500);
 /// The silence after which a stream counts as dead. The other director sends at least one message each second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Receives the connections of all present and future peers.
+pub(super) async fn run_all(context: Arc<Context>, live: LiveSettings) -> anyhow::Result<()> {
+    live.for_each_peer(
+        |settings, peer| run(Arc::clone(&context), settings, peer),
+        |peer| drop(context.streams().remove(&peer.id)),
+    )
+    .await
+}
+
 /// Requests the connections of a director, and again whenever the stream ends.
-pub(super) async fn run(context: Arc<Context>, peer: Peer) -> anyhow::Result<()> {
+async fn run(context: Arc<Context>, settings: Arc<Settings>, peer: Peer) -> anyhow::Result<()> {
     let mut first_link = 0;
     loop {
         let mut inventory = Inventory::default();
         let result = async {
-            let (reader, writer) = stream::connect(first_link, &context.settings, &peer).await?;
+            let (reader, writer) = stream::connect(first_link, &settings, &peer).await?;
             receive(&context, &peer, &mut inventory, reader, writer).await
         };
         let Err(error) = result.await else {

@@ -41,13 +41,13 @@ impl Report {
     #[must_use]
     pub fn missing(&self) -> BTreeMap<String, u64> {
         let peers = self.peers.values().filter(|peer| peer.sending.missing > 0);
-        peers.map(|peer| (peer.name.clone(), peer.sending.missing)).collect()
+        peers.map(|peer| (peer.node.name.clone(), peer.sending.missing)).collect()
     }
 }
 
 #[derive(Clone, Debug)]
 pub struct PeerProgress {
-    name: String,
+    node: Peer,
     /// The synchronisation of this director's connections to the peer.
     pub sending: Direction,
     /// The synchronisation of the peer's connections to this director.
@@ -101,6 +101,12 @@ impl Moved {
     #[must_use]
     pub fn text(&self) -> String {
         format!("{} survived", connections(self.synced, self.total))
+    }
+}
+
+impl PeerProgress {
+    fn new(peer: &Peer) -> Self {
+        Self { node: peer.clone(), sending: Direction::new(), receiving: Direction::new() }
     }
 }
 
@@ -167,14 +173,29 @@ impl Reporter {
 
     /// Resets the synchronisation progress for new settings. `peers` is `None` if connections are not synchronised.
     pub(super) fn reset(&self, peers: Option<&[Peer]>) {
-        let report = |peer: &Peer| {
-            let (name, sending, receiving) = (peer.name.clone(), Direction::new(), Direction::new());
-            (peer.id, PeerProgress { name, sending, receiving })
-        };
         self.modify(|all| {
-            (all.error, all.peers) = (None, peers.unwrap_or_default().iter().map(report).collect());
+            all.error = None;
+            all.peers = peers.unwrap_or_default().iter().map(|it| (it.id, PeerProgress::new(it))).collect();
             all.has_daemons |= peers.is_some();
         });
+    }
+
+    /// Follows a change of members. The remaining peers keep their progress.
+    pub(super) fn set_peers(&self, peers: &[Peer]) {
+        self.modify(|all| {
+            all.peers.retain(|id, known| {
+                let stays = peers.iter().any(|peer| peer.is_same(&known.node));
+                all.moved.retain(|_, moved| stays || moved.to != *id);
+                stays
+            });
+            for peer in peers {
+                all.peers.entry(peer.id).or_insert_with(|| PeerProgress::new(peer));
+            }
+        });
+    }
+
+    fn name(&self, peer: NodeId) -> Option<String> {
+        self.report.borrow().peers.get(&peer).map(|it| it.node.name.clone())
     }
 
     pub(super) fn fail(&self, error: String) {
@@ -213,11 +234,11 @@ impl Reporter {
                 (State::Failed(_), State::Failed(_)) => None,
                 (_, State::Failed(why)) => {
                     let what = format!("this director does not get its connections: {why}");
-                    Some((Kind::SyncFailed, peer.name.clone(), what))
+                    Some((Kind::SyncFailed, peer.node.name.clone(), what))
                 }
                 (State::Copying, State::Complete) => {
                     let what = "this director has all its connections".to_owned();
-                    Some((Kind::SyncComplete, peer.name.clone(), what))
+                    Some((Kind::SyncComplete, peer.node.name.clone(), what))
                 }
                 _ => None,
             };
@@ -230,9 +251,8 @@ impl Reporter {
     /// Records that a VIP moved before its next owner confirmed that it has the connections.
     pub(super) fn unconfirmed(&self, settings: &Settings, vip: VipId, to: NodeId, error: &str) {
         let vip = settings.vips.iter().find(|known| known.id == vip);
-        let peer = settings.peers.iter().find(|peer| peer.id == to);
-        if let Some((vip, peer)) = vip.zip(peer) {
-            let what = format!("{} did not confirm that it has its connections: {error}", peer.name);
+        if let Some((vip, peer)) = vip.zip(self.name(to)) {
+            let what = format!("{peer} did not confirm that it has its connections: {error}");
             self.events.record(Kind::SyncFailed, Object::Vip(vip.name.clone()), what, CAUSE);
         }
     }
@@ -247,9 +267,8 @@ impl Reporter {
 
     pub(super) fn moved(&self, settings: &Settings, moved: Moved) {
         let vip = settings.vips.iter().find(|vip| vip.id == moved.vip);
-        let peer = settings.peers.iter().find(|peer| peer.id == moved.to);
         // A new owner that is not among the peers is this director, which hears of the move from the former owner.
-        let to = peer.map_or_else(|| "this director".to_owned(), |peer| peer.name.clone());
+        let to = self.name(moved.to).unwrap_or_else(|| "this director".to_owned());
         if let Some(vip) = vip {
             let what = format!("{} at {to}", moved.text());
             self.events.record(Kind::ConnectionsMoved, Object::Vip(vip.name.clone()), what, CAUSE);

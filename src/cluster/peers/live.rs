@@ -1,0 +1,140 @@
+//! Settings whose nodes can change while the streams between the remaining nodes continue.
+//!
+//! A new stream needs a copy of all connections, and a VIP that moves during the copy gets no handover. A join or a removal must therefore
+//! not restart the streams of other directors.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+
+use super::{Peer, Settings};
+
+/// The current settings of the streams. Clones share the settings, and only clones are equal.
+#[derive(Clone, Debug)]
+pub(in crate::cluster) struct LiveSettings(watch::Sender<Arc<Settings>>);
+
+impl From<Settings> for LiveSettings {
+    fn from(settings: Settings) -> Self {
+        Self(watch::Sender::new(Arc::new(settings)))
+    }
+}
+
+impl PartialEq for LiveSettings {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.same_channel(&other.0)
+    }
+}
+
+impl LiveSettings {
+    pub(in crate::cluster) fn get(&self) -> Arc<Settings> {
+        Arc::clone(&self.0.borrow())
+    }
+
+    /// Whether `new` differs at most in its nodes.
+    pub(in crate::cluster) fn accepts(&self, new: &Settings) -> bool {
+        let current = self.get();
+        *current == Settings { peers: current.peers.clone(), nodes: current.nodes.clone(), ..new.clone() }
+    }
+
+    pub(in crate::cluster) fn set(&self, new: Settings) {
+        self.0.send_replace(Arc::new(new));
+    }
+
+    /// Waits until a node is no longer a member.
+    pub(super) async fn until_removed(&self, node: &Peer) {
+        let mut changes = self.0.subscribe();
+        drop(changes.wait_for(|it| !it.other_nodes().any(|other| other.is_same(node))).await);
+    }
+
+    /// Runs a task for each other director while it is a member, and calls `forget` after its removal. Ends when a task ends.
+    pub(in crate::cluster) async fn for_each_peer<F: Future<Output = anyhow::Result<()>> + Send + 'static>(
+        self,
+        run: impl Fn(Arc<Settings>, Peer) -> F,
+        forget: impl Fn(&Peer),
+    ) -> anyhow::Result<()> {
+        let (mut changes, mut tasks) = (self.0.subscribe(), JoinSet::new());
+        let mut running: Vec<(Peer, AbortHandle)> = Vec::new();
+        loop {
+            let settings = Arc::clone(&changes.borrow_and_update());
+            running.retain(|(peer, task)| {
+                let stays = settings.peers.iter().any(|it| it.is_same(peer));
+                if !stays {
+                    task.abort();
+                    forget(peer);
+                }
+                stays
+            });
+            for peer in &settings.peers {
+                if !running.iter().any(|(it, _)| it.is_same(peer)) {
+                    running.push((peer.clone(), tasks.spawn(run(Arc::clone(&settings), peer.clone()))));
+                }
+            }
+            tokio::select! {
+                result = changes.changed() => result?,
+                Some(ended) = tasks.join_next() => match ended {
+                    Err(error) if error.is_cancelled() => {}
+                    ended => return ended?,
+                },
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use failover::keys::KeyRing;
+    use failover::{MemberId, Role};
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    fn settings(members: &[u16], key: Option<[u8; 32]>) -> Settings {
+        let peers = members.iter().filter_map(|id| MemberId::new(*id));
+        let peers = peers.map(|member| Peer {
+            id: member.slot(),
+            member,
+            key,
+            name: member.to_string(),
+            links: Vec::new(),
+        });
+        Settings {
+            cluster: "test".into(),
+            me: MemberId::FIRST.slot(),
+            keys: KeyRing::parse("auth 1\n1 sha256 0123456789abcdef0123456789abcdef\n").unwrap(),
+            port: 694,
+            own: Vec::new(),
+            nodes: peers.clone().map(|peer| (peer, Role::Director)).collect(),
+            peers: peers.collect(),
+            vips: Vec::new(),
+            connections: true,
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_tasks_of_changed_members_start_and_end() {
+        let live = LiveSettings::from(settings(&[], None));
+        let (started, mut log) = mpsc::unbounded_channel();
+        let ended = started.clone();
+        let run = move |_, peer: Peer| {
+            started.send(format!("+{}", peer.name)).unwrap();
+            std::future::pending()
+        };
+        tokio::spawn(
+            live.clone().for_each_peer(run, move |peer| ended.send(format!("-{}", peer.name)).unwrap()),
+        );
+        // The ids 2 and 11 have the same slot.
+        let steps = [
+            ([2, 5], None, ["+2", "+5"]),
+            ([5, 11], Some([1; 32]), ["-2", "+11"]),
+            ([11, 12], None, ["-5", "+12"]),
+        ];
+        for (members, key, expected) in steps {
+            assert!(live.accepts(&settings(&members, key)));
+            live.set(settings(&members, key));
+            assert_eq!([log.recv().await.unwrap(), log.recv().await.unwrap()], expected);
+        }
+        live.until_removed(&settings(&[2], None).peers[0]).await;
+        assert!(!live.accepts(&Settings { connections: false, ..settings(&[11, 12], None) }));
+    }
+}
