@@ -34,10 +34,19 @@ impl ClusterState {
         Self { without: Some(node), ..self.clone() }
     }
 
+    fn voters(&self) -> impl Iterator<Item = (NodeId, &NodeView)> {
+        self.view().nodes().filter(|(_, node)| node.is_voter)
+    }
+
+    /// All slots up to that of the last member, including the empty ones. The placement indexes its lists by them.
+    pub(super) fn slots(&self) -> impl Iterator<Item = NodeId> {
+        let last = self.view().nodes().map(|(id, _)| id).max();
+        (0..).map_while(NodeId::new).take_while(move |id| Some(*id) <= last)
+    }
+
     /// The number of reachable voting nodes, and the number needed for a majority.
     pub(super) fn votes(&self) -> (usize, usize) {
-        let heard =
-            self.view().nodes().filter(|(id, node)| self.without != Some(*id) && node.state.is_heard());
+        let heard = self.voters().filter(|(id, node)| self.without != Some(*id) && node.state.is_heard());
         (heard.count(), self.view().needed)
     }
 
@@ -65,30 +74,32 @@ impl ClusterState {
     /// What the DC (the elected coordinator) knows about each node when it places the VIPs of `owner`, indexed by node ID.
     pub(super) fn node_facts(&self, owner: Option<NodeId>) -> Vec<NodeFacts<'_>> {
         let config = self.majority_config();
-        let facts = self.view().nodes().map(|(id, node)| NodeFacts {
-            state: self.state(id, node),
-            pings: self.pings(id, node),
-            realservers: node.status.connectivity.realservers,
-            coverage: &node.status.coverage,
-            is_dc: self.view().leader == Some(id),
-            faults: &node.status.faults,
-            verdicts: &node.status.verdicts,
-            readiness: self.readiness(node, config, owner),
+        let facts = self.slots().map(|id| {
+            self.view().node(id).map_or(NodeFacts::VACANT, |node| NodeFacts {
+                state: self.state(id, node),
+                pings: self.pings(id, node),
+                realservers: node.status.connectivity.realservers,
+                coverage: &node.status.coverage,
+                is_dc: self.view().leader == Some(id),
+                faults: &node.status.faults,
+                verdicts: &node.status.verdicts,
+                readiness: self.readiness(node, config, owner),
+            })
         });
         facts.collect()
     }
 
     fn readiness(&self, node: &NodeView, config: Option<u64>, owner: Option<NodeId>) -> Readiness {
         Readiness::of(node.status.not_ready, node.config_digest().map(file_digest) == config).limited(
-            node.status.peers_heard.len() >= self.view().needed,
+            self.voters().filter(|(id, _)| node.status.peers_heard.contains(*id)).count()
+                >= self.view().needed,
             owner.is_none_or(|owner| node.status.peers_heard.contains(owner)),
             node.distrusted_until.is_none(),
         )
     }
 
     pub(super) fn constraints(&self, cib: &Cib) -> Constraints {
-        let nodes: Vec<_> = self.view().nodes.iter().map(|node| (node.name.clone(), node.role)).collect();
-        let mut constraints = Constraints::new(cib, &nodes);
+        let mut constraints = self.view().constraints(cib);
         for vip in constraints.vips.iter_mut().filter(|vip| vip.declared.has_required_monitor()) {
             if let Some((None, Some(PlacementReason::Left(node)))) =
                 self.view().vip(vip.id).map(|it| (it.owner, it.reason))
@@ -101,10 +112,10 @@ impl ClusterState {
 
     /// The configuration digest that the DC considers to be that of the majority.
     fn majority_config(&self) -> Option<u64> {
-        let heard = self.view().nodes().filter(|(id, node)| self.state(*id, node).is_heard());
+        let heard = self.voters().filter(|(id, node)| self.state(*id, node).is_heard());
         let heard: Vec<u64> = heard.filter_map(|(_, node)| node.config_digest().map(file_digest)).collect();
         let known: Vec<u64> =
-            self.view().nodes().filter_map(|(_, node)| node.config_digest().map(file_digest)).collect();
+            self.voters().filter_map(|(_, node)| node.config_digest().map(file_digest)).collect();
         let dc = self.view().leader.filter(|dc| self.without != Some(*dc));
         let dc = dc.and_then(|dc| self.view().node(dc));
         majority_config(&heard, &known, dc.and_then(|dc| dc.config_digest().map(file_digest)))

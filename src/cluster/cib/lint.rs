@@ -19,7 +19,8 @@ pub fn lint(cib: &Cib, ping_hosts: Option<u32>) -> Vec<Diagnostic> {
     let mut findings = unknown_names(cib);
     findings.extend(circles(cib));
     findings.extend(Scores { cib, constraints: Constraints::of(cib), ping_hosts }.findings());
-    findings.extend(QuorumRisk::of(cib.declaration.nodes.len(), cib.declaration.policy).map(quorum));
+    let voters = cib.voters.as_ref().map_or(cib.declaration.nodes.len(), |it| it.nodes.len());
+    findings.extend(QuorumRisk::of(voters, cib.declaration.policy).map(quorum));
     findings.extend(standby(cib));
     findings.sort_by_cached_key(|finding| (finding.severity, finding.to_string()));
     findings

@@ -153,6 +153,7 @@ impl ClusterState {
         }
         // Keep the extension fields of the committed cluster document: only commands other than `lvsd cib replace` change them.
         cib.extensions.clone_from(&committed.extensions);
+        cib.voters.clone_from(&committed.voters);
         if source == Source::Xml {
             told.extend(match_declaration(&mut cib, committed)?);
             cib.reservations.clone_from(&committed.reservations);
@@ -255,6 +256,7 @@ pub fn match_declaration(cib: &mut Cib, committed: &Cib) -> Result<Vec<String>, 
     rename(cib, |vip| names.iter().find(|(from, _)| *from == vip).map_or(vip, |(_, to)| to.clone()));
     // Keep the committed fail counts: Heartbeat stores fail counts in its status section.
     cib.failures.clone_from(&committed.failures);
+    cib.voters.clone_from(&committed.voters);
     cib.declaration = Declaration { policy: theirs.policy, ..ours.clone() };
     let mut ignored = Vec::new();
     if theirs.multiplier != ours.multiplier && theirs.multiplier != Declaration::default().multiplier {

@@ -23,8 +23,8 @@ pub struct PredictedPlacement {
     pub then: Option<NodeId>,
     /// Whether the VIP stays on its owner because no node has connectivity; see [`Allocation::unconnected`].
     pub unconnected: bool,
-    /// How each node ranks as an owner of the VIP, indexed by node ID.
-    pub candidates: Vec<Candidate>,
+    /// How each member ranks as an owner of the VIP.
+    pub(super) candidates: Vec<Candidate>,
     /// The VIP that this VIP stays with.
     pub(super) leader: Option<String>,
 }
@@ -107,8 +107,7 @@ impl ClusterState {
     }
 
     fn allocate(&self, constraints: &Constraints) -> Vec<PredictedPlacement> {
-        let ids = (0..self.view().nodes.len()).map(NodeId::new);
-        let facts = ids.map(|owner| self.node_facts(owner.filter(|owner| self.hears(*owner))));
+        let facts = self.slots().map(|owner| self.node_facts(self.hears(owner).then_some(owner)));
         let (facts, unowned) = (facts.collect::<Vec<_>>(), self.node_facts(None));
         let nodes = |owner: Option<NodeId>| {
             owner.and_then(|owner| facts.get(owner.index())).unwrap_or(&unowned).as_slice()
@@ -121,7 +120,8 @@ impl ClusterState {
             false,
             |_, _| true,
             |allocation| {
-                let candidates = allocation.candidates.iter().zip(&self.view().nodes);
+                let candidates =
+                    allocation.candidates.iter().filter_map(|it| Some((it, self.view().node(it.node.0)?)));
                 PredictedPlacement {
                     vip: allocation.vip.declared.name.clone(),
                     leader: allocation.vip.declared.with.clone(),
@@ -161,6 +161,9 @@ impl ClusterState {
 
     /// The best node to which a VIP can be moved from its owner, or why there is none.
     pub fn best_alternative(&self, vip: &str) -> Result<NodeId, String> {
+        if self.view().nodes.len() == 1 {
+            return Err("the cluster has no other node; `lvsd cluster token` lets one join".to_owned());
+        }
         let vip = self.predict_move(vip, None)?;
         let others = || vip.candidates.iter().filter(|it| !it.priority.is_owner);
         let able = others().filter(|it| self.move_error(&vip.vip, it.priority.node.0).is_none());
@@ -189,7 +192,7 @@ impl ClusterState {
 impl PredictedPlacement {
     #[must_use]
     pub fn candidate(&self, node: NodeId) -> Option<&Candidate> {
-        self.candidates.get(node.index())
+        self.candidates.iter().find(|it| it.priority.node.0 == node)
     }
 
     pub(super) fn name(&self, node: Option<NodeId>) -> Option<&str> {

@@ -171,3 +171,17 @@ fn imported_xml_is_matched_to_the_declared_vips() {
     let part = without_stickiness.check_replacement(node("a").as_bytes(), Source::Xml, XML, None);
     assert_eq!(part, Err(ReplaceError::Part));
 }
+
+#[test]
+fn a_replacement_keeps_the_voters() {
+    let voters = Some(failover::cib::Voters::new([(failover::MemberId::FIRST, "a".to_owned())].into()));
+    let committed = Cib { voters, ..Cib::read(TEXT.as_bytes()).unwrap() };
+    let state = cluster_state(&committed.to_string(), |_| {});
+    for (text, source) in [(TEXT.to_owned(), Source::Toml), ((XML.write_pacemaker)(&committed), Source::Xml)]
+    {
+        assert_eq!(
+            state.check_replacement(text.as_bytes(), source, XML, None).unwrap().cib.voters,
+            committed.voters
+        );
+    }
+}

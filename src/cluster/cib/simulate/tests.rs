@@ -218,3 +218,21 @@ fn the_best_alternative_director_is_found() {
         assert_eq!(state.best_alternative("web"), expected, "{name}");
     }
 }
+
+#[test]
+fn a_prediction_skips_empty_slots_and_counts_only_voters() {
+    let slots = [1, 4, 8].map(id);
+    let state = cluster_state(TEXT, |view| {
+        for (node, slot) in view.nodes.iter_mut().zip(slots) {
+            node.member = failover::MemberId::of_slot(slot);
+            node.status.peers_heard = slots.into_iter().collect();
+        }
+        (view.leader, view.voters, view.nodes[2].is_voter) = (Some(slots[0]), 2, false);
+        (view.vips[0].owner, view.vips[1].owner) = (Some(slots[0]), Some(slots[1]));
+    });
+    let predicted = state.predict(state.committed());
+    let owners: Vec<_> = predicted.iter().map(|it| (it.name(it.then), it.candidates.len())).collect();
+    assert_eq!(owners, [(Some("a"), 3), (Some("b"), 3)]);
+    assert_eq!(state.best_alternative("web"), Ok(slots[1]));
+    assert_eq!(state.without(slots[1]).votes(), (1, 2));
+}
