@@ -121,6 +121,8 @@ impl Alerts {
             self.downtime_log =
                 config.downtime_log.clone().map(|path| DowntimeLog::start(path, self.events.clone()));
         }
+        self.incidents.nodes =
+            config.cluster.as_ref().map(|it| it.nodes.iter().map(|node| node.name.clone()).collect());
         self.set_alerts(&config.alerts);
         let services: HashSet<&Name> = config.services.iter().map(|service| &service.name).collect();
         self.outages.retain(|name, _| services.contains(name));

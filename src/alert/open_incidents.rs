@@ -1,4 +1,4 @@
-//! Remembers the open incidents, to repeat them and to resolve those whose service or realserver is gone.
+//! Remembers the open incidents, to repeat them and to resolve those whose service, realserver or node is gone.
 //!
 //! Each director does this, whichever one sends the messages, so that any director can continue.
 
@@ -26,6 +26,8 @@ pub(super) struct OpenIncidents {
     open: BTreeMap<(RecipientId, Incident), (Delivery, Instant)>,
     /// The incidents of this node that this daemon has resolved. An earlier daemon may have left any other incident open.
     resolved: BTreeSet<(RecipientId, Incident)>,
+    /// The members of the cluster, if there is a cluster.
+    pub(super) nodes: Option<Vec<Name>>,
 }
 
 impl OpenIncidents {
@@ -54,9 +56,9 @@ impl OpenIncidents {
         let services: HashMap<_, _> = samples.iter().map(|it| (it.service.as_str(), it)).collect();
         self.open.retain(|(_, incident), (Delivery { alert, message }, next)| {
             let mut send = |message| due.push(Delivery { alert: Arc::clone(alert), message });
-            if let Some(occasion) =
-                incident.end().filter(|_| !is_wanted(alert, incident) || !continues(incident, &services))
-            {
+            if let Some(occasion) = incident.end().filter(|_| {
+                !is_wanted(alert, incident) || !continues(incident, &services, self.nodes.as_deref())
+            }) {
                 send(Message {
                     occasion,
                     ends_problem: true,
@@ -102,11 +104,18 @@ fn is_wanted(alert: &Alert, Incident { problem, object }: &Incident) -> bool {
         && services.is_none_or(|names| Name::new(&object.to_string()).is_some_and(|it| names.contains(&it)))
 }
 
-fn continues(Incident { problem, object }: &Incident, services: &HashMap<&str, &ServiceSample>) -> bool {
+fn continues(
+    Incident { problem, object }: &Incident,
+    services: &HashMap<&str, &ServiceSample>,
+    nodes: Option<&[Name]>,
+) -> bool {
     match (problem, object) {
         (Occasion::Down, _) => services.get(&*object.to_string()).is_some_and(|it| !it.failing.is_empty()),
         (Occasion::Event(Kind::RealserverDown), Object::Member(service, realserver)) => {
             services.get(service.as_str()).is_some_and(|it| it.down.contains(realserver.as_str()))
+        }
+        (Occasion::Event(Kind::NodeDead | Kind::LinkDown), Object::Node(node) | Object::Link(_, node)) => {
+            nodes.is_none_or(|nodes| nodes.iter().any(|it| it.as_str() == node))
         }
         _ => true,
     }

@@ -14,13 +14,16 @@ const OF_CHECKS: [Kind; 6] = [
 ];
 
 /// Kinds of events that all directors record, other than those from health checks.
-const OF_CLUSTER: [Kind; 11] = [
+const OF_CLUSTER: [Kind; 14] = [
     Kind::OverrideChanged,
     Kind::NodeUp,
     Kind::NodeDead,
     Kind::NodeLeft,
     Kind::NodeStandby,
     Kind::NodeOnline,
+    Kind::NodeAdded,
+    Kind::NodeRemoved,
+    Kind::VotersChanged,
     Kind::DcElected,
     Kind::QuorumGained,
     Kind::QuorumLost,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use failover::channel::{Channel, Received};
-use failover::cib::Version;
+use failover::cib::{Document, Version};
 use failover::core::{
     Core, Event, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown, View, VipView,
 };
@@ -66,6 +66,8 @@ pub(super) struct Driver {
     storage: Storage,
     /// The unusable CIB files that were not reported to the director yet.
     rejected_files: Vec<String>,
+    /// The names of the voters in the committed document, kept to detect changes.
+    voters: Vec<String>,
 
     settings: ClusterSettings,
     /// The nodes on which another program may still manage the VIPs: with `adopt`, every peer from which no heartbeat has arrived yet.
@@ -153,6 +155,7 @@ impl Driver {
             left: false,
             staying: Vec::new(),
         };
+        let voters = voters(&report.view.document);
         let (report, reports) = watch::channel(Arc::new(report));
         let driver = Self {
             core,
@@ -166,6 +169,7 @@ impl Driver {
             lease_filter_error,
             storage,
             rejected_files: rejected,
+            voters,
             settings,
             foreign,
             watchdog,
@@ -300,7 +304,7 @@ impl Driver {
                     self.leases.renew(&self.core);
                     self.storage.accepted.write(document);
                 }
-                Output::Committed(document) => self.storage.committed.write(document),
+                Output::Committed(document) => self.on_committed(document),
                 Output::ProposalDone(ticket, result) => {
                     self.proposal_results.extend(self.proposals.remove(&ticket).map(|reply| (reply, result)));
                     self.next_report = BootTime::default();
@@ -429,19 +433,31 @@ impl Driver {
                     self.handle(Event::Leave(Shutdown::Unknown))
                 }
                 Ok(Command::Leave(shutdown)) => self.handle(Event::Leave(shutdown)),
-                Ok(Command::Reconfigure(settings)) => {
-                    self.channel.set_keys(&settings.keys);
-                    self.send_to_takeover(takeover::Command::Configure(
-                        settings.takeover_config(&self.foreign),
-                    ));
-                    let core = Box::new(settings.core.clone());
-                    self.settings = *settings;
-                    self.handle(Event::Reconfigured(core));
-                }
+                Ok(Command::Reconfigure(settings)) => self.reconfigure(*settings),
                 Err(TryRecvError::Empty) => return true,
                 Err(TryRecvError::Disconnected) => return false,
             }
         }
+    }
+
+    fn reconfigure(&mut self, settings: ClusterSettings) {
+        self.channel.set_members(&settings.core.members().collect::<Vec<_>>(), &settings.keys);
+        self.links.set_peers(now(), &settings.peers);
+        self.foreign.retain(|node| settings.core.member(*node) == self.settings.core.member(*node));
+        self.send_to_takeover(takeover::Command::Configure(settings.takeover_config(&self.foreign)));
+        let core = Box::new(settings.core.clone());
+        self.settings = settings;
+        self.handle(Event::Reconfigured(core));
+        self.next_report = BootTime::default();
+    }
+
+    fn on_committed(&mut self, document: Document) {
+        let voters = voters(&document);
+        if voters != self.voters && !voters.is_empty() {
+            self.send_event(ClusterEvent::VotersChanged(voters.clone()));
+        }
+        self.voters = voters;
+        self.storage.committed.write(document);
     }
 
     fn process_written(&mut self) {
@@ -564,6 +580,10 @@ impl Driver {
             let _ = reply.send(result);
         }
     }
+}
+
+fn voters(document: &Document) -> Vec<String> {
+    document.cib().voters.iter().flat_map(|voters| voters.nodes.values().cloned()).collect()
 }
 
 /// Starts the thread that adds and removes addresses. Also returns the leases of the last run that are still valid, and why the kernel

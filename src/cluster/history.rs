@@ -76,6 +76,13 @@ impl History {
         }
     }
 
+    /// Starts the history of a new member, whose slot may have belonged to a former member.
+    pub(crate) fn on_joined(&mut self, node: NodeId, links: usize, now: Timestamp) {
+        let links = (0..).take(links).map(|link| Subject::Link(node, LinkId(link)));
+        self.changes
+            .extend(links.chain([Subject::Node(node)]).map(|it| (it, Changes { count: 0, last: now })));
+    }
+
     /// Records which live nodes select different realservers for a routed VIP than this node does.
     pub(crate) fn compare_selections(&mut self, view: &View, me: NodeId, now: Timestamp) {
         let own = view.node(me).map(|own| &own.status.routed_vips[..]).unwrap_or_default();

@@ -73,16 +73,7 @@ struct CountingSocket {
 impl Links {
     /// Opens the heartbeat sockets. `own` has this node's address on each link, and `peers` those of the other nodes.
     pub(super) fn open(now: BootTime, port: u16, own: &[IpAddr], peers: &[(NodeId, Vec<IpAddr>)]) -> Self {
-        let links = own.iter().enumerate().map(|(at, own)| Link {
-            own: *own,
-            other_senders: None,
-            peers: peers
-                .iter()
-                .filter_map(|(node, addresses)| {
-                    Some(Peer { node: *node, address: *addresses.get(at)?, socket: None })
-                })
-                .collect(),
-        });
+        let links = own.iter().map(|own| Link { own: *own, other_senders: None, peers: Vec::new() });
         let mut links = Self {
             all: links.collect(),
             port,
@@ -90,8 +81,23 @@ impl Links {
             dropped: Dropped::default(),
             buffer: vec![0; BATCH * MAX_DATAGRAM],
         };
-        links.maintain(now);
+        links.set_peers(now, peers);
         links
+    }
+
+    /// Replaces the peers. The remaining peers keep their sockets, with the datagrams that wait there.
+    pub(super) fn set_peers(&mut self, now: BootTime, peers: &[(NodeId, Vec<IpAddr>)]) {
+        for (at, link) in self.all.iter_mut().enumerate() {
+            let mut former = std::mem::take(&mut link.peers);
+            link.peers.extend(peers.iter().filter_map(|(node, addresses)| {
+                let address = *addresses.get(at)?;
+                let socket =
+                    former.iter_mut().find(|it| it.address == address).and_then(|it| it.socket.take());
+                Some(Peer { node: *node, address, socket })
+            }));
+        }
+        self.next_maintenance = now;
+        self.maintain(now);
     }
 
     /// Once in a while, opens the sockets that are missing, for example because an interface was down, and counts dropped

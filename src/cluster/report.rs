@@ -40,6 +40,8 @@ pub enum Command {
 pub enum ClusterEvent {
     /// A notification from the failover core, for example that a node is up or has restarted.
     Notice(Notice),
+    /// A committed document has other voters than its predecessor. These are their names.
+    VotersChanged(Vec<String>),
     /// Another program removed an address of a VIP that this node owns, and it was added again.
     AddressRestored(InterfaceAddress),
     /// An address of a VIP that this node does not own was on an interface, and was removed.

@@ -23,7 +23,7 @@ use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
 use crate::cluster::peers::{Call, PeerReport, Topic};
 use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, now};
-use crate::config::{Config, Vip};
+use crate::config::{Config, Node, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
 use crate::realservers::peers::PeerHealth;
@@ -50,6 +50,8 @@ pub(super) struct ClusterMember {
     /// The name of this node.
     node: String,
     pub(super) me: Option<NodeId>,
+    /// The nodes of the active configuration.
+    members: Vec<Node>,
     deadtime: Duration,
     connectivity_checks: ConnectivityChecks,
     pub(super) history: History,
@@ -144,6 +146,7 @@ impl ClusterMember {
             usage_calls: handle.sync.calls.incoming(Topic::Usage),
             handle,
             node: node.to_owned(),
+            members: Vec::new(),
             deadtime: Duration::ZERO,
             connectivity_checks: ConnectivityChecks::default(),
             history: History::new(Timestamp::now()),
@@ -171,12 +174,30 @@ impl ClusterMember {
 
     /// Applies a reloaded configuration to this director's cluster membership.
     pub(super) fn configure(&mut self, config: &Config, settings: ClusterSettings) {
+        let before = std::mem::take(&mut self.members);
         self.read_config(config);
+        self.record_members(&before);
         self.handle.configure(Names::of(config), settings);
+    }
+
+    /// Records the nodes that have left or joined.
+    fn record_members(&mut self, before: &[Node]) {
+        let lacks = |nodes: &[Node], node: &Node| nodes.iter().all(|it| it.id != node.id);
+        let object = |node: &Node| Object::Node(node.name.to_string());
+        for node in before.iter().filter(|node| lacks(&self.members, node)) {
+            self.restarts.remove(&node.id.slot());
+            self.events.record(Kind::NodeRemoved, object(node), "is no longer a member", CLUSTER);
+        }
+        for node in self.members.iter().filter(|node| lacks(before, node)) {
+            self.history.on_joined(node.id.slot(), node.links.len(), Timestamp::now());
+            let text = format!("is a new {} with the id {}", node.role.name(), node.id);
+            self.events.record(Kind::NodeAdded, object(node), text, CLUSTER);
+        }
     }
 
     fn read_config(&mut self, config: &Config) {
         let Some(cluster) = &config.cluster else { return };
+        self.members.clone_from(&cluster.nodes);
         self.deadtime = cluster.deadtime;
         self.connectivity_checks = ConnectivityChecks::of(config);
     }
@@ -327,6 +348,9 @@ impl ClusterMember {
                 (kind, object, text)
             }
             ClusterEvent::Notice(notice) => notice_event(names, &self.node, &notice),
+            ClusterEvent::VotersChanged(voters) => {
+                (Kind::VotersChanged, "cluster".into(), format!("voters: {}", voters.join(", ")))
+            }
             ClusterEvent::AddressRestored(address) => {
                 (Kind::DriftRepaired, address.object(), "another program removed it; restored".to_owned())
             }

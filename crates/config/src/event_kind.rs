@@ -69,6 +69,12 @@ pub enum Kind {
     NodeLeft,
     NodeStandby,
     NodeOnline,
+    /// A node became a member of the cluster.
+    NodeAdded,
+    /// A node is no longer a member of the cluster.
+    NodeRemoved,
+    /// A node gained or lost its vote.
+    VotersChanged,
     LinkUp,
     LinkDown,
     /// A node was silent for longer than `warntime`.

@@ -11,7 +11,7 @@ use crate::alert::message::{Message, Origin};
 use crate::alert::queue::{Delivery, Queue};
 use crate::alert::webhook::body;
 use crate::alert::{Alerts, ServiceSample};
-use crate::config::{Alert, Occasion, WebhookFormat};
+use crate::config::{Alert, Name, Occasion, WebhookFormat};
 use crate::support::events::{Kind, Subkind};
 
 fn alertmanager(keys: &str) -> Alert {
@@ -212,5 +212,20 @@ fn pagerduty_gets_the_end_of_a_problem_from_before_a_restart_once() {
     for (second, expected) in [(0, &["link_up"][..]), (1, &[])] {
         director.0.events.record(Kind::LinkUp, "link 1", "is heard", "cluster");
         assert_eq!(director.due(second, &[]), expected);
+    }
+}
+
+#[test]
+fn the_removal_of_a_node_resolves_its_incidents() {
+    for (start, object, end) in
+        [(Kind::NodeDead, "node b", "node_up"), (Kind::LinkDown, "link 1 to b", "link_up")]
+    {
+        let mut director = Director::new(&format!("on = ['{start}']"));
+        director.0.incidents.nodes = ["a", "b"].into_iter().map(Name::new).collect();
+        director.0.events.record(start, object, "is silent", "cluster");
+        assert_eq!(director.due(0, &[]), [start.into_str()]);
+        director.0.incidents.nodes.as_mut().unwrap().pop();
+        assert_eq!(director.due(1, &[]), [end]);
+        assert!(director.due(200, &[]).is_empty());
     }
 }

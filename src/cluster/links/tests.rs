@@ -142,3 +142,15 @@ fn an_icmp_error_hides_no_datagram() {
     links.receive(&[true, false], |datagram| received.push(datagram.to_vec()));
     assert_eq!(received, [b"a heartbeat"]);
 }
+
+#[test]
+fn a_change_of_peers_loses_no_datagram_of_the_remaining_peer() {
+    let mut net = Net::new();
+    send(&net.peers[1], 1);
+    let peers =
+        [(2, PEERS[1]), (7, UNKNOWN_SENDER)].map(|(slot, it)| (NodeId::new(slot).unwrap(), vec![it.into()]));
+    net.links.set_peers(BootTime::default(), &peers);
+    send(&net.unknown_sender, 1);
+    send(&net.peers[0], 3);
+    until(|| net.readable() == [true; 2] && net.dropped().unknown_senders == 3);
+}

@@ -48,3 +48,37 @@ fn keys_that_others_can_read_are_refused() {
     let error = plan("", 0o644).err().unwrap().to_string();
     assert!(error.contains("its mode is 0644"), "{error}");
 }
+
+/// A configuration whose nodes have these names and ids.
+fn with_ids(nodes: &[(&str, u16)]) -> Config {
+    let nodes =
+        nodes.iter().map(|(name, id)| format!("{{ name = '{name}', id = {id}, links = ['192.0.2.{id}'] }}"));
+    let vips = FILE.split_once("\n]").unwrap().1;
+    let text = format!("[cluster]\nname = 'web'\nnodes = [{}]{vips}", nodes.collect::<Vec<_>>().join(", "));
+    Config::parse("f".as_ref(), text.as_bytes()).unwrap()
+}
+
+#[test]
+fn names_belong_to_slots() {
+    let names = super::Names::of(&with_ids(&[("a", 5), ("b", 11)]));
+    let slots = ["a", "B"].map(|name| names.node_named(name).unwrap());
+    assert_eq!(slots.map(failover::NodeId::index), [4, 1]);
+    assert_eq!(slots.map(|slot| names.node(slot)), ["a", "b"]);
+}
+
+#[test]
+fn only_a_version_changes_nodes_and_never_this_node() {
+    let before = with_ids(&[("a", 1), ("b", 2)]);
+    let table: [(&[_], _); 5] = [
+        (&[("a", 1)], true),
+        (&[("b", 11), ("a", 1), ("c", 12)], true),
+        (&[("b", 2)], false),
+        (&[("a", 10), ("b", 2)], false),
+        (&[("a", 1), ("c", 2)], false),
+    ];
+    for (nodes, is_accepted) in table {
+        let accepts =
+            |is_version| ClusterSettings::refuse_change(&before, &with_ids(nodes), "a", is_version).is_ok();
+        assert_eq!([accepts(true), accepts(false)], [is_accepted, false], "{nodes:?}");
+    }
+}

@@ -24,6 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RESET: &str = "its fail count is reset, and the node is trusted again";
+const SOLE_VOTER: &str = "; warning: it has the only vote, so the cluster loses its quorum if lvsd stops there (`lvsd cluster token` adds nodes)";
 
 type Change = Box<dyn Fn(&mut Cib) + Send + Sync>;
 
@@ -343,7 +344,7 @@ impl ExpectedEffect {
         match self {
             Self::CleanUp { .. } => RESET.to_owned(),
             Self::Standby { standby: false, .. } => "is online again".to_owned(),
-            Self::Standby { standby: true, .. } => {
+            Self::Standby { standby: true, node } => {
                 let unowned = view.vips.iter().filter(|vip| vip.owner.is_none());
                 let unowned: Vec<_> = unowned.map(|vip| names.vip(vip.id)).collect();
                 let heard = view.nodes().filter(|(_, it)| it.state.is_heard());
@@ -354,9 +355,13 @@ impl ExpectedEffect {
                 let lists = lists.into_iter().filter(|(_, vips)| !vips.is_empty());
                 let lists: Vec<_> =
                     lists.map(|(what, vips)| format!("; {what}: {}", vips.join(", "))).collect();
+                let is_needed = view.voters == 1
+                    && view.node(*node).is_some_and(|it| it.is_voter)
+                    && view.vips.iter().any(|vip| vip.owner.is_some());
+                let warning = if is_needed { SOLE_VOTER } else { "" };
                 match lists.concat() {
-                    none if none.is_empty() => "is in standby and has no vip".to_owned(),
-                    lists => format!("is in standby{lists}"),
+                    none if none.is_empty() => format!("is in standby and has no vip{warning}"),
+                    lists => format!("is in standby{lists}{warning}"),
                 }
             }
             Self::Move { vip, to: Some(node) }
@@ -385,6 +390,9 @@ impl ExpectedEffect {
         let view = state.view();
         let quorum = || (!view.quorate).then(|| "no majority of nodes with a DC is heard".to_owned());
         let obstacle = match self {
+            Self::Standby { node, standby: false } if is_retiring(view, *node) => {
+                Some("it is being removed from the cluster".to_owned())
+            }
             Self::Standby { node, standby: false } => {
                 is_silent(view, *node, me).then(|| "it is not heard".to_owned())
             }
@@ -405,6 +413,11 @@ fn is_silent(view: &View, node: NodeId, me: Option<NodeId>) -> bool {
     let heard =
         !matches!(state(view, node), Some(NodeState::Dead | NodeState::Left | NodeState::Unknown) | None);
     !heard && Some(node) != me
+}
+
+fn is_retiring(view: &View, node: NodeId) -> bool {
+    let voters = view.document.cib().voters.as_ref();
+    voters.zip(view.node(node)).is_some_and(|(voters, node)| voters.retiring.contains(&node.member))
 }
 
 /// The routed VIPs that a node advertises.

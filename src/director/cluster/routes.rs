@@ -12,15 +12,15 @@ use crate::cluster::Report;
 pub(in crate::director) struct ClusterRoutes {
     /// The failover VIPs that this director owns.
     pub(in crate::director) owned: Vec<VipId>,
-    /// Whether this director is in standby.
+    /// Whether this director is in standby, or is being removed.
     pub(in crate::director) standby: bool,
-    /// Whether this director is cut off from the majority of the cluster's nodes.
+    /// Whether this director is cut off from the majority of the cluster's voters.
     pub(in crate::director) isolated: bool,
     /// For each routed VIP, the other directors that advertise it, and how many of its services each can serve.
     pub(in crate::director) elsewhere: BTreeMap<VipId, BTreeMap<NodeId, u8>>,
     /// The digest of the committed CIB, which has the overrides of realservers.
     pub(in crate::director) document: Digest,
-    /// Whether this director is in contact with a majority of the nodes, and none of them has a later CIB.
+    /// Whether this director is in contact with a majority of the voters, and no node has a later CIB.
     pub(in crate::director) is_latest: bool,
 }
 
@@ -29,7 +29,7 @@ impl ClusterRoutes {
         let owned = report.announced.iter().map(|(vip, _)| *vip).collect();
         let document = report.view.latest_document();
         let heard = || report.view.nodes.iter().filter(|node| node.state.is_heard());
-        let is_latest = heard().count() >= report.view.needed
+        let is_latest = heard().filter(|node| node.is_voter).count() >= report.view.needed
             && heard().filter_map(|node| node.document).all(|it| it.id.version <= document.version());
         let mut routes = Self {
             owned,
