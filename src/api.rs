@@ -266,12 +266,12 @@ pub async fn serve_status(
     status: StatusApi,
     end: impl Future<Output = ()>,
 ) {
-    let router = read_only(status, REMOTE).into_router();
+    let router = read_only(status.clone(), REMOTE).into_router();
     let router = if let Some(credentials) = &credentials {
         authentication::require(router, credentials)
     } else {
         let certificate = certificate.as_ref().and_then(Certificate::end_entity);
-        host::require(router, host::KnownNames { patterns: names, certificate })
+        host::require(router, host::KnownNames { patterns: names, certificate, status: Some(status) })
     };
     serve(listener, with_headers(router), REMOTE, certificate, end).await;
 }

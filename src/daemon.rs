@@ -161,11 +161,10 @@ async fn trim_heap() {
     }
 }
 
-/// Returns the status page's settings, with the names of this machine and of all nodes added to the accepted host names.
+/// Returns the status page's settings, with the names of this machine added to the accepted host names.
 fn status_page(config: &Config, node: &str) -> anyhow::Result<Option<StatusPage>> {
     let Some(mut page) = config.status.clone() else { return Ok(None) };
-    let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes).map(|node| node.name.to_string());
-    page.names.extend(nodes.chain([node.to_owned(), node_name(None)?]));
+    page.names.extend([node.to_owned(), node_name(None)?]);
     Ok(Some(page))
 }
 

@@ -14,7 +14,7 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 
-use super::status::{ALIVE, READY};
+use super::status::{ALIVE, READY, StatusApi};
 use crate::alert::host_name;
 
 /// Paths exempt from the `Host` check, because monitoring systems and load balancers request them under any name.
@@ -25,6 +25,8 @@ pub(super) struct KnownNames {
     /// Host name patterns. A leading `*` matches any prefix.
     pub(super) patterns: Vec<String>,
     pub(super) certificate: Option<CertificateDer<'static>>,
+    /// The source of the names of the cluster's nodes, which can change while the daemon runs.
+    pub(super) status: Option<StatusApi>,
 }
 
 impl KnownNames {
@@ -35,6 +37,7 @@ impl KnownNames {
         };
         host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
             || self.patterns.iter().map(String::as_str).chain(["localhost"]).any(matches)
+            || self.status.as_ref().is_some_and(|status| status.has_node(host))
             || self.is_certified(host).is_some()
             || host_name::qualified().await.is_some_and(|name| matches(&name))
     }

@@ -77,6 +77,10 @@ impl StatusApi {
         self
     }
 
+    pub(super) fn has_node(&self, name: &str) -> bool {
+        self.status.borrow().cluster.iter().flat_map(|cluster| &cluster.nodes).any(|node| node.name == name)
+    }
+
     /// The read-only routes other than the pages. `waiting` limits the number of concurrent long polls for events.
     pub(super) fn routes(self, waiting: usize) -> ApiRouter {
         let others = Router::new()

@@ -29,7 +29,13 @@ pub struct Cluster {
     pub tie_break: Option<String>,
     /// Settings that allow two directors to own a VIP at the same time.
     pub risks: Vec<String>,
-    /// Nodes that are heard, including this one.
+    /// The number of voters; 0 while a new node waits for the cluster document. Null if the nodes have no ids, and therefore all vote.
+    #[serde(default)]
+    pub voters: Option<usize>,
+    /// The voters that the local configuration lacks. They count as silent.
+    #[serde(default)]
+    pub missing_voters: Vec<String>,
+    /// Voters that are heard, including this node if it votes.
     pub votes: usize,
     /// The size of a majority.
     pub votes_needed: usize,
@@ -53,12 +59,23 @@ pub struct Cluster {
     pub age_seconds: f64,
 }
 
+/// In earlier releases, all nodes vote.
+const fn votes_by_default() -> bool {
+    true
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(transform = former_names::describe)]
 pub struct Node {
     pub name: String,
     /// director or witness.
     pub role: String,
+    /// Whether the node's vote counts.
+    #[serde(default = "votes_by_default")]
+    pub voter: bool,
+    /// Whether `lvsd cluster remove` has begun to remove the node.
+    #[serde(default)]
+    pub retiring: bool,
     pub state: NodeState,
     /// When the node entered its state.
     pub since: Timestamp,

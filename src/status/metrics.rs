@@ -73,9 +73,12 @@ const CLUSTER: [Metric<Cluster>; 8] = [
         out.add(&[], u32::from(cluster.quorate))
     }),
     (Gauge, "lvsd_cluster_term", "Term of the DC", |out, cluster, _| out.add(&[], cluster.term)),
-    (Gauge, "lvsd_cluster_votes", "Nodes that are heard, including this one", |out, cluster, _| {
-        out.add(&[], cluster.votes)
-    }),
+    (
+        Gauge,
+        "lvsd_cluster_votes",
+        "Voters that are heard, including this node if it votes",
+        |out, cluster, _| out.add(&[], cluster.votes),
+    ),
     (Gauge, "lvsd_cluster_votes_needed", "Size of a majority", |out, cluster, _| {
         out.add(&[], cluster.votes_needed)
     }),

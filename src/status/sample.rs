@@ -111,6 +111,8 @@ fn node(name: &str, role: &str, state: NodeState, silence: Option<f64>, links: &
     Node {
         name: name.into(),
         role: role.into(),
+        voter: true,
+        retiring: false,
         state,
         since: before(9_000),
         last_heard_seconds: silence,
@@ -176,6 +178,8 @@ pub(crate) fn cluster() -> Cluster {
         tie_break: Some("ping".into()),
         risks: vec!["no_quorum_policy = \"freeze\": two may answer at once".into()],
         cib: cib("0.3.1", "5c0ffee05c0ffee0"),
+        voters: None,
+        missing_voters: Vec::new(),
         votes: 2,
         votes_needed: 2,
         nodes: vec![

@@ -126,12 +126,22 @@ impl Cluster {
         if self.quorate { (Level::Good, "quorate") } else { (Level::Bad, "no quorum") }
     }
 
+    /// Compares the voters that are heard with the size of a majority.
+    pub(super) fn heard(&self) -> String {
+        let Self { votes, votes_needed, .. } = self;
+        match self.voters {
+            None => format!("{votes} of {} nodes heard, {votes_needed} needed", self.nodes.len()),
+            Some(0) => "no voters known".to_owned(),
+            Some(all) => format!("{votes} of {all} voters heard, {votes_needed} needed"),
+        }
+    }
+
     #[must_use]
     pub fn facts(&self) -> Vec<String> {
         let dc = self.dc.as_deref().map_or_else(|| "no DC".to_owned(), |dc| format!("DC {dc}"));
         let tie_break = self.tie_break.iter().map(|tie_break| format!("tie_break {tie_break}"));
         let facts = [
-            format!("{} of {} nodes heard, {} needed", self.votes, self.nodes.len(), self.votes_needed),
+            self.heard(),
             dc,
             format!("term {}", self.term),
             format!("document {} ({})", self.cib.version, self.cib.digest),
@@ -156,6 +166,12 @@ impl Cluster {
         let mut remarks = Vec::new();
         if self.dc.as_ref() == Some(&node.name) {
             remarks.push("DC".to_owned());
+        }
+        if !node.voter {
+            remarks.push("no vote".to_owned());
+        }
+        if node.retiring {
+            remarks.push("is being removed".to_owned());
         }
         if node.config_match == Some(false) {
             remarks.push("its file differs".to_owned());

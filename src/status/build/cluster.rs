@@ -42,8 +42,16 @@ impl ClusterSnapshot<'_> {
     /// Builds the cluster's status. `traffic` is this director's own traffic.
     pub(super) fn cluster(&self, cluster: &config::Cluster, traffic: Traffic) -> Cluster {
         let view = &self.report.view;
-        let nodes = view.nodes().zip(&cluster.nodes);
-        let nodes: Vec<Node> = nodes.map(|((id, seen), node)| self.node(id, node, seen, traffic)).collect();
+        // After a change of members, the cluster thread's report lags behind the configuration for a moment.
+        let nodes = cluster.slots().filter_map(|(id, node)| {
+            Some(self.node(id, node, view.node(id).filter(|it| it.member == node.id)?, traffic))
+        });
+        let nodes: Vec<Node> = nodes.collect();
+        let voters = &view.latest_document().cib().voters;
+        let missing = voters
+            .iter()
+            .flat_map(|it| &it.nodes)
+            .filter(|(id, name)| cluster.node(name).is_none_or(|it| it.id != **id));
         let rejected = self.report.rejections.iter();
         Cluster {
             quorate: view.quorate,
@@ -53,7 +61,9 @@ impl ClusterSnapshot<'_> {
             policy: cluster.policy.name().to_owned(),
             tie_break: cluster.tie_break.map(|it| <&str>::from(it).to_owned()),
             risks: cluster.risks(),
-            votes: nodes.iter().filter(|node| node.state.is_heard()).count(),
+            voters: (cluster.has_ids || voters.is_some()).then_some(view.voters),
+            missing_voters: missing.map(|(_, name)| name.clone()).collect(),
+            votes: nodes.iter().filter(|node| node.voter && node.state.is_heard()).count(),
             votes_needed: view.needed,
             cib: Cib { committed: true, ..cib(view.document.id(), view.document.digest()) },
             nodes,
@@ -235,9 +245,12 @@ impl ClusterSnapshot<'_> {
         let links = (0..).map(LinkId).zip(&node.links).zip(&seen.links);
         let faults = seen.status.faults.iter();
         let summary = self.summaries.get(&id);
+        let voters = self.report.view.latest_document().cib().voters.as_ref();
         Node {
             name: node.name.to_string(),
             role: node.role.name().to_owned(),
+            voter: seen.is_voter,
+            retiring: voters.is_some_and(|it| it.retiring.contains(&node.id)),
             state,
             since: match state {
                 NodeState::Suspect | NodeState::Dead | NodeState::Left => self.ago(heard.unwrap_or_default()),

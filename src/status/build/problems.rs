@@ -6,6 +6,7 @@ mod local;
 mod owners;
 mod routed_vips;
 mod vip_monitors;
+mod voters;
 
 use std::cmp::Reverse;
 use std::mem::Discriminant;
@@ -40,6 +41,8 @@ enum Kind {
     OtherDocument,
     OtherDeadtime,
     NotReady,
+    Voters,
+    Retiring,
     /// A fault that keeps a node from owning VIPs, identified by its reason and not by the affected VIPs.
     Fault(String),
     /// A monitor of a VIP, by its position.

@@ -114,7 +114,7 @@ async fn a_page_notices_that_its_director_lost_power() {
 #[ignore = "needs Chromium"]
 async fn a_page_cannot_pass_for_a_program() {
     let status = Router::new().route("/v1/status", get(async || "secret"));
-    let names = KnownNames { patterns: vec!["known.test".to_owned()], certificate: None };
+    let names = KnownNames { patterns: vec!["known.test".to_owned()], certificate: None, status: None };
     // The page of a web site has the same origin, but not lvsd's content security policy.
     let site = get(async || Html("<body>"));
     let router = host::require(status, names).route("/", site);

@@ -320,3 +320,14 @@ fn a_vip_tells_what_it_waits_for() {
         "it does not have the connections of b yet, its checks have not been repeated since it returned";
     assert_eq!(awaits(&report), Some(("a".to_owned(), why.to_owned())));
 }
+
+#[test]
+fn nodes_are_matched_by_id_and_only_voters_count() {
+    let mut report = report();
+    report.view.nodes.remove(1);
+    (report.view.nodes[1].state, report.view.nodes[1].is_voter) = (NodeState::Online, false);
+    let (cluster, _) = cluster_status(&report, &History::new(before(9)));
+    let nodes: Vec<_> = cluster.nodes.iter().map(|it| (it.name.as_str(), it.voter)).collect();
+    assert_eq!((nodes, cluster.votes), (vec![("a", true), ("c", false)], 1));
+    assert!(cluster.remark(&cluster.nodes[1]).starts_with("no vote"));
+}

@@ -18,6 +18,7 @@ impl List<'_> {
     /// Adds the problems of the cluster, its nodes and its VIPs. `file` is the path of the configuration.
     pub(super) fn cluster(&mut self, cluster: &Cluster, vips: &[Vip], is_witness: bool, file: &str) {
         self.membership(cluster, !is_witness && !vips.is_empty());
+        self.voters(cluster);
         for node in &cluster.nodes {
             self.node(node, file);
         }
@@ -46,15 +47,17 @@ impl List<'_> {
         }
         if !cluster.quorate {
             let consequence = match cluster.policy.as_str() {
+                _ if cluster.voters == Some(0) => {
+                    "; this node waits for the document of a running member. If `id` was added to the nodes by hand, remove it"
+                }
                 _ if !has_vips => "",
                 "freeze" | "ignore" => "; this director keeps its vips and acquires no others",
                 _ => "; this director releases its vips",
             };
             let why = if votes < votes_needed { "" } else { ", but they have no DC yet" };
-            let nodes = cluster.nodes.len();
-            let what =
-                format!("no quorum: {votes} of {nodes} nodes heard, {votes_needed} needed{why}{consequence}");
-            let silent = cluster.nodes.iter().find(|node| !node.state.is_heard());
+            let what = format!("no quorum: {}{why}{consequence}", cluster.heard());
+            let silent =
+                cluster.nodes.iter().filter(|node| !node.state.is_heard()).min_by_key(|node| !node.voter);
             let command = silent.map_or_else(|| "lvsd events".to_owned(), |node| show_daemon(&node.name));
             self.add(Health::Critical, "cluster".into(), what, command, cluster.since);
         }

@@ -184,3 +184,33 @@ fn suggested_commands_pass_paths_and_interfaces_unchanged() {
         assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), ODD.repeat(times) + "\n", "{command}");
     }
 }
+
+#[test]
+fn too_few_voters_are_reported_with_the_next_step() {
+    // (nodes, voters, whether there is a tie-break, the end of the problem)
+    let table = [
+        (1, 1, false, Some("no failover yet: only litsha21 votes; let another director and a witness join")),
+        (1, 1, true, Some("votes; let another director join")),
+        (2, 1, false, Some("votes; let a witness or another director join")),
+        (3, 1, false, Some("once they are heard and up to date")),
+        (2, 2, false, Some("no majority; let a witness or another director join")),
+        (2, 2, true, None),
+        (3, 3, false, None),
+    ];
+    for (nodes, voters, has_tie_break, expected) in table {
+        let (mut cluster, vips) = without_problems();
+        cluster.nodes.truncate(nodes);
+        (cluster.voters, cluster.tie_break) = (Some(voters), has_tie_break.then(|| "ping".into()));
+        let found = problems(&cluster, &vips).concat();
+        assert!(expected.map_or(found.is_empty(), |end| found.ends_with(end)), "{nodes}, {voters}: {found}");
+    }
+}
+
+#[test]
+fn unfinished_changes_of_members_are_problems() {
+    let (mut cluster, vips) = without_problems();
+    (cluster.missing_voters, cluster.nodes[1].retiring) = (vec!["new".into()], true);
+    let found = problems(&cluster, &vips);
+    assert!(found[0].starts_with("degraded node new: has a vote"), "{found:?}");
+    assert!(found[1].starts_with("degraded node litsha22: its removal has not finished"), "{found:?}");
+}

@@ -1,0 +1,54 @@
+//! Finds the problems of a cluster whose nodes have ids: too few voters, and changes of members that have not ended.
+
+use super::{Kind, List};
+use crate::config::text::shell_word;
+use crate::status::cluster::Cluster;
+use crate::support::object::Object;
+
+const TOKEN: &str = "lvsd cluster token";
+
+impl List<'_> {
+    pub(super) fn voters(&mut self, cluster: &Cluster) {
+        if let Some((what, command)) = too_few_voters(cluster) {
+            self.degraded(Kind::Voters, "cluster".into(), what, command);
+        }
+        for name in &cluster.missing_voters {
+            let what = "has a vote, but the file here lacks it, so it counts as silent; if this node does not \
+                        receive the current file, copy it from a director and restart lvsd";
+            self.degraded(Kind::Voters, Object::Node(name.clone()), what, "lvsd history");
+        }
+        for node in cluster.nodes.iter().filter(|node| node.retiring) {
+            let what = "its removal has not finished; if `lvsd cluster remove` is not running, run it again";
+            let command = format!("lvsd cluster remove {}", shell_word(&node.name));
+            self.degraded(Kind::Retiring, Object::Node(node.name.clone()), what, command);
+        }
+    }
+}
+
+/// Describes why the cluster cannot lose a voter, and returns the command that helps.
+fn too_few_voters(cluster: &Cluster) -> Option<(String, &'static str)> {
+    let members = cluster.nodes.iter().filter(|node| !node.retiring).count();
+    let has_tie_break = cluster.tie_break.is_some();
+    let (what, wanted) = match cluster.voters? {
+        1 => {
+            let voter = &cluster.nodes.iter().find(|node| node.voter)?.name;
+            (format!("no failover yet: only {voter} votes"), if has_tie_break { 2 } else { 3_usize })
+        }
+        // The operator has chosen this risk, and the status lists it.
+        2 if has_tie_break && cluster.nodes.len() == 2 => return None,
+        2 if has_tie_break => ("only two nodes vote, so the unsafe tie_break applies".to_owned(), 3),
+        2 => ("only two nodes vote: if one of them fails, the other has no majority".to_owned(), 3),
+        _ => return None,
+    };
+    let (help, command) = match wanted.saturating_sub(members) {
+        _ if cluster.nodes.iter().filter(|node| node.role == "director").count() == 1
+            && wanted - 1 <= members =>
+        {
+            ("let another director join", TOKEN)
+        }
+        0 => ("further nodes get a vote once they are heard and up to date", "lvsd events"),
+        1 => ("let a witness or another director join", TOKEN),
+        _ => ("let another director and a witness join", TOKEN),
+    };
+    Some((format!("{what}; {help}"), command))
+}
