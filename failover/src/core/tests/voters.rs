@@ -102,7 +102,7 @@ fn the_sole_voter_keeps_its_vip_across_a_restart() {
         assert_eq!(net.lease(0), Some(BootTime::MAX));
         net.kill(0);
         net.run(LONG);
-        assert_eq!(net.owners(), []);
+        assert!(net.owners().is_empty());
         net.start_with(0, Some(BootTime::MAX));
         let since = net.now();
         net.run(LONG);
@@ -115,7 +115,7 @@ fn the_sole_voter_obeys_faults_and_standby() {
     let mut net = grown(&[1, 2]);
     net.change_status(0, |status| status.faults.extend([(VIP, VipFault::LinkDown)]));
     net.run(LONG);
-    assert_eq!(net.owners(), []);
+    assert!(net.owners().is_empty());
     net.change_status(0, |status| status.faults.clear());
     net.run(ms(100));
     assert_eq!(net.owners(), [0]);
