@@ -63,6 +63,7 @@ pub use allow_apply::{AllowApplyQuery, AllowApplyReply};
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use doctor::DoctorQuery;
 pub use log::LogLevelQuery;
+pub use membership::{TokenQuery, TokenReply};
 pub use realserver::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
 pub use reload::{PlanQuery, Planned, ReloadQuery, Reloaded};
 pub use rollout::{ApplyQuery, RemoveQuery};
@@ -243,8 +244,8 @@ fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi,
         .merge(doctor::router())
         .merge(log::router())
         .with_state(Control { director, xml });
-    let changes =
-        rollout::router().merge(allow_apply::router()).merge(membership::router()).with_state(rollout);
+    let changes = rollout::router().merge(allow_apply::router()).with_state(rollout.clone());
+    let changes = changes.merge(membership::router(rollout));
     commands.merge(changes).merge(read_only(status, LOCAL))
 }
 

@@ -73,6 +73,11 @@ impl Rollout {
         &self.0.file
     }
 
+    #[must_use]
+    pub fn events(&self) -> &Events {
+        &self.0.events
+    }
+
     /// Whether this node may still return to the former file by itself.
     #[must_use]
     pub fn is_provisional(&self) -> bool {

@@ -83,15 +83,7 @@ impl Unit {
     fn allow_writing(&self, file: &str) -> anyhow::Result<Vec<String>> {
         let mut directory = fs::canonicalize(file).with_context(|| format!("find {file}"))?;
         directory.pop();
-        let (path, text) = (Path::new(DROP_INS).join(DROP_IN), drop_in(&directory)?);
-        let mut lines = Vec::new();
-        if !fs::read_to_string(&path).is_ok_and(|it| it == text) {
-            fs::create_dir_all(DROP_INS)
-                .and_then(|()| fs::write(&path, text))
-                .with_context(|| format!("write {}", path.display()))?;
-            lines.push(format!("wrote {}", path.display()));
-        }
-
+        let mut lines = Vec::from_iter(write_drop_in(&directory)?);
         if fs::metadata(&directory)?.uid() != self.uid {
             lines.push(format!(
                 "warning: {} belongs to another user; make sure that its permissions let the daemon (uid {}) create files",
@@ -124,6 +116,18 @@ impl Unit {
     fn restart() -> anyhow::Result<String> {
         systemctl(&["restart", UNIT]).map(|()| format!("restarted {UNIT}"))
     }
+}
+
+/// Gives the director's unit write access to `directory` from its next start. Returns a line for the operator if that is new.
+pub(super) fn write_drop_in(directory: &Path) -> anyhow::Result<Option<String>> {
+    let (path, text) = (Path::new(DROP_INS).join(DROP_IN), drop_in(directory)?);
+    if fs::read_to_string(&path).is_ok_and(|it| it == text) {
+        return Ok(None);
+    }
+    fs::create_dir_all(DROP_INS)
+        .and_then(|()| fs::write(&path, text))
+        .with_context(|| format!("write {}", path.display()))?;
+    Ok(Some(format!("wrote {}", path.display())))
 }
 
 fn drop_in(directory: &Path) -> anyhow::Result<String> {

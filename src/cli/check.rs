@@ -73,7 +73,7 @@ fn is_valid(config: &Config, errors: &[Diagnostic]) -> bool {
 }
 
 /// The errors and the warnings of a file that could be loaded.
-fn examine(config: &Config, lookups: &[Lookup]) -> (Vec<Diagnostic>, Vec<Diagnostic>) {
+pub(super) fn examine(config: &Config, lookups: &[Lookup]) -> (Vec<Diagnostic>, Vec<Diagnostic>) {
     let (errors, sources): (Vec<_>, Vec<_>) = sources::check(config, lookups).partition(Diagnostic::is_error);
     let rules = !RuleSet::new(config).is_empty();
     let nft = (rules && !nft::is_installed())

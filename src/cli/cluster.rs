@@ -1,5 +1,8 @@
 //! `lvsd cluster`: changes the members of a running cluster.
 
+mod join;
+mod token;
+
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -13,6 +16,19 @@ use crate::api::RemoveQuery;
 
 #[derive(Subcommand)]
 pub(super) enum Command {
+    /// Print the command with which one more machine can join.
+    ///
+    /// Its token works once, for one role, and for 15 minutes. A director's token amounts to root on all directors.
+    Token {
+        /// Make the token for a witness instead of a director.
+        #[arg(long)]
+        witness: bool,
+    },
+    /// Add this machine to a cluster.
+    ///
+    /// Fetches the configuration and the keys, checks that this machine can do its part, and starts the systemd unit. If the command is
+    /// interrupted, repeat it.
+    Join(join::Options),
     /// Retire a node, alive or dead.
     ///
     /// Run this on another director. The VIPs of the node move first. Then the node loses its vote, and its key is revoked.
@@ -28,8 +44,15 @@ pub(super) enum Command {
     RotateKey,
 }
 
-pub(super) fn cluster(socket: &Path, command: Command, format: Format) -> anyhow::Result<ExitCode> {
+pub(super) fn cluster(
+    socket: &Path,
+    node: Option<&str>,
+    command: Command,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
     match command {
+        Command::Token { witness } => token::token(socket, witness, format),
+        Command::Join(options) => join::join(socket, node, &options, format),
         Command::Remove { name, force } => {
             post(socket, "/v1/cluster/remove", &RemoveQuery { node: name, force }, format)
         }

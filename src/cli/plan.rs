@@ -50,7 +50,9 @@ pub(super) fn plan(socket: &Path, options: &Options, node: Option<&str>) -> anyh
     let mut planned: Planned = client::block_on(async {
         match client::Daemon::at(socket)?.post("/v1/plan", &query, config.text.expose().clone()).await {
             Err(error) if client::is_absent(&error) => {
-                Ok(without_daemon(config, node, try_checks).await?.into())
+                let cluster = cluster::ClusterSettings::new(&config, &daemon::node_name(node)?)?;
+                let is_witness = cluster.is_some_and(|cluster| cluster.is_witness());
+                Ok(without_daemon(config, is_witness, try_checks).await?.into())
             }
             planned => planned,
         }
@@ -95,15 +97,17 @@ fn print(planned: &Planned) -> io::Result<()> {
     Ok(())
 }
 
-async fn without_daemon(config: Config, node: Option<&str>, try_checks: bool) -> anyhow::Result<Preview> {
+pub(super) async fn without_daemon(
+    config: Config,
+    is_witness: bool,
+    try_checks: bool,
+) -> anyhow::Result<Preview> {
     let directory = Store::default_directory();
     let mut state = match state::peek(&directory)? {
         Found::State(state) => state,
         Found::Nothing => State::default(),
         Found::Damaged(_) => bail!("the state file is damaged; `lvsd run` renames it and starts without it"),
     };
-    let cluster = cluster::ClusterSettings::new(&config, &daemon::node_name(node)?)?;
-    let is_witness = cluster.is_some_and(|cluster| cluster.is_witness());
     if is_witness && !state.has_objects() {
         return Ok(Preview {
             summary: reconcile::summary(&[]),

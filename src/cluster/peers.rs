@@ -9,9 +9,10 @@
 //! - `KeyCall` requests the public part of the node's own key. `key_store` keeps that key and the pinned keys of all nodes (see `Trust`).
 //! - `EncryptedCall` continues with `tls`, for a call that the shared keys can neither read nor forge.
 //!
-//! A witness takes part only in the last two. Machines that are not members use the same port (see `strangers`).
+//! A witness takes part only in the last two. Machines that are not members use the same port (see `strangers` and `joining`).
 
 pub(super) mod calls;
+mod joining;
 mod key_store;
 pub(super) mod listener;
 pub(super) mod live;
@@ -34,11 +35,12 @@ use failover::{MemberId, NodeId, Role, VipId};
 use crate::kernel::error_text;
 
 pub use calls::{Call, CallError, Calls, Pseudonyms, Topic};
+pub use joining::{Identity, JoinStream};
 pub use key_store::{node_key, pin_keys_of};
 pub use report::PeerReport;
 pub use strangers::{Purpose, Strangers};
 pub use summaries::Summaries;
-pub use trust::{Pins, Trust};
+pub use trust::{KeyHash, Pins, Trust};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {

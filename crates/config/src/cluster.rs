@@ -46,7 +46,7 @@ const PING: Schema = Schema {
 const POLICIES: [NoQuorumPolicy; 3] = [NoQuorumPolicy::Stop, NoQuorumPolicy::Freeze, NoQuorumPolicy::Ignore];
 
 /// The UDP port that Linux-HA Heartbeat uses.
-const DEFAULT_PORT: u16 = 694;
+pub const DEFAULT_PORT: u16 = 694;
 const DEFAULT_KEYS: &str = "authkeys";
 
 const DEFAULT_KEEPALIVE: Duration = Duration::from_millis(200);

@@ -79,7 +79,7 @@ use section::{Schema, Section};
 
 pub use alert::{Action, After, Alert, Compare, Mail, Occasion, Webhook, WebhookFormat};
 pub use certificate::{CertificateError, CertificateFiles};
-pub use cluster::{Cluster, Ping, TieBreak};
+pub use cluster::{Cluster, DEFAULT_PORT, Ping, TieBreak};
 pub use diagnostic::{Diagnostic, Location, Place, Severity, Span};
 pub use difference::{Change, Difference};
 pub use director_monitor::{VipMonitor, describe_monitor};

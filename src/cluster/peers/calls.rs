@@ -1,6 +1,6 @@
 //! Remote procedure calls between nodes. Each call opens its own stream, on a link that currently works.
 
-mod encrypted;
+pub(super) mod encrypted;
 mod error;
 mod pinning;
 #[cfg(test)]

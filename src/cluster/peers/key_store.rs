@@ -146,7 +146,7 @@ fn read_stored(directory: &Path, settings: &Settings) -> anyhow::Result<Option<(
     Ok(Some((own, pins)))
 }
 
-fn read_key(directory: &Path) -> anyhow::Result<NodeKey> {
+pub(super) fn read_key(directory: &Path) -> anyhow::Result<NodeKey> {
     let path = directory.join(KEY_FILE);
     let key = read(&path)?.and_then(|it| NodeKey::parse(&it));
     key.with_context(|| format!("{} is missing or damaged", path.display()))

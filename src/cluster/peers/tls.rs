@@ -1,4 +1,4 @@
-//! TLS 1.3 between two nodes, with raw public keys (RFC 7250). Each end accepts only the key that it has pinned for the other.
+//! TLS 1.3 between two nodes, with raw public keys (RFC 7250). A [`Verifier`] says which key the other end must have.
 
 use std::io;
 use std::sync::Arc;
@@ -19,46 +19,64 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use super::trust::{PublicKey, Trust};
+use super::trust::{KeyHash, NodeKey, PublicKey, Trust};
 
 pub(super) type Stream = TlsStream<TcpStream>;
 
-pub(super) async fn connect(trust: &Trust, node: &str, stream: TcpStream) -> io::Result<Box<Stream>> {
-    let own = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&trust.own.tls));
+pub(super) async fn connect(own: &NodeKey, other: Verifier, stream: TcpStream) -> io::Result<Box<Stream>> {
+    let own = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&own.tls));
     let mut config = ClientConfig::builder_with_provider(default_provider().into())
         .with_protocol_versions(&[&TLS13])
         .map_err(io::Error::other)?
         .dangerous()
-        .with_custom_certificate_verifier(Verifier::of(trust, node))
+        .with_custom_certificate_verifier(Arc::new(other))
         .with_client_cert_resolver(Arc::new(own));
     config.resumption = Resumption::disabled();
     let name = ServerName::from(stream.peer_addr()?.ip());
     Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?.into()))
 }
 
-pub(super) async fn accept(trust: &Trust, node: &str, stream: TcpStream) -> io::Result<Box<Stream>> {
-    let own = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&trust.own.tls));
+pub(super) async fn accept(own: &NodeKey, other: Verifier, stream: TcpStream) -> io::Result<Box<Stream>> {
+    let own = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&own.tls));
     let mut config = ServerConfig::builder_with_provider(default_provider().into())
         .with_protocol_versions(&[&TLS13])
         .map_err(io::Error::other)?
-        .with_client_cert_verifier(Verifier::of(trust, node))
+        .with_client_cert_verifier(Arc::new(other))
         .with_cert_resolver(Arc::new(own));
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Box::new(TlsAcceptor::from(Arc::new(config)).accept(stream).await?.into()))
 }
 
-/// Accepts the pinned key of one node, and no key if that node has no pin.
+/// The Ed25519 key in a `SubjectPublicKeyInfo`.
+pub(super) fn parse_key(presented: &[u8]) -> Option<[u8; 32]> {
+    presented
+        .last_chunk()
+        .copied()
+        .filter(|key| public_key_to_spki(&alg_id::ED25519, key).as_ref() == presented)
+}
+
 #[derive(Debug)]
-struct Verifier(Option<PublicKey>);
+pub(super) enum Verifier {
+    /// Accepts the pinned key of one node, and no key if that node has no pin.
+    Pinned(Option<PublicKey>),
+    Hash(KeyHash),
+    /// Only for a machine that joins, which must then present a token.
+    Any,
+}
 
 impl Verifier {
-    fn of(trust: &Trust, node: &str) -> Arc<Self> {
-        Arc::new(Self(trust.pin(node).map(|pin| pin.key)))
+    pub(super) fn of(trust: &Trust, node: &str) -> Self {
+        Self::Pinned(trust.pin(node).map(|pin| pin.key))
     }
 
     fn verify_key(&self, presented: &[u8]) -> Result<(), Error> {
-        if self.0.is_some_and(|key| public_key_to_spki(&alg_id::ED25519, key.0).as_ref() == presented) {
+        let is_accepted = |key| match self {
+            Self::Pinned(pinned) => *pinned == Some(PublicKey(key)),
+            Self::Hash(hash) => *hash == KeyHash::of(key),
+            Self::Any => true,
+        };
+        if parse_key(presented).is_some_and(is_accepted) {
             Ok(())
         } else {
             // The other end gets the alert `AccessDenied`.

@@ -36,6 +36,18 @@ impl TryFrom<String> for PublicKey {
     }
 }
 
+/// Names a public key in a token. Half of a SHA-256 suffices, because an impostor needs a second preimage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyHash(pub [u8; 16]);
+
+impl KeyHash {
+    #[must_use]
+    pub fn of(key: [u8; 32]) -> Self {
+        let hash = Sha256::new_with_prefix(b"lvsd token 1\0").chain_update(key).finalize();
+        Self(hash.first_chunk().copied().unwrap_or_default())
+    }
+}
+
 /// The Ed25519 key that only this node has. `Debug` shows only its public part.
 #[derive(Debug)]
 pub(super) struct NodeKey {
@@ -116,6 +128,11 @@ impl Trust {
 
     pub(super) fn pin(&self, node: &str) -> Option<&Pin> {
         self.pins.nodes.get(&node.to_ascii_lowercase())
+    }
+
+    #[must_use]
+    pub fn own_hash(&self) -> KeyHash {
+        KeyHash::of(self.own.public.0)
     }
 
     /// The public key that this node accepts from a node.

@@ -1,1 +1,3 @@
 //! The members of a cluster change while it serves.
+
+mod joining;

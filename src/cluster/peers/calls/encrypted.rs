@@ -45,8 +45,11 @@ impl Calls {
         if has_pins != [1] {
             return Err(CallError::OffThere);
         }
-        let mut stream =
-            within(REQUEST_TIMEOUT, Box::pin(tls::connect(&trust, node, reader.reunite(writer)?))).await?;
+        let mut stream = within(
+            REQUEST_TIMEOUT,
+            Box::pin(tls::connect(&trust.own, tls::Verifier::of(&trust, node), reader.reunite(writer)?)),
+        )
+        .await?;
         receive(&mut stream, 0, REQUEST_TIMEOUT).await?;
         send(&mut stream, request).await?;
         // The end of the request may still be in the socket's buffer.
@@ -64,9 +67,15 @@ impl Calls {
         let trust = self.keys.trust.borrow().clone();
         writer.send_parts(Text::Plain, &[trust.is_some().into()]).await?;
         let (Some(trust), Some(caller)) = (trust, settings.node(node)) else { return Ok(()) };
-        let mut stream =
-            within(REQUEST_TIMEOUT, Box::pin(tls::accept(&trust, &caller.name, reader.reunite(writer)?)))
-                .await?;
+        let mut stream = within(
+            REQUEST_TIMEOUT,
+            Box::pin(tls::accept(
+                &trust.own,
+                tls::Verifier::of(&trust, &caller.name),
+                reader.reunite(writer)?,
+            )),
+        )
+        .await?;
         send(&mut stream, &[]).await?;
         let request = receive(&mut stream, request_limit(&trust, &caller.name), REQUEST_TIMEOUT).await?;
         // Take a place in the queue only now, so that a slow witness holds none.
@@ -82,7 +91,10 @@ fn request_limit(trust: &Trust, caller: &str) -> usize {
     if trust.is_director(caller) { MAX_FRAME } else { MAX_WITNESS_REQUEST }
 }
 
-async fn send(stream: &mut tls::Stream, content: &[u8]) -> Result<(), PeerError> {
+pub(in crate::cluster::peers) async fn send(
+    stream: &mut tls::Stream,
+    content: &[u8],
+) -> Result<(), PeerError> {
     let length = u32::try_from(content.len()).map_err(io::Error::other)?;
     within(REQUEST_TIMEOUT + transfer_time(length), async {
         stream.write_u32(length).await?;
@@ -92,7 +104,11 @@ async fn send(stream: &mut tls::Stream, content: &[u8]) -> Result<(), PeerError>
     .await
 }
 
-async fn receive(stream: &mut tls::Stream, limit: usize, patience: Duration) -> Result<Vec<u8>, PeerError> {
+pub(in crate::cluster::peers) async fn receive(
+    stream: &mut tls::Stream,
+    limit: usize,
+    patience: Duration,
+) -> Result<Vec<u8>, PeerError> {
     let length = within(patience, stream.read_u32()).await?;
     if length as usize > limit {
         return Err(failover::stream::StreamError::Oversized.into());

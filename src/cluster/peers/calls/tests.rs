@@ -8,13 +8,13 @@ use failover::Role;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::{JoinHandle, yield_now};
 
 use super::encrypted::{MAX_FRAME, MAX_WITNESS_REQUEST};
 use super::*;
 use crate::cluster::peers::key_store::{KEY_FILE, PINS_FILE};
-use crate::cluster::peers::{Trust, listener};
+use crate::cluster::peers::{Identity, JoinStream, KeyHash, Trust, listener};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -225,4 +225,39 @@ async fn damaged_and_copied_files_are_not_used() {
     fs::copy(key, b.directory.path().join(KEY_FILE)).unwrap();
     assert!(b.trust_after_restart().is_none());
     assert!(a.calls.collect_keys().await.unwrap_err().to_string().contains("the same key"));
+}
+
+#[tokio::test]
+async fn new_settings_revoke_and_trust_keys_at_once() {
+    let ([mut a, b, _w], _port) = cluster().await;
+    let key = a.trust_after_restart().unwrap().key_of("B");
+    a.configure(|it| it.nodes[1].0.key = Some([1; 32]));
+    assert_eq!(b.call("a").await, Err(CallError::KeyRefused));
+    assert!(a.calls.collect_keys().await.is_err());
+    a.configure(|it| (it.nodes[1].0.name, it.nodes[1].0.key) = ("new".into(), key));
+    assert_eq!(b.call("a").await.unwrap(), "R new password");
+    assert_eq!(a.calls.trust().borrow().as_ref().unwrap().key_of("B"), None);
+}
+
+#[tokio::test]
+async fn a_stranger_needs_a_handler_and_the_hash_and_delays_no_member() {
+    let ([a, b, _w], _port) = cluster().await;
+    let (directory, trust) = (TempDir::new().unwrap(), a.trust_after_restart().unwrap());
+    let identity = Identity::open(directory.path()).unwrap();
+    let open = async || TcpStream::connect((a.settings.own[0], a.settings.port)).await.unwrap();
+    let connect = async |hash| JoinStream::connect(open().await, &identity, hash).await;
+    assert!(connect(trust.own_hash()).await.is_err());
+
+    let mut strangers = a.calls.strangers(Purpose::Join, |_| true);
+    let mut accept = async || Some(JoinStream::accept(strangers.recv().await?, &trust).await?.1);
+    let (stream, key) = tokio::join!(connect(trust.own_hash()), accept());
+    assert_eq!((stream.err(), key), (None, Some(identity.key())));
+    let (stream, key) = tokio::join!(connect(KeyHash::of([1; 32])), accept());
+    assert_eq!((stream.err(), key), (Some(CallError::OtherKey), None));
+
+    let mut idle = Vec::new();
+    while idle.len() < 64 {
+        idle.push(open().await);
+    }
+    assert!(b.call("a").await.is_ok());
 }

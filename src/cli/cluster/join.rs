@@ -1,0 +1,191 @@
+//! `lvsd cluster join`.
+//!
+//! Until the cluster adds this machine, the command stores only the node key, by which the cluster recognises a repetition. It writes
+//! `lvsd.toml` last, so a machine with that file lacks nothing but its start.
+
+mod checks;
+mod files;
+mod start;
+mod state;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::path::{self, Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, anyhow, ensure};
+use clap::Args;
+
+use crate::api::Reply;
+use crate::cli::DEFAULT_CONFIG;
+use crate::cli::apply::print_reply;
+use crate::cli::client::block_on;
+use crate::cli::output::Format;
+use crate::cluster::peers::{Identity, pin_keys_of};
+use crate::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
+use crate::daemon::node_name;
+use crate::membership::joining::{Applicant, Joiner};
+use crate::membership::token::Token;
+use checks::Past;
+use start::Start;
+use state::StateDirectory;
+
+#[derive(Args)]
+pub(in crate::cli) struct Options {
+    /// The director that made the token, with `:PORT` unless the cluster has port 694.
+    address: String,
+    /// The token of `lvsd cluster token`. With `-`, it is read from standard input, where other users cannot see it.
+    token: String,
+    /// Join as a witness, which votes but serves nothing.
+    #[arg(long)]
+    witness: bool,
+    /// An address of this machine for heartbeats, once for each link of the cluster [default: chosen by routing].
+    #[arg(long = "link", value_name = "ADDRESS")]
+    links: Vec<IpAddr>,
+    /// The configuration file to create.
+    #[arg(short, long, value_name = "FILE", default_value = DEFAULT_CONFIG)]
+    config: PathBuf,
+    /// Print the command that starts the daemon, instead of running it.
+    #[arg(long)]
+    no_start: bool,
+}
+
+/// The machine on which the command runs.
+struct Machine {
+    name: String,
+    role: Role,
+    file: PathBuf,
+    state: StateDirectory,
+    /// The state directory of the other role, if there is one.
+    other_state: Option<StateDirectory>,
+}
+
+impl Machine {
+    fn states(&self) -> impl Iterator<Item = &StateDirectory> {
+        std::iter::once(&self.state).chain(&self.other_state)
+    }
+
+    /// Reads the cluster's file as the daemon will.
+    fn parse(&self, text: &[u8]) -> anyhow::Result<(Config, Cluster)> {
+        let config = self.state.access(|_| {
+            Config::parse_for(&Purpose::Node(self.name.clone()), &self.file, text).map_err(|report| {
+                anyhow!("the cluster's file has problems here; the files and programs that it names are not copied\n{report}")
+            })
+        })?;
+        let cluster =
+            config.cluster.clone().filter(|it| it.node(&self.name).is_some_and(|me| me.role == self.role));
+        let cluster = cluster.context("the director has sent a file without this node")?;
+        checks::key_file(self, &cluster.keys)?;
+        Ok((config, cluster))
+    }
+}
+
+pub(super) fn join(
+    socket: &Path,
+    node: Option<&str>,
+    options: &Options,
+    format: Format,
+) -> anyhow::Result<ExitCode> {
+    let result = run(socket, node, options);
+    print_reply(
+        &Reply { done: result.is_ok(), message: result.unwrap_or_else(|error| format!("{error:#}")) },
+        format,
+    )
+}
+
+fn run(socket: &Path, node: Option<&str>, options: &Options) -> anyhow::Result<String> {
+    let (token, director) = (read_token(&options.token)?, resolve(&options.address)?);
+    let role = if options.witness { Role::Witness } else { Role::Director };
+    let (state, other_state) =
+        StateDirectory::open(role).context("cannot use the state directory; run the command as root")?;
+    let identity =
+        state.access(Identity::open).context("this machine needs a node key; run the command as root")?;
+    let name = node_name(node)?.to_ascii_lowercase();
+    let machine =
+        Machine { name: name.clone(), role, file: path::absolute(&options.config)?, state, other_state };
+    let start = Start::choose(&machine, socket, options.no_start)?;
+
+    let joiner = Joiner { director, token, role, identity };
+    let welcome = block_on(joiner.greet())?;
+    let (cluster, role) = (&welcome.cluster, role.name());
+    let past = checks::past(&machine, &joiner, &welcome)?;
+    if past == Past::Joined {
+        start.prepare()?;
+        return Ok(format!("{name} is a {role} of the cluster {cluster} already\n{}", start.run()?));
+    }
+    let applicant = Applicant { name: name.clone(), links: checks::links(&options.links, &welcome.links)? };
+    let next = next_step(&enter(&machine, &joiner, &applicant, past, &start)?);
+    let links = applicant.links.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let started = start.run().map_err(|error| unfinished(&name, &error))?;
+    Ok(format!("{name} has joined the cluster {cluster} as a {role}, at {links}\n{started}\n{next}"))
+}
+
+/// Checks this machine, has it added, and writes its files.
+fn enter(
+    machine: &Machine,
+    joiner: &Joiner,
+    applicant: &Applicant,
+    past: Past,
+    start: &Start<'_>,
+) -> anyhow::Result<Cluster> {
+    let _locks = machine.states().map(StateDirectory::lock).collect::<anyhow::Result<Vec<_>>>()?;
+    let draft = block_on(joiner.fetch_file(applicant))?;
+    let fitness = machine
+        .parse(&draft)
+        .and_then(|(config, cluster)| checks::fitness(machine, config, &cluster, &applicant.links));
+    fitness.map_err(|error| {
+        anyhow!("{error:#}\nThe cluster is unchanged. Correct this, and repeat the command.")
+    })?;
+
+    let (keys, text) = block_on(joiner.enter(applicant))?;
+    let install = || {
+        let (_, cluster) = machine.parse(&text)?;
+        if past != Past::LostFile {
+            machine.states().try_for_each(StateDirectory::set_cluster_aside)?;
+        }
+        machine.state.access(|directory| pin_keys_of(directory, &cluster))?;
+        files::write_keys(&cluster.keys, keys.to_text().as_bytes(), machine.state.owner)?;
+        start.prepare()?;
+        files::write_config(&machine.file, &text, machine.state.owner)?;
+        Ok(cluster)
+    };
+    install().map_err(|error| unfinished(&machine.name, &error))
+}
+
+fn unfinished(name: &str, error: &anyhow::Error) -> anyhow::Error {
+    anyhow!(
+        "{error:#}\nThe cluster lists {name} now. Correct this and repeat the command, or run `lvsd cluster remove {name}` on a director."
+    )
+}
+
+fn next_step(cluster: &Cluster) -> &'static str {
+    if cluster.nodes.iter().filter(|it| it.role == Role::Director).count() < 2 {
+        "There is no failover yet: it needs a second director. `lvsd cluster token` on the director prints the command."
+    } else if cluster.nodes.len() < 3 && cluster.tie_break.is_none() {
+        "There is no failover yet: it needs a third node. `lvsd cluster token [--witness]` on a director prints the command."
+    } else {
+        "The cluster has enough nodes for failover. `lvsd status` shows which of them vote."
+    }
+}
+
+fn read_token(argument: &str) -> anyhow::Result<Token> {
+    let mut line = String::new();
+    if argument == "-" {
+        io::stdin().read_line(&mut line).context("read the token from standard input")?;
+    }
+    Token::parse(if argument == "-" { &line } else { argument }).context(
+        "the token is incomplete or malformed; copy the whole command that `lvsd cluster token` has printed",
+    )
+}
+
+fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
+    // A token must not reach a name server.
+    ensure!(Token::parse(address).is_none(), "the address of the director must come before the token");
+    if let Ok(ip) = address.parse() {
+        return Ok(SocketAddr::new(ip, DEFAULT_PORT));
+    }
+    let found = address.to_socket_addrs().or_else(|_| (address, DEFAULT_PORT).to_socket_addrs());
+    found.ok().and_then(|mut it| it.next()).with_context(|| {
+        format!("cannot find {address}; use the address that `lvsd cluster token` has printed")
+    })
+}

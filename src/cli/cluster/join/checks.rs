@@ -1,0 +1,169 @@
+//! Finds out whether this machine may join, and whether it can do its part.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket};
+use std::path::Path;
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use failover::keys::KeyRing;
+
+use super::{Machine, files};
+use crate::cli::client::block_on;
+use crate::cli::{check, plan};
+use crate::cluster::peers::KeyHash;
+use crate::config::{Cluster, Config, DEFAULT_PORT, Discovered, MAX_BYTES, Role, edit, read_limited};
+use crate::kernel::address::Addresses;
+use crate::kernel::missing_interface;
+use crate::membership::joining::{Joiner, Welcome};
+use crate::realservers::discovery;
+
+/// What this machine has from earlier times.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Past {
+    /// Nothing that is still valid: the machine is new, or a former member.
+    Nothing,
+    /// The state of a member of this cluster, with votes that it must not forget.
+    LostFile,
+    /// All files of a member of this cluster.
+    Joined,
+}
+
+/// Refuses a machine whose configuration or state may still be in use.
+pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> anyhow::Result<Past> {
+    let file = machine.file.display();
+    let text = match read_limited(&machine.file, MAX_BYTES) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return match machine.states().filter(|it| it.has_cluster()).last() {
+                None => Ok(Past::Nothing),
+                Some(state) if welcome.member.is_some() && state.path == machine.state.path => {
+                    Ok(Past::LostFile)
+                }
+                Some(state) => bail!(
+                    "{} has the state of a member of a cluster; if this machine has left that cluster, run `lvsd release`, move the \
+                     directory's files away, and repeat this command",
+                    state.path.display()
+                ),
+            };
+        }
+        text => text.with_context(|| format!("cannot read {file}"))?,
+    };
+    let nodes = edit::nodes(&text).unwrap_or_default();
+    let me = nodes.iter().find(|it| it.key == Some(joiner.identity.key()));
+    let has_director = nodes
+        .iter()
+        .any(|it| it.role == Role::Director && it.key.map(KeyHash::of) == Some(joiner.token.director));
+    match me {
+        Some(me) if welcome.member == Some(me.id) => {
+            ensure!(
+                me.name.as_str() == machine.name && me.role == machine.role,
+                "this machine has the node key of the {} {1}; to change its name or role, run `lvsd cluster remove {1}` on a director first",
+                me.role.name(),
+                me.name
+            );
+            Ok(Past::Joined)
+        }
+        // A director of its own cluster says that this member was removed.
+        Some(_) if has_director => Ok(Past::Nothing),
+        _ => bail!(
+            "{file} exists, and a join would replace it; if this machine no longer needs it, run `lvsd release`, move the file away, and \
+             repeat this command"
+        ),
+    }
+}
+
+/// Returns this machine's address on each link: those that were `given`, or else the source of its route to the `director`.
+pub(super) fn links(given: &[IpAddr], director: &[IpAddr]) -> anyhow::Result<Vec<IpAddr>> {
+    let listed = director.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let help = format!(
+        "give --link with an address of this machine for each link of the director, in this order: {listed}"
+    );
+    let source = |to: &IpAddr| {
+        let any =
+            if to.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
+        let own = UdpSocket::bind((any, 0))
+            .and_then(|it| it.connect((*to, DEFAULT_PORT)).and_then(|()| it.local_addr()));
+        own.map(|it| it.ip()).map_err(|error| {
+            anyhow!(
+                "this machine has no route to the director's link {to}: {error}; connect it to that network"
+            )
+        })
+    };
+    let links = if given.is_empty() {
+        director.iter().map(source).collect::<Result<_, _>>()?
+    } else {
+        given.to_vec()
+    };
+    ensure!(
+        links.iter().map(IpAddr::is_ipv4).eq(director.iter().map(IpAddr::is_ipv4)),
+        "the links do not match those of the cluster; {help}"
+    );
+    if let Some(link) = links.iter().find(|link| links.iter().filter(|it| it == link).count() > 1) {
+        bail!("two links would have the address {link}; {help}");
+    }
+    Ok(links)
+}
+
+/// The cluster's file names the path of the keys. That must not let a director write any file of a witness as root.
+pub(super) fn key_file(machine: &Machine, path: &Path) -> anyhow::Result<()> {
+    let shown = path.display();
+    match read_limited(path, MAX_BYTES) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => ensure!(
+            machine.role == Role::Director || path.parent() == machine.file.parent(),
+            "the cluster has its keys in {shown}, but a witness creates files only beside its configuration; copy that file from a director"
+        ),
+        text => {
+            let text = text.with_context(|| format!("cannot read {shown}"))?;
+            ensure!(
+                KeyRing::parse(&String::from_utf8_lossy(&text)).is_ok(),
+                "the cluster needs {shown} for its keys, but that is another file here; move it away"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the daemon could not start with `config`, or could not own its VIPs.
+pub(super) fn fitness(
+    machine: &Machine,
+    config: Config,
+    cluster: &Cluster,
+    links: &[IpAddr],
+) -> anyhow::Result<()> {
+    let (kernel, port) = (Addresses::open()?.read()?, cluster.port);
+    for &link in links {
+        ensure!(
+            kernel.addresses.iter().any(|it| it.net.addr() == link),
+            "{link} is not an address of this machine; name another one with --link"
+        );
+        UdpSocket::bind((link, port))
+            .and_then(|_| TcpListener::bind((link, port)))
+            .with_context(|| format!("the cluster needs port {port} of {link}"))?;
+    }
+    files::test(&machine.file, config.text.expose().len())?;
+    files::test(&cluster.keys, 1)?;
+    if machine.role == Role::Witness {
+        return Ok(());
+    }
+    let lookups = discovery::look_up_missing(&mut Discovered::new(), &config.discovered);
+    let (errors, _) = check::examine(&config, &lookups);
+    let missing = config.vips.iter().filter_map(|vip| missing_interface(vip, &kernel.links));
+    let problems: Vec<_> = missing.chain(errors.iter().map(ToString::to_string)).collect();
+    ensure!(problems.is_empty(), problems.join("\n"));
+    // The plan needs IPVS and nft, and refuses the services of other programs.
+    block_on(plan::without_daemon(config, false, false)).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_link_of_the_director_needs_an_address_of_its_family() {
+        let [a, b, c, six] =
+            ["192.0.2.1", "192.0.2.2", "192.0.2.3", "2001:db8::1"].map(|it| it.parse().unwrap());
+        assert_eq!(links(&[a], &[b]).unwrap(), [a]);
+        for given in [&[a][..], &[a, a], &[a, six]] {
+            assert!(links(given, &[b, c]).unwrap_err().to_string().ends_with("192.0.2.2, 192.0.2.3"));
+        }
+    }
+}

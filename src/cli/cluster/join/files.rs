@@ -1,0 +1,90 @@
+//! Writes `lvsd.toml` and the keys. A file that is replaced stays under another name.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use nix::unistd::{Gid, Uid};
+
+/// The user of a witness.
+pub(super) type Owner = (Uid, Gid);
+
+/// A witness may only read this file, since root loads it too.
+pub(super) fn write_config(path: &Path, text: &[u8], owner: Option<Owner>) -> anyhow::Result<()> {
+    replace(path, text, |file| {
+        let Some((_, group)) = owner else { return Ok(()) };
+        fchown(file, None, Some(group.as_raw()))?;
+        file.set_permissions(Permissions::from_mode(0o640))
+    })
+}
+
+pub(super) fn write_keys(path: &Path, text: &[u8], owner: Option<Owner>) -> anyhow::Result<()> {
+    replace(path, text, |file| fchown(file, owner.map(|(user, _)| user.as_raw()), None))
+}
+
+/// Tests that a file of this size can be written.
+pub(super) fn test(path: &Path, bytes: usize) -> anyhow::Result<()> {
+    finish(path, write_new(path, &vec![0; bytes]).map(drop))
+}
+
+/// The first of `NAME.old`, `NAME.old.old` and so on that does not exist.
+pub(super) fn backup_of(path: &Path) -> PathBuf {
+    let backup = with_suffix(path, ".old");
+    if backup.symlink_metadata().is_ok() { backup_of(&backup) } else { backup }
+}
+
+fn replace(path: &Path, text: &[u8], share: impl FnOnce(&File) -> io::Result<()>) -> anyhow::Result<()> {
+    let result = write_new(path, text).and_then(|file| {
+        share(&file)?;
+        file.sync_all()?;
+        if fs::read(path).is_ok_and(|old| old != text) {
+            fs::hard_link(path, backup_of(path))?;
+        }
+        fs::rename(temporary(path), path)?;
+        path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+    });
+    finish(path, result)
+}
+
+fn write_new(path: &Path, text: &[u8]) -> io::Result<File> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    drop(fs::remove_file(temporary(path)));
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(temporary(path))?;
+    file.write_all(text).map(|()| file)
+}
+
+fn finish(path: &Path, result: io::Result<()>) -> anyhow::Result<()> {
+    drop(fs::remove_file(temporary(path)));
+    result.with_context(|| format!("cannot write {}", path.display()))
+}
+
+fn temporary(path: &Path) -> PathBuf {
+    with_suffix(path, ".joining")
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_private_and_each_former_content_stays_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("authkeys");
+        for text in ["1", "2", "2", "3"] {
+            test(&path, 1).unwrap();
+            write_keys(&path, text.as_bytes(), None).unwrap();
+        }
+        let texts = [".old", ".old.old", ""].map(|it| fs::read_to_string(with_suffix(&path, it)).unwrap());
+        assert_eq!(texts, ["1", "2", "3"]);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 3);
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+}

@@ -1,0 +1,130 @@
+//! Starts the daemon of a machine that has joined, or says how to start it.
+
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+
+use super::Machine;
+use crate::api::SOCKET;
+use crate::cli::DEFAULT_CONFIG;
+use crate::cli::allow_apply::write_drop_in;
+use crate::cli::client::{TIMEOUT, converse, within};
+use crate::cli::migrate::{property, systemctl};
+use crate::config::Role;
+use crate::config::text::shell_word;
+use crate::daemon::node_name;
+use crate::status::Status;
+
+const DIRECTOR_UNIT: &str = "lvsd.service";
+const WITNESS_UNIT: &str = "lvsd-witness.service";
+const HEARD_TIMEOUT: Duration = Duration::from_secs(45);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct Start<'a> {
+    machine: &'a Machine,
+    socket: &'a Path,
+    /// The unit of the role and that of the other role, or why no unit can run this node.
+    units: Result<[&'static str; 2], &'static str>,
+    is_manual: bool,
+}
+
+impl<'a> Start<'a> {
+    pub(super) fn choose(machine: &'a Machine, socket: &'a Path, is_manual: bool) -> anyhow::Result<Self> {
+        let [unit, other] = match machine.role {
+            Role::Director => [DIRECTOR_UNIT, WITNESS_UNIT],
+            Role::Witness => [WITNESS_UNIT, DIRECTOR_UNIT],
+        };
+        let units = if !Path::new("/run/systemd/system").exists() {
+            Err("systemd does not run here")
+        } else if !machine.state.is_of_unit || machine.file != Path::new(DEFAULT_CONFIG) {
+            Err("The systemd unit would use other files")
+        } else if !node_name(None)?.eq_ignore_ascii_case(&machine.name) {
+            Err("The systemd unit would use the host name")
+        } else if !is_installed(unit) {
+            Err("The systemd unit is missing or masked")
+        } else {
+            Ok([unit, other])
+        };
+        Ok(Self { machine, socket, units, is_manual })
+    }
+
+    /// Makes sure that a reboot starts no unit of the wrong role, or without its write access.
+    pub(super) fn prepare(&self) -> anyhow::Result<()> {
+        let Ok([unit, other]) = self.units else { return Ok(()) };
+        if let Some(directory) = self.machine.file.parent().filter(|_| unit == DIRECTOR_UNIT) {
+            write_drop_in(&directory.canonicalize()?)?;
+        }
+        if is_installed(other) {
+            systemctl(&["disable", "--no-reload", other])?;
+        }
+        if !self.is_manual {
+            systemctl(&["enable", "--no-reload", unit])?;
+        }
+        systemctl(&["daemon-reload"])
+    }
+
+    /// Returns lines for the operator.
+    pub(super) fn run(&self) -> anyhow::Result<String> {
+        match self.units {
+            Err(why) => Ok(format!("{why}. {}", self.instruction())),
+            Ok([unit, _]) if self.is_manual => {
+                Ok(format!("Start the daemon with:\n\n  systemctl enable --now {unit}\n"))
+            }
+            Ok([unit, _]) => {
+                systemctl(&["start", unit])?;
+                self.until_heard(unit)?;
+                Ok(format!("{unit} is enabled and runs, and the cluster hears it"))
+            }
+        }
+    }
+
+    fn instruction(&self) -> String {
+        let Machine { name, file, state, .. } = self.machine;
+        let unless = |path: &Path, default: &str, before: &str| {
+            (path != Path::new(default)).then(|| format!("{before}{}", shell_word(&path.to_string_lossy())))
+        };
+        let words = [
+            unless(&state.path, "/var/lib/lvsd", "STATE_DIRECTORY="),
+            Some(format!("lvsd run --node {name}")),
+            unless(file, DEFAULT_CONFIG, "-c "),
+            unless(self.socket, SOCKET, "--socket "),
+        ];
+        let user = if state.owner.is_some() { " as the owner of its state directory" } else { "" };
+        format!(
+            "Start the daemon{user} with:\n\n  {}\n",
+            words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+        )
+    }
+
+    fn until_heard(&self, unit: &str) -> anyhow::Result<()> {
+        let (name, deadline) = (&self.machine.name, Instant::now() + HEARD_TIMEOUT);
+        loop {
+            let status = converse(self.socket, async |daemon| {
+                within(TIMEOUT, daemon.get::<Status>("/v1/status", &())).await
+            });
+            let cluster = status
+                .with_context(|| {
+                    format!("{unit} has started, but has no status; see `journalctl -u {unit}`")
+                })?
+                .cluster;
+            if cluster
+                .iter()
+                .flat_map(|it| &it.nodes)
+                .any(|it| it.name != *name && it.state.is_heard() && it.peers_heard.contains(name))
+            {
+                return Ok(());
+            }
+            ensure!(
+                Instant::now() < deadline,
+                "{unit} runs, but exchanges no heartbeats with the cluster; see `lvsd status`, and allow the cluster's UDP port in the firewalls of all nodes"
+            );
+            sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+fn is_installed(unit: &str) -> bool {
+    property(unit, "LoadState") == "loaded"
+}

@@ -1,0 +1,103 @@
+//! The state directories of a machine that joins.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+use anyhow::{Context as _, bail};
+use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
+
+use super::files::{Owner, backup_of};
+use crate::config::Role;
+use crate::reconcile::state::{Store, StoreError};
+
+/// The user and the state directory of `lvsd-witness.service`.
+const WITNESS_USER: &str = "_lvsd-witness";
+const WITNESS_DIRECTORY: &str = "/var/lib/lvsd-witness";
+
+/// The files that only a member of a cluster has.
+const MEMBER_FILES: [&str; 4] = ["vote.json", "cib-accepted.toml", "cib-committed.toml", "founding.json"];
+const VERSIONS: &str = "versions";
+
+pub(super) struct StateDirectory {
+    pub(super) path: PathBuf,
+    /// The user of the daemon, if that is not the user of this command.
+    pub(super) owner: Option<Owner>,
+    /// Whether the systemd unit of the role uses this directory.
+    pub(super) is_of_unit: bool,
+}
+
+impl StateDirectory {
+    /// Creates the directory for `role`. Also returns that of the other role, if it exists.
+    pub(super) fn open(role: Role) -> anyhow::Result<(Self, Option<Self>)> {
+        let is_usual = env::var_os("STATE_DIRECTORY").is_none();
+        let default = Self {
+            path: Store::default_directory(),
+            owner: None,
+            is_of_unit: is_usual && role == Role::Director,
+        };
+        let user = if is_usual { User::from_name(WITNESS_USER)? } else { None };
+        let witness = user.map(|it| Self {
+            path: WITNESS_DIRECTORY.into(),
+            owner: Some((it.uid, it.gid)),
+            is_of_unit: true,
+        });
+        let (mut own, other) = match witness {
+            Some(witness) if role == Role::Witness => (witness, Some(default)),
+            witness => (default, witness),
+        };
+        own.create(role).with_context(|| own.path.display().to_string())?;
+        Ok((own, other.filter(|it| it.path.exists())))
+    }
+
+    fn create(&mut self, role: Role) -> io::Result<()> {
+        fs::create_dir_all(&self.path)?;
+        let found = fs::metadata(&self.path)?;
+        if let Some((user, group)) = self.owner {
+            chown(&self.path, Some(user), Some(group))?;
+        } else if role == Role::Witness && geteuid().is_root() && found.uid() != 0 {
+            self.owner = Some((found.uid().into(), found.gid().into()));
+        }
+        Ok(())
+    }
+
+    /// Runs `work` with the rights of the directory's owner, whose symbolic links could otherwise lead root to any file.
+    pub(super) fn access<T>(&self, work: impl FnOnce(&Path) -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let Some((user, group)) = self.owner else { return work(&self.path) };
+        let (own_user, own_group) = (geteuid(), getegid());
+        let changed = setgroups(&[]).and_then(|()| setegid(group)).and_then(|()| seteuid(user));
+        let result = changed
+            .with_context(|| format!("cannot act as the owner of {}", self.path.display()))
+            .and_then(|()| work(&self.path));
+        seteuid(own_user).and_then(|()| setegid(own_group)).context("cannot become root again")?;
+        result
+    }
+
+    /// Keeps daemons and other joins out.
+    pub(super) fn lock(&self) -> anyhow::Result<Store> {
+        self.access(|directory| match Store::open(directory) {
+            Err(error @ StoreError::Busy(_)) => bail!("{error}; stop it, and repeat this command"),
+            store => Ok(store?),
+        })
+    }
+
+    pub(super) fn has_cluster(&self) -> bool {
+        MEMBER_FILES.iter().any(|name| self.path.join(name).exists())
+    }
+
+    /// Renames the votes, documents and versions of earlier times, which could otherwise prevail over those of the cluster.
+    pub(super) fn set_cluster_aside(&self) -> anyhow::Result<()> {
+        self.access(|directory| {
+            for path in MEMBER_FILES
+                .iter()
+                .chain([&VERSIONS])
+                .map(|name| directory.join(name))
+                .filter(|it| it.exists())
+            {
+                fs::rename(&path, backup_of(&path))
+                    .with_context(|| format!("cannot rename {}", path.display()))?;
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,204 @@
+//! The director's side of `lvsd cluster join`: issues tokens, and answers the machines that present them.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use failover::{BootTime, MemberId, Role};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::joining::{Applicant, Request, Step, TIMEOUT, Welcome};
+use super::token::{Bearer, Refusal, Token, Tokens};
+use crate::cluster::peers::{Calls, JoinStream, Purpose, Strangers, Trust};
+use crate::kernel::random;
+use crate::rollout::{NewMember, Rollout};
+use crate::support::events::{Cause, Kind};
+
+const MAX_REQUEST_BYTES: usize = 4096;
+const MAX_CONNECTIONS: usize = 32;
+const MAX_PER_ADDRESS: usize = 4;
+/// The pause between two handshakes, which leaves the main thread time for its other work.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The least time between two events about refused tokens, so that strangers cannot displace other events.
+const REFUSAL_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a request waits for the end of an election or of another change.
+const READY_TIMEOUT: Duration = Duration::from_secs(5);
+const READY_INTERVAL: Duration = Duration::from_millis(250);
+
+pub struct Admission {
+    rollout: Rollout,
+    tokens: Arc<Mutex<Tokens>>,
+    last_refusal: Mutex<Option<Instant>>,
+    /// The first token starts the task that answers.
+    started: Once,
+}
+
+impl Admission {
+    #[must_use]
+    pub fn new(rollout: Rollout) -> Arc<Self> {
+        Arc::new(Self {
+            rollout,
+            tokens: Arc::default(),
+            last_refusal: Mutex::default(),
+            started: Once::new(),
+        })
+    }
+
+    /// Returns a new token, and the address at which this director accepts it.
+    pub async fn issue(self: &Arc<Self>, role: Role) -> anyhow::Result<(Token, SocketAddr)> {
+        self.until_ready().await?;
+        let (calls, trust) = self.cluster()?;
+        let settings = calls.settings()?;
+        let link = settings.own.first().context("this node has no link")?;
+        let token = Token { secret: random().context("read random numbers")?, director: trust.own_hash() };
+        lock(&self.tokens).issue(&token.secret, role, BootTime::now());
+        self.started.call_once(|| {
+            let tokens = Arc::clone(&self.tokens);
+            let admits = move |from| lock(&tokens).is_open_for(from, BootTime::now());
+            tokio::spawn(Arc::clone(self).serve(calls.strangers(Purpose::Join, admits)));
+        });
+        self.record(Kind::OperatorCommand, format!("issued a token for a {}", role.name()));
+        Ok((token, SocketAddr::new(*link, settings.port)))
+    }
+
+    async fn serve(self: Arc<Self>, mut strangers: Strangers) {
+        let mut open = Vec::<(IpAddr, JoinHandle<Option<()>>)>::new();
+        while let Some(stream) = strangers.recv().await {
+            let Ok(from) = stream.peer_addr().map(|it| it.ip()) else { continue };
+            open.retain(|(_, task)| !task.is_finished());
+            if open.len() < MAX_CONNECTIONS
+                && open.iter().filter(|(it, _)| *it == from).count() < MAX_PER_ADDRESS
+            {
+                open.push((from, tokio::spawn(Arc::clone(&self).converse(stream, from))));
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Answers one request. A step that has begun continues if the connection ends.
+    async fn converse(self: Arc<Self>, stream: TcpStream, from: IpAddr) -> Option<()> {
+        let (_, trust) = self.cluster().ok()?;
+        let (mut stream, key) = timeout(TIMEOUT, JoinStream::accept(stream, &trust)).await.ok()??;
+        let request = stream.receive(MAX_REQUEST_BYTES, TIMEOUT).await.ok()?;
+        let (answer, file) = match Box::pin(self.answer(&request, key, from)).await {
+            Ok((value, file)) => (Ok(value), file),
+            Err(why) => (Err(why), Vec::new()),
+        };
+        stream.send(&serde_json::to_vec(&answer).ok()?).await.ok()?;
+        stream.send(&file).await.ok()
+    }
+
+    async fn answer(&self, request: &[u8], key: [u8; 32], from: IpAddr) -> Result<(Value, Vec<u8>), String> {
+        let Request { secret, is_witness, step } = serde_json::from_slice(request)
+            .map_err(|_| "it cannot read the request; install the same release on both machines")?;
+        let role = if is_witness { Role::Witness } else { Role::Director };
+        let bearer = Bearer { secret, role, key, is_member: self.member_with(key).is_some() };
+        let checked = {
+            let mut tokens = lock(&self.tokens);
+            let checked = tokens.check(&bearer, BootTime::now());
+            // A greeting reveals no secret, so a command on the wrong machine does not cost the token.
+            if checked.is_ok() && !matches!(step, Step::Greet) {
+                tokens.bind(&bearer, from);
+            }
+            checked
+        };
+        checked.inspect_err(|refusal| self.report(*refusal, from)).map_err(|it| it.to_string())?;
+        self.take_step(step, &bearer, from).await.map_err(|error| {
+            let text = format!("{error:#}");
+            match text.split_once(['\n', '"']) {
+                // The rest can quote the full file.
+                Some((first, _)) if is_witness => {
+                    format!("{first} ...; check --link, and run `lvsd check` on the directors")
+                }
+                _ => text,
+            }
+        })
+    }
+
+    async fn take_step(&self, step: Step, bearer: &Bearer, from: IpAddr) -> anyhow::Result<(Value, Vec<u8>)> {
+        let Bearer { role, key, is_member, .. } = *bearer;
+        let (calls, _) = self.cluster()?;
+        if !is_member {
+            self.until_ready().await?;
+        }
+        match step {
+            Step::Greet => {
+                let settings = calls.settings()?;
+                let welcome = Welcome {
+                    cluster: settings.cluster.clone(),
+                    links: settings.own.clone(),
+                    member: self.member_with(key),
+                };
+                Ok((serde_json::to_value(welcome)?, Vec::new()))
+            }
+            Step::Try(Applicant { name, links }) => {
+                let new = NewMember { name, role, links, key };
+                let file = self.rollout.file_with(&new).await?;
+                self.record(Kind::OperatorCommand, format!("{} at {from} has fetched the file", new.name));
+                Ok((Value::Null, file))
+            }
+            Step::Add(Applicant { name, links }) => {
+                let new = NewMember { name, role, links, key };
+                let file = self.rollout.add_member(&new).await;
+                if !is_member && (file.is_ok() || self.member_with(key).is_some()) {
+                    lock(&self.tokens).bind(&Bearer { is_member: true, ..*bearer }, from);
+                }
+                let (file, keys) = (file?, calls.keys().context("the daemon stops; try again")?);
+                self.record(
+                    Kind::OperatorCommand,
+                    format!("{} at {from} has joined as a {}", new.name, role.name()),
+                );
+                Ok((keys.to_text().into(), file))
+            }
+        }
+    }
+
+    async fn until_ready(&self) -> anyhow::Result<()> {
+        let deadline = Instant::now() + READY_TIMEOUT;
+        loop {
+            match self.rollout.can_change_members().await {
+                Err(_) if self.cluster().is_ok() && Instant::now() < deadline => sleep(READY_INTERVAL).await,
+                result => return result,
+            }
+        }
+    }
+
+    fn cluster(&self) -> anyhow::Result<(&Calls, Arc<Trust>)> {
+        let calls = self.rollout.calls();
+        calls
+            .zip(calls.and_then(|it| it.trust().borrow().clone()))
+            .context("apply is turned off; run `lvsd allow-apply` on each node")
+    }
+
+    fn member_with(&self, key: [u8; 32]) -> Option<MemberId> {
+        let (calls, trust) = self.cluster().ok()?;
+        calls
+            .settings()
+            .ok()?
+            .nodes
+            .iter()
+            .find(|(it, _)| trust.key_of(&it.name) == Some(key))
+            .map(|(it, _)| it.member)
+    }
+
+    fn report(&self, refusal: Refusal, from: IpAddr) {
+        let mut last = lock(&self.last_refusal);
+        if last.is_none_or(|it| it.elapsed() >= REFUSAL_INTERVAL) {
+            *last = Some(Instant::now());
+            self.record(Kind::Warned, format!("{from} may not join: {refusal}"));
+        }
+    }
+
+    fn record(&self, kind: Kind, what: String) {
+        let cause = if kind == Kind::Warned { "cluster" } else { Cause::Operator.into() };
+        self.rollout.events().record(kind, "token", what, cause);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

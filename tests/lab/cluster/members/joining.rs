@@ -1,0 +1,101 @@
+//! `lvsd cluster token` and `lvsd cluster join`.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+
+use crate::harness::members::{ALONE, Machine};
+use crate::harness::three_directors::ThreeDirectors;
+use crate::harness::wait::until;
+
+/// A cluster of one, and two new machines.
+fn machines(network: &ThreeDirectors) -> [Machine; 3] {
+    let mut machines = [1, 2, 3].map(|number| Machine::new(network, number));
+    machines[0].lvsd.write(ALONE);
+    machines[0].start();
+    machines[0].lvsd.expect_exit(0, "cluster init --yes --link 192.168.68.211");
+    machines
+}
+
+#[track_caller]
+fn assert_refused(machine: &Machine, arguments: &str, reason: &str) {
+    let before = fs::read(machine.lvsd.config()).ok();
+    let error = machine.try_join(1, arguments);
+    assert!(error.contains(reason), "{error}");
+    assert_eq!(fs::read(machine.lvsd.config()).ok(), before);
+}
+
+/// Changes the character that is `distance` before the end.
+fn mistyped(token: &str, distance: usize) -> String {
+    let (start, end) = token.split_at(token.len() - distance);
+    format!("{start}{}{}", if end.starts_with('A') { 'B' } else { 'A' }, &end[1..])
+}
+
+/// The number of members, and the votes that they need.
+fn size(machine: &Machine) -> (usize, usize) {
+    machine.status().cluster.map(|it| (it.nodes.len(), it.votes_needed)).expect("a cluster")
+}
+
+#[test]
+fn a_token_admits_one_machine_in_one_role() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [mut first, second, third] = machines(&network);
+    let token = first.lvsd.token("");
+    assert_refused(&third, &mistyped(&token, 40), "the token is wrong");
+    assert_refused(&third, &mistyped(&token, 5), "not the director that made this token");
+    assert_refused(&third, &format!("{token} --witness"), "is for a director");
+    assert_refused(&third, &first.lvsd.token(" --witness"), "is for a witness");
+    third.lvsd.write(ALONE);
+    assert_refused(&third, &token, "a join would replace it");
+    fs::remove_file(third.lvsd.config()).unwrap();
+    assert_eq!(size(&first), (1, 1));
+
+    second.try_join(0, &token);
+    assert_refused(&third, &token, "used already");
+    first.lvsd.expect_exit(0, "cluster remove lb2");
+    assert_refused(&second, &token, "used already");
+    second.try_join(0, &first.lvsd.token(""));
+    assert!(second.lvsd.config().with_extension("toml.old").exists());
+    let log = first.lvsd.log();
+    assert!(log.contains("may not join") && !log.contains("lvsd1-"), "{log}");
+
+    let token = first.lvsd.token("");
+    first.lvsd.stop(nix::sys::signal::Signal::SIGTERM);
+    first.start();
+    until("the director has quorum", || first.status().cluster.is_some_and(|it| it.quorate));
+    assert_refused(&third, &token, "without an open token");
+}
+
+#[test]
+fn an_interrupted_join_leaves_no_voter_and_can_be_repeated() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [first, mut second, mut third] = machines(&network);
+    let (token, file) = (first.lvsd.token(""), second.lvsd.config());
+    assert_refused(&second, &format!("{token} --link 192.168.68.77"), "not an address of this machine");
+    third.node.run("ip link delete eth0".split(' '));
+    assert_refused(&third, &first.lvsd.token(""), "eth0");
+    assert_eq!(size(&first), (1, 1));
+
+    // The first write after the cluster has added the machine fails.
+    let obstacle = file.with_file_name("node-pins.json.new");
+    fs::create_dir(&obstacle).unwrap();
+    assert_refused(&second, &token, "The cluster lists lb2 now");
+    fs::remove_dir(obstacle).unwrap();
+    third.join(&first.lvsd, " --witness");
+    second.try_join(0, &token);
+    // The command ends before each of the other writes, and before the start.
+    for missing in [&["authkeys", "lvsd.toml"][..], &["lvsd.toml"], &[]] {
+        for name in missing {
+            fs::remove_file(file.with_file_name(name)).unwrap();
+        }
+        let output = second.try_join(0, &first.lvsd.token(""));
+        assert!(output.contains("lvsd run --node lb2"), "{output}");
+    }
+    assert_eq!(size(&first), (3, 1));
+    assert_eq!(fs::read(&file).unwrap(), fs::read(first.lvsd.config()).unwrap());
+    assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o600);
+    assert!(!fs::read_to_string(third.lvsd.config()).unwrap().contains("realservers"));
+
+    second.start();
+    until("all three vote", || first.status().cluster.is_some_and(|it| it.votes == 3));
+    assert!(second.try_join(0, &token).contains("already"));
+}
