@@ -5,7 +5,7 @@
 //!
 //! # Sessions and tokens
 //!
-//! Each start of a node begins a *session*: a random number, which is in the header of each datagram that the node sends.
+//! Each start of a node begins a *session*: its boot id and a random number, which are in the header of each datagram that the node sends.
 //! A node issues a *token* to each session of a peer: a MAC of that session with a secret that the node generates at its own
 //! start. It accepts a message only with the token that it issued to the sender's session. Hellos transfer the tokens:
 //!
@@ -24,7 +24,7 @@
 //! Thus nodes find each other again after a restart with one exchange, and store nothing on disk for it.
 //!
 //! A token also depends on how many sessions of the peer were accepted before. When B accepts a session of A, the tokens of all
-//! other sessions of A become invalid.
+//! other sessions of A become invalid. `channel/boots.rs` explains when B accepts a session of another boot.
 //!
 //! # Replay window
 //!
@@ -50,6 +50,7 @@
 //!
 //! Nothing prevents the attacker from dropping datagrams. This has the effect of a link that is down.
 
+mod boots;
 mod rejection;
 mod session;
 #[cfg(test)]
@@ -62,8 +63,9 @@ use crate::boot_time::BootTime;
 use crate::guard::Guard;
 use crate::keys::{KeyRing, Mac, Method};
 use crate::message::{Message, Origin};
-use crate::types::{ClusterId, LinkId, MemberId, NodeId};
+use crate::types::{ClusterId, LinkId, MemberId, NodeId, NodeSet};
 use crate::wire::{self, Body, Header, Hello, Unverified};
+use boots::Boots;
 use rejection::Counters;
 use session::{Keys, Peer};
 
@@ -83,6 +85,7 @@ pub struct Channel {
     /// The HMAC keys for each peer.
     keys: BTreeMap<NodeId, Keys>,
     peers: BTreeMap<NodeId, Peer>,
+    boots: Boots,
     rejections: Counters,
     /// The safeguard of the protocol that a test has disabled, to show that it is needed. `None` in production.
     disabled: Option<Guard>,
@@ -103,7 +106,7 @@ pub enum Received {
 
 impl Channel {
     /// Creates this node's authenticated channel to its peers. `session` and `secret` have to be random, and generated anew at each start.
-    /// `members` includes this node.
+    /// `session` comes from [`BootId::session`](crate::BootId::session), and `members` includes this node.
     #[must_use]
     pub fn new(
         me: NodeId,
@@ -123,6 +126,7 @@ impl Channel {
             hellos: 0,
             keys: BTreeMap::new(),
             peers: BTreeMap::new(),
+            boots: Boots::default(),
             rejections: Counters::default(),
             disabled: None,
         };
@@ -135,8 +139,12 @@ impl Channel {
         self.peers.retain(|_, peer| members.contains(&peer.member));
         for &member in members {
             // Each epoch takes at least one hello, so a member that is listed again gets none of its former tokens.
-            self.peers.entry(member.slot()).or_insert_with(|| Peer::new(member, self.links, self.hellos));
+            self.peers.entry(member.slot()).or_insert_with(|| {
+                self.boots.add(member.slot());
+                Peer::new(member, self.links, self.hellos)
+            });
         }
+        self.boots.retain(|node| self.peers.contains_key(node));
         self.set_keys(ring);
     }
 
@@ -156,6 +164,26 @@ impl Channel {
 
     fn guards(&self, guard: Guard) -> bool {
         self.disabled != Some(guard)
+    }
+
+    /// Prepares a message of the core for [`seal`](Self::seal): adds this node's sightings to a heartbeat, and withholds leases until the
+    /// nodes agree which machine is the node `to`.
+    pub fn complete(&mut self, now: BootTime, to: NodeId, message: &mut Message) {
+        if let Message::Heartbeat(heartbeat) = message {
+            self.boots.complete(now, self.me, to, heartbeat);
+        }
+    }
+
+    /// The members that any node has heard. The nodes tell each other, and forget it only if all of them are stopped at the same time.
+    #[must_use]
+    pub fn ever_heard(&self) -> NodeSet {
+        self.boots.heard()
+    }
+
+    /// The members that run on two machines, which can include this node.
+    #[must_use]
+    pub fn duplicates(&self, now: BootTime) -> NodeSet {
+        self.boots.duplicates(now)
     }
 
     /// Returns the datagram that transfers a message on a link, or a hello request if there is no token for the peer yet.
@@ -186,13 +214,25 @@ impl Channel {
         let checks_replay = self.guards(Guard::ReplayWindow);
         let peer = self.peers.get_mut(&from).ok_or(Rejection::UnknownNode)?;
         let issued = peer.issue_token(session, from, &self.secret);
+        let origin = Origin { from, link, session, sequence };
+        let is_other_boot = self.boots.is_other(from, session);
         let responds = match body {
-            Body::Message(message) if token == issued || !checks_token => {
+            Body::Message(_) if token == issued && !self.boots.admits(now, origin) => {
+                return self.refuse(now, origin);
+            }
+            // Only a heartbeat makes the core forget the acknowledgements that it owes to the former boot.
+            Body::Message(Message::Document(_)) if token == issued && is_other_boot => {
+                return Err(Rejection::OtherBoot);
+            }
+            Body::Message(mut message) if token == issued || !checks_token => {
                 peer.accept_session(session, token, now);
                 if !peer.accept_message(link, sequence, now) && checks_replay {
                     return Err(Rejection::Replayed);
                 }
-                return Ok(Received::Message(Origin { from, link, session, sequence }, message));
+                if let Message::Heartbeat(heartbeat) = &mut message {
+                    self.boots.accept(now, origin, heartbeat);
+                }
+                return Ok(Received::Message(origin, message));
             }
             Body::Message(_) => {
                 self.rejections.count(Rejection::Stale);
@@ -200,13 +240,35 @@ impl Channel {
             }
             Body::Hello(Hello::Request) => peer.may_respond(link, session, now),
             Body::Hello(Hello::Response { echo, token }) if echo == self.session => {
-                peer.accept_token(session, token, sequence, now);
+                peer.accept_token(session, token, sequence, is_other_boot, now);
                 false
             }
-            Body::Hello(Hello::Response { .. }) => return Err(Rejection::Stale),
+            Body::Hello(Hello::Duplicate { echo }) if echo == self.session => {
+                self.boots.notify(now, origin, self.me);
+                false
+            }
+            Body::Hello(Hello::Response { .. } | Hello::Duplicate { .. }) => return Err(Rejection::Stale),
         };
         let response = Hello::Response { echo: session, token: issued };
         Ok(Received::Hello { from, link, reply: responds.then(|| self.hello(from, link, response)) })
+    }
+
+    /// Rejects a message of a boot that is not admitted, and tells its sender if it is a duplicate.
+    fn refuse(&mut self, now: BootTime, origin: Origin) -> Result<Received, Rejection> {
+        let Origin { from, link, session, sequence } = origin;
+        let peer = self.peers.get_mut(&from).ok_or(Rejection::UnknownNode)?;
+        if peer.is_accepted(session) && !peer.accept_message(link, sequence, now) {
+            return Err(Rejection::Replayed);
+        }
+        if !(self.boots.refuse(now, origin) && peer.may_respond(link, session, now)) {
+            return Err(Rejection::OtherBoot);
+        }
+        self.rejections.count(Rejection::OtherBoot);
+        Ok(Received::Hello {
+            from,
+            link,
+            reply: Some(self.hello(from, link, Hello::Duplicate { echo: session })),
+        })
     }
 
     /// Returns the key with which a datagram to this node has to be signed.

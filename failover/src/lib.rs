@@ -19,6 +19,7 @@
 pub mod announcement_frames;
 #[cfg(feature = "io")]
 pub mod arp;
+mod boot_id;
 mod boot_time;
 pub mod channel;
 pub mod cib;
@@ -40,6 +41,7 @@ mod types;
 mod verdicts;
 pub mod wire;
 
+pub use boot_id::BootId;
 pub use boot_time::BootTime;
 pub use core::Core;
 pub use coverage::{Coverage, Deficit};

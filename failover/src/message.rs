@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use crate::boot_id::BootId;
 use crate::cib::{self, Digest, DocumentId};
 use crate::coverage::Coverage;
 use crate::types::{
@@ -92,6 +93,19 @@ pub struct NodeStatus {
     pub routed_vips: Vec<RoutedVip>,
     pub verdicts: Vec<Verdicts>,
     pub coverage: Vec<Coverage>,
+    /// Filled in and taken out by the [channel](crate::channel), so always empty in the core.
+    pub sightings: Sightings,
+}
+
+/// What a node knows about the machines that run as the other nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sightings {
+    /// The nodes that any node has ever heard.
+    pub heard: NodeSet,
+    /// The nodes that run on two machines.
+    pub duplicates: NodeSet,
+    /// The accepted boot of each peer whose leases can still last.
+    pub boots: Vec<(NodeId, BootId)>,
 }
 
 impl NodeStatus {

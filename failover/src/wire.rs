@@ -45,7 +45,7 @@
 //! | 3            | ignored; outages are also reported for others       | `realservers` is applied  |
 //! | 4            | the same; directors compare their checks            | `realservers` is applied  |
 //!
-//! From level 4 on, documents can also have `with` and `monitors` in a VIP.
+//! From level 4 on, documents can also have `with` and `monitors` in a VIP, and a session begins with a [`BootId`](crate::BootId).
 //!
 //! The version changes when nodes of the previous one would misread a datagram. Datagrams of a later version are dropped, so
 //! their sender counts as silent. Therefore a release can read a new version before the next release sends it, and directors

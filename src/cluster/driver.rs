@@ -2,7 +2,7 @@
 //! what the core returns.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroU64;
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use failover::cib::{Document, Version};
 use failover::core::{
     Core, Event, LocalStatus, Notice, Output, ProposalError, Recovery, Shutdown, View, VipView,
 };
-use failover::{BootTime, LinkId, NodeId, NotReady, VipId};
+use failover::{BootId, BootTime, LinkId, NodeId, NodeSet, NotReady, Role, VipId};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::handovers::Handovers;
@@ -34,6 +34,7 @@ use crate::kernel::lease_filter::{LeaseFilter, Leases};
 use crate::kernel::nat::Rules;
 use crate::kernel::{error_text, random};
 use crate::realservers::vip_monitors::MonitorResults;
+use crate::reconcile::state::boot_id;
 use crate::support::watchdog::{Component, Watchdog};
 
 /// The minimum interval between the cluster thread's state reports while nothing happens.
@@ -72,6 +73,8 @@ pub(super) struct Driver {
     settings: ClusterSettings,
     /// The nodes on which another program may still manage the VIPs: with `adopt`, every peer from which no heartbeat has arrived yet.
     foreign: BTreeSet<NodeId>,
+    /// The link addresses of the directors that are foreign or that no node has ever heard, as last sent to the takeover thread.
+    unheard: BTreeMap<IpAddr, NodeId>,
     watchdog: Watchdog,
     director_status: LocalStatus,
     monitors: MonitorResults,
@@ -130,7 +133,7 @@ impl Driver {
             core.resume(vip, lease.end());
             handovers.acquired(vip, lease);
         }
-        let session = NonZeroU64::new(u64::from_ne_bytes(random()?)).unwrap_or(NonZeroU64::MIN);
+        let session = BootId::of(&boot_id()?).session(u64::from_ne_bytes(random()?));
         let members: Vec<_> = settings.core.members().collect();
         let links = u8::try_from(settings.core.links).unwrap_or(u8::MAX);
         let channel = Channel::new(
@@ -151,6 +154,7 @@ impl Driver {
             enforcement_error: None,
             rejections: Vec::new(),
             unknown_senders: 0,
+            duplicates: NodeSet::default(),
             storage_error: None,
             left: false,
             staying: Vec::new(),
@@ -172,6 +176,7 @@ impl Driver {
             voters,
             settings,
             foreign,
+            unheard: BTreeMap::new(),
             watchdog,
             director_status: LocalStatus {
                 recovery: Recovery { checked: Some(BootTime::default()), ..Recovery::default() },
@@ -292,7 +297,8 @@ impl Driver {
         while let Some(output) = self.core.poll_output() {
             only_messages &= matches!(output, Output::Transmit { .. });
             match output {
-                Output::Transmit { to, sequence, message } => {
+                Output::Transmit { to, sequence, mut message } => {
+                    self.channel.complete(now(), to, &mut message);
                     for link in self.all_links() {
                         let datagram = self.channel.seal(to, link, sequence, &message);
                         self.links.send(to, link, &datagram);
@@ -410,10 +416,25 @@ impl Driver {
         for (from, link, reply) in replies {
             self.links.send(from, link, &reply);
         }
+        self.update_unheard();
         for event in events {
             self.handle(event);
         }
         more
+    }
+
+    /// Tells the takeover thread which directors can have VIPs without a lease.
+    fn update_unheard(&mut self) {
+        let heard = self.channel.ever_heard();
+        let peers = self.settings.peers.iter().filter(|(node, _)| {
+            (self.foreign.contains(node) || !heard.contains(*node))
+                && self.settings.core.role(*node) == Role::Director
+        });
+        let unheard = peers.flat_map(|(node, links)| links.iter().map(|link| (*link, *node))).collect();
+        if unheard != self.unheard {
+            self.unheard.clone_from(&unheard);
+            self.send_to_takeover(takeover::Command::SetUnheard(unheard));
+        }
     }
 
     /// Handles all queued commands. Returns `false` once the director has closed the command queue.
@@ -564,11 +585,16 @@ impl Driver {
             enforcement_error: self.enforcement_error().cloned(),
             rejections: rejections.chain([("overrun", dropped.overrun)]).collect(),
             unknown_senders: dropped.unknown_senders,
+            duplicates: self.channel.duplicates(at),
             storage_error: self.storage.error(),
             left: self.core.has_left(),
             staying: self.staying().collect(),
         };
         self.follow_placement(&report.view);
+        let known = self.report.borrow().duplicates;
+        for node in report.duplicates.iter().filter(|node| !known.contains(*node)) {
+            self.send_event(ClusterEvent::Duplicate(node));
+        }
         let steady = Some(report.clone().steady());
         let has_news = steady != self.steady_report;
         self.steady_report = steady;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use failover::cib::{Document, Version};
 use failover::core::{LeaseState, LocalStatus, Notice, ProposalError, Shutdown, View};
-use failover::{BootTime, VipId};
+use failover::{BootTime, NodeId, NodeSet, VipId};
 use tokio::sync::oneshot;
 
 use super::settings::ClusterSettings;
@@ -51,6 +51,10 @@ pub enum ClusterEvent {
     /// A host that is neither a director nor a realserver answers for an address of a VIP, which is therefore not
     /// acquired.
     AddressInUse(VipId, IpAddr, MacAddr),
+    /// A director that no node has ever heard answers for an address of a VIP, which is therefore not acquired.
+    UnheardOwner(VipId, IpAddr, NodeId),
+    /// Two machines run as this node.
+    Duplicate(NodeId),
     /// A realserver answers for an address of a VIP. The VIP is acquired nevertheless.
     RealserverAnswers(VipId, IpAddr, MacAddr),
     /// Another director still answers for an address of a VIP that was granted to this node. If it does so again,
@@ -90,6 +94,8 @@ pub struct Report {
     pub rejections: Vec<(&'static str, u64)>,
     /// The number of datagrams from addresses that belong to no peer.
     pub unknown_senders: u64,
+    /// The nodes that run on two machines.
+    pub duplicates: NodeSet,
     /// The VIPs of this node whose leases the kernel enforces.
     pub enforced: Vec<VipId>,
     /// Why the kernel does not enforce some VIP leases, and what it does instead.

@@ -6,6 +6,7 @@
 //!
 //! - `addresses` keeps the addresses on their interfaces while this node has the lease, and sends the announcements.
 //! - `neighbours` uses ARP for probes before a takeover, confirmations, and testing links that have regained their carrier.
+//! - `unheard` leaves VIPs to directors that answer for them, but that no node has ever heard.
 //! - `interfaces` wraps the kernel in a trait that tests replace.
 //! - `stale` and `adopt` run outside the thread. They handle addresses left by an earlier lvsd process or by another program.
 
@@ -17,13 +18,14 @@ pub(super) mod stale;
 #[cfg(test)]
 mod tests;
 mod thread;
+mod unheard;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-use failover::{BootTime, VipFault, VipId};
+use failover::{BootTime, NodeId, VipFault, VipId};
 use ipnet::IpNet;
 
 use super::report::{Announced, ClusterEvent};
@@ -36,6 +38,7 @@ use crate::kernel::rtnetlink::Error;
 use addresses::{Outcome, VipAddresses};
 use interfaces::{Interfaces, Linux};
 use neighbours::{ArpEvent, Neighbours, ProbeResult};
+use unheard::{UnheardDirectors, Verdict};
 
 pub(super) use thread::{Command, Reply, Status, TakeoverThread};
 
@@ -51,6 +54,9 @@ const ADDITION_RETRY: Duration = Duration::from_secs(1);
 pub(super) struct Takeover<I = Linux> {
     addresses: VipAddresses<I>,
     neighbours: Neighbours,
+    /// See [`TakeoverConfig::peers`].
+    peers: BTreeSet<Ipv4Addr>,
+    unheard: UnheardDirectors,
     probes: BTreeMap<VipId, ProbeState>,
     probe_timeout: Duration,
     rules: Rules,
@@ -96,6 +102,8 @@ impl<I: Interfaces> Takeover<I> {
                 config.deadtime,
             )?,
             neighbours: Neighbours::default(),
+            peers: BTreeSet::new(),
+            unheard: UnheardDirectors::default(),
             probes: BTreeMap::new(),
             probe_timeout: Duration::ZERO,
             rules,
@@ -124,6 +132,7 @@ impl<I: Interfaces> Takeover<I> {
     /// Applies a reloaded configuration.
     fn configure(&mut self, config: &TakeoverConfig) {
         self.addresses.configure(&config.vips);
+        self.unheard.retain(|vip, address| self.addresses.missing(vip).any(|it| it.net.addr() == address));
         self.forget_removed_addresses();
         self.set_config(config);
     }
@@ -134,10 +143,24 @@ impl<I: Interfaces> Takeover<I> {
         let ping_hosts = config.ping_hosts.iter().filter_map(v4);
         self.neighbours_to_confirm = ping_hosts.chain(config.peers.iter().copied()).collect();
         self.neighbours.set_test_hosts(self.neighbours_to_confirm.clone());
-        self.neighbours.set_directors(config.peers.clone());
+        self.peers.clone_from(&config.peers);
+        self.set_directors();
         self.neighbours.set_realservers(config.realservers.iter().filter_map(v4).collect());
         self.addresses.set_realservers(config.realservers.clone());
         self.listen();
+    }
+
+    /// Sets the link addresses of the directors that no node has ever heard.
+    fn set_unheard(&mut self, links: BTreeMap<IpAddr, NodeId>) {
+        self.unheard.links = links;
+        self.set_directors();
+    }
+
+    /// Tells the ARP probes which hosts cannot prevent a takeover, since leases limit them.
+    fn set_directors(&mut self) {
+        let heard =
+            self.peers.iter().copied().filter(|it| !self.unheard.links.contains_key(&IpAddr::V4(*it)));
+        self.neighbours.set_directors(heard.collect());
     }
 
     fn listen(&mut self) {
@@ -148,6 +171,17 @@ impl<I: Interfaces> Takeover<I> {
     fn acquire(&mut self, vip: VipId, now: BootTime, released: bool, lease: Lease) {
         self.addresses.set_lease(vip, lease);
         self.request_rules(vip);
+        if self.unheard.links.is_empty() {
+            return self.continue_takeover(vip, now, released);
+        }
+        // Even a released VIP is probed: the DC can have moved it before its previous owner had the verdict.
+        let addresses: Vec<_> =
+            self.addresses.missing(vip).map(|it| (it.interface.clone(), it.net.addr())).collect();
+        self.unheard.probe(vip, &addresses, released, self.probe_timeout);
+    }
+
+    /// Acquires a VIP for which no unheard director answers.
+    fn continue_takeover(&mut self, vip: VipId, now: BootTime, released: bool) {
         let addresses = self.missing_ipv4(vip);
         if addresses.is_empty() || released {
             return self.add_addresses(vip, now);
@@ -181,6 +215,7 @@ impl<I: Interfaces> Takeover<I> {
         self.additions.remove(&vip);
         self.awaiting_rules.remove(&vip);
         self.neighbours.cancel_probe(vip);
+        self.unheard.cancel(vip);
         self.addresses.release(vip, now);
         self.forget_removed_addresses();
     }
@@ -207,7 +242,16 @@ impl<I: Interfaces> Takeover<I> {
                     self.on_addition_probed(vip, result, now);
                 }
                 ArpEvent::Probed(vip, result) => self.on_probed(vip, result, now + start.elapsed()),
-                ArpEvent::Claim(_) | ArpEvent::Confirmed(..) => {}
+                ArpEvent::Claim(claim) | ArpEvent::Reply(claim) => self.unheard.receive(&claim),
+                ArpEvent::Confirmed(..) => {}
+            }
+        }
+        for (vip, verdict) in self.unheard.update(now) {
+            match verdict {
+                Verdict::Free { released } => self.continue_takeover(vip, now + start.elapsed(), released),
+                Verdict::Blocked(node, address) => {
+                    self.events.push(ClusterEvent::UnheardOwner(vip, address, node))
+                }
             }
         }
         self.rules.clear_outcome_fd();
@@ -221,6 +265,9 @@ impl<I: Interfaces> Takeover<I> {
         self.probe_additions(now);
         for (index, frame) in self.neighbours.poll(now) {
             self.addresses.send(index, &frame);
+        }
+        for (interface, address) in self.unheard.poll(now + start.elapsed()) {
+            self.addresses.send_probe(&interface, address);
         }
         links_changed.map(drop)
     }
@@ -340,7 +387,12 @@ impl<I: Interfaces> Takeover<I> {
     }
 
     fn status(&self) -> Status {
-        let in_use = self.in_use.keys().map(|vip| (*vip, VipFault::AddressInUse));
+        let in_use = self
+            .in_use
+            .keys()
+            .copied()
+            .chain(self.unheard.blocked())
+            .map(|vip| (vip, VipFault::AddressInUse));
         let announced = self.addresses.acquired().map(|vip| {
             let times = self.addresses.announcements(vip);
             (vip, Announced { times, ..self.neighbours.confirmed(vip) })
@@ -374,6 +426,7 @@ impl<I: Interfaces> Takeover<I> {
         let timeouts = [
             self.addresses.poll_timeout(),
             self.neighbours.poll_timeout(),
+            self.unheard.poll_timeout(),
             self.in_use.values().min().copied(),
             self.additions.values().filter_map(|addition| addition.next_probe).min(),
         ];

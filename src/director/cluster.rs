@@ -362,6 +362,18 @@ impl ClusterMember {
                 vip,
                 format!("{address} is in use by {}, which is not a director; not acquired", mac_text(mac)),
             ),
+            ClusterEvent::UnheardOwner(vip, address, node) => conflict(
+                vip,
+                format!(
+                    "{address} is in use by {}, which was never heard; not acquired. Start lvsd there with the cluster's file",
+                    names.node(node)
+                ),
+            ),
+            ClusterEvent::Duplicate(node) => (
+                Kind::ClusterError,
+                Object::Node(names.node(node)),
+                "runs on two machines; switch one off".to_owned(),
+            ),
             ClusterEvent::RealserverAnswers(vip, address, mac) => conflict(
                 vip,
                 format!("{address} is in use by the realserver at {}; acquired anyway", mac_text(mac)),

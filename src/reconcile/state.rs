@@ -29,6 +29,7 @@ use crate::realservers::overrides::{self, Overrides};
 
 pub(crate) use file::{write_atomically, write_privately};
 pub(crate) use lock::is_disk_failure;
+pub(crate) use store::boot_id;
 pub use store::{Found, MAX_HEALTH_AGE, Store, StoreError, peek, read_discovered, read_health};
 
 /// The weights by which the scheduler `mh` counts quiesced realservers in its lookup table, 0 for those without a share. The kernel does

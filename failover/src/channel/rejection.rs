@@ -25,6 +25,8 @@ pub enum Rejection {
     Stale,
     /// The sequence number was already received on this link, or is older than the replay window.
     Replayed,
+    /// Another machine with the identity of the sender, or an earlier boot of the sender, can still have leases.
+    OtherBoot,
 }
 
 impl Rejection {

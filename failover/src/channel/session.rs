@@ -111,10 +111,14 @@ impl Peer {
         }
     }
 
+    pub(super) fn is_accepted(&self, session: u64) -> bool {
+        self.incoming.as_ref().is_some_and(|incoming| incoming.session == session)
+    }
+
     /// Accepts a session that has sent a message with its valid token. The tokens of the peer's other sessions become invalid, and so does
     /// the token that an earlier session issued to this node.
     pub(super) fn accept_session(&mut self, session: u64, token: u64, now: BootTime) {
-        if self.incoming.as_ref().is_some_and(|incoming| incoming.session == session) {
+        if self.is_accepted(session) {
             return;
         }
         self.incoming = Some(Incoming { session, token, last_message: now });
@@ -135,13 +139,20 @@ impl Peer {
     }
 
     /// Stores the token from a hello response. The response may be a replay, so its token replaces neither a newer token of the same
-    /// session nor the token of another session that is alive.
-    pub(super) fn accept_token(&mut self, session: u64, token: u64, sequence: u64, now: BootTime) {
+    /// session nor the token of another session that is alive. Another boot must not get the acknowledgements for the accepted one.
+    pub(super) fn accept_token(
+        &mut self,
+        session: u64,
+        token: u64,
+        sequence: u64,
+        is_other_boot: bool,
+        now: BootTime,
+    ) {
         let is_later = |outgoing: &Outgoing| outgoing.session == session && outgoing.sequence >= sequence;
         let is_alive =
             |incoming: &Incoming| incoming.session != session && now.since(incoming.last_message) < ALIVE;
         let is_other_alive = self.incoming.as_ref().is_some_and(is_alive);
-        let known = if is_other_alive { &mut self.offered } else { &mut self.outgoing };
+        let known = if is_other_alive || is_other_boot { &mut self.offered } else { &mut self.outgoing };
         if !known.as_ref().is_some_and(is_later) {
             *known = Some(Outgoing { session, token, sequence });
         }

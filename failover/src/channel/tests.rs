@@ -1,5 +1,6 @@
 //! Nodes that restart, and a network that loses, repeats and forges datagrams.
 
+mod clones;
 mod forged;
 mod handshake;
 mod members;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use super::{Channel, Received, Rejection};
 use crate::keys::KeyRing;
-use crate::message::{Heartbeat, Message, NodeStatus, Origin, ReplicaStatus};
+use crate::message::{Heartbeat, Message, NodeStatus, Origin, ReplicaStatus, Sightings};
 use crate::types::{Connectivity, Placements, Term};
 use crate::{BootTime, LinkId, MemberId, NodeId, NodeSet};
 
@@ -54,6 +55,7 @@ fn message(term: u64) -> Message {
             connectivity: Connectivity::default(),
             faults: Vec::new(),
             routed_vips: Vec::new(),
+            sightings: Sightings::default(),
         },
         placements: Placements::default(),
         lease_requests: Vec::new(),

@@ -8,7 +8,7 @@ use super::lease::State;
 use super::recovery::Missing;
 use crate::boot_time::BootTime;
 use crate::cib::{Cib, Document, MONITORS_LEVEL};
-use crate::message::{Heartbeat, NodeStatus, ReplicaStatus};
+use crate::message::{Heartbeat, NodeStatus, ReplicaStatus, Sightings};
 use crate::placement::Constraints;
 use crate::types::{
     MAX_VIPS, MemberId, NodeId, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId,
@@ -266,6 +266,7 @@ impl Core {
             faults,
             verdicts: self.reported_verdicts(),
             routed_vips: self.status.routed_vips.clone(),
+            sightings: Sightings::default(),
         }
     }
 

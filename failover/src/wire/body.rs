@@ -6,6 +6,8 @@
 //! | `echo`  | 8     | the receiver's session, to which this responds; 0 in a request   |
 //! | `token` | 8     | the token that the sender issues to that session; 0 in a request |
 //!
+//! From format level 4 on, an `echo` without a `token` is [`Hello::Duplicate`].
+//!
 //! | heartbeat        | bytes      | value                                                                         |
 //! |------------------|------------|-------------------------------------------------------------------------------|
 //! | `term`           | 8          |                                                                               |
@@ -29,6 +31,7 @@
 //! | `routed_vips`    | 0 or 1+10n | n; for each VIP (4), advertised (1), serving (1), selection (4)               |
 //! | `verdicts`       | 0 or 1+7n  | n; for each VIP (4), required (1), failing (1), unknown (1)                   |
 //! | `coverage`       | 0 or 1+7n  | n; for each VIP (4), realservers (6 bits), deficits (9 × 2 bits, node 0 last) |
+//! | `sightings`      | 0 or 5+5n  | heard (2), duplicates (2), n; for each node (1), boot (4)                     |
 //!
 //! | document message | bytes   | value                                                                        |
 //! |------------------|---------|------------------------------------------------------------------------------|
@@ -60,11 +63,12 @@ use std::time::Duration;
 
 use super::MAX_BODY_BYTES;
 use super::reader::{Reader, Result, WireError};
+use crate::boot_id::BootId;
 use crate::cib::{Digest, DocumentId, MAX_BYTES, Version};
 use crate::coverage::{Coverage, Deficit};
 use crate::message::{
     Ack, CHUNK_BYTES, DocumentMessage, ElectionMessage, FailCount, Heartbeat, NodeStatus, ProposalOutcome,
-    ReplicaStatus,
+    ReplicaStatus, Sightings,
 };
 use crate::types::{
     Connectivity, MAX_VIPS, NodeId, NotReady, Placement, PlacementReason, PlacementRevision, Placements,
@@ -79,6 +83,8 @@ const VIP_BYTES: usize = 5 + 6 + 4 + 4;
 const ROUTED_VIP_BYTES: usize = 10;
 const VERDICTS_BYTES: usize = 7;
 const COVERAGE_BYTES: usize = 7;
+const SIGHTINGS_BYTES: usize = 5;
+const BOOT_BYTES: usize = 5;
 pub(super) const MAX_HEARTBEAT_BYTES: usize = 107 + VIP_BYTES * MAX_VIPS;
 // A cluster has at most `MAX_VIPS` VIPs, and a routed one is in no other list. So the longest heartbeat has no routed VIPs.
 const _: () = assert!(ROUTED_VIP_BYTES < VIP_BYTES);
@@ -94,12 +100,17 @@ pub enum Hello {
         /// The anti-replay token that the peer must put into the messages of its session. Never 0.
         token: u64,
     },
+    /// The session `echo` is refused, because another machine runs as the same node.
+    Duplicate {
+        echo: u64,
+    },
 }
 
 pub(super) fn write_hello(hello: Hello) -> Vec<u8> {
     let (echo, token) = match hello {
         Hello::Request => (0, 0),
         Hello::Response { echo, token } => (echo, token),
+        Hello::Duplicate { echo } => (echo, 0),
     };
     [echo.to_be_bytes(), token.to_be_bytes()].concat()
 }
@@ -107,7 +118,8 @@ pub(super) fn write_hello(hello: Hello) -> Vec<u8> {
 pub(super) fn read_hello(reader: &mut Reader<'_>) -> Result<Hello> {
     match (reader.u64()?, reader.u64()?) {
         (0, 0) => Ok(Hello::Request),
-        (0, _) | (_, 0) => Err(WireError::Malformed),
+        (0, _) => Err(WireError::Malformed),
+        (echo, 0) => Ok(Hello::Duplicate { echo }),
         (echo, token) => Ok(Hello::Response { echo, token }),
     }
 }
@@ -175,6 +187,9 @@ pub(super) fn read_heartbeat(reader: &mut Reader<'_>) -> Result<Heartbeat> {
     if !reader.0.is_empty() {
         heartbeat.status.coverage = reader.list(read_coverage)?;
     }
+    if !reader.0.is_empty() {
+        heartbeat.status.sightings = read_sightings(reader)?;
+    }
     Ok(heartbeat)
 }
 
@@ -217,11 +232,13 @@ fn read_status(reader: &mut Reader<'_>) -> Result<NodeStatus> {
         routed_vips: Vec::new(),
         verdicts: Vec::new(),
         coverage: Vec::new(),
+        sightings: Sightings::default(),
     })
 }
 
 /// Writes the lists after `ack`, as far as they fit into the datagram. They fit except for moments: during a rolling reload that replaces
 /// VIPs, a heartbeat can list both the old and the new VIPs. With more than 50 VIPs, verdicts can also displace a part of the coverage.
+/// The sightings get the room that is left.
 fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     fn fitting<T>(list: &[T], start: usize, item_bytes: usize) -> &[T] {
         list.get(..MAX_BODY_BYTES.saturating_sub(start + 1) / item_bytes).unwrap_or(list)
@@ -229,16 +246,40 @@ fn write_additions(out: &mut Vec<u8>, status: &NodeStatus) {
     let routed = fitting(&status.routed_vips, out.len(), ROUTED_VIP_BYTES);
     let start = out.len() + 1 + routed.len() * ROUTED_VIP_BYTES;
     let verdicts = fitting(&status.verdicts, start, VERDICTS_BYTES);
-    let coverage = fitting(&status.coverage, start + 1 + verdicts.len() * VERDICTS_BYTES, COVERAGE_BYTES);
-    if !routed.is_empty() || !verdicts.is_empty() || !coverage.is_empty() {
+    let start = start + 1 + verdicts.len() * VERDICTS_BYTES;
+    let coverage = fitting(&status.coverage, start, COVERAGE_BYTES);
+    let start = start + 1 + coverage.len() * COVERAGE_BYTES;
+    let has_sightings = status.sightings != Sightings::default()
+        && start + SIGHTINGS_BYTES + status.sightings.boots.len() * BOOT_BYTES <= MAX_BODY_BYTES;
+    if !routed.is_empty() || !verdicts.is_empty() || !coverage.is_empty() || has_sightings {
         write_list(out, routed, write_routed_vip);
     }
-    if !verdicts.is_empty() || !coverage.is_empty() {
+    if !verdicts.is_empty() || !coverage.is_empty() || has_sightings {
         write_list(out, verdicts, write_verdicts);
     }
-    if !coverage.is_empty() {
+    if !coverage.is_empty() || has_sightings {
         write_list(out, coverage, write_coverage);
     }
+    if has_sightings {
+        write_sightings(out, &status.sightings);
+    }
+}
+
+fn write_sightings(out: &mut Vec<u8>, Sightings { heard, duplicates, boots }: &Sightings) {
+    out.extend(heard.bits().to_be_bytes());
+    out.extend(duplicates.bits().to_be_bytes());
+    write_list(out, boots, |out, (node, boot)| {
+        out.push(node.byte());
+        out.extend(boot.0.to_be_bytes());
+    });
+}
+
+fn read_sightings(reader: &mut Reader<'_>) -> Result<Sightings> {
+    Ok(Sightings {
+        heard: reader.nodes()?,
+        duplicates: reader.nodes()?,
+        boots: reader.list(|reader| Ok((reader.node()?, BootId(reader.u32()?))))?,
+    })
 }
 
 fn write_verdicts(out: &mut Vec<u8>, Verdicts { vip, required, failing, unknown }: Verdicts) {

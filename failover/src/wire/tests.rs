@@ -18,7 +18,7 @@ use crate::cib::{Digest, DocumentId, MAX_BYTES, Version as CibVersion};
 use crate::keys::{Mac, Method};
 use crate::message::{
     Ack, CHUNK_BYTES, DocumentMessage, ElectionMessage, FailCount, Heartbeat, Message, NodeStatus,
-    ProposalOutcome, ReplicaStatus,
+    ProposalOutcome, ReplicaStatus, Sightings,
 };
 use crate::{ClusterId, LinkId, MAX_VIPS, NodeId, NodeSet, VipId};
 
@@ -61,6 +61,7 @@ fn small() -> Heartbeat {
             connectivity: Connectivity { pings: 2, realservers: 2 },
             faults: Vec::new(),
             routed_vips: Vec::new(),
+            sightings: Sightings::default(),
         },
         placements: Placements::default(),
         lease_requests: Vec::new(),

@@ -77,6 +77,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         enforcement_error: None,
         left: false,
         staying: Vec::new(),
+        duplicates: failover::NodeSet::default(),
     };
     ClusterState { report: Arc::new(report), checks: ConnectivityChecks::pinging(1), without: None }
 }

@@ -26,9 +26,9 @@ use crate::kernel::neighbour::sockets::Listeners;
 use crate::kernel::neighbour::watch::Claim;
 
 use link_probe::LinkProbes;
-use requests::{ArpRequest, ArpRequests, BURST_INTERVAL, Confirmation, KnownHosts, Probe};
+use requests::{ArpRequest, ArpRequests, Confirmation, KnownHosts, Probe};
 
-pub(in crate::cluster) use requests::ProbeResult;
+pub(in crate::cluster) use requests::{BURST, BURST_INTERVAL, MAX_REPLIES, ProbeResult};
 
 /// The time between two ARP requests to a neighbour that does not reply. They are sent after 0, 100 ms, 300 ms, 1 s and 3 s.
 const CONFIRM_GAPS: [Duration; 4] = [
@@ -46,6 +46,8 @@ pub(in crate::cluster) enum ArpEvent {
     Confirmed(VipId, Ipv4Addr),
     /// Another host claims an address, which may belong to a VIP of this node.
     Claim(Claim),
+    /// A host has replied to any ARP request of this node.
+    Reply(Claim),
 }
 
 #[derive(Debug, Default)]
@@ -217,6 +219,15 @@ impl Neighbours {
         let frames: Vec<(Interface, Arp)> = self.listeners.arp().collect();
         let mut events: Vec<_> =
             frames.iter().flat_map(|(interface, arp)| self.handle(interface, arp)).collect();
+        let replies = frames.into_iter().filter(|(interface, arp)| self.is_reply_to_us(interface, arp));
+        events.extend(replies.map(|(interface, arp)| {
+            ArpEvent::Reply(Claim {
+                interface,
+                address: arp.sender.into(),
+                mac: arp.sender_mac,
+                is_solicited: true,
+            })
+        }));
         events.extend(
             self.listeners
                 .advertisements()

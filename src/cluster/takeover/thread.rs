@@ -1,13 +1,14 @@
 //! Runs a [`Takeover`] in its own thread, since the kernel can delay changes of addresses for seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use failover::{VipFault, VipId};
+use failover::{NodeId, VipFault, VipId};
 
 use super::super::os::{self, Timer, Waker, now};
 use super::super::report::{Announced, ClusterEvent};
@@ -50,6 +51,7 @@ pub(in crate::cluster) enum Command {
     Probe(VipId),
     AnnounceAll,
     SetElsewhere(BTreeSet<VipId>),
+    SetUnheard(BTreeMap<IpAddr, NodeId>),
 }
 
 #[derive(Debug)]
@@ -183,6 +185,7 @@ impl Worker {
                 Ok(Command::Probe(vip)) => self.takeover.probe(vip, now()),
                 Ok(Command::AnnounceAll) => self.takeover.addresses.announce(None, now()),
                 Ok(Command::SetElsewhere(vips)) => self.takeover.addresses.set_elsewhere(vips),
+                Ok(Command::SetUnheard(links)) => self.takeover.set_unheard(links),
                 Err(TryRecvError::Empty) => return true,
                 Err(TryRecvError::Disconnected) => return false,
             }

@@ -235,7 +235,7 @@ fn path(directory: &Path, name: &str) -> PathBuf {
     directory.join(name).with_extension("json")
 }
 
-pub(super) fn boot_id() -> Result<String, StoreError> {
+pub(crate) fn boot_id() -> Result<String, StoreError> {
     let path = Path::new("/proc/sys/kernel/random/boot_id");
     fs::read_to_string(path).map(|id| id.trim().to_owned()).map_err(StoreError::io("read", path))
 }

@@ -32,6 +32,7 @@ pub(crate) const SHOW_LOG: &str = "journalctl -u lvsd";
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Kind {
     Hung,
+    Duplicate,
     Storage,
     UnsharedOverrides,
     Sync,
@@ -75,6 +76,9 @@ pub(super) fn find(
 ) -> (Vec<Finding>, ProblemStarts) {
     let mut list = List::new(before, snapshot.now);
     // List cluster problems first, since they often cause the other problems.
+    if let Some(cluster) = &snapshot.cluster {
+        list.duplicates(cluster);
+    }
     match &status.cluster {
         Some(cluster) => list.cluster(cluster, &status.vips, snapshot.config.is_witness, &snapshot.file.path),
         None => list.standalone_vips(&status.vips, snapshot.kernel),

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use crate::cib::{Cib, Colocation, Constraint, Declaration, Order, Resource};
-use crate::message::NodeStatus;
+use crate::message::{NodeStatus, Sightings};
 use crate::placement::{Constraints, NodeFacts, Readiness};
 use crate::score::Score;
 use crate::types::*;
@@ -121,6 +121,7 @@ fn status() -> impl Strategy<Value = Option<NodeStatus>> {
         connectivity: Connectivity::default(),
         faults,
         routed_vips: Vec::new(),
+        sightings: Sightings::default(),
     });
     prop::option::weighted(0.8, known)
 }

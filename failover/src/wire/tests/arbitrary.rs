@@ -15,7 +15,7 @@ use proptest::sample::select;
 use crate::cib::{Digest, DocumentId, MAX_BYTES, Version as CibVersion};
 use crate::message::{
     Ack, CHUNK_BYTES, DocumentMessage, ElectionMessage, FailCount, Heartbeat, NodeStatus, ProposalOutcome,
-    ReplicaStatus,
+    ReplicaStatus, Sightings,
 };
 use crate::{MAX_NODES, MAX_VIPS, NodeId, NodeSet, VipId};
 
@@ -144,6 +144,7 @@ fn status() -> impl Strategy<Value = NodeStatus> {
                     connectivity,
                     faults,
                     routed_vips,
+                    sightings: Sightings::default(),
                     verdicts: Vec::new(),
                     coverage: Vec::new(),
                 }

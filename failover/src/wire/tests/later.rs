@@ -15,8 +15,8 @@ fn bytes_after_the_known_end_are_ignored() {
         if heartbeat.status.routed_vips.is_empty() {
             body.push(0);
         }
-        // The empty lists `verdicts` and `coverage`.
-        body.extend([0, 0]);
+        // The empty lists `verdicts` and `coverage`, and empty `sightings`.
+        body.extend([0; 7]);
         cases.push((1, body, Body::Message(heartbeat.into())));
     }
     for message in [

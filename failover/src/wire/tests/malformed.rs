@@ -72,13 +72,8 @@ fn a_mac_of_another_length_is_rejected() {
 fn malformed_hellos() {
     let request = [0; 16];
     assert_eq!(decode(&signed(0, &request)).unwrap().1, Body::Hello(Hello::Request));
-    // name, echo, token
-    for (name, echo, token) in
-        [("a token for no session", 0_u64, 1_u64), ("a response without a token", 1, 0)]
-    {
-        let body = [echo.to_be_bytes(), token.to_be_bytes()].concat();
-        assert_eq!(decode(&signed(0, &body)), Err(WireError::Malformed), "{name}");
-    }
+    let body = [[0; 8], [1; 8]].concat();
+    assert_eq!(decode(&signed(0, &body)), Err(WireError::Malformed), "a token for no session");
     assert_eq!(decode(&signed(0, &[0; 15])), Err(WireError::Short));
 }
 

@@ -1,5 +1,7 @@
 //! Announces the addresses of acquired VIPs and detects address conflicts, using `AddressWatch`.
 
+use std::net::IpAddr;
+
 use failover::packet::PacketError;
 use failover::{BootTime, VipId};
 use nix::libc;
@@ -7,8 +9,9 @@ use nix::libc;
 use super::{VipAddresses, VipState};
 use crate::cluster::report::ClusterEvent;
 use crate::cluster::takeover::interfaces::Interfaces;
+use crate::config::Interface;
 use crate::kernel::error_text;
-use crate::kernel::neighbour::sockets::frames;
+use crate::kernel::neighbour::sockets::{frames, probe_frame};
 use crate::kernel::neighbour::watch::{Claim, Transmit};
 
 impl<I: Interfaces> VipAddresses<I> {
@@ -57,6 +60,15 @@ impl<I: Interfaces> VipAddresses<I> {
                     self.send(interface, &frame);
                 }
             }
+        }
+    }
+
+    /// Asks by ARP or neighbour discovery which host has an address.
+    pub(in crate::cluster) fn send_probe(&mut self, interface: &Interface, address: IpAddr) {
+        if let Some(link) = self.links.get(interface).filter(|link| link.carrier)
+            && let Some(frame) = probe_frame(address, interface, link, &self.own_addresses)
+        {
+            self.send(link.index, &frame);
         }
     }
 

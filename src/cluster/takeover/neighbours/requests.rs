@@ -13,10 +13,10 @@ use crate::config::Interface;
 use crate::kernel::neighbour::MacAddr;
 
 /// At most this many requests are sent within [`BURST_INTERVAL`], since switches limit the rate of ARP.
-pub(super) const BURST: usize = 16;
-pub(super) const BURST_INTERVAL: Duration = Duration::from_millis(10);
+pub(in crate::cluster) const BURST: usize = 16;
+pub(in crate::cluster) const BURST_INTERVAL: Duration = Duration::from_millis(10);
 /// How many replies to one ARP probe are kept.
-const MAX_REPLIES: usize = 256;
+pub(in crate::cluster) const MAX_REPLIES: usize = 256;
 /// How often the MAC addresses of [`KnownHosts`] are requested.
 const REFRESH: Duration = Duration::from_secs(60);
 

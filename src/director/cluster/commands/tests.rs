@@ -104,6 +104,7 @@ fn command(effect: ExpectedEffect, view: View, timeout: Duration) -> (ClusterCha
         enforcement_error: None,
         left: false,
         staying: Vec::new(),
+        duplicates: failover::NodeSet::default(),
     };
     let (sender, report) = watch::channel(Arc::new(report));
     let (proposer, commands) = proposer(report.clone(), |base, _| Ok(base));

@@ -139,6 +139,7 @@ fn report() -> Report {
         enforcement_error: None,
         left: false,
         staying: Vec::new(),
+        duplicates: NodeSet::default(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{Kind, List, SHOW_LOG};
 use crate::config::text::shell_word;
+use crate::status::build::cluster::ClusterSnapshot;
 use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
 use crate::status::{Health, Vip};
 use crate::support::object::Object;
@@ -24,6 +25,13 @@ impl List<'_> {
         }
         for vip in vips {
             self.vip(cluster, vip);
+        }
+    }
+
+    pub(super) fn duplicates(&mut self, cluster: &ClusterSnapshot<'_>) {
+        for node in cluster.report.duplicates.iter() {
+            let what = "runs on two machines, of which only one gets leases; switch the copy off".to_owned();
+            self.degraded(Kind::Duplicate, Object::Node(cluster.names.node(node)), what, "ip neighbour");
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::hash::Hash as _;
-use std::num::NonZeroU64;
 use std::time::Duration;
 
 use failover::channel::{Channel, Received};
@@ -46,7 +45,7 @@ impl World {
 
     pub(super) fn start(&mut self, id: NodeId) -> Result<(), Violation> {
         let (now, without, count, random) = (self.now, self.without, self.nodes.len(), self.random.number());
-        let session = NonZeroU64::new(self.random.number()).unwrap_or(NonZeroU64::MIN);
+        let session = failover::BootId::of("simulated").session(self.random.number());
         let secret = [(); 4].map(|()| self.random.number().to_be_bytes()).concat();
         let secret = secret.try_into().unwrap_or([0; 32]);
         let links = u8::try_from(self.config.links).unwrap_or(u8::MAX);

@@ -1,0 +1,193 @@
+//! Leaves a VIP to a director that answers for it, but that no node has ever heard.
+//!
+//! Such a director runs without the cluster, for example with its former file, so no lease limits it. While one is listed, each takeover
+//! begins with ARP probes or neighbour solicitations for the addresses of the VIP and of the director's links. If the same MAC address
+//! answers for both, the VIP has a fault on this node, and the probes continue until the answers end or the director is heard.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use failover::{BootTime, NodeId, VipId};
+
+use super::neighbours::{BURST, BURST_INTERVAL, MAX_REPLIES};
+use crate::config::Interface;
+use crate::kernel::neighbour::MacAddr;
+use crate::kernel::neighbour::watch::Claim;
+
+/// How often each address is probed in a round.
+const PROBES: u32 = 2;
+/// The time between the probes of a blocked VIP.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// How long a VIP stays blocked after its director is heard or has removed the address. Meanwhile the DC places the VIP there, and the
+/// other directors copy the connections.
+const JOIN_TIME: Duration = Duration::from_secs(5);
+
+type Target = (Interface, IpAddr);
+
+#[derive(Debug, Default)]
+pub(super) struct UnheardDirectors {
+    /// The addresses of the unheard directors on all links.
+    pub(super) links: BTreeMap<IpAddr, NodeId>,
+    rounds: BTreeMap<VipId, Round>,
+    unsent: BTreeSet<Target>,
+    next_burst: BootTime,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The takeover can continue. `released` is the argument of [`UnheardDirectors::probe`].
+    Free { released: bool },
+    /// This director answers for this address of the VIP.
+    Blocked(NodeId, IpAddr),
+}
+
+/// The probes for one VIP.
+#[derive(Debug)]
+struct Round {
+    state: State,
+    /// The addresses of the VIP and of `links`.
+    targets: BTreeSet<Target>,
+    /// The unheard directors at the start of the takeover.
+    links: BTreeMap<IpAddr, NodeId>,
+    replies: BTreeSet<(IpAddr, MacAddr)>,
+    remaining: u32,
+    gap: Duration,
+    due: BootTime,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum State {
+    Acquiring { released: bool },
+    Blocked(NodeId),
+    Joining,
+}
+
+impl Round {
+    /// The director that has answered for an address of the VIP, and that address.
+    fn owner(&self) -> Option<(NodeId, IpAddr)> {
+        self.replies.iter().find_map(|(link, director)| {
+            let node = self.links.get(link)?;
+            let (address, _) =
+                self.replies.iter().find(|(it, mac)| mac == director && !self.links.contains_key(it))?;
+            Some((*node, *address))
+        })
+    }
+
+    const fn is_blocked(&self) -> bool {
+        !matches!(self.state, State::Acquiring { .. })
+    }
+}
+
+impl UnheardDirectors {
+    /// Begins the probes before a takeover. [`update`](Self::update) returns their verdict after `timeout`.
+    pub(super) fn probe(&mut self, vip: VipId, addresses: &[Target], released: bool, timeout: Duration) {
+        let targets = addresses.iter().flat_map(|(interface, address)| {
+            self.links.keys().chain([address]).map(move |address| (interface.clone(), *address))
+        });
+        let round = Round {
+            state: State::Acquiring { released },
+            targets: targets.collect(),
+            links: self.links.clone(),
+            replies: BTreeSet::new(),
+            remaining: PROBES,
+            gap: timeout / PROBES,
+            due: BootTime::default(),
+        };
+        self.rounds.insert(vip, round);
+    }
+
+    /// Aborts the probes before a takeover. A blocked VIP stays blocked.
+    pub(super) fn cancel(&mut self, vip: VipId) {
+        self.rounds.retain(|probed, round| *probed != vip || round.is_blocked());
+    }
+
+    /// Unblocks the VIPs from which a reload has removed an address.
+    pub(super) fn retain(&mut self, is_configured: impl Fn(VipId, IpAddr) -> bool) {
+        self.rounds.retain(|vip, round| {
+            let is_known = |(_, it): &Target| round.links.contains_key(it) || is_configured(*vip, *it);
+            !round.is_blocked() || round.targets.iter().all(is_known)
+        });
+    }
+
+    pub(super) fn receive(&mut self, claim: &Claim) {
+        let target = (claim.interface.clone(), claim.address);
+        for round in self.rounds.values_mut() {
+            if claim.is_solicited && round.targets.contains(&target) && round.replies.len() < MAX_REPLIES {
+                round.replies.insert((claim.address, claim.mac));
+            }
+        }
+    }
+
+    /// Continues the rounds that are due, and returns the verdicts for waiting takeovers.
+    pub(super) fn update(&mut self, now: BootTime) -> Vec<(VipId, Verdict)> {
+        let mut verdicts = Vec::new();
+        if !self.unsent.is_empty() {
+            return verdicts;
+        }
+        self.rounds.retain(|vip, round| {
+            if now < round.due {
+                return true;
+            }
+            if round.remaining == 0 {
+                match (round.state, round.owner()) {
+                    (State::Acquiring { released }, None) => {
+                        verdicts.push((*vip, Verdict::Free { released }));
+                        return false;
+                    }
+                    (State::Acquiring { .. }, Some((node, address))) => {
+                        verdicts.push((*vip, Verdict::Blocked(node, address)));
+                        (round.state, round.gap) = (State::Blocked(node), INTERVAL);
+                    }
+                    (State::Blocked(node), _) if !self.links.values().any(|it| *it == node) => {
+                        (round.state, round.due) = (State::Joining, now + JOIN_TIME);
+                        return true;
+                    }
+                    (State::Blocked(_), Some(_)) => {}
+                    // The machine still runs. A daemon that starts with the cluster's file removes the addresses before it is heard.
+                    (State::Blocked(_), None) if !round.replies.is_empty() => {
+                        (round.state, round.due) = (State::Joining, now + JOIN_TIME);
+                        return true;
+                    }
+                    (State::Blocked(_), None) | (State::Joining, _) => return false,
+                }
+                round.replies.clear();
+                round.remaining = PROBES;
+            }
+            round.remaining -= 1;
+            round.due = now + round.gap;
+            self.unsent.extend(round.targets.iter().cloned());
+            true
+        });
+        verdicts
+    }
+
+    /// Returns the addresses to probe now.
+    pub(super) fn poll(&mut self, now: BootTime) -> Vec<Target> {
+        if now < self.next_burst || self.unsent.is_empty() {
+            return Vec::new();
+        }
+        self.next_burst = now + BURST_INTERVAL;
+        let burst: Vec<Target> = iter::from_fn(|| self.unsent.pop_first()).take(BURST).collect();
+        // A late probe leaves the full time for its reply. The probes for links are left out, since other rounds repeat them.
+        for round in self.rounds.values_mut() {
+            if burst.iter().any(|it| round.targets.contains(it) && !round.links.contains_key(&it.1)) {
+                round.due = round.due.max(now + round.gap);
+            }
+        }
+        burst
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<BootTime> {
+        if self.unsent.is_empty() {
+            self.rounds.values().map(|round| round.due).min()
+        } else {
+            Some(self.next_burst)
+        }
+    }
+
+    pub(super) fn blocked(&self) -> impl Iterator<Item = VipId> {
+        self.rounds.iter().filter(|(_, round)| round.is_blocked()).map(|(vip, _)| *vip)
+    }
+}
