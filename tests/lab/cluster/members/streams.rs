@@ -1,0 +1,42 @@
+//! The directors that stay keep their streams while other nodes join and leave.
+
+use std::fs;
+
+use lvsd::status::Status;
+use lvsd::status::cluster::SyncState;
+
+use crate::harness::members::{ALONE, Machine};
+use crate::harness::three_directors::{NAMES, ThreeDirectors, with_witness};
+use crate::harness::wait::until;
+
+fn has_connections_of(node: &str, status: Status) -> bool {
+    let node = status.cluster.unwrap().nodes.into_iter().find(|it| it.name == node);
+    node.and_then(|it| it.sync).is_some_and(|it| it.received.state == SyncState::Complete)
+}
+
+#[test]
+fn a_change_of_members_copies_no_connections_between_the_others() {
+    let mut cluster = ThreeDirectors::with_realservers(2);
+    cluster.start_with(&format!("{}{ALONE}", with_witness()));
+    cluster.until_settled();
+    cluster.allow_apply();
+    until("the directors are synchronised", || has_connections_of(NAMES[1], cluster.status(0)));
+    let since = || cluster.status(0).cluster.unwrap().nodes[1].sync.as_ref().unwrap().received.since;
+    let (before, director) = (since(), &cluster.directors[0]);
+    let former_file = fs::read_to_string(director.config()).unwrap();
+
+    let mut new = Machine::new(&cluster, 4);
+    new.join(director, "");
+    until("the new director is synchronised", || {
+        has_connections_of(&new.name, cluster.status(0)) && has_connections_of(NAMES[0], new.status())
+    });
+    cluster.run(0, ["cluster", "remove", NAMES[2]]);
+    for kind in ["node_added", "voters_changed", "node_removed"] {
+        assert!(cluster.has_event(0, kind, ""), "{kind}");
+    }
+    assert_eq!(since().duration_since(before).as_secs(), 0, "the stream has started again");
+
+    director.write(&former_file);
+    let refusal = director.expect_exit(1, "reload");
+    assert!(refusal.contains("lvsd cluster join"), "{refusal}");
+}
