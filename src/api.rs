@@ -18,6 +18,7 @@ mod authentication;
 mod caller;
 mod cib;
 mod doctor;
+mod founding;
 mod host;
 mod log;
 mod membership;
@@ -38,6 +39,7 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Query, State};
@@ -53,6 +55,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::cib::Xml;
 use crate::director::{MoveTarget, Request, RequestError};
+use crate::membership::founding::Founder;
 use crate::rollout::Rollout;
 use tls::Certificate;
 
@@ -62,6 +65,7 @@ use server::{Limits, serve};
 pub use allow_apply::{AllowApplyQuery, AllowApplyReply};
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
 pub use doctor::DoctorQuery;
+pub use founding::{FoundingReply, InitQuery, RecoverQuery};
 pub use log::LogLevelQuery;
 pub use membership::{TokenQuery, TokenReply};
 pub use realserver::{OverrideQuery, OverrideReply, RealserverState, parse_duration};
@@ -137,6 +141,7 @@ pub struct VipQuery {
 pub struct Socket {
     listener: UnixListener,
     file: SocketFile,
+    founder: Option<Arc<Founder>>,
 }
 
 /// Removes the socket from the file system when it is dropped.
@@ -164,7 +169,13 @@ impl Socket {
         }
         let listener = UnixListener::bind(path)?;
         fs::set_permissions(path, fs::Permissions::from_mode(0o660))?;
-        Ok(Self { listener, file: SocketFile(path.to_owned()) })
+        Ok(Self { listener, file: SocketFile(path.to_owned()), founder: None })
+    }
+
+    /// Enables `lvsd cluster init` and `lvsd cluster recover`.
+    #[must_use]
+    pub fn with_founder(self, founder: Arc<Founder>) -> Self {
+        Self { founder: Some(founder), ..self }
     }
 
     /// Serves the control socket until shutdown, then finishes the requests in flight.
@@ -176,15 +187,12 @@ impl Socket {
         xml: Xml,
         end: impl Future<Output = ()> + Send + 'static,
     ) {
-        let Self { listener, file: _file } = self;
-        serve(
-            listener,
-            with_headers(control(director, rollout, status, xml).into_router()),
-            LOCAL,
-            None,
-            end,
-        )
-        .await;
+        let Self { listener, file: _file, founder } = self;
+        let mut router = control(director, rollout, status, xml).into_router();
+        if let Some(founder) = founder {
+            router = router.layer(axum::Extension(founder));
+        }
+        serve(listener, with_headers(router), LOCAL, None, end).await;
     }
 }
 
@@ -245,7 +253,7 @@ fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi,
         .merge(log::router())
         .with_state(Control { director, xml });
     let changes = rollout::router().merge(allow_apply::router()).with_state(rollout.clone());
-    let changes = changes.merge(membership::router(rollout));
+    let changes = changes.merge(membership::router(rollout)).merge(founding::router());
     commands.merge(changes).merge(read_only(status, LOCAL))
 }
 

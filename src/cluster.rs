@@ -63,7 +63,9 @@ pub(crate) use proposer::tests::proposer;
 pub use proposer::{EditError, Proposer};
 pub use report::{Announced, ClusterEvent, Command, Report};
 pub use settings::{ClusterSettings, Names, SettingsError};
+pub(crate) use storage::rewrite_cib;
 pub use storage::stored_cib;
+pub(crate) use takeover::adopt::pass_addresses;
 pub(crate) use takeover::stale::release_removed_vips;
 pub use takeover::stale::{StaleVips, release_expired_vips};
 
@@ -182,6 +184,11 @@ impl Handle {
             waker: self.waker.clone(),
             report: self.report.clone(),
         }
+    }
+
+    #[must_use]
+    pub fn inquiry(&self) -> former::Inquiry {
+        former::Inquiry { calls: self.sync.calls.clone(), proposer: self.proposer() }
     }
 
     /// Why the cluster thread ended. Call it only after [`events`](Self::events) was closed, since it waits for the thread.

@@ -5,8 +5,9 @@
 //! the control socket, the status page and the history recorder on a single-threaded Tokio runtime.
 //!
 //! SIGHUP requests a reload. SIGTERM and SIGINT ask the director to stop, and leave it time to hand over its VIPs. The IPVS services stay
-//! in the kernel.
+//! in the kernel. [`End`] lists the other ways to end.
 
+mod end;
 mod signals;
 
 use std::path::PathBuf;
@@ -25,12 +26,14 @@ use tokio::time::timeout;
 use crate::api::tls::Certificate;
 use crate::api::{self, Access, Socket, StatusApi};
 use crate::cluster::cib::Xml;
+use crate::cluster::former::Removal;
 use crate::cluster::{self, ClusterSettings, Names, received_file, sync};
 use crate::config::{Config, Role, StatusPage};
 use crate::director::{self, Director, DirectorParts, Request};
 use crate::kernel::nat::RulesThread;
 use crate::kernel::nat::nft::Nft;
 use crate::kernel::{self, Linux, NullKernel};
+use crate::membership::founding::{Founder, Intent};
 use crate::realservers::checks::Checks;
 use crate::realservers::discovery;
 use crate::reconcile::state::{self, Found, Store};
@@ -41,6 +44,8 @@ use crate::support::heap;
 use crate::support::threads;
 use crate::support::watchdog::Watchdog;
 use signals::Signals;
+
+pub use end::End;
 
 /// The timeout for delivering the stop request to the director, and again for open API connections to finish.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,13 +71,16 @@ pub struct Options {
 }
 
 /// Runs the daemon until SIGTERM, SIGINT or `lvsd release`, or until a thread fails. Only a release removes the services from the kernel.
-pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()> {
+pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<End> {
     let Options { socket, adopt, node, xml } = options;
     heap::use_small_pages();
     let node = node_name(node.as_deref())?;
     let config = discover(received_file::prefer(config, store.directory(), &node), &store, &node);
     let settings =
         ClusterSettings::new(&config, &node)?.map(|it| received_file::prefer_keys(it, store.directory()));
+    if let Some(removal) = Removal::check(store.directory(), &config, &node) {
+        return Ok(End::Removed(removal));
+    }
     let warnings = settings.as_ref().map(ClusterSettings::warnings).unwrap_or_default();
     let node = settings.as_ref().map_or(node, |settings| settings.node().to_owned());
     let (kernel, nat) = open_kernel(settings.as_ref().is_some_and(ClusterSettings::is_witness), &store)?;
@@ -81,15 +89,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     let events = Events::default();
     let prepare = |mut settings: ClusterSettings| {
         settings.adopt = *adopt;
-        let rules = nat.rules.clone();
-        cluster::Handle::prepare(
-            settings,
-            Names::of(&config),
-            store.directory(),
-            rules,
-            events.clone(),
-            watchdog.clone(),
-        )
+        prepare_cluster(settings, &config, &store, &nat, &events, &watchdog)
     };
     let cluster = settings.map(prepare).transpose()?;
     if !config.syncs_connections() {
@@ -98,7 +98,7 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
     }
     let history = store.directory().join("history");
     let runtime = new_runtime()?;
-    let director = runtime.block_on(async {
+    let (director, ending) = runtime.block_on(async {
         let socket = Socket::bind(socket).with_context(|| format!("listen at {}", socket.display()))?;
         let page = status_page(&config, &node)?;
         let mut signals = Signals::register()?;
@@ -110,6 +110,14 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
         let (file, peers) = (config.path.clone(), cluster.as_ref().map(Peers::of));
         let rollout =
             Rollout::new(node.clone(), file, store.directory(), peers, requests.clone(), events.clone());
+        let report = cluster.as_ref().map(|it| it.report.clone());
+        let founder = Founder::new(&node, store.directory(), rollout.clone(), report);
+        let socket = socket.with_founder(Arc::clone(&founder));
+        let removal =
+            end::until_removed(cluster.as_ref().map(cluster::Handle::inquiry), store.directory().to_owned());
+        if let Some(cluster) = cluster.as_ref().filter(|it| !it.witness) {
+            tokio::spawn(cluster.inquiry().serve());
+        }
         let parts = DirectorParts {
             checks: Checks::start(store.directory(), watchdog.clone()).context("start the checks")?,
             store,
@@ -139,18 +147,59 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<()
         tasks.spawn(socket.serve(requests.clone(), rollout, view, *xml, until_end()));
         notify_manager(&[sd_notify::NotifyState::Ready]);
 
-        let shutdown = signals.until_stop(&requests, &mut tasks).await;
-        notify_manager(&[sd_notify::NotifyState::Stopping]);
-        drop(timeout(SHUTDOWN_TIMEOUT, requests.send(Request::Stop(shutdown))).await);
+        let ending = tokio::select! {
+            shutdown = signals.until_stop(&requests, &mut tasks) => End::Stop(shutdown),
+            () = founder.until_restart() => End::Restart,
+            Some(removal) = removal => End::Removed(removal),
+        };
+        if !matches!(ending, End::Restart) {
+            notify_manager(&[sd_notify::NotifyState::Stopping]);
+        }
+        drop(timeout(SHUTDOWN_TIMEOUT, requests.send(ending.request())).await);
         drop(timeout(handover, requests.closed()).await);
         drop((end, requests));
-        let limit = if shutdown == Shutdown::Restart { RESTART_TIMEOUT } else { SHUTDOWN_TIMEOUT };
+        let limit =
+            if matches!(ending, End::Stop(Shutdown::Restart)) { RESTART_TIMEOUT } else { SHUTDOWN_TIMEOUT };
         drop(tokio::join!(timeout(limit, tasks.join_all()), timeout(SHUTDOWN_TIMEOUT, recorder)));
-        Ok::<_, anyhow::Error>(director)
+        Ok::<_, anyhow::Error>((director, ending))
     })?;
     // Dropping the tasks closes the request channel, which also stops the director. Threads blocked on disk I/O are abandoned.
     runtime.shutdown_background();
-    join(director)
+    join(director).map(|()| ending)
+}
+
+/// Prepares the cluster thread, after completing `lvsd cluster init` or `lvsd cluster recover`.
+fn prepare_cluster(
+    mut settings: ClusterSettings,
+    config: &Config,
+    store: &Store,
+    nat: &RulesThread,
+    events: &Events,
+    watchdog: &Watchdog,
+) -> anyhow::Result<cluster::Handle> {
+    let directory = store.directory();
+    let intent = Intent::read(directory)?;
+    if let Some(intent) = &intent {
+        intent
+            .complete(directory, config, &mut settings)
+            .with_context(|| format!("store the new cluster in {}", directory.display()))?;
+    }
+    let was_standalone = settings.was_standalone;
+    let handle = cluster::Handle::prepare(
+        settings,
+        Names::of(config),
+        directory,
+        nat.rules.clone(),
+        events.clone(),
+        watchdog.clone(),
+    )?;
+    if was_standalone {
+        cluster::pass_addresses(store, config)?;
+    }
+    if intent.is_some() {
+        Intent::remove(directory)?;
+    }
+    Ok(handle)
 }
 
 async fn trim_heap() {

@@ -3,5 +3,6 @@
 //! `lvsd.toml` lists the members, and `rollout` changes that list on all nodes. The CIB lists the voters, and only the DC changes those.
 
 pub mod admission;
+pub mod founding;
 pub mod joining;
 pub mod token;

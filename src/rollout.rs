@@ -8,6 +8,7 @@
 //! | `apply`, `outcome` | the applying director's part: before the commit, and the wait for the result |
 //! | `commands` | `confirm`, `rollback` and `history` |
 //! | `members`, `rotation` | versions with other nodes, and a new key for the heartbeats |
+//! | `restart` | files that only a restart can load |
 //! | `follow` | the task that carries out the steps of this node's follower |
 //! | `callee`, `message` | the answers to other nodes, and their format |
 //! | `peers`, `document` | the calls to other nodes, and the signed revision in the CIB |
@@ -27,6 +28,7 @@ mod message;
 mod node;
 mod outcome;
 mod peers;
+mod restart;
 mod rotation;
 mod storage;
 
@@ -45,6 +47,7 @@ pub use members::NewMember;
 pub use message::NodePlan;
 pub use outcome::{Outcome, Report};
 pub use peers::Peers;
+pub(crate) use restart::forget_revision;
 
 use node::Node;
 use storage::Disk;

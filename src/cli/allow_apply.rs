@@ -64,6 +64,12 @@ pub(super) fn allow_apply(socket: &Path, options: Options) -> anyhow::Result<Exi
     Ok(exit_status(reply.done))
 }
 
+/// Lets the daemon replace `file`, if it runs in the director's unit. That can restart the daemon. Returns lines for the operator.
+pub(super) fn allow_writing(socket: &Path, file: &str) -> anyhow::Result<Vec<String>> {
+    let changes = Unit::behind(socket).map_or(Ok(Vec::new()), |unit| unit.allow_writing(file));
+    changes.with_context(|| format!("cannot change the write access of {UNIT}"))
+}
+
 /// The main process of the director's systemd unit.
 struct Unit {
     pid: i32,

@@ -15,6 +15,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::api::Reply;
+use crate::cluster::former::Removal;
+use crate::reconcile::state::Store;
 use crate::support::threads;
 
 /// How long the daemon may take to answer with its status.
@@ -121,6 +123,9 @@ pub(super) fn converse<T>(
     result.map_err(|error| {
         if is_absent(&error) {
             let socket = socket.display();
+            if let Some(removal) = Removal::read(&Store::default_directory()) {
+                return anyhow!("no daemon answers at {socket}, since {removal}");
+            }
             anyhow!("no daemon answers at {socket}; is `lvsd run` running? (--socket selects another socket)")
         } else {
             error

@@ -1,5 +1,6 @@
 //! `lvsd cluster`: changes the members of a running cluster.
 
+mod founding;
 mod join;
 mod token;
 
@@ -16,6 +17,11 @@ use crate::api::RemoveQuery;
 
 #[derive(Subcommand)]
 pub(super) enum Command {
+    /// Turn this director into a cluster of one, while it serves.
+    ///
+    /// Adds the cluster to the configuration file, creates keys, turns `lvsd apply` on, and restarts the daemon. VIPs and connections stay.
+    /// Prints the commands for the next machines.
+    Init(founding::InitOptions),
     /// Print the command with which one more machine can join.
     ///
     /// Its token works once, for one role, and for 15 minutes. A director's token amounts to root on all directors.
@@ -42,6 +48,14 @@ pub(super) enum Command {
     },
     /// Replace the key of the heartbeats on all nodes, without an interruption.
     RotateKey,
+    /// Continue with only this director, after most nodes are lost for good.
+    ///
+    /// The lost nodes must be off, and must be wiped before they start again. Overrides stay.
+    Recover {
+        /// Confirm this without a question.
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 pub(super) fn cluster(
@@ -51,6 +65,8 @@ pub(super) fn cluster(
     format: Format,
 ) -> anyhow::Result<ExitCode> {
     match command {
+        Command::Init(options) => founding::init(socket, options, format),
+        Command::Recover { yes } => founding::recover(socket, yes, format),
         Command::Token { witness } => token::token(socket, witness, format),
         Command::Join(options) => join::join(socket, node, &options, format),
         Command::Remove { name, force } => {

@@ -173,7 +173,7 @@ pub(super) fn release(socket: &Path) -> anyhow::Result<ExitCode> {
     Ok(print(&reply))
 }
 
-async fn release_without_daemon() -> anyhow::Result<String> {
+pub(super) async fn release_without_daemon() -> anyhow::Result<String> {
     let store = Arc::new(Store::open(&Store::default_directory())?);
     let kernel = kernel::Handle::new(Linux::open()?);
     let nat = RulesThread::start(Nft::default())?;

@@ -2,20 +2,25 @@
 
 use std::env;
 use std::io;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use anyhow::anyhow;
 
+use super::client::block_on;
+use super::operator::release_without_daemon;
 use super::{DEFAULT_CONFIG, colour, file_error, this_node};
 use crate::cluster;
+use crate::cluster::former::Removal;
 use crate::config::Config;
 use crate::config::text::shell_word;
-use crate::daemon::{self, Options};
+use crate::daemon::{self, End, Options};
+use crate::kernel::lease_filter;
 use crate::reconcile::state::Store;
 use crate::support::log;
 
-/// The exit status if there is no configuration file, so that systemd does not restart the daemon: `EX_CONFIG` of `sysexits.h`.
+/// The exit status without a configuration file, and of a former member, so that systemd does not restart the daemon: `EX_CONFIG` of `sysexits.h`.
 const NO_CONFIG: u8 = 78;
 
 const EXAMPLE: &str = include_str!("../../configs/minimal.toml");
@@ -38,8 +43,11 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
         Config::load_for(&this_node(options.node.as_deref()), config)
             .map_err(|report| file_error(config, &report))
     };
-    let Err(error) = loaded.and_then(|config| daemon::run(config, store, options)) else {
-        return Ok(ExitCode::SUCCESS);
+    let error = match loaded.and_then(|config| daemon::run(config, store, options)) {
+        Ok(End::Stop(_)) => return Ok(ExitCode::SUCCESS),
+        Ok(End::Restart) => execute_again(),
+        Ok(End::Removed(removal)) => return retire(&removal),
+        Err(error) => error,
     };
     // No VIP may stay without a lease, whatever the error is.
     let released = Store::open(&directory).map_err(Into::into);
@@ -56,6 +64,27 @@ pub(super) fn run(config: &Path, options: &Options) -> anyhow::Result<ExitCode> 
         return Ok(ExitCode::from(NO_CONFIG));
     }
     Err(error)
+}
+
+/// Replaces this process with a new daemon, which keeps the PID that a service manager knows. Returns only after a failure.
+fn execute_again() -> anyhow::Error {
+    // An upgrade may have deleted the program. Executing the link itself would always work, but would rename the process to `exe`.
+    let program = env::current_exe().ok().filter(|it| it.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+    let mut arguments = env::args_os();
+    log::flush();
+    let error = Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec();
+    anyhow!("cannot restart the daemon: {error}; start it again")
+}
+
+/// Removes what a former member still has in the kernel. After a failure, the next start tries again.
+fn retire(removal: &Removal) -> anyhow::Result<ExitCode> {
+    log::print_error(&removal.to_string());
+    if !removal.is_witness {
+        block_on(release_without_daemon())?;
+        lease_filter::remove_all()?;
+        cluster::sync::remove()?;
+    }
+    Ok(ExitCode::from(NO_CONFIG))
 }
 
 /// Explains how to write the file at `path`, which does not exist.

@@ -442,6 +442,7 @@ impl Driver {
         loop {
             match self.commands.try_recv() {
                 Ok(Command::SetStatus(status)) => self.director_status = status,
+                Ok(Command::Announce) => self.send_to_takeover(takeover::Command::AnnounceAll),
                 Ok(Command::SetMonitors(results)) => self.monitors = results,
                 Ok(Command::Propose { base, document, reply }) => {
                     self.last_ticket += 1;
@@ -627,7 +628,12 @@ fn start_takeover(
     if let Some(filter) = filter.as_mut().filter(|_| !foreign.is_empty()) {
         // Leases on adopted VIPs must outlast `initdead`: other nodes that start at the same time grant leases only after that.
         let end = now() + settings.core.initdead * 2;
-        adopt_vips(filter, &settings.vips, end).context("take over vips of another program")?;
+        adopt_vips(filter, &settings.vips, end, "another program")
+            .context("take over vips of another program")?;
+    }
+    if let Some(filter) = filter.as_mut().filter(|_| settings.was_standalone) {
+        adopt_vips(filter, &settings.vips, BootTime::MAX, "the daemon without a cluster")
+            .context("keep the vips")?;
     }
     let leases = filter.as_ref().map_or_else(Leases::unenforced, LeaseFilter::leases);
     let takeover = Linux::open(filter)

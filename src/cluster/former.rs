@@ -1,6 +1,13 @@
 //! Former members: the nodes that `lvsd cluster remove` or `lvsd cluster recover` has taken out of the cluster.
 //!
-//! The CIB lists them in `extensions.former`.
+//! The CIB lists them in `extensions.former`. The members ignore their heartbeats, so a node asks each director that it does not hear
+//! (`inquiry`). At a signed `notice`, its daemon stores the `removal`, releases everything, and ends.
+
+mod inquiry;
+mod notice;
+mod removal;
+#[cfg(test)]
+mod tests;
 
 use std::net::IpAddr;
 
@@ -10,6 +17,9 @@ use serde::{Deserialize, Serialize};
 use toml::Value;
 
 use crate::config::Node;
+
+pub use inquiry::Inquiry;
+pub use removal::Removal;
 
 const KEY: &str = "former";
 const MAX_ENTRIES: usize = 16;
@@ -24,8 +34,8 @@ pub enum Reason {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Entry {
-    id: MemberId,
+pub(crate) struct Entry {
+    pub(crate) id: MemberId,
     name: String,
     links: Vec<IpAddr>,
     reason: Reason,
@@ -33,19 +43,29 @@ struct Entry {
     by: String,
 }
 
+impl Entry {
+    pub(crate) fn new(node: &Node, reason: Reason, by: &str) -> Self {
+        Self {
+            id: node.id,
+            name: node.name.to_string(),
+            links: node.links.clone(),
+            reason,
+            by: by.to_owned(),
+        }
+    }
+
+    pub(crate) fn add_to(self, cib: &mut Cib) {
+        let mut entries = entries(cib);
+        entries.retain(|it| it.id != self.id);
+        entries.push(self);
+        entries.drain(..entries.len().saturating_sub(MAX_ENTRIES));
+        cib.set_extension(KEY, Value::try_from(entries).ok());
+    }
+}
+
 /// Lists a node as a former member. `by` is the director on which the command runs. Only the latest entries stay.
 pub fn add(cib: &mut Cib, node: &Node, reason: Reason, by: &str) {
-    let mut entries = entries(cib);
-    entries.retain(|it| it.id != node.id);
-    entries.push(Entry {
-        id: node.id,
-        name: node.name.to_string(),
-        links: node.links.clone(),
-        reason,
-        by: by.to_owned(),
-    });
-    entries.drain(..entries.len().saturating_sub(MAX_ENTRIES));
-    cib.set_extension(KEY, Value::try_from(entries).ok());
+    Entry::new(node, reason, by).add_to(cib);
 }
 
 fn entries(cib: &Cib) -> Vec<Entry> {

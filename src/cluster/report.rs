@@ -31,6 +31,8 @@ pub enum Command {
     },
     /// Hands the VIPs over to other nodes, since the daemon shuts down. [`Report::left`] says when that is done.
     Leave(Shutdown),
+    /// Announces the addresses of this node's VIPs again.
+    Announce,
     /// Applies a reloaded configuration.
     Reconfigure(Box<ClusterSettings>),
 }

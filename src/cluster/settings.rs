@@ -34,6 +34,8 @@ pub struct ClusterSettings {
     pub(super) sync: peers::Settings,
     /// Whether this node takes over VIPs from another program when it starts.
     pub adopt: bool,
+    /// Whether this start follows `lvsd cluster init`, so that the addresses of VIPs are there without leases.
+    pub was_standalone: bool,
 }
 
 /// Why a configuration cannot be used for the cluster.
@@ -243,6 +245,7 @@ impl ClusterSettings {
             config_digest: config_digest(config),
             sync,
             adopt: false,
+            was_standalone: false,
         }))
     }
 

@@ -27,6 +27,7 @@ use sha2::{Digest, Sha256};
 
 use self::hard_state::HardStateFile;
 use super::os::{self, Waker};
+use super::settings::ClusterSettings;
 use crate::reconcile::state::{is_disk_failure, write_atomically};
 use crate::support::background;
 use crate::support::format::hex;
@@ -42,6 +43,30 @@ const MAX_HEADER_BYTES: u64 = 4096;
 #[must_use]
 pub fn stored_cib(directory: &Path) -> Cib {
     fs::read(directory.join(COMMITTED)).ok().and_then(|text| Cib::read(&text).ok()).unwrap_or_default()
+}
+
+/// Replaces the latest stored CIB with one that counts as committed in a new term. The cluster thread must not run.
+pub(crate) fn rewrite_cib(
+    directory: &Path,
+    settings: &ClusterSettings,
+    change: impl FnOnce(&Cib) -> anyhow::Result<Cib>,
+) -> anyhow::Result<()> {
+    let identity = Identity { cluster: settings.cluster.clone(), node: settings.node.clone() };
+    let mut rejected = Vec::new();
+    let StoredDocuments { accepted, committed } = read_documents(directory, &identity, &mut rejected)?;
+    for file in rejected {
+        tracing::warn!("{file}");
+    }
+    // Other nodes may have committed the accepted document.
+    let latest = accepted.or(committed).unwrap_or_else(Document::empty);
+    let (mut votes, hard_state) = HardStateFile::open(directory.join(HARD_STATE), identity.clone());
+    let term = Term(hard_state.map_or(0, |it| it.term.0).max(latest.id().term.0).saturating_add(1));
+    let document = Document::write(&change(latest.cib())?)?.with_term(term);
+    votes.write(HardState { term, vote: None, lease: hard_state.map(|it| it.lease).unwrap_or_default() })?;
+    for file in [ACCEPTED, COMMITTED] {
+        write_document(&directory.join(file), &identity, &document)?;
+    }
+    Ok(())
 }
 
 /// The node to which the cluster state files belong. Files of another node or cluster are not used.

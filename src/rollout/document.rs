@@ -14,7 +14,7 @@ use toml::Value;
 
 use crate::cluster::peers::Trust;
 
-const KEY: &str = "config";
+pub(super) const KEY: &str = "config";
 
 #[derive(Serialize, Deserialize)]
 struct Signed {

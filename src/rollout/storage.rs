@@ -189,6 +189,11 @@ impl Storage {
     }
 }
 
+/// Lets the next daemon begin without a revision.
+pub(super) fn forget_follower(state_directory: &Path) -> anyhow::Result<()> {
+    Disk::new(state_directory, PathBuf::new(), false).0.try_lock()?.save(&Saved::default())
+}
+
 fn file_name(file: Checksum) -> String {
     format!("{file}.toml")
 }

@@ -1,0 +1,130 @@
+//! `lvsd cluster init` and `lvsd cluster recover`: ask the operator, give the unit write access, and wait for the restarted daemon.
+
+use std::io::{self, IsTerminal as _};
+use std::net::IpAddr;
+use std::path::Path;
+use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use serde::Serialize;
+
+use super::token;
+use crate::api::{FoundingReply, InitQuery, RecoverQuery, Reply};
+use crate::cli::allow_apply::allow_writing;
+use crate::cli::apply::print_reply;
+use crate::cli::client::converse;
+use crate::cli::output::Format;
+
+/// How long the daemon may take to stop, to start and to elect itself, with the longest `deadtime`.
+const START_TIMEOUT: Duration = Duration::from_secs(200);
+/// How long no daemon may answer.
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Args)]
+pub(in crate::cli) struct InitOptions {
+    /// The name of the cluster [default: the name of the first VIP].
+    #[arg(long, value_name = "CLUSTER")]
+    name: Option<String>,
+    /// An address of this machine for heartbeats; up to four [default: its address on the interface of the first VIP].
+    #[arg(long = "link", value_name = "ADDRESS")]
+    links: Vec<IpAddr>,
+    /// Accept the warnings without a question.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) fn init(socket: &Path, options: InitOptions, format: Format) -> anyhow::Result<ExitCode> {
+    let InitOptions { name, links, yes } = options;
+    let links =
+        Some(links.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")).filter(|it| !it.is_empty());
+    let query = |yes| InitQuery { name: name.clone(), links: links.clone(), yes };
+    let result = found(socket, "/v1/cluster/init", query, yes, format).map(|message| {
+        let next = join_commands(socket)
+            .unwrap_or_else(|error| format!("There is no token: {error:#}. `lvsd cluster token` makes one."));
+        format!("{message}\n\n{next}")
+    });
+    conclude(result, format)
+}
+
+pub(super) fn recover(socket: &Path, yes: bool, format: Format) -> anyhow::Result<ExitCode> {
+    let result = found(socket, "/v1/cluster/recover", |yes| RecoverQuery { yes }, yes, format);
+    conclude(
+        result.map(|message| {
+            format!("{message}\n`lvsd cluster token` prints the command for the next machine")
+        }),
+        format,
+    )
+}
+
+fn join_commands(socket: &Path) -> anyhow::Result<String> {
+    let command = |is_witness| {
+        let reply = token::request(socket, is_witness)?;
+        reply.command.context(reply.message)
+    };
+    Ok(format!(
+        "Failover needs two more machines. On the second director, run:\n\n  {}\n\nOn a witness, run:\n\n  {}\n\n\
+         Each token works once, for 15 minutes. A director's token amounts to root on all directors.\n\
+         For a third director, `lvsd cluster token` makes another one.",
+        command(false)?,
+        command(true)?
+    ))
+}
+
+/// Returns the lines for the operator. `query` takes the value of the parameter `yes`.
+fn found<Q: Serialize>(
+    socket: &Path,
+    route: &str,
+    query: impl Fn(bool) -> Q,
+    yes: bool,
+    format: Format,
+) -> anyhow::Result<String> {
+    let post = |yes| {
+        let reply: FoundingReply =
+            converse(socket, async |daemon| daemon.post(route, &query(yes), Vec::new()).await)?;
+        ensure!(reply.done, reply.message);
+        Ok(reply)
+    };
+    let FoundingReply { warnings: mut lines, file, .. } = post(false)?;
+    if !yes && !lines.is_empty() {
+        confirm(&std::mem::take(&mut lines).join("\n"), format)?;
+    }
+    lines.extend(allow_writing(socket, &file)?);
+    post(true)?;
+    let (start, mut answered) = (Instant::now(), Instant::now());
+    while start.elapsed() < START_TIMEOUT && answered.elapsed() < ABSENCE_TIMEOUT {
+        if let Ok(reply) = post(false) {
+            if reply.complete {
+                lines.push(reply.message);
+                return Ok(lines.join("\n"));
+            }
+            answered = Instant::now();
+        }
+        sleep(POLL_INTERVAL);
+    }
+    bail!(
+        "{file} is written, but the cluster has not started; see `lvsd status` and the daemon's log, and then repeat this command"
+    )
+}
+
+fn confirm(warnings: &str, format: Format) -> anyhow::Result<()> {
+    ensure!(
+        io::stdin().is_terminal() && !format.json,
+        "{warnings}\nNothing was changed. To accept this, repeat the command with --yes."
+    );
+    eprint!("{warnings}\nType yes to continue: ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).context("read the answer")?;
+    ensure!(answer.trim().eq_ignore_ascii_case("yes"), "nothing was changed");
+    Ok(())
+}
+
+fn conclude(result: anyhow::Result<String>, format: Format) -> anyhow::Result<ExitCode> {
+    print_reply(
+        &Reply { done: result.is_ok(), message: result.unwrap_or_else(|error| format!("{error:#}")) },
+        format,
+    )
+}
