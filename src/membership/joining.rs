@@ -82,7 +82,7 @@ impl Joiner {
     async fn ask<T: DeserializeOwned>(&self, step: Step) -> anyhow::Result<(T, Vec<u8>)> {
         let mut stream = self.connect().await;
         if stream.is_err() {
-            // The director opens its port anew when another machine joins.
+            // A reload can make the director open its port anew.
             sleep(RETRY).await;
             stream = self.connect().await;
         }

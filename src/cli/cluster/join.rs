@@ -147,6 +147,7 @@ fn enter(
         files::write_keys(&cluster.keys, keys.to_text().as_bytes(), machine.state.owner)?;
         start.prepare()?;
         files::write_config(&machine.file, &text, machine.state.owner)?;
+        machine.states().try_for_each(StateDirectory::forget_removal)?;
         Ok(cluster)
     };
     install().map_err(|error| unfinished(&machine.name, &error))

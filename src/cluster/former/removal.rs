@@ -6,7 +6,7 @@ use std::{fmt, fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::{Entry, Reason};
-use crate::config::Config;
+use crate::config::{Config, Node};
 use crate::reconcile::state::write_atomically;
 use crate::support::format::printable;
 
@@ -29,6 +29,12 @@ impl Removal {
 
     pub fn write(&self, directory: &Path) -> io::Result<()> {
         write_atomically(&directory.join(Self::FILE), &serde_json::to_vec(self)?)
+    }
+
+    /// Whether this entry of a configuration is the removed member.
+    #[must_use]
+    pub fn is_of(&self, node: &Node) -> bool {
+        node.id == self.member.id && node.name.as_str() == self.member.name
     }
 
     /// Returns the stored removal if `config` makes `node` that member. Any other configuration is a new beginning, and deletes the file.

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use failover::keys::KeyRing;
 
+use super::state::StateDirectory;
 use super::{Machine, files};
 use crate::cli::client::block_on;
 use crate::cli::{check, plan};
@@ -33,7 +34,7 @@ pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> any
     let file = machine.file.display();
     let text = match read_limited(&machine.file, MAX_BYTES) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return match machine.states().filter(|it| it.has_cluster()).last() {
+            return match machine.states().filter(|it| it.has_cluster() && it.removal().is_none()).last() {
                 None => Ok(Past::Nothing),
                 Some(state) if welcome.member.is_some() && state.path == machine.state.path => {
                     Ok(Past::LostFile)
@@ -52,6 +53,10 @@ pub(super) fn past(machine: &Machine, joiner: &Joiner, welcome: &Welcome) -> any
     let has_director = nodes
         .iter()
         .any(|it| it.role == Role::Director && it.key.map(KeyHash::of) == Some(joiner.token.director));
+    if machine.states().filter_map(StateDirectory::removal).any(|it| nodes.iter().any(|node| it.is_of(node)))
+    {
+        return Ok(Past::Nothing);
+    }
     match me {
         Some(me) if welcome.member == Some(me.id) => {
             ensure!(

@@ -8,6 +8,7 @@ use anyhow::{Context as _, bail};
 use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
 
 use super::files::{Owner, backup_of};
+use crate::cluster::former::Removal;
 use crate::config::Role;
 use crate::reconcile::state::{Store, StoreError};
 
@@ -85,6 +86,10 @@ impl StateDirectory {
         MEMBER_FILES.iter().any(|name| self.path.join(name).exists())
     }
 
+    pub(super) fn removal(&self) -> Option<Removal> {
+        self.access(|directory| Ok(Removal::read(directory))).ok()?
+    }
+
     /// Renames the votes, documents and versions of earlier times, which could otherwise prevail over those of the cluster.
     pub(super) fn set_cluster_aside(&self) -> anyhow::Result<()> {
         self.access(|directory| {
@@ -98,6 +103,14 @@ impl StateDirectory {
                     .with_context(|| format!("cannot rename {}", path.display()))?;
             }
             Ok(())
+        })
+    }
+
+    pub(super) fn forget_removal(&self) -> anyhow::Result<()> {
+        let path = self.path.join(Removal::FILE);
+        self.access(|_| match fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result.with_context(|| format!("cannot remove {}", path.display())),
         })
     }
 }
