@@ -46,7 +46,6 @@ mod view;
 mod voting;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
@@ -116,8 +115,6 @@ impl Core {
     ) -> Self {
         let hold_off = match stored.filter(|_| documents.accepted.is_some()) {
             Some(stored) => longest_grant(stored.lease.max(settings.deadtime)),
-            // A new cluster of one node has never granted a lease to another node.
-            None if settings.ids.len() == 1 && documents == StoredDocuments::default() => Duration::ZERO,
             None => settings.initdead.max(longest_grant(settings.deadtime)),
         };
         let replica = Replica::new(documents);

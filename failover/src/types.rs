@@ -115,7 +115,12 @@ impl NodeSet {
     }
 
     pub fn iter(self) -> impl Iterator<Item = NodeId> {
-        (0..MAX_NODES).filter_map(NodeId::new).filter(move |node| self.contains(*node))
+        let mut rest = self;
+        std::iter::from_fn(move || {
+            let first = NodeId::new(rest.0.trailing_zeros() as usize)?;
+            rest = rest.without(first);
+            Some(first)
+        })
     }
 
     #[must_use]

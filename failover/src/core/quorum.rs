@@ -79,6 +79,7 @@ pub(super) fn granted_by(grants: &Grants, voters: NodeSet, needed: usize) -> Opt
     for (counted, voter) in latest_first.iter_mut().zip(voters.iter()) {
         *counted = *grants.get(voter.index())?;
     }
+    let latest_first = latest_first.get_mut(..voters.len())?;
     latest_first.sort_unstable_by(|a, b| b.cmp(a));
     *latest_first.get(needed.checked_sub(1)?)?
 }

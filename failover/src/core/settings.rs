@@ -6,7 +6,7 @@ use super::quorum::Electorate;
 use crate::boot_time::BootTime;
 use crate::cib::Declaration;
 use crate::guard::Guard;
-use crate::types::{MemberId, NodeId, NodeSet, Role};
+use crate::types::{MAX_NODES, MemberId, NodeId, NodeSet, Role};
 
 /// The cluster's settings, which are meant to be equal on all nodes except for `me`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +72,14 @@ impl Settings {
 
     /// The occupied slots, in ascending order.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
-        self.members().map(MemberId::slot).collect::<NodeSet>().iter()
+        self.slots().iter()
+    }
+
+    fn slots(&self) -> NodeSet {
+        if self.ids.is_empty() {
+            return NodeSet::from_bits((1 << self.count().min(MAX_NODES)) - 1);
+        }
+        self.ids.iter().map(|id| id.slot()).collect()
     }
 
     fn declared(&self, node: NodeId) -> Option<&(String, Role)> {
@@ -81,8 +88,7 @@ impl Settings {
 
     /// All nodes but this one.
     pub(super) fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
-        let me = self.me;
-        self.nodes().filter(move |node| *node != me)
+        self.slots().without(self.me).iter()
     }
 }
 

@@ -18,7 +18,7 @@ fn grown(ids: &[u16]) -> Net {
 
 fn grown_from(settings: &Settings, ids: &[u16]) -> Net {
     let mut net = Net::new(settings);
-    net.run(ms(500));
+    net.run(LONG);
     let since = net.held_since(0);
     net.set_members(ids);
     net.run(LONG * 2);
