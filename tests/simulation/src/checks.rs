@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failover::cib::{Digest, Document, DocumentId, Version};
-use failover::core::{Notice, ProposalError, Settings, View};
+use failover::core::{NodeView, Notice, ProposalError, Settings, View};
 use failover::message::{ElectionMessage, Heartbeat};
 use failover::{
     Connectivity, Deficit, NoQuorumPolicy, NodeId, NodeState, NotReady, PlacementReason, Placements, Role,
     Score, Term, VipId,
 };
 
+use crate::members;
 use crate::monitors;
 use crate::node::Node;
 use crate::setup;
@@ -39,7 +40,7 @@ pub(crate) use ensure;
 pub(crate) fn is_ready(view: &View, dc: NodeId, id: NodeId, vip: VipId) -> bool {
     let cib = view.document.cib();
     let (Some(node), Some(vip)) =
-        (view.nodes.get(id.index()), cib.declaration.vips.iter().find(|known| VipId::of(&known.name) == vip))
+        (view.node(id), cib.declaration.vips.iter().find(|known| VipId::of(&known.name) == vip))
     else {
         return false;
     };
@@ -47,13 +48,18 @@ pub(crate) fn is_ready(view: &View, dc: NodeId, id: NodeId, vip: VipId) -> bool 
     node.role == Role::Director
         && node.state == NodeState::Online
         && node.status.peers_heard.contains(dc)
-        && node.status.peers_heard.len() >= view.needed
+        && voters_heard(view, node) >= view.needed
         && node.status.not_ready.is_none()
         && node.status.faults.is_empty()
+        && members::may_own(view, id)
         && monitors::are_met(vip, &node.status.verdicts)
         && node.status.connectivity.serves()
         && preference > Score::NEG_INFINITY
         && !cib.failures.contains_key(&(vip.name.clone(), node.name.clone()))
+}
+
+fn voters_heard(view: &View, node: &NodeView) -> usize {
+    view.nodes().filter(|(id, it)| it.is_voter && node.status.peers_heard.contains(*id)).count()
 }
 
 /// The history that the invariants need.
@@ -62,7 +68,10 @@ pub(crate) fn is_ready(view: &View, dc: NodeId, id: NodeId, vip: VipId) -> bool 
 pub(crate) struct Checks {
     /// The configuration permits two owners.
     unsafe_policy: bool,
+    /// The majority in a document without voters.
     needed: usize,
+    /// No lease of a member may expire.
+    pub(crate) keeps_leases: bool,
     lease: Duration,
     dampen: Duration,
     /// The leader of each term.
@@ -77,8 +86,8 @@ pub(crate) struct Checks {
     pub(crate) answers: BTreeMap<&'static str, u64>,
     nodes: Vec<NodeHistory>,
     accepted: BTreeSet<usize>,
-    /// The VIPs that have ever been on an interface. Only these can have connections.
-    served: BTreeSet<VipId>,
+    /// The node that last answered for each VIP. A node on which the VIP was only placed has no connections of its own.
+    served: BTreeMap<VipId, NodeId>,
     /// The time at which each VIP was last removed from an interface, and the node.
     removed: BTreeMap<VipId, (NodeId, Duration)>,
     /// VIPs must not move at the moment.
@@ -102,12 +111,16 @@ struct Reception {
     accepted: Duration,
     /// The end of the last silence of more than a lease.
     returned: Duration,
+    /// When the sender's present process was first heard.
+    met: Duration,
 }
 
 /// The history of one node.
 #[derive(Clone, Debug, Default)]
 struct NodeHistory {
     started: Duration,
+    /// When its stopped process last continued.
+    continued: Duration,
     /// The time after its start in which it must grant nothing.
     silent: Duration,
     /// The latest term since its start.
@@ -126,13 +139,14 @@ struct NodeHistory {
     table: Placements,
     connectivity: Connectivity,
     connectivity_changed: Duration,
+    /// The sizes of the majorities in its documents, each with the last time at which the node had that document.
+    majorities: BTreeMap<usize, Duration>,
     /// When it last requested a lease on each VIP.
     requests: BTreeMap<VipId, Duration>,
 }
 
 impl Checks {
-    pub(crate) fn new(config: &Settings) -> Self {
-        let count = config.count();
+    pub(crate) fn new(config: &Settings, count: usize) -> Self {
         let history = NodeHistory {
             heard: vec![None; count],
             receptions: vec![Reception::default(); count],
@@ -142,7 +156,8 @@ impl Checks {
         };
         Self {
             unsafe_policy: config.declaration.policy != NoQuorumPolicy::Stop || config.tie_break,
-            needed: count / 2 + 1,
+            keeps_leases: false,
+            needed: config.count() / 2 + 1,
             lease: config.deadtime,
             dampen: config.dampen,
             leaders: BTreeMap::new(),
@@ -153,7 +168,7 @@ impl Checks {
             answers: BTreeMap::new(),
             nodes: vec![history; count],
             accepted: BTreeSet::new(),
-            served: BTreeSet::new(),
+            served: BTreeMap::new(),
             removed: BTreeMap::new(),
             frozen: false,
             gap_limit: None,
@@ -179,7 +194,7 @@ impl Checks {
         history.silent = silent;
         history.term = Term(0);
         history.incarnations.fill(0);
-        history.receptions.fill(Reception { sent: now, accepted: now, returned: now });
+        history.receptions.fill(Reception { sent: now, accepted: now, returned: now, met: now });
     }
 
     /// A node has all connections of another one.
@@ -187,6 +202,15 @@ impl Checks {
         if let Some(copied) = self.history(id).copied.get_mut(from.index()) {
             *copied = now;
         }
+    }
+
+    pub(crate) fn continues(&mut self, id: NodeId, now: Duration) {
+        self.history(id).continued = now;
+    }
+
+    /// A new member takes a slot.
+    pub(crate) fn joins(&mut self, id: NodeId) {
+        self.history(id).voted = Term(0);
     }
 
     pub(crate) fn loses_disk(&mut self, id: NodeId) {
@@ -206,7 +230,7 @@ impl Checks {
             nodes.iter().filter(|node| node.answers(vip, now)).map(|node| node.settings.me).collect();
         ensure!(answering.len() < 2 || self.unsafe_policy, "I1", "{vip:?} is at {answering:?}");
         ensure!(!self.frozen, "I13", "{id} moves {vip:?}");
-        self.served.insert(vip);
+        self.served.extend(answering.first().map(|node| (vip, *node)));
         if answering.is_empty() {
             self.removed.entry(vip).or_insert((id, now));
         } else if let Some((from, since)) = self.removed.remove(&vip)
@@ -225,18 +249,25 @@ impl Checks {
     }
 
     /// Checks I3 and I6: an owner has heard from a majority within its lease.
-    pub(crate) fn holds(&self, nodes: &[Node], now: Duration, id: NodeId) -> Result<(), Violation> {
-        let Some((node, history)) = nodes.get(id.index()).zip(self.nodes.get(id.index())) else {
+    pub(crate) fn holds(&mut self, nodes: &[Node], now: Duration, id: NodeId) -> Result<(), Violation> {
+        let Some((node, history)) = nodes.get(id.index()).zip(self.nodes.get_mut(id.index())) else {
             return Ok(());
         };
         if self.unsafe_policy {
             return Ok(());
         }
         let lately = |sent: &&Duration| **sent + self.lease >= now;
+        let voters = node.disk.documents.accepted.as_ref().and_then(|it| it.cib().voters.as_ref());
+        history.majorities.insert(voters.map_or(self.needed, |it| it.nodes.len() / 2 + 1), now);
+        let needed = history
+            .majorities
+            .iter()
+            .find(|(_, last)| **last + self.lease * 2 >= now)
+            .map_or(self.needed, |(size, _)| *size);
         let others = history.heard.iter().flatten().filter(lately).count();
         let held = node.interface.iter().filter(|(_, address)| !address.is_unmanaged());
         let held = held.map(|(vip, _)| vip).find(|vip| node.answers(**vip, now));
-        let Some(vip) = held.filter(|_| others + 1 < self.needed) else { return Ok(()) };
+        let Some(vip) = held.filter(|_| others + 1 < needed) else { return Ok(()) };
         ensure!(false, "I6", "{id} has {vip:?} and heard {others} others within a lease");
         Ok(())
     }
@@ -292,10 +323,10 @@ impl Checks {
 
     /// Checks I17: a VIP leaves an owner that works only for a node that serves clients as well.
     fn moves(&self, id: NodeId, vip: VipId, to: NodeId, from: NodeId, view: &View) -> Result<(), Violation> {
-        let (Some(node), Some(owner)) = (view.nodes.get(to.index()), view.nodes.get(from.index())) else {
+        let (Some(node), Some(owner)) = (view.node(to), view.node(from)) else {
             return Ok(());
         };
-        let (heard, needed) = (node.status.peers_heard.len(), view.needed);
+        let (heard, needed) = (voters_heard(view, node), view.needed);
         ensure!(heard >= needed, "I17", "{id} moves a VIP to {to}, which hears {heard} nodes");
         let lacks = node.status.coverage_of(vip).deficit(from);
         ensure!(lacks < Deficit::Service, "I17", "{id} moves a VIP to {to}, which lacks a service of {from}");
@@ -312,10 +343,11 @@ impl Checks {
         };
         let returned = there.receptions.get(from.index()).copied().unwrap_or_default().returned;
         let copied = there.copied.get(from.index()).copied().unwrap_or_default();
-        // The DC may still have a message from before the return.
-        let is_known = id == to || here.heard.get(to.index()).copied().flatten() > Some(returned);
+        // The DC may still have a message from before the return, or an answer to a heartbeat that was queued during a stop.
+        let is_known =
+            id == to || here.heard.get(to.index()).copied().flatten() > Some(returned.max(there.continued));
         ensure!(
-            copied >= returned || !is_known || !self.served.contains(&vip),
+            copied >= returned || !is_known || self.served.get(&vip) != Some(&from),
             "I17",
             "{id} moves a VIP from {from} to {to}, which hears {from} since {returned:?} and has its connections of {copied:?}"
         );
@@ -338,9 +370,11 @@ impl Checks {
             if view.document.cib().reservations.keys().any(|name| VipId::of(name) == vip) {
                 continue;
             }
-            let Some(node) = view.nodes.get(owner.index()) else { continue };
+            let Some(node) = view.node(owner) else { continue };
             let there = matches!(node.state, NodeState::Online | NodeState::Suspect)
-                || node.state == NodeState::Leaving && monitors::may_stay(view, vip, &node.status.verdicts);
+                || node.state == NodeState::Leaving
+                    && (view.voters == 1 && node.is_voter
+                        || monitors::may_stay(view, vip, &node.status.verdicts));
             let fault = node.status.faults.iter().find(|(faulty, _)| *faulty == vip);
             let is_standby = view.document.cib().standby.contains(&setup::name(owner.index()));
             let can = there && node.role == Role::Director && fault.is_none() && !is_standby;
@@ -357,14 +391,19 @@ impl Checks {
             let requested = self.nodes.get(owner.index()).and_then(|history| history.requests.get(&vip));
             let had = was_placed || requested.is_some_and(|requested| now < *requested + self.lease);
             // The readiness of the DC itself can change with these grants.
-            let mut others = (0..view.nodes.len()).filter_map(NodeId::new).filter(|it| *it != id);
+            let mut others = view.nodes().map(|(it, _)| it).filter(|it| *it != id);
             // What a node has regained counts later.
             let is_stable = |node: &NodeId| {
                 let changed = self.nodes.get(node.index()).map(|history| history.connectivity_changed);
-                changed.is_none_or(|changed| changed + self.dampen + self.lease < now)
+                // The DC counts a new member as having reached nothing before, and learns of changes during a silence only afterwards.
+                let reception = self.nodes.get(id.index()).and_then(|it| it.receptions.get(node.index()));
+                let met = reception
+                    .filter(|_| view.document.cib().voters.is_some())
+                    .map(|it| it.met.max(it.returned));
+                changed.max(met).is_none_or(|changed| changed + self.dampen + self.lease < now)
             };
             let hears_owner = |node: &NodeId| {
-                let node = view.nodes.get(node.index());
+                let node = view.node(*node);
                 before.is_none_or(|owner| node.is_some_and(|node| node.status.peers_heard.contains(owner)))
             };
             let ready = others.find(|it| is_ready(view, id, *it, vip) && is_stable(it) && hears_owner(it));
@@ -386,8 +425,13 @@ impl Checks {
         Ok(())
     }
 
-    /// Checks I2 and I16 for a notice.
+    /// Checks I2, I16 and I22 for a notice.
     pub(crate) fn notes(&mut self, id: NodeId, notice: &Notice) -> Result<(), Violation> {
+        ensure!(
+            !(self.keeps_leases && matches!(notice, Notice::LeaseExpired(_))),
+            "I22",
+            "{id} reports {notice:?}"
+        );
         if let Notice::Elected(leader, term) = *notice {
             if leader == id {
                 self.leads(id, term)?;
@@ -443,8 +487,14 @@ impl Checks {
             "{id} commits {document:?}, made from {bases:?}, in place of {replaced}"
         );
         let has = |node: &&Node| node.disk.documents.accepted.as_ref().is_some_and(|it| it.id() >= stamp);
-        let count = nodes.iter().filter(has).count();
-        ensure!(count >= self.needed, "I5", "{id} commits {document:?}, which is on {count} disks");
+        let (count, needed) = match &document.cib().voters {
+            None => (nodes.iter().filter(has).count(), self.needed),
+            Some(voters) => {
+                let machines = voters.nodes.keys().filter_map(|id| nodes.get(id.slot().index()));
+                (machines.filter(has).count(), voters.nodes.len() / 2 + 1)
+            }
+        };
+        ensure!(count >= needed, "I5", "{id} commits {document:?}, which is on {count} disks");
         Ok(())
     }
 
@@ -490,6 +540,9 @@ impl Checks {
         let silence = self.lease * 11 / 10;
         let history = self.history(id);
         if let Some(reception) = history.receptions.get_mut(path.from.index()) {
+            if history.incarnations.get(path.from.index()) != Some(&incarnation) {
+                reception.met = now;
+            }
             // Neither a delay nor a stopped process is a silence.
             if reception.sent + silence < datagram.sent && reception.accepted + silence < now {
                 reception.returned = now;

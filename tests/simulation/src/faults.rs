@@ -2,6 +2,7 @@
 
 mod network;
 mod services;
+pub(crate) mod voters;
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use failover::{Connectivity, NodeId, NodeSet, NotReady, Role, Score, VipFault, V
 
 use crate::checks::Violation;
 use crate::maintenance;
+use crate::members;
 use crate::monitors;
 use crate::scenario::{Kind, REACH};
 use crate::setup;
@@ -80,7 +82,11 @@ pub(crate) fn begin(world: &mut World, kind: Kind, id: u64) -> (Fault, Duration)
     world.checks.frozen = false;
     let lasts = world.random.time(Duration::ZERO..world.config.deadtime * 4);
     let fault = match kind {
-        Kind::AllFaults => any_fault(world, id),
+        Kind::AllFaults | Kind::Members => any_fault(world, id),
+        Kind::MembersWithoutFaults => {
+            let node = any(world);
+            move_vip(world, node)
+        }
         Kind::OneFollower => network::fault_of_one_follower(world, id),
         Kind::Moves => move_or_network_fault(world, id),
         Kind::Election => network::election(world, id),
@@ -101,7 +107,7 @@ fn move_or_network_fault(world: &mut World, id: u64) -> Fault {
     }
 }
 
-fn any(world: &mut World) -> NodeId {
+pub(crate) fn any(world: &mut World) -> NodeId {
     let at = world.random.below(world.nodes.len());
     NodeId::new(at).expect("a known node")
 }
@@ -131,7 +137,8 @@ fn any_fault(world: &mut World, id: u64) -> Fault {
             world.crash(node, true);
             Fault::PowerLoss(node)
         }
-        3 if world.random.once_in(2) => {
+        // A lost disk can undo a committed change of the voters.
+        3 if !world.kind.changes_members() && world.random.once_in(2) => {
             world.crash(node, true);
             let what = world.random.below(3);
             let disk = &mut world.node_mut(node).disk;
@@ -440,5 +447,12 @@ pub(crate) fn can_own(world: &World, id: NodeId, vip: VipId) -> bool {
     let preference = vip.and_then(|vip| vip.prefer.get(&name)).copied().unwrap_or_default();
     let director = world.config.role(id) == Role::Director;
     let is_fit = vip.is_none_or(|vip| monitors::are_met(vip, &node.local_status.verdicts));
-    director && is_fit && !is_standby(world, id) && !node.had_fault && preference > Score::NEG_INFINITY
+    let may_own =
+        !world.kind.changes_members() || world.view(id).is_some_and(|view| members::may_own(&view, id));
+    director
+        && may_own
+        && is_fit
+        && !is_standby(world, id)
+        && !node.had_fault
+        && preference > Score::NEG_INFINITY
 }

@@ -4,6 +4,8 @@
 //! long, and `SEEDS=n` runs at least this many seeds, beginning at `FIRST`. Afterwards each guard is disabled in turn,
 //! until a seed fails without it.
 //!
+//! The members change with one seed in 32, and with all seeds from 10^15 on.
+//!
 //! The changes of the configuration in [`rollout`] need no seeds, and run first. `SEEDS=0` runs only these.
 
 mod attacker;
@@ -11,6 +13,7 @@ mod checks;
 mod clock;
 mod faults;
 mod maintenance;
+mod members;
 mod monitors;
 mod network;
 mod node;

@@ -32,7 +32,7 @@ pub(crate) fn begin(world: &mut World, vip: String) {
         return;
     }
     let id = VipId::of(&vip);
-    let owner = world.ids().find(|node| world.node(*node).answers(id, world.now));
+    let owner = world.config.nodes().find(|node| world.node(*node).answers(id, world.now));
     if let Some(node) = owner
         && world.maintained.insert(vip.clone())
     {
@@ -58,7 +58,7 @@ pub(crate) fn repeat_end(world: &mut World) {
 impl Maintenance {
     /// Changes the document, or continues with the next step if it has changed.
     pub(crate) fn advance(mut self, world: &mut World) {
-        let latest = world.ids().max_by_key(|id| world.document(*id).map(|document| document.id()));
+        let latest = world.config.nodes().max_by_key(|id| world.document(*id).map(|document| document.id()));
         // The owner itself must know that its lease will end again.
         let reader = if self.step == Step::Manage { self.node } else { latest.unwrap_or(self.node) };
         let Some(document) = world.document(reader) else { return self.retry(world) };

@@ -9,6 +9,7 @@ use failover::core::{Core, HardState, LocalStatus, Settings, StoredDocuments};
 use failover::{BootTime, NodeId, NotReady, VipId};
 
 use crate::clock::Clock;
+use crate::members::File;
 use crate::world::Occurrence;
 
 /// A node that can run a director.
@@ -16,6 +17,8 @@ use crate::world::Occurrence;
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Node {
     pub(crate) settings: Settings,
+    /// `None` until the node first joins.
+    pub(crate) file: Option<File>,
     pub(crate) clock: Clock,
     pub(crate) process: Option<Process>,
     /// The number of processes until now.

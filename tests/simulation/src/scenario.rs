@@ -8,7 +8,9 @@ use failover::{Connectivity, NodeId, NodeState, Term, VipId};
 use crate::checks::{Violation, ensure, is_ready};
 use crate::faults::{self, Fault};
 use crate::maintenance;
+use crate::members;
 use crate::monitors;
+use crate::network::Impairment;
 use crate::world::{ADD_LIMIT, Occurrence, World};
 
 /// The connectivity of a node without faults.
@@ -27,6 +29,16 @@ pub(crate) enum Kind {
     Election,
     /// No faults: operators move VIPs, and all nodes lose the same connectivity (I11, I13).
     NoFaults,
+    /// Nodes join and are removed during all faults but the loss of a disk.
+    Members,
+    /// Nodes join and are removed, and operators move VIPs. No lease expires (I22).
+    MembersWithoutFaults,
+}
+
+impl Kind {
+    pub(crate) const fn changes_members(self) -> bool {
+        matches!(self, Self::Members | Self::MembersWithoutFaults)
+    }
 }
 
 /// A step of a scenario.
@@ -36,6 +48,8 @@ pub(crate) enum Step {
     Check,
     /// Begins a fault.
     BeginFault,
+    /// Impairs the network, unless all faults have ended.
+    Impair(u64, Impairment),
     /// Ends a fault.
     EndFault(Fault),
 }
@@ -80,13 +94,15 @@ pub(crate) struct Scenario {
 impl Scenario {
     pub(crate) fn new(kind: Kind, fault_period: Duration) -> Self {
         let phase = match kind {
-            Kind::AllFaults | Kind::Moves | Kind::Election => Phase::Faults(fault_period),
+            Kind::AllFaults | Kind::Moves | Kind::Election | Kind::Members | Kind::MembersWithoutFaults => {
+                Phase::Faults(fault_period)
+            }
             Kind::OneFollower | Kind::NoFaults => Phase::Settling(Duration::ZERO),
         };
         Self {
             kind,
             phase,
-            formed: matches!(kind, Kind::AllFaults | Kind::Moves | Kind::Election),
+            formed: !matches!(kind, Kind::OneFollower | Kind::NoFaults),
             fault_period,
             faults: Vec::new(),
             message_rate: 0.0,
@@ -116,6 +132,9 @@ impl Scenario {
         match what {
             Step::Check => {
                 world.copy_connections();
+                if self.kind.changes_members() {
+                    members::operate(world, !world.faults_ended);
+                }
                 self.check(world)?;
                 step(world, world.config.keepalive, Step::Check);
                 world.ids().try_for_each(|id| world.checks.holds(&world.nodes, world.now, id))
@@ -130,6 +149,9 @@ impl Scenario {
                     Kind::AllFaults | Kind::OneFollower => {
                         world.random.time(Duration::ZERO..world.config.deadtime * 2)
                     }
+                    Kind::Members | Kind::MembersWithoutFaults => {
+                        world.random.time(Duration::ZERO..world.config.deadtime * 3)
+                    }
                     Kind::Moves => world.random.time(Duration::ZERO..world.config.deadtime / 2),
                     Kind::Election if self.next.is_multiple_of(2) => {
                         world.random.time(world.config.deadtime * 2..world.config.deadtime * 4)
@@ -138,6 +160,12 @@ impl Scenario {
                     Kind::NoFaults => lasts + world.config.dampen * 2 + world.config.deadtime,
                 };
                 step(world, pause, Step::BeginFault);
+                Ok(())
+            }
+            Step::Impair(id, impairment) => {
+                if !world.faults_ended {
+                    world.network.impair(id, impairment);
+                }
                 Ok(())
             }
             Step::EndFault(fault) => faults::end(world, &fault),
@@ -151,6 +179,10 @@ impl Scenario {
                 self.phase = Phase::Settling(world.now + settle_limit(world));
             }
             Phase::Settling(until) => match settled(world) {
+                // The last proposal of an operator may still begin a removal.
+                Ok(_)
+                    if self.kind.changes_members()
+                        && world.now < self.fault_period + world.config.deadtime * 3 => {}
                 Ok(_) => {
                     let rest = world.config.dampen * 2 + world.config.deadtime * 2;
                     self.phase = Phase::Resting(world.now + rest);
@@ -203,7 +235,7 @@ impl Scenario {
         self.formed = true;
         self.phase = Phase::Faults(world.now + self.fault_period);
         match self.kind {
-            Kind::AllFaults | Kind::Moves | Kind::Election => {}
+            Kind::AllFaults | Kind::Moves | Kind::Election | Kind::Members | Kind::MembersWithoutFaults => {}
             Kind::OneFollower => world.checks.expected_leader = Some((settled.leader, settled.term)),
             Kind::NoFaults => {
                 let (_, slowest) = world.network.delay;
@@ -226,7 +258,8 @@ pub(crate) fn step(world: &mut World, delay: Duration, step: Step) {
 
 /// Returns the longest time in which the cluster must settle.
 fn settle_limit(world: &World) -> Duration {
-    world.config.initdead * 3 + world.config.dampen + world.config.keepalive * 10
+    let changes = if world.kind.changes_members() { world.config.deadtime * 16 } else { Duration::ZERO };
+    changes + world.config.initdead * 3 + world.config.dampen + world.config.keepalive * 10
 }
 
 /// Returns when a node is trusted again, which can move VIPs.
@@ -243,7 +276,7 @@ fn next_trusted(world: &World) -> Option<Duration> {
 /// Returns the state on which all nodes agree, or the reason why they do not.
 pub(crate) fn settled(world: &World) -> Result<Settled, String> {
     let mut common: Option<(NodeId, Term, Vec<Option<NodeId>>, Document)> = None;
-    for node in &world.nodes {
+    for node in world.config.nodes().map(|id| world.node(id)) {
         let me = node.settings.me;
         let process =
             node.process.as_ref().filter(|_| node.runs()).ok_or_else(|| format!("{me} does not run"))?;
@@ -265,6 +298,7 @@ pub(crate) fn settled(world: &World) -> Result<Settled, String> {
         }
     }
     let (leader, term, owners, document) = common.ok_or("there are no nodes")?;
+    members::check_settled(world, document.cib())?;
     world.checks.keeps(document.id())?;
     if document.cib().declaration != world.config.declaration {
         return Err(format!("{document:?} differs from the configuration"));
@@ -304,7 +338,7 @@ fn check_owner(world: &World, vip: VipId, owner: Option<NodeId>) -> Result<(), S
     if held.as_slice() != owner.as_slice() {
         return Err(format!("{vip:?} is {owner:?}'s, and at {held:?}"));
     }
-    let sure: Vec<NodeId> = world.ids().filter(|id| faults::can_own(world, *id, vip)).collect();
+    let sure: Vec<NodeId> = world.config.nodes().filter(|id| faults::can_own(world, *id, vip)).collect();
     if owner.is_none() && !sure.is_empty() {
         return Err(format!("{vip:?} has no owner, but could be at {sure:?}"));
     }

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use failover::cib::{Declaration, Resource};
 use failover::core::{LocalStatus, Recovery, Settings};
-use failover::{Guard, NoQuorumPolicy, NodeId, Role, Score};
+use failover::{Guard, MemberId, NoQuorumPolicy, NodeId, Role, Score};
 
 use crate::attacker::Attacker;
 use crate::clock::Clock;
+use crate::members::{File, MACHINES};
 use crate::monitors;
 use crate::network::Network;
 use crate::node::{Disk, Node};
@@ -16,11 +17,17 @@ use crate::random::Random;
 use crate::scenario::{Kind, REACH, Scenario};
 use crate::world::World;
 
+/// The members change with all seeds from this one on.
+pub(crate) const FIRST_OF_MEMBERS: u64 = 10_u64.pow(15);
+
 /// Returns the world and the scenario of a seed.
 pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
     let mut random = Random::new(seed);
     let random = &mut random;
+    let changes_members = seed % 32 == 2 || seed >= FIRST_OF_MEMBERS;
     let kind = match random.below(10) {
+        0 if changes_members => Kind::MembersWithoutFaults,
+        _ if changes_members => Kind::Members,
         0 => Kind::OneFollower,
         1 => Kind::NoFaults,
         2 => Kind::Moves,
@@ -28,7 +35,8 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
         _ => Kind::AllFaults,
     };
     let config = settings(random, kind);
-    let nodes = (0..config.count()).filter_map(NodeId::new).map(|id| node(random, id, &config)).collect();
+    let machines = if changes_members { MACHINES } else { config.count() };
+    let nodes = (0..machines).filter_map(NodeId::new).map(|id| node(random, id, &config)).collect();
     let network = network(random, kind, &config);
     let attack_one_in = (kind != Kind::NoFaults && random.once_in(2)).then(|| random.pick(&[8, 32]));
     let attacker = Attacker::new(attack_one_in, config.deadtime * 3);
@@ -36,14 +44,15 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
         Kind::AllFaults => 6..20,
         Kind::OneFollower => 6..12,
         Kind::Moves => 10..20,
-        Kind::Election => 15..40,
+        Kind::Election | Kind::Members | Kind::MembersWithoutFaults => 15..40,
         Kind::NoFaults => 20..40,
     };
     let fault_period = random.time(config.deadtime * deadtimes.start..config.deadtime * deadtimes.end);
-    let mut world = World::new(config, nodes, network, attacker, random.clone());
-    if kind == Kind::AllFaults && seed % 8 == 7 {
+    let mut world = World::new(kind, config, nodes, network, attacker, random.clone());
+    if kind == Kind::AllFaults && seed % 8 == 7 || changes_members && seed % 7 == 6 {
         monitors::set_up(&mut world);
     }
+    world.checks.keeps_leases = kind == Kind::MembersWithoutFaults;
     world.without = without;
     world.nodes.iter_mut().for_each(|node| node.enforces_leases = without != Some(Guard::KernelLease));
     world.checks.hold_off = without != Some(Guard::HoldOff);
@@ -54,6 +63,7 @@ fn settings(random: &mut Random, kind: Kind) -> Settings {
     let count = match kind {
         Kind::Election | Kind::Moves => 3,
         Kind::OneFollower => random.pick(&[3, 3, 4, 5]),
+        Kind::Members | Kind::MembersWithoutFaults => random.pick(&[1, 1, 1, 2, 3, 3, 3, 4]),
         _ => random.pick(&[2, 3, 3, 3, 4, 5]),
     };
     let mut nodes: Vec<(String, Role)> = (0..count).map(|id| (name(id), Role::Director)).collect();
@@ -75,10 +85,10 @@ fn settings(random: &mut Random, kind: Kind) -> Settings {
         declaration: Declaration {
             policy: if unsafe_policy { NoQuorumPolicy::Ignore } else { NoQuorumPolicy::Stop },
             nodes,
-            vips: vips(random, count, kind != Kind::NoFaults),
+            vips: vips(random, if kind.changes_members() { MACHINES } else { count }, kind != Kind::NoFaults),
             ..Declaration::default()
         },
-        ids: Vec::new(),
+        ids: if count == 1 { vec![MemberId::FIRST] } else { Vec::new() },
         tie_break: pair && kind == Kind::AllFaults,
         pings: true,
         dampen: random.time(deadtime..deadtime * 2),
@@ -119,6 +129,7 @@ fn node(random: &mut Random, id: NodeId, config: &Settings) -> Node {
     };
     Node {
         settings: Settings { me: id, ..config.clone() },
+        file: File::of(config, id),
         clock: Clock::new(origin, rate),
         process: None,
         incarnation: 0,
@@ -148,7 +159,7 @@ fn network(random: &mut Random, kind: Kind, config: &Settings) -> Network {
         let slowest = random.pick(&[slowest, config.deadtime / 2]);
         return Network::new((quick, slowest), random.pick(&[None, Some(4)]), None);
     }
-    if kind != Kind::AllFaults {
+    if kind != Kind::AllFaults && (kind != Kind::Members || random.once_in(2)) {
         return Network::new((quick, slowest), None, random.pick(&[None, Some(16)]));
     }
     let slowest = match random.below(4) {

@@ -23,6 +23,7 @@ struct Totals {
     simulated: Duration,
     messages: u64,
     attacks: u64,
+    voter_changes: u64,
     faults: BTreeMap<&'static str, u64>,
     longest_gap: Duration,
     message_rate: f64,
@@ -35,6 +36,7 @@ fn run(seed: u64, without: Option<Guard>, totals: &mut Totals) -> Result<(), Vio
     let (mut world, mut scenario) = setup::world(seed, without);
     let outcome = world.run(&mut scenario);
     totals.seeds += 1;
+    totals.voter_changes += u64::from(world.generation);
     totals.simulated += world.now;
     totals.messages += world.checks.sent;
     totals.attacks += world.attacker.attacks;
@@ -74,6 +76,7 @@ pub(crate) fn sweep(first: u64, seeds: u64, time: Duration) -> Option<u64> {
 impl Totals {
     fn add(&mut self, other: Self) {
         self.seeds += other.seeds;
+        self.voter_changes += other.voter_changes;
         self.simulated += other.simulated;
         self.messages += other.messages;
         self.attacks += other.attacks;
@@ -91,12 +94,13 @@ impl Totals {
 
     fn print(&self, took: Duration) {
         println!(
-            "{} seeds, {:.1} hours simulated in {:.1} s, {} messages, {} attacks",
+            "{} seeds, {:.1} hours simulated in {:.1} s, {} messages, {} attacks, {} changes of voters",
             self.seeds,
             self.simulated.as_secs_f64() / 3600.0,
             took.as_secs_f64(),
             self.messages,
             self.attacks,
+            self.voter_changes,
         );
         let faults: Vec<String> = self.faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
         println!("faults: {}", faults.join(", "));
@@ -132,6 +136,11 @@ pub(crate) fn replay(seed: u64, without: Option<Guard>, lines: usize) -> ExitCod
     }
 }
 
+/// Where the search for a seed that needs a guard begins.
+const fn first_seed(guard: Guard) -> u64 {
+    if matches!(guard, Guard::CommittedVoters | Guard::FormerLeases) { setup::FIRST_OF_MEMBERS } else { 0 }
+}
+
 /// Disables each guard in turn and prints a seed that fails without it.
 pub(crate) fn check_guards(guards: &[Guard], seeds: u64) -> ExitCode {
     let next = AtomicU64::new(0);
@@ -142,26 +151,29 @@ pub(crate) fn check_guards(guards: &[Guard], seeds: u64) -> ExitCode {
             .and_then(|index| Some((index, *guards.get(index)?)))
         {
             let mut totals = Totals::default();
-            let failure =
-                (0..seeds).find_map(|seed| Some((seed, run(seed, Some(guard), &mut totals).err()?)));
+            let failure = (0..seeds).find_map(|index| {
+                Some((index, run(first_seed(guard) + index, Some(guard), &mut totals).err()?))
+            });
             found.lock().expect("the lock is not poisoned").insert(index, (guard, failure));
         }
     };
     thread::scope(|scope| (0..THREADS).for_each(|_| drop(scope.spawn(work))));
     let found = found.into_inner().expect("the lock is not poisoned");
-    println!("{:<16} {:<9} {:>6} {:>6}", "without", "breaks", "seed", "tries");
+    println!("{:<16} {:<9} {:>16} {:>6}", "without", "breaks", "seed", "tries");
     for (guard, failure) in found.values() {
+        let first = first_seed(*guard);
         let guard = format!("{guard:?}");
         match failure {
-            Some((seed, violation)) => {
+            Some((index, violation)) => {
+                let seed = first + index;
                 println!(
-                    "{guard:<16} {:<9} {seed:>6} {:>6}  {}",
+                    "{guard:<16} {:<9} {seed:>16} {:>6}  {}",
                     violation.invariant,
-                    seed + 1,
+                    index + 1,
                     violation.what
                 );
             }
-            None => println!("{guard:<16} nothing   {:>6} {seeds:>6}", "-"),
+            None => println!("{guard:<16} nothing   {:>16} {seeds:>6}", "-"),
         }
     }
     if found.values().all(|(_, failure)| failure.is_some()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }

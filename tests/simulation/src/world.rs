@@ -9,17 +9,18 @@ use std::hash::DefaultHasher;
 use std::time::Duration;
 
 use failover::cib::{Cib, Document};
-use failover::core::{Event, HardState, Settings};
+use failover::core::{Event, HardState, Settings, View};
 use failover::keys::KeyRing;
 use failover::{BootTime, Guard, NodeId, VipId};
 
 use crate::attacker::Attacker;
 use crate::checks::{Checks, Violation};
 use crate::maintenance::Maintenance;
+use crate::members::File;
 use crate::network::{Network, Path};
 use crate::node::Node;
 use crate::random::Random;
-use crate::scenario::{Scenario, Step};
+use crate::scenario::{Kind, Scenario, Step};
 use crate::trace::Trace;
 
 /// The longest time until an address is on the interface.
@@ -104,6 +105,9 @@ impl Ord for Entry {
 
 /// The simulated cluster and its environment.
 pub(crate) struct World {
+    pub(crate) kind: Kind,
+    /// The latest generation of the voters that a node has stored.
+    pub(crate) generation: u32,
     pub(crate) now: Duration,
     pub(crate) random: Random,
     pub(crate) nodes: Vec<Node>,
@@ -128,6 +132,7 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(
+        kind: Kind,
         config: Settings,
         nodes: Vec<Node>,
         network: Network,
@@ -135,9 +140,11 @@ impl World {
         random: Random,
     ) -> Self {
         Self {
+            kind,
+            generation: 0,
             now: Duration::ZERO,
             random,
-            checks: Checks::new(&config),
+            checks: Checks::new(&config, nodes.len()),
             nodes,
             network,
             attacker,
@@ -179,9 +186,26 @@ impl World {
 
     /// Returns the document of a node whose process runs.
     pub(crate) fn document(&self, id: NodeId) -> Option<Document> {
+        self.view(id).map(|view| view.document)
+    }
+
+    pub(crate) fn view(&self, id: NodeId) -> Option<View> {
         let node = self.node(id);
         let process = node.process.as_ref().filter(|_| node.runs())?;
-        Some(process.core.view(node.now(self.now)).document)
+        Some(process.core.view(node.now(self.now)))
+    }
+
+    /// Whether faults may accompany a change of the members.
+    pub(crate) fn has_faults(&self) -> bool {
+        self.kind == Kind::Members && !self.faults_ended
+    }
+
+    /// Returns the configuration with the members that a node's file has.
+    fn settings(&self, me: NodeId) -> Option<Settings> {
+        let File { ids, nodes } = self.node(me).file.clone()?;
+        let mut settings = Settings { me, ids, ..self.config.clone() };
+        settings.declaration.nodes = nodes;
+        Some(settings)
     }
 
     /// Changes the document at a node.
@@ -311,6 +335,8 @@ impl World {
             }
             Occurrence::Reload(node) => {
                 let incarnation = self.node(node).incarnation;
+                let Some(file) = File::of(&self.config, node) else { return Ok(()) };
+                self.node_mut(node).file = Some(file);
                 let settings = Settings { me: node, ..self.config.clone() };
                 let event = Box::new(Event::Reconfigured(Box::new(settings)));
                 self.process(Occurrence::Deliver { node, incarnation, event })

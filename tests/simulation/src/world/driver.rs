@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use failover::channel::{Channel, Received};
 use failover::cib::Document;
-use failover::core::{Core, Event, HardState, Output, Settings};
+use failover::core::{Core, Event, HardState, Output};
 use failover::message::{DocumentMessage, Message, Origin};
 use failover::{BootTime, LinkId, NodeId, VipId};
 
 use super::{ADD_LIMIT, Datagram, Occurrence, World};
 use crate::checks::Violation;
+use crate::faults;
 use crate::monitors;
 use crate::network::Path;
 use crate::node::Process;
@@ -44,14 +45,14 @@ impl World {
     }
 
     pub(super) fn start(&mut self, id: NodeId) -> Result<(), Violation> {
-        let (now, without, count, random) = (self.now, self.without, self.nodes.len(), self.random.number());
+        let Some(settings) = self.settings(id) else { return Ok(()) };
+        let (now, without, random) = (self.now, self.without, self.random.number());
         let session = failover::BootId::of("simulated").session(self.random.number());
         let secret = [(); 4].map(|()| self.random.number().to_be_bytes()).concat();
         let secret = secret.try_into().unwrap_or([0; 32]);
         let links = u8::try_from(self.config.links).unwrap_or(u8::MAX);
-        let members: Vec<_> = (0..count).filter_map(NodeId::new).map(failover::MemberId::of_slot).collect();
+        let members: Vec<_> = settings.members().collect();
         let mut channel = Channel::new(id, "simulated", &members, links, session, secret, &self.keys);
-        let settings = Settings { me: id, ..self.config.clone() };
         let node = self.nodes.get_mut(id.index()).expect("a known node");
         if node.process.is_some() {
             return Ok(());
@@ -92,6 +93,9 @@ impl World {
             return Ok(());
         };
         if let Event::Reconfigured(settings) = &event {
+            if settings.ids != node.settings.ids {
+                process.channel.set_members(&settings.ids, &self.keys);
+            }
             node.settings.clone_from(settings);
         }
         process.core.handle(node.clock.shows(now), event);
@@ -177,7 +181,8 @@ impl World {
             // The simulation has no other hosts that could answer.
             Output::Probe(_) | Output::Announce | Output::RoutedVipsChanged => {}
             Output::StoreDocument(document) => {
-                trace!(self, "    {id} stores {document:?}");
+                trace!(self, "    {id} stores {document:?} {:?}", document.cib().voters);
+                faults::voters::on_store(self, id, &document);
                 let disk = &mut self.node_mut(id).disk;
                 disk.writing_documents.push_back(document.clone());
                 let power_loss = disk.power_loss_on_write.then_some(disk.latency);
@@ -389,6 +394,7 @@ impl World {
             return Ok(());
         };
         trace!(self, "{id} continues");
+        self.checks.continues(id, now);
         for vip in self.vips() {
             self.checks.changes(&self.nodes, now, id, vip)?;
         }
