@@ -514,6 +514,10 @@ impl Checks {
         };
         *self.answers.entry(name).or_default() += 1;
         let digest = self.tickets.get(&ticket);
+        if let (Some(digest), Err(ProposalError::Conflict(_))) = (digest, outcome) {
+            // By chance, the DC can write the same text as a proposal that it has refused.
+            self.proposed.remove(digest);
+        }
         let is_correct = outcome.is_err() || self.committed.values().any(|it| Some(it) == digest);
         ensure!(is_correct, "I5", "{ticket} is reported as committed: {outcome:?}");
         Ok(())
