@@ -42,6 +42,25 @@
               - (state.stdout | from_json).config.sha256 == lookup("file", lvsd_config, rstrip=false) | hash("sha256")
               - state.stderr_lines == ["authkeys", "lvsd.toml", "page", "password"]
 
+- name: Other keys
+  hosts: litsha21
+  gather_facts: false
+  tasks:
+    - name: Refuse them
+      block:
+        - name: Use the role
+          ansible.builtin.include_role:
+            name: lvsd
+          vars:
+            lvsd_authkeys: new/authkeys
+            lvsd_package: ""
+        - name: Fail if they were not refused
+          ansible.builtin.fail:
+      rescue:
+        - name: The role names the reason
+          ansible.builtin.assert:
+            that: "'no key in common' in ansible_failed_result.msg"
+
 - name: New configuration
   hosts: directors
   gather_facts: false

@@ -19,7 +19,7 @@ lvsd_witness_secrets: []
 # Whether this host has `role = "witness"` in the configuration.
 lvsd_witness: false
 
-# Whether to restart lvsd instead of reloading the configuration, as changes of `name`, `nodes`, `port` and `deadtime` of a cluster need.
+# Whether to restart lvsd instead of reloading the configuration, as changes of `name`, `port`, `deadtime` and `nodes` without ids need.
 lvsd_restart: false
 
 # How long a director may report new problems after a change, in seconds.

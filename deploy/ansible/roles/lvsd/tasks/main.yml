@@ -12,6 +12,35 @@
     msg: "{{ lvsd_before.node }} is in standby, and stays so until `lvsd node online`."
   when: lvsd_node_state == 'standby'
 
+# A witness keeps rotated keys in its state directory, so its file says nothing.
+- name: Look for a key that the director and the controller have in common
+  ansible.builtin.command:
+    argv:
+      - awk
+      - |
+        { sub(/\r$/, "") }
+        $1 ~ /^[0-9]+$/ { $1 += 0; if (is_present) common += ($0 in keys); else keys[$0] }
+        END { exit !common }
+      - "-"
+      - is_present=1
+      - /etc/lvsd/authkeys
+    stdin: "{{ lookup('ansible.builtin.file', lvsd_authkeys) }}"
+  register: lvsd_common_key
+  check_mode: false
+  changed_when: false
+  failed_when: false # 2 if the director lacks the file
+  no_log: true
+  any_errors_fatal: true
+  when: lvsd_authkeys | length > 0 and lvsd_cluster | length > 0 and not lvsd_witness | bool
+
+- name: Stop if the keys would cut a director off
+  ansible.builtin.fail:
+    msg: >-
+      {{ lvsd_authkeys }} has no key in common with /etc/lvsd/authkeys of this director. After `lvsd cluster init` or `rotate-key`, copy
+      that file to the controller. To change the key with this role, add the new key, then sign with it, then delete the old one, in three runs.
+  any_errors_fatal: true
+  when: lvsd_common_key.rc | default(0) == 1
+
 - name: Find the package manager
   ansible.builtin.setup:
     gather_subset: ["!all", "!min", pkg_mgr]
@@ -45,16 +74,33 @@
   when: lvsd_was_running or not ansible_check_mode
 
 # Paths in the file are relative to its directory. `plan` also refuses what needs a restart. Its exit status is 2 if there are changes.
-- name: Let all directors check the configuration
+# `check` accepts any nodes, but a director that starts with other members than its cluster's can become a second owner of the VIPs.
+# `members` prints the nodes with ids, from the text of the file if lvsd cannot load it. A witness keeps the members in its state directory.
+- name: Let all directors check the configuration # noqa: risky-shell-pipe
   ansible.builtin.shell:
     cmd: |
       umask 077
       trap 'rm lvsd.toml.new' EXIT
       cat >lvsd.toml.new
-      lvsd {{ 'plan' if lvsd_was_running and not lvsd_restart | bool else 'check' }} lvsd.toml.new
+      lvsd {{ lvsd_check_command }} lvsd.toml.new || exit
+      {% if lvsd_check_command == 'check' and not lvsd_witness | bool %}
+      members() {
+        { lvsd check --print "$1" | grep . || sed 's/#.*//' "$1"; } 2>/dev/null |
+          grep -o '{ name = [^}]*, links = [^}]*, id = [^}]*}' | sed 's/, role = "director"//' | sort
+      }
+      present=$(members lvsd.toml)
+      if [ -n "$present" ] && [ "$present" != "$(members lvsd.toml.new)" ]; then
+        echo 'The nodes differ from those in /etc/lvsd/lvsd.toml, which only `lvsd cluster` may change.' \
+          'Copy that file from a running director to the controller, and update the inventory.' \
+          'If this director was off during a change of the nodes, start it first.' >&2
+        exit 1
+      fi
+      {% endif %}
     chdir: /etc/lvsd
     stdin: "{{ lookup('ansible.builtin.file', lvsd_config, rstrip=false) }}"
     stdin_add_newline: false
+  vars:
+    lvsd_check_command: "{{ 'plan' if lvsd_was_running and not lvsd_restart | bool else 'check' }}"
   register: lvsd_check
   check_mode: false
   changed_when: false
