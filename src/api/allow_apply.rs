@@ -1,6 +1,8 @@
 //! The route of `lvsd allow-apply`.
 
-use anyhow::ensure;
+use std::sync::Arc;
+
+use anyhow::{anyhow, ensure};
 use axum::extract::{Query, State};
 use axum::routing::post;
 use axum::{Extension, Json};
@@ -10,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::caller::Caller;
 use super::openapi::ApiRouter;
 use super::{Failure, refused};
-use crate::cluster::peers::Calls;
+use crate::cluster::peers::{Calls, Pins};
+use crate::membership::founding::Founder;
 use crate::rollout::Rollout;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -20,6 +23,8 @@ pub struct AllowApplyQuery {
     pub fingerprint: Option<String>,
     /// Only return the fingerprint.
     pub print: bool,
+    /// Leave out these nodes, separated by commas. They must not be heard.
+    pub without: Option<String>,
     /// Remove the pins.
     pub off: bool,
 }
@@ -44,6 +49,7 @@ pub(super) fn router() -> ApiRouter<Rollout> {
 
 async fn allow(
     State(rollout): State<Rollout>,
+    Extension(founder): Extension<Arc<Founder>>,
     Extension(caller): Extension<Caller>,
     Query(query): Query<AllowApplyQuery>,
 ) -> Result<Json<AllowApplyReply>, Failure> {
@@ -54,7 +60,7 @@ async fn allow(
         ));
     }
     let (message, fingerprint) =
-        change_pins(rollout.calls(), query).await.map_err(|error| refused(format!("{error:#}")))?;
+        change_pins(rollout.calls(), &founder, query).await.map_err(|error| refused(format!("{error:#}")))?;
     let file = std::path::absolute(rollout.file())
         .unwrap_or_else(|_| rollout.file().to_owned())
         .display()
@@ -65,24 +71,31 @@ async fn allow(
 /// Returns the message and the fingerprint.
 async fn change_pins(
     calls: Option<&Calls>,
+    founder: &Founder,
     query: AllowApplyQuery,
 ) -> anyhow::Result<(String, Option<String>)> {
-    let AllowApplyQuery { fingerprint: expected, print, off } = query;
-    ensure!(!off || !print && expected.is_none(), "`off` cannot be combined with other parameters");
+    let AllowApplyQuery { fingerprint: expected, print, without, off } = query;
+    let without: Vec<_> = without.iter().flat_map(|it| it.split(',')).collect();
+    ensure!(
+        !off || !print && expected.is_none() && without.is_empty(),
+        "`off` cannot be combined with other parameters"
+    );
     let Some(calls) = calls else {
         ensure!(expected.is_none(), "this director is not in a cluster; leave the fingerprint out");
+        ensure!(without.is_empty(), "this director is not in a cluster; leave --without out");
         return Ok(("this director is not in a cluster, so it pins no keys".to_owned(), None));
     };
     if off {
         calls.unpin().await?;
         return Ok(("apply is turned off on this node".to_owned(), None));
     }
-    let pins = calls.collect_keys().await.map_err(|error| error.context("nothing was pinned"))?;
+    let pins =
+        collect_keys(calls, founder, &without).await.map_err(|error| error.context("nothing was pinned"))?;
     let fingerprint = pins.fingerprint();
     ensure!(
         expected.as_ref().is_none_or(|it| it.eq_ignore_ascii_case(&fingerprint)),
         "nothing was pinned: the fingerprint does not match the keys that this node sees. If you have copied it \
-         correctly, a key has changed or is forged: run `lvsd allow-apply --off` on the nodes that are already set \
+         correctly, with the same --without, a key has changed or is forged: run `lvsd allow-apply --off` on the nodes that are already set \
          up, and compare `lvsd allow-apply --print` on all nodes"
     );
     if print {
@@ -93,8 +106,34 @@ async fn change_pins(
         "apply is turned on for this node".to_owned()
     } else {
         format!(
-            "apply is turned on for this node. Run this on each other node:\n  lvsd allow-apply {fingerprint}"
+            "apply is turned on for this node. Run this on each other node:\n  lvsd allow-apply {fingerprint}{}",
+            without_options(&without)
         )
     };
     Ok((message, Some(fingerprint)))
+}
+
+async fn collect_keys(calls: &Calls, founder: &Founder, without: &[&str]) -> anyhow::Result<Pins> {
+    for node in without {
+        ensure!(
+            founder.silent_nodes().await.iter().any(|it| it.eq_ignore_ascii_case(node)),
+            "{node:?} is heard, or is no member; --without is only for dead nodes, which `lvsd status` shows"
+        );
+    }
+    let error = match calls.collect_keys(without).await {
+        Ok(pins) => return Ok(pins),
+        Err(error) => error,
+    };
+    let silent = founder.silent_nodes().await;
+    if silent.len() <= without.len() {
+        return Err(error);
+    }
+    Err(anyhow!(
+        "{error:#}\nIf the silent nodes will not return, run `lvsd allow-apply{}`",
+        without_options(&silent)
+    ))
+}
+
+fn without_options(nodes: &[impl AsRef<str>]) -> String {
+    nodes.iter().flat_map(|it| [" --without ", it.as_ref()]).collect()
 }

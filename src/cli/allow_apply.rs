@@ -29,8 +29,11 @@ pub(super) struct Options {
     /// Only print the fingerprint, to compare it between the nodes.
     #[arg(long)]
     print: bool,
+    /// Leave out a dead node, in order to replace it. Name the same nodes on each other node.
+    #[arg(long, value_name = "NODE")]
+    without: Vec<String>,
     /// Remove the pins and the unit's write access.
-    #[arg(long, conflicts_with_all = ["fingerprint", "print"])]
+    #[arg(long, conflicts_with_all = ["fingerprint", "print", "without"])]
     off: bool,
     /// Print the result as JSON.
     #[arg(long)]
@@ -38,8 +41,9 @@ pub(super) struct Options {
 }
 
 pub(super) fn allow_apply(socket: &Path, options: Options) -> anyhow::Result<ExitCode> {
-    let Options { fingerprint, print, off, json } = options;
-    let query = AllowApplyQuery { fingerprint, print, off };
+    let Options { fingerprint, print, without, off, json } = options;
+    let without = (!without.is_empty()).then(|| without.join(","));
+    let query = AllowApplyQuery { fingerprint, print, without, off };
     let mut reply: AllowApplyReply =
         converse(socket, async |daemon| daemon.post("/v1/allow-apply", &query, Vec::new()).await)?;
     if let Some(file) = reply.file.take().filter(|_| reply.done && !print)

@@ -97,6 +97,14 @@ impl Founder {
         self.rollout.file()
     }
 
+    /// The members that this node does not hear. After a start, waits until their heartbeats could have arrived.
+    pub async fn silent_nodes(&self) -> Vec<String> {
+        let nodes = || self.view().into_iter().flat_map(|it| it.nodes);
+        let deadtime = nodes().filter_map(|it| it.lease).max().unwrap_or_default();
+        sleep_until(self.started + deadtime).await;
+        nodes().filter(|it| !it.state.is_heard()).map(|it| it.name).collect()
+    }
+
     /// Returns when the daemon has to execute itself again.
     pub async fn until_restart(&self) {
         self.restart.notified().await;
@@ -116,7 +124,10 @@ impl Founder {
         let text = self.rollout.active_text().await?;
         let config = self.in_background(move |it| it.parse(&text)).await?;
         if let Some((cluster, view)) = config.cluster.as_ref().zip(self.view()) {
-            if view.voters == 1 && matches!(&view.nodes[..], [me] if me.is_voter) {
+            if view.voters == 1
+                && matches!(&view.nodes[..], [me] if me.is_voter)
+                && !self.has_lost_key(&config)
+            {
                 init::check_repetition(&command, cluster)?;
                 let message = format!(
                     "{} is the only member of the cluster {}; there is no failover yet",
@@ -169,6 +180,12 @@ impl Founder {
         self.report.as_ref().map(|it| Arc::clone(&it.borrow())).map(|it| it.view.clone())
     }
 
+    /// Whether the file has a key for this node, but the state directory lacks that key or the pins.
+    fn has_lost_key(&self, config: &Config) -> bool {
+        let listed = config.cluster.as_ref().and_then(|it| it.node(&self.node)?.key);
+        listed.is_some() && self.rollout.calls().is_some_and(|it| it.trust().borrow().is_none())
+    }
+
     /// Reads a text as the next start would.
     fn parse(&self, text: &[u8]) -> anyhow::Result<Config> {
         ensure!(text.len() <= MAX_BYTES, "{} would be too long; shorten it first", self.file().display());
@@ -185,9 +202,10 @@ impl Founder {
     }
 }
 
-/// The name under which a replaced file is kept.
-fn backup_of(path: &Path) -> PathBuf {
+/// The name under which a replaced file is kept: the first of `NAME.old`, `NAME.old.old` and so on that does not exist.
+pub(crate) fn backup_of(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".old");
-    name.into()
+    let backup = PathBuf::from(name);
+    if backup.symlink_metadata().is_ok() { backup_of(&backup) } else { backup }
 }

@@ -27,6 +27,10 @@ pub(super) fn draft(
     let Founder { node, directory, rollout, .. } = founder;
     let file = founder.file().display();
     if let Some(cluster) = &config.cluster {
+        ensure!(
+            cluster.nodes.len() > 1 || !founder.has_lost_key(config),
+            "{node} has a cluster already, but has lost its node key or its pins; `lvsd cluster recover` repairs that"
+        );
         bail!(
             "{node} is a member of the cluster {} already; `lvsd cluster token` adds a machine",
             cluster.name

@@ -9,7 +9,7 @@ use failover::cib::Cib;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::former::{Entry, Reason};
-use crate::cluster::peers::pin_keys_of;
+use crate::cluster::peers::{node_key, pin_keys_of};
 use crate::cluster::{self, ClusterSettings};
 use crate::config::Config;
 use crate::reconcile::state::write_atomically;
@@ -59,6 +59,9 @@ impl Intent {
     ) -> anyhow::Result<()> {
         let Some(cluster) = &config.cluster else { return Ok(()) };
         let [me] = &cluster.nodes[..] else { return Ok(()) };
+        if me.key != Some(node_key(directory)?) {
+            return Ok(());
+        }
         settings.was_standalone = matches!(self, Self::Init);
         pin_keys_of(directory, cluster)?;
         cluster::rewrite_cib(directory, settings, |stored| {

@@ -1,6 +1,7 @@
 //! Drafts the file of `lvsd cluster recover`.
 
 use anyhow::{Context as _, ensure};
+use failover::cib::DocumentId;
 use failover::core::{NodeView, View};
 
 use super::{Draft, Founder, backup_of};
@@ -20,10 +21,7 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
     );
     let (heard, silent): (Vec<_>, Vec<_>) =
         view.nodes.iter().filter(|it| it.member != me.id).partition(|it| it.state.is_heard());
-    ensure!(
-        !has_majority(&view, &heard),
-        "{node} hears a majority of the voters, so the cluster needs no recovery; `lvsd cluster remove NODE` retires a dead node"
-    );
+    check_need(node, &view, &heard, founder.has_lost_key(config))?;
     ensure!(
         view.format_level >= failover::cib::VOTERS_LEVEL,
         "a node has an earlier release, and would never learn of the recovery; edit the files instead, as the runbook no-quorum.md describes"
@@ -40,6 +38,14 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
         warnings.push(format!(
             "These nodes must be off, and must be wiped before they start again: {}. If they are only cut off, the VIPs get two owners.",
             names(&silent)
+        ));
+    }
+    // Earlier releases cannot read a file with ids.
+    let unknown: Vec<_> = silent.iter().copied().filter(|it| it.silence.is_none()).collect();
+    if !unknown.is_empty() && config.cluster.as_ref().is_some_and(|it| !it.has_ids) {
+        warnings.push(format!(
+            "The release of these nodes is unknown: {}. An earlier release never learns of the recovery, and can take VIPs when it starts.",
+            names(&unknown)
         ));
     }
     if !heard.is_empty() {
@@ -66,12 +72,52 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
     Ok(Draft { text, warnings, prepare })
 }
 
-/// `heard` has the other nodes that this node hears. One of them can be the DC of a majority, or can know voters that a new node does not.
-fn has_majority(view: &View, heard: &[&NodeView]) -> bool {
+/// Refuses while the cluster works, or may work without a recovery. `heard` has the other nodes that this node hears.
+fn check_need(node: &str, view: &View, heard: &[&NodeView], has_lost_key: bool) -> anyhow::Result<()> {
     let votes = view.nodes.iter().filter(|it| it.is_voter && it.state.is_heard()).count();
-    votes * 2 > view.voters || !heard.is_empty() && (view.quorate || view.voters == 0)
+    let has_majority = votes * 2 > view.voters;
+    // No other node can replace a sole voter that has lost its key.
+    let is_stuck = has_lost_key && view.voters == 1;
+    ensure!(
+        !has_majority || is_stuck || !view.quorate && !heard.is_empty(),
+        "{node} hears a majority of the voters, so the cluster needs no recovery; `lvsd cluster remove NODE` retires a dead node"
+    );
+    let may_decide = |other: &&NodeView| {
+        // A tie-break and `ignore` give quorum without a majority.
+        let shares_quorum = view.quorate && (other.is_voter || view.leader == Some(other.member.slot()));
+        let knows_voters =
+            view.voters == 0 && other.document.is_some_and(|it| it.id != DocumentId::default());
+        has_majority || shares_quorum || knows_voters
+    };
+    ensure!(
+        !heard.iter().any(may_decide),
+        "{node} hears {}, so the cluster may still have a majority; see `lvsd status` there. To recover anyway, stop lvsd on the other nodes first",
+        names(heard)
+    );
+    Ok(())
 }
 
 fn names(nodes: &[&NodeView]) -> String {
     nodes.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use failover::NodeState;
+
+    use super::check_need;
+    use crate::cluster::cib::sample::{TEXT, cluster_state, id};
+
+    #[test]
+    fn a_spare_prevents_the_recovery_of_a_pair_only_as_the_dc() {
+        for (dc, is_allowed) in [(0, true), (2, false)] {
+            let state = cluster_state(TEXT, |view| {
+                (view.voters, view.leader) = (2, Some(id(dc)));
+                view.nodes[1].state = NodeState::Dead;
+                view.nodes[2].is_voter = false;
+            });
+            let view = &state.report.view;
+            assert_eq!(check_need("a", view, &[&view.nodes[2]], false).is_ok(), is_allowed);
+        }
+    }
 }

@@ -24,11 +24,14 @@ impl Calls {
         self.keys.trust.subscribe()
     }
 
-    /// Asks all nodes for their public keys. Only the cluster's shared keys authenticate the answers.
-    pub async fn collect_keys(&self) -> anyhow::Result<Pins> {
+    /// Asks all nodes except those in `without` for their public keys. Only the cluster's shared keys authenticate the answers.
+    pub async fn collect_keys(&self, without: &[&str]) -> anyhow::Result<Pins> {
         let settings = self.settings()?;
         let mut nodes = BTreeMap::<String, Pin>::new();
         for (node, role) in &settings.nodes {
+            if without.iter().any(|it| it.eq_ignore_ascii_case(&node.name)) {
+                continue;
+            }
             let key = self.key_of(&settings, node, *role).await.with_context(|| node.name.clone())?;
             if node.key.is_some_and(|listed| listed != key.0) {
                 bail!(
@@ -47,8 +50,13 @@ impl Calls {
         Ok(Pins { cluster: settings.cluster.clone(), nodes })
     }
 
-    /// Stores the pins in place of any earlier ones, which turns `lvsd apply` on.
-    pub async fn pin(&self, pins: Pins) -> anyhow::Result<()> {
+    /// Stores the pins in place of any earlier ones, which turns `lvsd apply` on. A node that was left out keeps its pin, since it may have
+    /// signed the current version.
+    pub async fn pin(&self, mut pins: Pins) -> anyhow::Result<()> {
+        let earlier = self.keys.trust.borrow().clone();
+        for (name, pin) in earlier.iter().flat_map(|it| &it.pins.nodes) {
+            pins.nodes.entry(name.clone()).or_insert(*pin);
+        }
         self.keys.pin(pins, self.settings()?).await
     }
 

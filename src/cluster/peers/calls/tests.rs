@@ -69,7 +69,7 @@ impl Node {
     }
 
     async fn allow(&self) -> String {
-        let pins = self.calls.collect_keys().await.unwrap();
+        let pins = self.calls.collect_keys(&[]).await.unwrap();
         self.calls.pin(pins.clone()).await.unwrap();
         pins.fingerprint()
     }
@@ -119,7 +119,7 @@ async fn nodes_call_each_other_only_while_both_have_pins() {
     w.listener.abort();
     drop(w.listener.await);
     assert!(matches!(a.call("w").await, Err(CallError::Unreachable { .. })));
-    assert!(a.calls.collect_keys().await.is_err());
+    assert!(a.calls.collect_keys(&[]).await.is_err());
 }
 
 #[tokio::test]
@@ -224,7 +224,7 @@ async fn damaged_and_copied_files_are_not_used() {
     assert_eq!(fs::metadata(&key).unwrap().mode() & 0o777, 0o600);
     fs::copy(key, b.directory.path().join(KEY_FILE)).unwrap();
     assert!(b.trust_after_restart().is_none());
-    assert!(a.calls.collect_keys().await.unwrap_err().to_string().contains("the same key"));
+    assert!(a.calls.collect_keys(&[]).await.unwrap_err().to_string().contains("the same key"));
 }
 
 #[tokio::test]
@@ -233,7 +233,7 @@ async fn new_settings_revoke_and_trust_keys_at_once() {
     let key = a.trust_after_restart().unwrap().key_of("B");
     a.configure(|it| it.nodes[1].0.key = Some([1; 32]));
     assert_eq!(b.call("a").await, Err(CallError::KeyRefused));
-    assert!(a.calls.collect_keys().await.is_err());
+    assert!(a.calls.collect_keys(&[]).await.is_err());
     a.configure(|it| (it.nodes[1].0.name, it.nodes[1].0.key) = ("new".into(), key));
     assert_eq!(b.call("a").await.unwrap(), "R new password");
     assert_eq!(a.calls.trust().borrow().as_ref().unwrap().key_of("B"), None);

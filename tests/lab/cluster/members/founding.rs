@@ -28,11 +28,22 @@ fn init_asks_about_source_nat_and_the_vip_outlasts_the_daemon() {
     assert!(error.contains("not an address of this machine"), "{error}");
     assert_eq!(fs::read_to_string(first.lvsd.config()).unwrap(), file);
 
+    let keys = |suffix| first.lvsd.config().with_file_name(format!("authkeys{suffix}"));
+    let backups = [keys(".old"), keys(".old.old")];
+    fs::write(keys(".old"), "older").unwrap();
+    fs::write(keys(""), "newer").unwrap();
+    first.lvsd.expect_exit(0, "realserver disable 192.168.71.220");
+
     let load = Load::start(&network.client, SERVICE, 2);
     for command in ["cluster init --yes", "cluster init"] {
         let output = first.lvsd.expect_exit(0, command);
         assert_eq!(output.matches("lvsd cluster join").count(), 2, "{output}");
     }
+    assert_eq!(backups.map(|it| fs::read_to_string(it).unwrap()), ["older", "newer"]);
+    until("the cluster's document has the override", || {
+        fs::read_to_string(first.lvsd.state().join("cib-committed.toml"))
+            .is_ok_and(|it| it.contains("192.168.71.220"))
+    });
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
         first.lvsd.stop(signal);
         throughout(Duration::from_millis(1500), "the VIP stays", || first.has_vip());
@@ -41,6 +52,35 @@ fn init_asks_about_source_nat_and_the_vip_outlasts_the_daemon() {
     }
     let outcome = load.stop();
     guarantee(outcome.failures.is_empty(), || format!("{outcome:?}"));
+
+    restart_without_cluster_state(&mut first);
+    assert!(first.lvsd.expect_exit(1, "cluster init").contains("lvsd cluster recover"));
+    first.lvsd.expect_exit(0, "cluster recover --yes");
+    let mut second = Machine::new(&network, 2);
+    second.join(&first.lvsd, "");
+
+    second.lvsd.stop(Signal::SIGKILL);
+    forget_cluster_state(&second);
+    restart_without_cluster_state(&mut first);
+    second.start();
+    until("nodes without a document can recover", || {
+        first.lvsd.expect_exit(1, "cluster recover").contains("join again: lb2")
+    });
+}
+
+fn restart_without_cluster_state(machine: &mut Machine) {
+    machine.lvsd.stop(Signal::SIGKILL);
+    forget_cluster_state(machine);
+    machine.start();
+}
+
+/// Deletes the cluster's document, the node key and the pins.
+fn forget_cluster_state(machine: &Machine) {
+    for entry in fs::read_dir(machine.lvsd.state()).unwrap().flatten() {
+        if ["cib-", "node"].iter().any(|it| entry.file_name().to_string_lossy().starts_with(it)) {
+            fs::remove_file(entry.path()).unwrap();
+        }
+    }
 }
 
 #[test]
@@ -55,11 +95,18 @@ fn the_survivor_recovers_and_two_former_members_take_nothing() {
     cluster.directors[2].expect_exit(0, "realserver disable 192.168.71.220");
     cluster.directors[2].expect_exit(0, "node standby");
     assert!(cluster.directors[2].expect_exit(1, "cluster recover --yes").contains("majority"));
+    assert!(cluster.directors[2].expect_exit(1, "allow-apply --without litsha21").contains("is heard"));
 
     (0..2).for_each(|index| cluster.stop(index, Signal::SIGKILL));
     until("the command asks", || {
         cluster.directors[2].expect_exit(1, "cluster recover").contains("again: litsha21, litsha22. If")
     });
+    let without = "--without litsha21 --without litsha22";
+    assert!(cluster.directors[2].expect_exit(1, "allow-apply").contains(without));
+    assert!(cluster.directors[2].expect_exit(0, &format!("allow-apply {without}")).contains(without));
+    cluster.stop(2, Signal::SIGKILL);
+    cluster.directors[2].start_with(&["--node", NAMES[2]]);
+    assert!(cluster.directors[2].expect_exit(1, "cluster recover").contains("never learns"));
     cluster.directors[2].expect_exit(0, "cluster recover --yes");
     until("the survivor serves", || cluster.has_vip(2) && cluster.client.request(SERVICE).is_ok());
     assert!(cluster.client.requests(SERVICE, 4).iter().all(|it| it.contains("rs2")));
