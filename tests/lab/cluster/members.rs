@@ -1,5 +1,6 @@
 //! The members of a cluster change while it serves.
 
+mod absence;
 mod by_hand;
 mod founding;
 mod joining;
