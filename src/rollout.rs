@@ -41,13 +41,14 @@ use crate::cluster::peers::{Calls, Topic};
 use crate::director::Request;
 use crate::support::events::Events;
 
-pub use apply::Options;
+pub use apply::{MemberChange, Options};
 pub use history::{History, Version};
 pub use members::NewMember;
 pub use message::NodePlan;
 pub use outcome::{Outcome, Report};
 pub use peers::Peers;
 pub(crate) use restart::forget_revision;
+pub(crate) use storage::record_joined_file;
 
 use node::Node;
 use storage::Disk;

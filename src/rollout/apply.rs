@@ -23,6 +23,7 @@ use crate::support::format::listed;
 const MAX_COMMENT: usize = 1000;
 /// The most services that a refusal names.
 const MAX_LISTED: usize = 5;
+pub(super) const NODES_REMEDY: &str = "Only `lvsd cluster join` and `lvsd cluster remove` change them";
 
 /// The options of `lvsd apply` and `lvsd rollback`.
 #[derive(Default)]
@@ -37,8 +38,15 @@ pub struct Options {
     pub base: Option<u64>,
     pub user: Option<String>,
     pub comment: Option<String>,
-    /// Only for `lvsd cluster`: the names of the nodes after the change.
-    pub members: Option<Vec<String>>,
+    /// Only for `lvsd cluster`.
+    pub members: Option<MemberChange>,
+}
+
+pub struct MemberChange {
+    /// The names of the nodes after the change.
+    pub(super) names: Vec<String>,
+    /// The file that the change replaces, which can be a reload that is no version.
+    pub(super) former: Checksum,
 }
 
 impl Rollout {
@@ -76,10 +84,12 @@ pub(super) async fn prepare(node: &Node) -> anyhow::Result<()> {
 }
 
 pub(super) async fn run(node: &Node, text: Text, origin: Origin, options: Options) -> Report {
-    let takes_part =
-        |peer: &Peer| peer.is_heard && options.members.as_ref().is_none_or(|it| it.contains(&peer.name));
+    let takes_part = |peer: &Peer| {
+        peer.is_heard && options.members.as_ref().is_none_or(|it| it.names.contains(&peer.name))
+    };
     let (base, peers) = (node.revision(), node.others().into_iter().filter(takes_part).collect());
-    let former = base.as_ref().map_or_else(|| node.state().active, |it| it.file);
+    let former = options.members.as_ref().map(|it| it.former).or_else(|| Some(base.as_ref()?.file));
+    let former = former.unwrap_or_else(|| node.state().active);
     let mut change = Change { node, peers, base, former, text, origin, options, report: Report::default() };
     match change.propose().await {
         Ok(Some(revision)) => outcome::wait(node, &revision, change.report).await,
@@ -171,8 +181,7 @@ impl Change<'_> {
         let current = nodes_of(&self.node.text(self.former).await?).await;
         ensure!(
             current.is_none_or(|it| it == new),
-            "the file has other [cluster] nodes than the cluster. Only `lvsd cluster join` and `lvsd cluster remove` change them; \
-             apply a file with the `nodes` of {}",
+            "the file has other [cluster] nodes than the cluster. {NODES_REMEDY}; apply a file with the `nodes` of {}",
             self.node.file.display()
         );
         Ok(())
@@ -222,8 +231,10 @@ impl Change<'_> {
                     "service {services} would have no realserver; correct the file, or use --force"
                 ));
             } else if plan.edited && self.options.members.is_some() {
-                plan.error =
-                    Some("its file was edited by hand; run `lvsd apply --overwrite FILE` first".to_owned());
+                plan.error = Some(
+                    "its file was edited by hand; undo that, or run `lvsd apply --overwrite FILE` first"
+                        .to_owned(),
+                );
             } else if plan.edited && !is_own && !self.options.overwrite {
                 plan.error = Some("its file was edited by hand; --overwrite replaces that file, and keeps it in the history there".to_owned());
             }

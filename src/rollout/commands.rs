@@ -1,15 +1,20 @@
 //! `lvsd confirm`, `lvsd rollback` and `lvsd history`.
 
+use std::sync::Arc;
+
 use anyhow::{Context as _, bail, ensure};
 use failover::rollout::{Checksum, Origin};
 use futures_util::future::join_all;
 
 use super::Rollout;
-use super::apply::{self, Options};
+use super::apply::{self, NODES_REMEDY, Options};
+use super::callee::nodes_of;
 use super::history::History;
-use super::message::Message;
-use super::outcome::Report;
+use super::message::{Message, Text};
+use super::outcome::{Outcome, Report};
 use super::storage::Storage;
+use crate::config::Difference;
+use crate::config::edit::with_nodes;
 use crate::support::events::{Cause, Kind};
 
 impl Rollout {
@@ -61,12 +66,54 @@ impl Rollout {
         let text = async {
             apply::prepare(&self.0).await?;
             options.base = options.base.or_else(|| self.0.revision().map(|it| it.version));
-            self.0.text(self.earlier_file(name).await?).await
+            let text = self.0.text(self.earlier_file(name).await?).await?;
+            let adapted = self.with_present_nodes(&text).await?;
+            Ok((adapted.is_some(), adapted.unwrap_or(text)))
         };
-        match text.await {
-            Ok(text) => apply::run(&self.0, text, Origin::Rollback, options).await,
-            Err(error) => Report::default().refused(&error),
+        let (has_replaced_nodes, text) = match text.await {
+            Ok(found) => found,
+            Err(error) => return Report::default().refused(&error),
+        };
+        let mut report = apply::run(&self.0, text, Origin::Rollback, options).await;
+        if has_replaced_nodes && report.outcome != Outcome::Refused {
+            report
+                .message
+                .push_str("\nthe earlier version had other [cluster] nodes; the present nodes stay");
         }
+        report
+    }
+
+    /// An earlier file with the nodes of the current version. `None` if the file stays as it is.
+    async fn with_present_nodes(&self, text: &Text) -> anyhow::Result<Option<Text>> {
+        let node = &*self.0;
+        // The edit adds ids, with which a cluster has no quorum unless its CIB names the voters.
+        if node.peers.as_ref().is_none_or(|it| it.proposer.committed().cib().voters.is_none()) {
+            return Ok(None);
+        }
+        let earlier = nodes_of(text).await;
+        let earlier =
+            earlier.with_context(|| format!("that version has no valid [cluster] nodes. {NODES_REMEDY}"))?;
+        let current = node.revision().map_or_else(|| node.state().active, |it| it.file);
+        let current = node.text(current).await?;
+        let present = nodes_of(&current).await;
+        let Some(present) = present.filter(|it| *it != earlier) else { return Ok(None) };
+        // A former member leaves the file first, since a successor with its name would inherit its links and role.
+        let mut staying = present.clone();
+        staying.retain(|it| earlier.iter().any(|old| old.id == it.id));
+        let text = Arc::clone(text);
+        let edited = tokio::task::spawn_blocking(move || {
+            // Without any `[[cluster.nodes]]` left, the file would have no list to extend.
+            let text = with_nodes(&text, &staying)
+                .and_then(|it| with_nodes(&it, &present))
+                .or_else(|| with_nodes(&text, &present));
+            let text = text.context("lvsd cannot edit [cluster] nodes in that version")?;
+            ensure!(
+                !Difference::between(&current, &text).is_empty(),
+                "that version differs only in [cluster] nodes. {NODES_REMEDY}"
+            );
+            Ok(Some(text.into()))
+        });
+        edited.await?
     }
 
     async fn earlier_file(&self, name: Option<&str>) -> anyhow::Result<Checksum> {

@@ -5,17 +5,18 @@ mod remove;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use failover::cib::Voters;
-use failover::rollout::{Origin, Stage};
+use failover::rollout::{Origin, Progress, Stage};
 use failover::{MAX_NODES, MemberId, Role};
 
 use super::Rollout;
-use super::apply::{self, Options};
+use super::apply::{self, MemberChange, Options};
 use super::callee::{nodes_of, reduced};
 use super::message::Text;
 use super::node::Node;
 use super::peers::Peers;
+use super::storage::checksum;
 use crate::config::{self, Name, edit};
 
 /// A machine that wants to join.
@@ -87,22 +88,40 @@ impl<'a> Members<'a> {
     async fn read(node: &'a Node) -> anyhow::Result<Self> {
         let peers = node.peers.as_ref().context("this director has no cluster; run `lvsd cluster init`")?;
         ensure!(!peers.has_earlier_release(), "a node has an earlier release; upgrade all nodes first");
+        ensure!(
+            peers.is_witness || peers.has_majority(),
+            "{} hears no majority of the voters; `lvsd status` shows them. If they are lost for good, run `lvsd cluster recover`",
+            node.name
+        );
         apply::prepare(node).await?;
-        let progress = node.progress();
-        let revision = progress.revision.filter(|_| progress.reloaded.is_none()).with_context(|| {
-            format!(
-                "the directors have not agreed on the file of {}; run `lvsd apply {}`",
-                node.name,
-                node.file.display()
-            )
+        let (name, file) = (&node.name, node.file.display());
+        let Progress { revision, stage, reloaded } = node.progress();
+        // A director that is alone can neither apply a file nor make its reload a version, so this change includes the reload.
+        let revision = revision.filter(|_| reloaded.is_none() || node.heard_directors().is_empty());
+        let revision = revision.with_context(|| {
+            format!("the directors have not agreed on the file of {name}; run `lvsd apply {file}`")
         })?;
         let version = revision.version;
+        // An earlier file is no substitute: it could lack a voter, or have the key of a removed node.
+        let agreed = node.text(revision.file).await.map_err(|error| {
+            anyhow!(
+                "cannot get version {version}: {error:#}. Start a director that has this version, or copy its file to {file} and restart \
+                 lvsd. If all those directors are lost for good, stop all other nodes, and run `lvsd cluster recover` here"
+            )
+        })?;
         ensure!(
-            !revision.is_provisional() && progress.stage == Stage::Done,
+            !revision.is_provisional() && matches!(stage, Stage::Done | Stage::Edited),
             "another change, version {version}, is not complete; see `lvsd status`, and try again"
         );
-        let text = node.text(revision.file).await?;
-        let mut nodes = nodes_of(&text).await.context("the current version has no nodes")?;
+        let mut nodes = nodes_of(&agreed).await.context("the current version has no nodes")?;
+        let mut text = agreed;
+        if let Some(active) = reloaded {
+            text = node.text(active).await?;
+            ensure!(
+                nodes_of(&text).await.as_ref() == Some(&nodes),
+                "{file} has other [cluster] nodes than version {version}; restore those nodes, and restart lvsd"
+            );
+        }
         for member in &mut nodes {
             member.key = member.key.or_else(|| peers.trust()?.key_of(member.name.as_str()));
         }
@@ -138,6 +157,10 @@ impl<'a> Members<'a> {
                 other.name
             );
         }
+        ensure!(
+            self.nodes.len() < MAX_NODES,
+            "a cluster has at most {MAX_NODES} nodes; run `lvsd cluster remove NODE` first"
+        );
         // An id is never used again, so that a former member cannot pass for its successor.
         let highest = self
             .nodes
@@ -149,7 +172,10 @@ impl<'a> Members<'a> {
         let mut ids = (highest..=u16::MAX).skip(1).take(MAX_NODES).filter_map(MemberId::new);
         let id = ids.find(|id| self.nodes.iter().all(|it| it.id.slot() != id.slot()));
         let id = id.with_context(|| {
-            format!("a cluster has at most {MAX_NODES} nodes; run `lvsd cluster remove NODE` first")
+            format!(
+                "no id is left for a new node: the file or `highest` of the voters in the cluster's document has reached {highest}, \
+                 and ids are never used again. Only a new cluster starts with new ids"
+            )
         })?;
         Ok(Some(config::Node { name, links: links.clone(), role: *role, id, key: Some(*key) }))
     }
@@ -169,7 +195,8 @@ impl<'a> Members<'a> {
         let (text, list) = (Arc::clone(&self.text), nodes.to_vec());
         let text = tokio::task::spawn_blocking(move || edit::with_nodes(&text, &list)).await?;
         let text: Text = text.context("lvsd cannot edit [cluster] nodes in the file")?.into();
-        let members = Some(nodes.iter().map(|it| it.name.to_string()).collect());
+        let names = nodes.iter().map(|it| it.name.to_string()).collect();
+        let members = Some(MemberChange { names, former: checksum(&self.text) });
         let options = Options { force: true, base: Some(self.version), members, ..options };
         let report = apply::run(self.node, Arc::clone(&text), Origin::Apply, options).await;
         ensure!(report.done, report.message);

@@ -131,12 +131,13 @@ impl Node {
         }
     }
 
-    /// Learns the revision of the CIB. Returns `false` if the CIB lacks this node's revision, so that only other nodes can tell the latest.
+    /// Learns the revision of the CIB. Returns `false` if the CIB is outdated or lacks this node's revision, so that only other nodes can
+    /// tell the latest.
     pub(super) fn read_document(&self) -> bool {
         let Some((peers, trust)) = self.cluster() else { return true };
         let Some(committed) = document::read(peers.proposer.committed().cib(), &trust) else { return false };
         self.learn(&committed);
-        self.revision() == Some(committed)
+        self.revision() == Some(committed) && !peers.misses_documents()
     }
 
     /// Gives a new version a number that no known history has.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use failover::Role;
 use failover::cib::Version;
+use failover::core::View;
 use failover::placement::file_digest;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -55,6 +56,17 @@ impl Peers {
 
     pub(super) fn has_earlier_release(&self) -> bool {
         self.report.borrow().view.format_level < failover::rollout::LEVEL
+    }
+
+    pub(super) fn misses_documents(&self) -> bool {
+        misses_documents(&self.report.borrow().view)
+    }
+
+    /// Whether the DC can change the voters. A quorum by `tie_break` or by the policy `ignore` is not enough for that.
+    pub(super) fn has_majority(&self) -> bool {
+        let view = &self.report.borrow().view;
+        view.quorate
+            && view.nodes.iter().filter(|it| it.is_voter && it.state.is_heard()).count() * 2 > view.voters
     }
 
     /// Waits until the nodes that are heard have stored a version of the CIB. Retiring nodes do not count.
@@ -128,7 +140,7 @@ impl Peers {
         let essence = |Report { view, .. }: &Report| {
             let heard: Vec<_> =
                 view.nodes.iter().map(|node| (node.state.is_heard(), node.status.leaving)).collect();
-            (view.latest_document().digest(), view.quorate, heard)
+            (view.latest_document().digest(), view.quorate, misses_documents(view), heard)
         };
         let (known, is_on) = (essence(&report.borrow()), trust.borrow_and_update().is_some());
         async move {
@@ -139,4 +151,11 @@ impl Peers {
             }
         }
     }
+}
+
+/// Whether a peer has a later document that this node cannot get. Only the DC sends documents, and this node's file may lack the DC.
+fn misses_documents(view: &View) -> bool {
+    let own = view.latest_document().cib().version;
+    let mut documents = view.nodes.iter().filter(|it| it.state.is_heard()).filter_map(|it| it.document);
+    !view.quorate && documents.any(|it| it.id.version > own)
 }

@@ -130,6 +130,11 @@ impl Follower {
         self.replaceable.contains(&file)
     }
 
+    /// Notes that `lvsd cluster join` writes this file to `lvsd.toml`.
+    pub fn allow_replacing(&mut self, file: Checksum) {
+        self.replaceable.insert(file);
+    }
+
     /// Takes a committed revision. Returns `false` if this node has that revision already, or a later one.
     pub fn learn(&mut self, now: BootTime, revision: &Revision) -> bool {
         if self.revision.as_ref().is_some_and(|own| own.rank() >= revision.rank()) {

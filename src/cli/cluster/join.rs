@@ -26,6 +26,7 @@ use crate::config::{Cluster, Config, DEFAULT_PORT, Purpose, Role};
 use crate::daemon::node_name;
 use crate::membership::joining::{Applicant, Joiner};
 use crate::membership::token::Token;
+use crate::rollout::record_joined_file;
 use checks::Past;
 use start::Start;
 use state::StateDirectory;
@@ -144,6 +145,7 @@ fn enter(
             machine.states().try_for_each(StateDirectory::set_cluster_aside)?;
         }
         machine.state.access(|directory| pin_keys_of(directory, &cluster))?;
+        machine.state.access(|directory| record_joined_file(directory, &text))?;
         files::write_keys(&cluster.keys, keys.to_text().as_bytes(), machine.state.owner)?;
         start.prepare()?;
         files::write_config(&machine.file, &text, machine.state.owner)?;
