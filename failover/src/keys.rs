@@ -107,6 +107,12 @@ pub struct KeyRing {
 }
 
 impl KeyRing {
+    /// Whether all keys of `other` are valid here, wherever they stand in the file.
+    #[must_use]
+    pub fn includes(&self, other: &Self) -> bool {
+        other.keys.iter().all(|key| self.keys.iter().any(|it| *it == Key { line: it.line, ..key.clone() }))
+    }
+
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         // The position and the key numbers of the `auth` line. As in Heartbeat, the first key signs, and the others only have to exist.
         let mut auth: Option<(usize, u8, Vec<u8>)> = None;

@@ -112,6 +112,8 @@ pub(super) enum PeerError {
     Io(#[from] io::Error),
     #[error("{0}")]
     Stream(#[from] failover::stream::StreamError),
+    #[error("a key was removed")]
+    Revoked,
     #[error("it sent a malformed message")]
     Malformed,
     #[error("the kernel's daemon cannot receive connections: {0}")]

@@ -188,7 +188,7 @@ impl SyncThread {
     }
 
     /// Starts, reconfigures or (with `None`) stops the exchange with the other directors. Removes the kernel's sync daemons unless
-    /// connections are synchronised. If only the nodes have changed, the streams of the remaining nodes continue.
+    /// connections are synchronised. If only nodes or keys have changed, the streams of the remaining nodes continue.
     pub fn configure(&self, settings: Option<Settings>) {
         let Some(mode) = &self.settings else { return };
         let current = mode.borrow().clone();
@@ -251,7 +251,7 @@ struct Worker {
 
 /// The state that the connection sync tasks of all peers share.
 struct Context {
-    /// The settings at the start of the synchronisation. Their nodes can be outdated.
+    /// The settings at the start of the synchronisation. Their nodes and keys can be outdated.
     settings: Arc<Settings>,
     owned: watch::Receiver<BTreeMap<VipId, Lease>>,
     inputs: watch::Receiver<Inputs>,

@@ -16,6 +16,9 @@ use super::{Calls, Settings};
 
 /// The delay after a failure to listen or accept, for example because the address of a link is missing.
 const RETRY: Duration = Duration::from_secs(1);
+/// How long a stream outlasts the removal of a key. The call that has removed the key gets its answer in this time, and the other nodes
+/// replace their streams without a failure.
+const KEY_GRACE: Duration = Duration::from_secs(5);
 /// The maximum number of connections per link that are not authenticated yet.
 const MAX_UNKNOWN: usize = 16;
 
@@ -67,8 +70,13 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
                         }
                         Ok((peer, first, reader, writer)) => {
                             let Some(node) = settings.node(peer) else { return };
+                            let revoked = async {
+                                live.until_revoked(&settings).await;
+                                sleep(KEY_GRACE).await;
+                            };
                             tokio::select! {
                                 biased;
+                                () = revoked => {}
                                 () = live.until_removed(node) => {}
                                 () = serve(peer, first, reader, writer) => {}
                             }

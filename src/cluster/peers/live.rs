@@ -1,4 +1,4 @@
-//! Settings whose nodes can change while the streams between the remaining nodes continue.
+//! Settings whose nodes and keys can change while the streams between the remaining nodes continue.
 //!
 //! A new stream needs a copy of all connections, and a VIP that moves during the copy gets no handover. A join or a removal must therefore
 //! not restart the streams of other directors.
@@ -31,10 +31,11 @@ impl LiveSettings {
         Arc::clone(&self.0.borrow())
     }
 
-    /// Whether `new` differs at most in its nodes.
+    /// Whether `new` differs at most in its nodes and keys.
     pub(in crate::cluster) fn accepts(&self, new: &Settings) -> bool {
         let current = self.get();
-        *current == Settings { peers: current.peers.clone(), nodes: current.nodes.clone(), ..new.clone() }
+        let Settings { keys, peers, nodes, .. } = (*current).clone();
+        *current == Settings { keys, peers, nodes, ..new.clone() }
     }
 
     pub(in crate::cluster) fn set(&self, new: Settings) {
@@ -47,10 +48,16 @@ impl LiveSettings {
         drop(changes.wait_for(|it| !it.other_nodes().any(|other| other.is_same(node))).await);
     }
 
+    /// Waits until a key of the settings with which a stream began is no longer valid.
+    pub(in crate::cluster) async fn until_revoked(&self, used: &Settings) {
+        let mut changes = self.0.subscribe();
+        drop(changes.wait_for(|it| !it.keys.includes(&used.keys)).await);
+    }
+
     /// Runs a task for each other director while it is a member, and calls `forget` after its removal. Ends when a task ends.
     pub(in crate::cluster) async fn for_each_peer<F: Future<Output = anyhow::Result<()>> + Send + 'static>(
         self,
-        run: impl Fn(Arc<Settings>, Peer) -> F,
+        run: impl Fn(Self, Peer) -> F,
         forget: impl Fn(&Peer),
     ) -> anyhow::Result<()> {
         let (mut changes, mut tasks) = (self.0.subscribe(), JoinSet::new());
@@ -67,7 +74,7 @@ impl LiveSettings {
             });
             for peer in &settings.peers {
                 if !running.iter().any(|(it, _)| it.is_same(peer)) {
-                    running.push((peer.clone(), tasks.spawn(run(Arc::clone(&settings), peer.clone()))));
+                    running.push((peer.clone(), tasks.spawn(run(self.clone(), peer.clone()))));
                 }
             }
             tokio::select! {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use super::live::LiveSettings;
 use super::message::Message;
 use super::stream::{self, MAX_TEXT, Reader, Text, Writer};
-use super::{Peer, PeerError, PeerReport, Settings};
+use super::{Peer, PeerError, PeerReport};
 
 /// The time between two attempts to connect to a peer, and the minimum time between two status summaries.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -131,8 +131,7 @@ impl Summaries {
 
     /// Receives the status summaries and reports of all present and future peers.
     pub(in crate::cluster) async fn receive_all(self, live: LiveSettings) -> anyhow::Result<()> {
-        live.for_each_peer(|settings, peer| self.clone().receive(settings, peer), |peer| self.forget(peer))
-            .await
+        live.for_each_peer(|live, peer| self.clone().receive(live, peer), |peer| self.forget(peer)).await
     }
 
     fn forget(&self, peer: &Peer) {
@@ -141,10 +140,10 @@ impl Summaries {
     }
 
     /// Receives one peer's status summaries and reports, and reconnects whenever the stream ends.
-    async fn receive(self, settings: Arc<Settings>, peer: Peer) -> anyhow::Result<()> {
+    async fn receive(self, live: LiveSettings, peer: Peer) -> anyhow::Result<()> {
         let mut first_link = 0;
         loop {
-            let next_attempt = Instant::now() + INTERVAL;
+            let (settings, next_attempt) = (live.get(), Instant::now() + INTERVAL);
             let result = async {
                 let (reader, mut writer) = stream::connect(first_link, &settings, &peer).await?;
                 writer.send(&Message::SubscribeSummaries).await?;
@@ -154,6 +153,7 @@ impl Summaries {
                 tokio::select! {
                     result = self.read(peer.id, reader) => result,
                     error = self.link_failure(peer.id, first_link) => Err(error),
+                    () = live.until_revoked(&settings) => Err(PeerError::Revoked),
                 }
             };
             let Err(error) = result.await;
@@ -199,6 +199,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+    use crate::cluster::peers::Settings;
     use crate::cluster::peers::listener;
 
     const ADDRESSES: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2))];
@@ -250,7 +251,7 @@ mod tests {
             serve,
         ));
         let (settings, receiver) = (settings(1, port), Summaries::default());
-        tokio::spawn(receiver.clone().receive(Arc::clone(&settings), settings.peers[0].clone()));
+        tokio::spawn(receiver.clone().receive(Settings::clone(&settings).into(), settings.peers[0].clone()));
         while sender.own_summary.receiver_count() == 0 {
             sleep(Duration::from_millis(10)).await;
         }

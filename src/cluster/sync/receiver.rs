@@ -20,31 +20,37 @@ use super::sender::COMPARE_LEVEL;
 use crate::cluster::peers::live::LiveSettings;
 use crate::cluster::peers::message::Message;
 use crate::cluster::peers::stream::{self, Reader, Writer};
-use crate::cluster::peers::{Peer, PeerError, Settings};
+use crate::cluster::peers::{Peer, PeerError};
 use crate::kernel::Destinations;
 
 /// The time between two attempts to connect to another director.
 const RETRY: Duration = Duration::from_millis(500);
 /// The silence after which a stream counts as dead. The other director sends at least one message each second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a director that has just joined may take to start its daemon.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Receives the connections of all present and future peers.
 pub(super) async fn run_all(context: Arc<Context>, live: LiveSettings) -> anyhow::Result<()> {
     live.for_each_peer(
-        |settings, peer| run(Arc::clone(&context), settings, peer),
+        |live, peer| run(Arc::clone(&context), live, peer),
         |peer| drop(context.streams().remove(&peer.id)),
     )
     .await
 }
 
 /// Requests the connections of a director, and again whenever the stream ends.
-async fn run(context: Arc<Context>, settings: Arc<Settings>, peer: Peer) -> anyhow::Result<()> {
+async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::Result<()> {
     let mut first_link = 0;
+    let is_new = !context.settings.peers.iter().any(|it| it.is_same(&peer));
+    let mut joined = is_new.then(Instant::now);
     loop {
         let mut inventory = Inventory::default();
         let result = async {
+            let settings = live.get();
             let (reader, writer) = stream::connect(first_link, &settings, &peer).await?;
-            receive(&context, &peer, &mut inventory, reader, writer).await
+            joined = None;
+            receive(&context, &peer, &mut inventory, reader, writer, live.until_revoked(&settings)).await
         };
         let Err(error) = result.await else {
             context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
@@ -58,8 +64,10 @@ async fn run(context: Arc<Context>, settings: Arc<Settings>, peer: Peer) -> anyh
         if let PeerError::Backup(_) = error {
             return Err(error.into());
         }
-        let why = reason(&context, &error);
-        context.reporter.receiving(peer.id, |direction| direction.set_state(State::Failed(why)));
+        if joined.is_none_or(|at| at.elapsed() > START_TIMEOUT) {
+            let why = reason(&context, &error);
+            context.reporter.receiving(peer.id, |direction| direction.set_state(State::Failed(why)));
+        }
         // Start with the next link: a link that accepts connections can still lose other packets.
         first_link += 1;
         sleep(RETRY).await;
@@ -82,15 +90,18 @@ fn reason(context: &Context, error: &PeerError) -> String {
     }
 }
 
-/// Receives until the stream fails, or until a new copy is needed because a realserver has returned. While a realserver is removed, its
-/// UDP flows are left out, and the kernel does not bind its other connections, which lvsd can then neither count nor end.
+/// Receives until the stream fails, until its key is `revoked`, or until a new copy is needed because a realserver has returned. While a
+/// realserver is removed, its UDP flows are left out, and the kernel does not bind its other connections, which lvsd can then neither count
+/// nor end.
 async fn receive(
     context: &Arc<Context>,
     peer: &Peer,
     inventory: &mut Inventory,
     mut reader: Reader,
     mut writer: Writer,
+    revoked: impl Future<Output = ()>,
 ) -> Result<(), PeerError> {
+    tokio::pin!(revoked);
     writer.send(&Message::Subscribe).await?;
     let mut is_accepted = false;
     let (mut is_copying, mut awaited) = (true, Destinations::new());
@@ -102,6 +113,7 @@ async fn receive(
         let message = tokio::select! {
             message = timeout(SILENCE_TIMEOUT, reader.receive()) => message,
             () = until_any_returns(context, &awaited), if can_copy_again => return Ok(()),
+            () = &mut revoked, if !is_moving => return Ok(()),
             Some(Moved { vip, to, synced, total, .. }) = compared.recv() => {
                 writer.send(&Message::Moved { vip, to, synced, total }).await?;
                 continue;

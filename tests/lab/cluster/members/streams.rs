@@ -24,6 +24,8 @@ fn a_change_of_members_copies_no_connections_between_the_others() {
     let since = || cluster.status(0).cluster.unwrap().nodes[1].sync.as_ref().unwrap().received.since;
     let (before, director) = (since(), &cluster.directors[0]);
     let former_file = fs::read_to_string(director.config()).unwrap();
+    let failures = || director.events().iter().filter(|it| it.kind == "sync_failed").count();
+    let failures_before = failures();
 
     let mut new = Machine::new(&cluster, 4);
     new.join(director, "");
@@ -35,6 +37,12 @@ fn a_change_of_members_copies_no_connections_between_the_others() {
         assert!(cluster.has_event(0, kind, ""), "{kind}");
     }
     assert_eq!(since().duration_since(before).as_secs(), 0, "the stream has started again");
+
+    cluster.run(1, ["cluster", "rotate-key"]);
+    until("a stream with the new key is complete", || {
+        since().duration_since(before).as_secs() > 0 && has_connections_of(NAMES[1], cluster.status(0))
+    });
+    assert_eq!(failures(), failures_before);
 
     director.write(&former_file);
     let refusal = director.expect_exit(1, "reload");
