@@ -4,4 +4,5 @@ mod absence;
 mod by_hand;
 mod founding;
 mod joining;
+mod life_cycle;
 mod streams;

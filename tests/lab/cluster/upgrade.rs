@@ -167,6 +167,9 @@ fn an_earlier_release_ignores_neither_wait_nor_keep() {
     cluster.until_settled();
     let changed = config(CLUSTER, VIPS).replace("\"rr\"", "\"wrr\"");
     cluster.directors[0].fail_to_apply(&changed, &["earlier release", "nothing was changed"]);
+    for command in ["cluster token", "cluster remove litsha23 --force", "cluster rotate-key"] {
+        assert!(cluster.directors[0].expect_exit(1, command).contains("earlier release"), "{command}");
+    }
     cluster.directors[2].expect_exit(0, "realserver drain 192.168.71.220 --keep 5 --wait --timeout 30s");
     cluster.run(0, ["vip", "move", "web", NAMES[1]]);
     until("the owner is asked in vain", || {

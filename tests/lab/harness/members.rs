@@ -49,11 +49,7 @@ impl Machine {
     /// Runs `lvsd cluster join` with `ADDRESS TOKEN` and options. The command must end with this exit status.
     #[track_caller]
     pub(crate) fn try_join(&self, status: i32, arguments: &str) -> String {
-        let (name, file) = (&self.name, self.lvsd.config());
-        self.lvsd.expect_exit(
-            status,
-            &format!("--node {name} cluster join {arguments} --no-start -c {}", file.display()),
-        )
+        self.lvsd.join_as(&self.name, status, arguments)
     }
 
     /// Joins with a new token of `member`, and starts the daemon. `role` is empty or ` --witness`.
@@ -74,6 +70,15 @@ impl Machine {
 }
 
 impl Director {
+    #[track_caller]
+    pub(crate) fn join_as(&self, name: &str, status: i32, arguments: &str) -> String {
+        let file = self.config();
+        self.expect_exit(
+            status,
+            &format!("--node {name} cluster join {arguments} --no-start -c {}", file.display()),
+        )
+    }
+
     /// Returns `ADDRESS TOKEN`. `role` is empty or ` --witness`.
     #[track_caller]
     pub(crate) fn token(&self, role: &str) -> String {

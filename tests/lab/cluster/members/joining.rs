@@ -98,4 +98,9 @@ fn an_interrupted_join_leaves_no_voter_and_can_be_repeated() {
     second.start();
     until("all three vote", || first.status().cluster.is_some_and(|it| it.votes == 3));
     assert!(second.try_join(0, &token).contains("already"));
+
+    second.node.run("ip link set eth0 down".split(' '));
+    until("the fault is known", || second.status().cluster.is_some_and(|it| !it.nodes[1].faults.is_empty()));
+    let refusal = second.lvsd.expect_exit(1, "cluster remove lb1 --force");
+    assert!(refusal.contains("no other director is ready") && first.has_vip(), "{refusal}");
 }
