@@ -7,6 +7,7 @@ mod action;
 mod clients;
 mod config;
 mod forwarders;
+mod members;
 mod model;
 mod network;
 mod operator;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use lvsd::config::edit;
+
 use super::model::Model;
 use super::scenario::{Form, Monitor, NODES, Scenario};
 use crate::harness::shared_host::Way;
@@ -25,7 +27,9 @@ pub(super) fn file(model: &Model) -> String {
     ));
     lines.extend((0..scenario.vips.len()).flat_map(|index| vip(model, index)));
     lines.extend(model.services().flat_map(|index| service(scenario, index)));
-    lines.join("\n") + "\n"
+    let file = lines.join("\n") + "\n";
+    let edited = model.members.as_ref().and_then(|it| edit::with_nodes(file.as_bytes(), it));
+    edited.map_or(file, |it| String::from_utf8(it).unwrap())
 }
 
 fn cluster(scenario: &Scenario) -> Vec<String> {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lvsd::config::Node;
+
 use super::action::{Action, Command, Edit, Fault, Outage, Override, Target};
 use super::scenario::{NODES, Scenario};
 
@@ -21,6 +23,8 @@ pub(super) struct Model {
     /// Directors, each with a realserver whose checks already failed there when its checked port was last open.
     pub(super) early_failures: BTreeSet<(usize, usize)>,
     pub(super) is_standalone: bool,
+    /// The nodes with their ids and keys, once `lvsd cluster` has changed the members.
+    pub(super) members: Option<Vec<Node>>,
 }
 
 impl Model {
@@ -35,6 +39,7 @@ impl Model {
             changed_in_outage: BTreeSet::new(),
             early_failures: BTreeSet::new(),
             is_standalone: false,
+            members: None,
         }
     }
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::action::{Action, Command, Override};
-use super::config;
 use super::model::Model;
 use super::random::Random;
+use super::{config, members};
 use crate::harness::director::Director;
 use crate::harness::three_directors::ThreeDirectors;
 use crate::harness::wait::until;
@@ -26,12 +26,18 @@ impl Operator {
     pub(super) fn carry_out(
         &mut self,
         step: usize,
-        cluster: &ThreeDirectors,
-        model: &Model,
+        cluster: &mut ThreeDirectors,
+        model: &mut Model,
         action: Action,
     ) -> Option<Result<(), String>> {
         // These numbers depend neither on the schedule nor on the steps that are left out.
         let mut random = Random::new(Random::new(self.seed + ((step as u64) << 32)).number());
+        if self.seed.is_multiple_of(4) && model.members.is_none() && matches!(action, Action::Reload(_)) {
+            if let Err(answer) = members::change(cluster, model.scenario.directors, &mut random) {
+                return Some(Err(answer));
+            }
+            model.members = lvsd::config::edit::nodes(cluster.directors[0].file().as_bytes());
+        }
         let name = |it: usize| {
             format!("{}/{}", model.scenario.service_of(it).name, model.scenario.realservers[it].name)
         };
@@ -80,7 +86,7 @@ impl Operator {
     }
 }
 
-fn run(director: &Director, command: &str, statuses: &[i32]) -> Result<(), String> {
+pub(super) fn run(director: &Director, command: &str, statuses: &[i32]) -> Result<(), String> {
     let output = director.lvsd(command.split(' '));
     let answer = format!("{command}: {output:?}");
     println!("{answer}");

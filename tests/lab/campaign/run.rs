@@ -131,8 +131,8 @@ impl Run {
             self.model.apply(action);
             let is_settled = history.phases.is_empty() && self.model.faults.is_empty();
             let operator = self.operator.as_mut().filter(|_| is_settled);
-            let result =
-                operator.and_then(|it| it.carry_out(number, &self.testbed.cluster, &self.model, action));
+            let result = operator
+                .and_then(|it| it.carry_out(number, &mut self.testbed.cluster, &mut self.model, action));
             if let Err(answer) = result.unwrap_or_else(|| self.testbed.apply(&self.model, action)) {
                 violations.push(Rule::Commands.violated(format!("lvsd has answered {answer}")));
             }
