@@ -33,6 +33,10 @@ pub(super) struct Boots {
     nodes: BTreeMap<NodeId, Node>,
     /// The lease duration in this node's last heartbeat.
     lease: Duration,
+    /// When this node last sent or accepted a heartbeat.
+    active: BootTime,
+    /// Until when heartbeats may have waited in a socket while this node's process was stopped.
+    backlog: BootTime,
 }
 
 #[derive(Debug, Default)]
@@ -111,7 +115,10 @@ impl Boots {
     /// Records a heartbeat that was admitted and is no replay, and takes its sightings out.
     pub(super) fn accept(&mut self, now: BootTime, origin: Origin, heartbeat: &mut Heartbeat) {
         let Sightings { heard, duplicates, boots } = std::mem::take(&mut heartbeat.status.sightings);
-        let until = now + grantor_lease(heartbeat.lease.max(self.lease));
+        self.note_activity(now);
+        // An old heartbeat must not contradict a boot that the other nodes have accepted since.
+        let until =
+            if now < self.backlog { now } else { now + grantor_lease(heartbeat.lease.max(self.lease)) };
         for (&id, node) in &mut self.nodes {
             node.was_heard |=
                 id == origin.from || heard.contains(id) || heartbeat.status.peers_heard.contains(id);
@@ -163,12 +170,13 @@ impl Boots {
 
     /// Adds the sightings to a heartbeat of this node, `me`, and withholds the leases that rules 2 and 3 forbid.
     pub(super) fn complete(&mut self, now: BootTime, me: NodeId, to: NodeId, heartbeat: &mut Heartbeat) {
+        self.note_activity(now);
         self.lease = heartbeat.lease;
         let Some(node) = self.nodes.get(&to) else { return };
-        let Some(Accepted { boot, settled, .. }) = node.accepted else { return };
+        let Some(Accepted { boot, settled, until }) = node.accepted else { return };
         let mut others = self.nodes.iter().filter(|(id, other)| ![me, to].contains(id) && !other.is_earlier);
         let is_settled = settled <= now || others.all(|(id, _)| node.named(now).any(|(by, _)| by == *id));
-        let is_agreed = is_settled && node.named(now).all(|(_, named)| named == boot);
+        let is_agreed = is_settled && now < until && node.named(now).all(|(_, named)| named == boot);
         if let Some(ack) = heartbeat.ack.as_mut().filter(|_| !is_agreed) {
             ack.vips.clear();
         }
@@ -189,6 +197,13 @@ impl Boots {
 
     pub(super) fn duplicates(&self, now: BootTime) -> NodeSet {
         self.select(|node| now < node.duplicate_seen.max(node.duplicate_reported))
+    }
+
+    fn note_activity(&mut self, now: BootTime) {
+        if self.active + grantor_lease(self.lease) < now {
+            self.backlog = now + self.lease / 4;
+        }
+        self.active = now;
     }
 
     fn select(&self, is_selected: impl Fn(&Node) -> bool) -> NodeSet {

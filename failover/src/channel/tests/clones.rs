@@ -119,6 +119,22 @@ fn a_reboot_waits_for_the_former_leases_and_is_no_duplicate() {
 }
 
 #[test]
+fn a_node_that_was_stopped_during_a_reboot_ends_no_lease() {
+    let mut network = Network::new(9);
+    network.run(1000, ORIGINALS);
+    network.run(100, &[(A, B)]);
+    let backlog = [A, B].map(|from| network.datagram(from, C));
+    network.run(9000, &[(CLONE, B)]);
+    for datagram in backlog {
+        network.machines[C].open(at(network.now), &datagram).unwrap();
+    }
+    for _ in 0..50 {
+        network.run(100, WITHOUT_A);
+        assert!(network.has_lease(CLONE));
+    }
+}
+
+#[test]
 fn a_restart_in_the_same_boot_does_not_wait() {
     let mut network = Network::new(9);
     network.run(1000, ORIGINALS);
