@@ -8,10 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use failover::MemberId;
+use failover::cib::Cib;
 use failover::core::View;
 use tokio::time::timeout;
 
 use super::Members;
+use crate::cluster::Report;
+use crate::cluster::cib::{ClusterState, ConnectivityChecks};
 use crate::cluster::former::{self, Reason};
 use crate::config;
 use crate::rollout::Rollout;
@@ -20,6 +24,8 @@ use crate::rollout::apply::Options;
 /// The DC needs a few leases for each change of the voters. A spare must also have caught up.
 const LEASES: u32 = 15;
 const CATCH_UP: Duration = Duration::from_secs(30);
+/// How long the command waits for a director that is getting ready for the VIPs.
+const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Rollout {
     pub async fn remove_member(
@@ -37,8 +43,11 @@ impl Rollout {
         let name = leaver.name.as_str();
         // The other nodes could not verify a version that a former member has signed.
         ensure!(name != self.0.name, "a director cannot remove itself; run this command on another director");
-        let report = Arc::clone(&members.peers.report.borrow());
+        let mut reports = members.peers.report.clone();
+        drop(timeout(READY_TIMEOUT, reports.wait_for(|it| check_vips(it, leaver).is_ok())).await);
+        let report = Arc::clone(&reports.borrow());
         check(&report.view, leaver, force)?;
+        check_vips(&report, leaver)?;
         members.change(&members.without(leaver), Options { dry_run: true, ..Options::default() }).await?;
 
         let steps = async {
@@ -67,10 +76,14 @@ impl Members<'_> {
 
     async fn retire(&self, leaver: &config::Node) -> anyhow::Result<()> {
         self.edit_voters(|voters| {
-            voters.retiring.insert(leaver.id);
-            voters.highest = voters.highest.max(leaver.id);
+            // Two directors that remove each other would both give up their VIPs.
+            if self.nodes.iter().all(|it| !voters.retiring.contains(&it.id)) {
+                voters.retiring.insert(leaver.id);
+                voters.highest = voters.highest.max(leaver.id);
+            }
         })
         .await?;
+        check_other_removals(&self.peers.report.borrow().view, leaver)?;
         let mut report = self.peers.report.clone();
         let lease = report.borrow().view.nodes.iter().filter_map(|it| it.lease).max().unwrap_or_default();
         let retired = report.wait_for(|report| has_retired(&report.view, leaver));
@@ -93,19 +106,47 @@ fn has_retired(view: &View, leaver: &config::Node) -> bool {
         && view.vips.iter().all(|vip| vip.owner != Some(slot))
 }
 
+fn is_retiring(view: &View, id: MemberId) -> bool {
+    view.latest_document().cib().voters.as_ref().is_some_and(|it| it.retiring.contains(&id))
+}
+
+fn check_other_removals(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
+    if let Some(other) = view.nodes.iter().find(|it| it.member != leaver.id && is_retiring(view, it.member)) {
+        bail!("the removal of {0} is not complete; run `lvsd cluster remove {0}` first", other.name);
+    }
+    Ok(())
+}
+
+/// Refuses while no other director can serve a VIP of the node. Unlike a standby, a removal cannot be undone.
+fn check_vips(report: &Arc<Report>, leaver: &config::Node) -> anyhow::Result<()> {
+    let state =
+        ClusterState { report: Arc::clone(report), checks: ConnectivityChecks::default(), without: None };
+    // A successor that needs a vote gets it during the removal.
+    let mut cib = Cib { voters: None, ..state.committed().clone() };
+    cib.standby.insert(leaver.name.to_string());
+    for vip in state.predict(&cib).iter().filter(|it| it.now == Some(leaver.id.slot())) {
+        let serves = vip.candidate(leaver.id.slot()).is_some_and(|it| it.priority.serves);
+        let successor = vip.then.and_then(|it| vip.candidate(it));
+        ensure!(
+            successor.is_some_and(|it| it.move_error.is_none() && (it.priority.serves || !serves)),
+            "no other director is ready for the vip {}; `lvsd status` shows why. To remove {1} nevertheless, run `lvsd node standby {1}` first",
+            vip.vip,
+            leaver.name
+        );
+    }
+    Ok(())
+}
+
 /// Refuses a removal that would harm clients, or could not end.
 fn check(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
     let (name, cib) = (leaver.name.as_str(), view.latest_document().cib());
     if let Some((vip, _)) = cib.reservations.iter().find(|(_, it)| it.node == name) {
         bail!("only {name} may own the vip {vip}; run `lvsd vip manage {vip}` first");
     }
-    let is_retiring = |id| cib.voters.as_ref().is_some_and(|it| it.retiring.contains(&id));
-    if is_retiring(leaver.id) {
+    if is_retiring(view, leaver.id) {
         return Ok(());
     }
-    if let Some(other) = view.nodes.iter().find(|it| is_retiring(it.member)) {
-        bail!("the removal of {0} is not complete; run `lvsd cluster remove {0}` first", other.name);
-    }
+    check_other_removals(view, leaver)?;
     let others = || view.nodes.iter().filter(|it| it.member != leaver.id);
     let has_heir = others().any(|it| {
         it.role == config::Role::Director && it.state.is_heard() && !cib.standby.contains(&it.name)
@@ -128,7 +169,7 @@ fn check(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> 
     );
     ensure!(
         force || voters != 2 || heard > 2,
-        "only two voters would remain, and the failure of either would stop all vips; \
+        "only two voters would remain, and without tie_break the failure of either stops all vips; \
          let another node join first (`lvsd cluster token`), or use --force"
     );
     Ok(())
