@@ -82,6 +82,7 @@ pub(crate) struct Checks {
     committed: BTreeMap<DocumentId, Digest>,
     /// All proposed documents, with their base versions. Two proposals can have the same content.
     proposed: BTreeMap<Digest, BTreeSet<Version>>,
+    refused: BTreeSet<Digest>,
     tickets: BTreeMap<u64, Digest>,
     pub(crate) answers: BTreeMap<&'static str, u64>,
     nodes: Vec<NodeHistory>,
@@ -164,6 +165,7 @@ impl Checks {
             lost_disk: false,
             committed: BTreeMap::new(),
             proposed: BTreeMap::new(),
+            refused: BTreeSet::new(),
             tickets: BTreeMap::new(),
             answers: BTreeMap::new(),
             nodes: vec![history; count],
@@ -480,7 +482,11 @@ impl Checks {
         ensure!(after.is_none_or(|it| fits(new, it)), "I5", "{id} commits {document:?} before {after:?}");
         let replaced = self.committed.keys().rev().find(|it| **it < stamp && it.version < stamp.version);
         let replaced = replaced.map(|it| it.version).unwrap_or_default();
-        let bases = self.proposed.get(&digest);
+        // By chance, a DC that changes the voters can write the same text as a proposal that it has refused.
+        let bases = self
+            .proposed
+            .get(&digest)
+            .filter(|_| document.cib().voters.is_none() || !self.refused.contains(&digest));
         ensure!(
             bases.is_none_or(|bases| bases.contains(&replaced)),
             "I5",
@@ -514,10 +520,8 @@ impl Checks {
         };
         *self.answers.entry(name).or_default() += 1;
         let digest = self.tickets.get(&ticket);
-        if let (Some(digest), Err(ProposalError::Conflict(_))) = (digest, outcome) {
-            // By chance, the DC can write the same text as a proposal that it has refused.
-            self.proposed.remove(digest);
-        }
+        self.refused.extend(digest.filter(|_| matches!(outcome, Err(ProposalError::Conflict(_)))));
+
         let is_correct = outcome.is_err() || self.committed.values().any(|it| Some(it) == digest);
         ensure!(is_correct, "I5", "{ticket} is reported as committed: {outcome:?}");
         Ok(())

@@ -23,6 +23,8 @@ pub(crate) struct Node {
     pub(crate) process: Option<Process>,
     /// The number of processes until now.
     pub(crate) incarnation: u64,
+    /// How often the machine has lost power.
+    pub(crate) boots: u64,
     pub(crate) disk: Disk,
     pub(crate) interface: BTreeMap<VipId, Address>,
     pub(crate) local_status: LocalStatus,

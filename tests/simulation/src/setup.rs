@@ -133,6 +133,7 @@ fn node(random: &mut Random, id: NodeId, config: &Settings) -> Node {
         clock: Clock::new(origin, rate),
         process: None,
         incarnation: 0,
+        boots: 0,
         disk: Disk { latency: config.keepalive / 10, ..Disk::default() },
         interface: BTreeMap::new(),
         unserved: 0,
