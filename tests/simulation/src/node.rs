@@ -23,8 +23,8 @@ pub(crate) struct Node {
     pub(crate) process: Option<Process>,
     /// The number of processes until now.
     pub(crate) incarnation: u64,
-    /// How often the machine has lost power.
-    pub(crate) boots: u64,
+    /// How often the machine has lost power. `None` turns off the rules against clones, whose waits could hide a missing guard.
+    pub(crate) boots: Option<u64>,
     pub(crate) disk: Disk,
     pub(crate) interface: BTreeMap<VipId, Address>,
     pub(crate) local_status: LocalStatus,

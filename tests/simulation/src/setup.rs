@@ -53,6 +53,7 @@ pub(crate) fn world(seed: u64, without: Option<Guard>) -> (World, Scenario) {
         monitors::set_up(&mut world);
     }
     world.checks.keeps_leases = kind == Kind::MembersWithoutFaults;
+    world.nodes.iter_mut().for_each(|node| node.boots = (seed % 3 == 1).then_some(0));
     world.without = without;
     world.nodes.iter_mut().for_each(|node| node.enforces_leases = without != Some(Guard::KernelLease));
     world.checks.hold_off = without != Some(Guard::HoldOff);
@@ -133,7 +134,7 @@ fn node(random: &mut Random, id: NodeId, config: &Settings) -> Node {
         clock: Clock::new(origin, rate),
         process: None,
         incarnation: 0,
-        boots: 0,
+        boots: None,
         disk: Disk { latency: config.keepalive / 10, ..Disk::default() },
         interface: BTreeMap::new(),
         unserved: 0,

@@ -47,7 +47,8 @@ impl World {
     pub(super) fn start(&mut self, id: NodeId) -> Result<(), Violation> {
         let Some(settings) = self.settings(id) else { return Ok(()) };
         let (now, without, random) = (self.now, self.without, self.random.number());
-        let session = failover::BootId::of(&self.node(id).boots.to_string()).session(self.random.number());
+        let session = failover::BootId::of(&self.node(id).boots.unwrap_or_default().to_string())
+            .session(self.random.number());
         let secret = [(); 4].map(|()| self.random.number().to_be_bytes()).concat();
         let secret = secret.try_into().unwrap_or([0; 32]);
         let links = u8::try_from(self.config.links).unwrap_or(u8::MAX);
@@ -129,7 +130,9 @@ impl World {
         match output {
             Output::Transmit { to, sequence, mut message } => {
                 let now = self.node(id).now(self.now);
-                if let Some(process) = &mut self.node_mut(id).process {
+                if self.node(id).boots.is_some()
+                    && let Some(process) = &mut self.node_mut(id).process
+                {
                     process.channel.complete(now, to, &mut message);
                 }
                 trace!(self, "    {id} to {to} {sequence}: {}", describe_message(&message));
@@ -376,7 +379,7 @@ impl World {
             node.disk.stale = node.disk.documents.accepted.replace(document.clone());
         }
         if machine {
-            node.boots += 1;
+            node.boots = node.boots.map(|it| it + 1);
             node.interface.values_mut().for_each(|address| address.on = false);
         }
     }
