@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use failover::cib::Voters;
-use failover::rollout::{Origin, Progress, Stage};
+use failover::rollout::{Origin, Progress, Revision, Stage};
 use failover::{MAX_NODES, MemberId, Role};
 
 use super::Rollout;
@@ -97,6 +97,7 @@ impl<'a> Members<'a> {
         let (name, file) = (&node.name, node.file.display());
         let Progress { revision, stage, reloaded } = node.progress();
         // A director that is alone can neither apply a file nor make its reload a version, so this change includes the reload.
+        let revision = revision.or_else(|| Some(Revision { file: reloaded?, ..Revision::default() }));
         let revision = revision.filter(|_| reloaded.is_none() || node.heard_directors().is_empty());
         let revision = revision.with_context(|| {
             format!("the directors have not agreed on the file of {name}; run `lvsd apply {file}`")
