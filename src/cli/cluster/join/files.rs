@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use nix::unistd::{Gid, Uid};
 
+use crate::membership::founding::backup_of;
+
 /// The user of a witness.
 pub(super) type Owner = (Uid, Gid);
 
@@ -27,12 +29,6 @@ pub(super) fn write_keys(path: &Path, text: &[u8], owner: Option<Owner>) -> anyh
 /// Tests that a file of this size can be written.
 pub(super) fn test(path: &Path, bytes: usize) -> anyhow::Result<()> {
     finish(path, write_new(path, &vec![0; bytes]).map(drop))
-}
-
-/// The first of `NAME.old`, `NAME.old.old` and so on that does not exist.
-pub(super) fn backup_of(path: &Path) -> PathBuf {
-    let backup = with_suffix(path, ".old");
-    if backup.symlink_metadata().is_ok() { backup_of(&backup) } else { backup }
 }
 
 fn replace(path: &Path, text: &[u8], share: impl FnOnce(&File) -> io::Result<()>) -> anyhow::Result<()> {

@@ -7,9 +7,10 @@ use std::{env, fs, io};
 use anyhow::{Context as _, bail};
 use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
 
-use super::files::{Owner, backup_of};
+use super::files::Owner;
 use crate::cluster::former::Removal;
 use crate::config::Role;
+use crate::membership::founding::backup_of;
 use crate::reconcile::state::{Store, StoreError};
 
 /// The user and the state directory of `lvsd-witness.service`.
