@@ -137,9 +137,12 @@ async fn a_new_key_is_refused_until_it_is_pinned() {
 #[tokio::test]
 async fn a_witness_cannot_pose_as_a_director() {
     let ([a, b, mut w], _port) = cluster().await;
+    let own_keys = w.trust_after_restart();
     w.configure(|it| it.me = b.settings.me);
     assert_eq!(w.call_plain(0, Topic::Alert).await, None);
     w.configure(|it| it.own.clone_from(&b.settings.own));
+    // An honest node would stop calling, since its key is not that of its name.
+    w.calls.keys.trust.send_replace(own_keys);
     assert_eq!(w.call("a").await, Err(CallError::KeyRefused));
 
     // The director's public key does not help without its private key.

@@ -41,7 +41,7 @@ fn init_asks_about_source_nat_and_the_vip_outlasts_the_daemon() {
     }
     assert_eq!(backups.map(|it| fs::read_to_string(it).unwrap()), ["older", "newer"]);
     until("the cluster's document has the override", || {
-        fs::read_to_string(first.lvsd.state().join("cib-committed.toml"))
+        fs::read_to_string(first.node.directory().join("cib-committed.toml"))
             .is_ok_and(|it| it.contains("192.168.71.220"))
     });
     for signal in [Signal::SIGTERM, Signal::SIGKILL] {
@@ -76,7 +76,7 @@ fn restart_without_cluster_state(machine: &mut Machine) {
 
 /// Deletes the cluster's document, the node key and the pins.
 fn forget_cluster_state(machine: &Machine) {
-    for entry in fs::read_dir(machine.lvsd.state()).unwrap().flatten() {
+    for entry in fs::read_dir(machine.node.directory()).unwrap().flatten() {
         if ["cib-", "node"].iter().any(|it| entry.file_name().to_string_lossy().starts_with(it)) {
             fs::remove_file(entry.path()).unwrap();
         }
