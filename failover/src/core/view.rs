@@ -282,7 +282,8 @@ impl Core {
         let alive = self.membership.alive(&self.env);
         let owners =
             owners.filter(|owner| *owner != self.env.settings.me && alive.contains(*owner)).collect();
-        Missing::new(&self.env, &self.status.recovery, &self.membership, owners)
+        let has_dc = self.leadership().leader.is_some();
+        Missing::new(&self.env, &self.status.recovery, &self.membership, owners, has_dc)
     }
 
     /// The VIPs that this node cannot own, each with the reason.

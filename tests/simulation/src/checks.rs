@@ -120,8 +120,7 @@ struct Reception {
 #[derive(Clone, Debug, Default)]
 struct NodeHistory {
     started: Duration,
-    /// When its stopped process last continued.
-    continued: Duration,
+
     /// The time after its start in which it must grant nothing.
     silent: Duration,
     /// The latest term since its start.
@@ -204,10 +203,6 @@ impl Checks {
         if let Some(copied) = self.history(id).copied.get_mut(from.index()) {
             *copied = now;
         }
-    }
-
-    pub(crate) fn continues(&mut self, id: NodeId, now: Duration) {
-        self.history(id).continued = now;
     }
 
     /// A new member takes a slot.
@@ -345,9 +340,8 @@ impl Checks {
         };
         let returned = there.receptions.get(from.index()).copied().unwrap_or_default().returned;
         let copied = there.copied.get(from.index()).copied().unwrap_or_default();
-        // The DC may still have a message from before the return, or an answer to a heartbeat that was queued during a stop.
-        let is_known =
-            id == to || here.heard.get(to.index()).copied().flatten() > Some(returned.max(there.continued));
+        // The DC may still have a message from before the return.
+        let is_known = id == to || here.heard.get(to.index()).copied().flatten() > Some(returned);
         ensure!(
             copied >= returned || !is_known || self.served.get(&vip) != Some(&from),
             "I17",

@@ -402,7 +402,6 @@ impl World {
             return Ok(());
         };
         trace!(self, "{id} continues");
-        self.checks.continues(id, now);
         for vip in self.vips() {
             self.checks.changes(&self.nodes, now, id, vip)?;
         }
