@@ -385,13 +385,15 @@ pub(crate) fn end(world: &mut World, fault: &Fault) -> Result<(), Violation> {
             world.node_mut(node).local_status.connectivity = REACH;
             report_status(world, node, Duration::ZERO);
         }
-        Fault::Unserved(node) => services::set_unserved(world, node, 0),
+        // `end_all` chooses the services that the node lacks for good.
+        Fault::Unserved(node) if !world.faults_ended => services::set_unserved(world, node, 0),
         Fault::NotReady(node) => {
             world.node_mut(node).local_status.not_ready = world.node(node).not_ready;
             report_status(world, node, Duration::ZERO);
         }
         Fault::CommonConnectivity => set_connectivity(world, REACH),
-        Fault::FailedWrite
+        Fault::Unserved(_)
+        | Fault::FailedWrite
         | Fault::Restart
         | Fault::Maintenance
         | Fault::Standby
