@@ -133,7 +133,7 @@ impl Boots {
         let Some(node) = self.nodes.get_mut(&origin.from) else { return };
         node.refused.remove(&origin.session);
         // An owner that restarts for its upgrade needs its leases renewed at once.
-        let settled = if node.is_earlier { now } else { now + heartbeat.lease / 2 };
+        let settled = if node.is_earlier { now } else { now.max(self.backlog) + heartbeat.lease / 2 };
         node.accepted = boot(origin).map(|boot| match node.accepted {
             Some(known) if known.boot == boot => Accepted { until: until.max(known.until), ..known },
             _ => Accepted { boot, settled, until },
@@ -202,6 +202,10 @@ impl Boots {
     fn note_activity(&mut self, now: BootTime) {
         if self.active + grantor_lease(self.lease) < now {
             self.backlog = now + self.lease / 4;
+            // The backlog also hides which boots the peers name at present, so rule 2 applies again.
+            for accepted in self.nodes.values_mut().filter_map(|node| node.accepted.as_mut()) {
+                accepted.settled = self.backlog + self.lease / 2;
+            }
         }
         self.active = now;
     }

@@ -135,6 +135,15 @@ fn a_node_that_was_stopped_during_a_reboot_ends_no_lease() {
 }
 
 #[test]
+fn a_node_that_was_stopped_grants_nothing_against_the_choice_of_its_peer() {
+    let mut network = Network::new(9);
+    network.run(1000, ORIGINALS);
+    network.run(9000, &[(CLONE, B)]);
+    assert!(network.has_lease(CLONE));
+    network.run(5000, &[(A, C), (CLONE, B), (B, C)]);
+}
+
+#[test]
 fn a_restart_in_the_same_boot_does_not_wait() {
     let mut network = Network::new(9);
     network.run(1000, ORIGINALS);
