@@ -87,8 +87,8 @@ pub(crate) struct Checks {
     pub(crate) answers: BTreeMap<&'static str, u64>,
     nodes: Vec<NodeHistory>,
     accepted: BTreeSet<usize>,
-    /// The node that last answered for each VIP. A node on which the VIP was only placed has no connections of its own.
-    served: BTreeMap<VipId, NodeId>,
+    /// The node that last answered for each VIP, and since when. A node on which the VIP was only placed has no connections of its own.
+    served: BTreeMap<VipId, (NodeId, Duration)>,
     /// The time at which each VIP was last removed from an interface, and the node.
     removed: BTreeMap<VipId, (NodeId, Duration)>,
     /// VIPs must not move at the moment.
@@ -227,7 +227,12 @@ impl Checks {
             nodes.iter().filter(|node| node.answers(vip, now)).map(|node| node.settings.me).collect();
         ensure!(answering.len() < 2 || self.unsafe_policy, "I1", "{vip:?} is at {answering:?}");
         ensure!(!self.frozen, "I13", "{id} moves {vip:?}");
-        self.served.extend(answering.first().map(|node| (vip, *node)));
+        if let Some(&node) = answering.first()
+            && (self.removed.contains_key(&vip)
+                || self.served.get(&vip).is_none_or(|(last, _)| *last != node))
+        {
+            self.served.insert(vip, (node, now));
+        }
         if answering.is_empty() {
             self.removed.entry(vip).or_insert((id, now));
         } else if let Some((from, since)) = self.removed.remove(&vip)
@@ -340,10 +345,13 @@ impl Checks {
         };
         let returned = there.receptions.get(from.index()).copied().unwrap_or_default().returned;
         let copied = there.copied.get(from.index()).copied().unwrap_or_default();
-        // The DC may still have a message from before the return.
-        let is_known = id == to || here.heard.get(to.index()).copied().flatten() > Some(returned);
+        let Some(&(_, since)) = self.served.get(&vip).filter(|(node, _)| *node == from) else {
+            return Ok(());
+        };
+        // The DC may still have a message from before the return, or from before the owner had any clients.
+        let is_known = id == to || here.heard.get(to.index()).copied().flatten() > Some(returned.max(since));
         ensure!(
-            copied >= returned || !is_known || self.served.get(&vip) != Some(&from),
+            copied >= returned || !is_known,
             "I17",
             "{id} moves a VIP from {from} to {to}, which hears {from} since {returned:?} and has its connections of {copied:?}"
         );
@@ -391,11 +399,9 @@ impl Checks {
             // What a node has regained counts later.
             let is_stable = |node: &NodeId| {
                 let changed = self.nodes.get(node.index()).map(|history| history.connectivity_changed);
-                // The DC counts a new member as having reached nothing before, and learns of changes during a silence only afterwards.
+                // The DC counts a node as having reached nothing before it was heard, and learns of changes during a silence only afterwards.
                 let reception = self.nodes.get(id.index()).and_then(|it| it.receptions.get(node.index()));
-                let met = reception
-                    .filter(|_| view.document.cib().voters.is_some())
-                    .map(|it| it.met.max(it.returned));
+                let met = reception.map(|it| it.met.max(it.returned));
                 changed.max(met).is_none_or(|changed| changed + self.dampen + self.lease < now)
             };
             let hears_owner = |node: &NodeId| {
@@ -404,8 +410,8 @@ impl Checks {
             };
             let ready = others.find(|it| is_ready(view, id, *it, vip) && is_stable(it) && hears_owner(it));
             // An operator can move a VIP to a node that lacks connections.
-            let is_commanded =
-                grant.reason == PlacementReason::Moved && node.status.not_ready == Some(NotReady::Checks);
+            let is_commanded = view.vip(vip).is_some_and(|it| it.moved_to == Some(owner))
+                && node.status.not_ready == Some(NotReady::Checks);
             ensure!(
                 had || owner == id
                     || node.status.not_ready.is_none()

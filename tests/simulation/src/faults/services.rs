@@ -9,7 +9,8 @@ use crate::world::World;
 
 /// Sets the services of each VIP that a node lacks, one bit for each. All nodes report their deficits, each at its own time.
 pub(super) fn set_unserved(world: &mut World, node: NodeId, unserved: u8) {
-    if std::mem::replace(&mut world.node_mut(node).unserved, unserved) == unserved {
+    // Even the same services need a new report, since the file can have new VIPs.
+    if std::mem::replace(&mut world.node_mut(node).unserved, unserved) == 0 && unserved == 0 {
         return;
     }
     for id in world.ids() {
