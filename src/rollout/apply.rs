@@ -231,10 +231,10 @@ impl Change<'_> {
                     "service {services} would have no realserver; correct the file, or use --force"
                 ));
             } else if plan.edited && self.options.members.is_some() {
-                plan.error = Some(
-                    "its file was edited by hand; undo that, or run `lvsd apply --overwrite FILE` first"
-                        .to_owned(),
-                );
+                plan.error = Some(format!(
+                    "its file was edited by hand, or is outdated; give it the active file of {} and run `lvsd reload` there, or run `lvsd apply --overwrite FILE` first",
+                    self.node.name
+                ));
             } else if plan.edited && !is_own && !self.options.overwrite {
                 plan.error = Some("its file was edited by hand; --overwrite replaces that file, and keeps it in the history there".to_owned());
             }

@@ -62,8 +62,13 @@ impl Rollout {
         let report = members.peers.report.borrow();
         let voters: Vec<_> =
             report.view.nodes.iter().filter(|it| it.is_voter).map(|it| it.name.as_str()).collect();
+        let warning = if leaver.key.is_none() {
+            "\nwipe that machine: without `lvsd allow-apply`, it cannot learn of its removal after a new key"
+        } else {
+            ""
+        };
         Ok(format!(
-            "{name} is removed; voters: {}\n{name} still has the key of the heartbeats; `lvsd cluster rotate-key` replaces that key",
+            "{name} is removed; voters: {}\n{name} still has the key of the heartbeats; `lvsd cluster rotate-key` replaces that key{warning}",
             voters.join(", ")
         ))
     }
@@ -134,6 +139,22 @@ fn check_vips(report: &Arc<Report>, leaver: &config::Node) -> anyhow::Result<()>
             leaver.name
         );
     }
+    check_routed_vips(&report.view, leaver)
+}
+
+/// Refuses while the node serves more services of a routed VIP than any other director.
+fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
+    let advertised = |is_leaver: bool| {
+        let nodes =
+            view.nodes.iter().filter(move |it| it.state.is_heard() && (it.member == leaver.id) == is_leaver);
+        nodes.flat_map(|it| &it.status.routed_vips).filter(|it| it.advertised)
+    };
+    ensure!(
+        advertised(true)
+            .all(|own| advertised(false).any(|it| it.vip == own.vip && it.serving >= own.serving)),
+        "no other director serves a routed vip as well as {0}; `lvsd status` shows why. To remove {0} nevertheless, run `lvsd node standby {0}` first",
+        leaver.name
+    );
     Ok(())
 }
 
@@ -173,4 +194,26 @@ fn check(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> 
          let another node join first (`lvsd cluster token`), or use --force"
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use failover::{RoutedVip, VipId};
+
+    use super::*;
+    use crate::cluster::cib::sample::{TEXT, cluster_state};
+
+    #[test]
+    fn another_director_must_advertise_all_services_of_a_routed_vip() {
+        let (name, role) = (config::Name::new("a").unwrap(), config::Role::Director);
+        let leaver = config::Node { name, role, links: Vec::new(), id: MemberId::FIRST, key: None };
+        let own = RoutedVip { vip: VipId::of("anycast"), advertised: true, serving: 2, selection: 0 };
+        for other in [own, RoutedVip { serving: 1, ..own }, RoutedVip { advertised: false, ..own }] {
+            let state = cluster_state(TEXT, |view| {
+                view.nodes[0].status.routed_vips = vec![own];
+                view.nodes[1].status.routed_vips = vec![other];
+            });
+            assert_eq!(check_routed_vips(state.view(), &leaver).is_ok(), other == own);
+        }
+    }
 }
