@@ -12,7 +12,7 @@
     msg: "{{ lvsd_before.node }} is in standby, and stays so until `lvsd node online`."
   when: lvsd_node_state == 'standby'
 
-# A witness keeps rotated keys in its state directory, so its file says nothing.
+# A witness keeps rotated keys in its state directory, so its file says nothing. A director without quorum may need other keys.
 - name: Look for a key that the director and the controller have in common
   ansible.builtin.command:
     argv:
@@ -31,7 +31,7 @@
   failed_when: false # 2 if the director lacks the file
   no_log: true
   any_errors_fatal: true
-  when: lvsd_authkeys | length > 0 and lvsd_cluster | length > 0 and not lvsd_witness | bool
+  when: lvsd_authkeys | length > 0 and lvsd_cluster.quorate | default(false) and not lvsd_witness | bool
 
 - name: Stop if the keys would cut a director off
   ansible.builtin.fail:
