@@ -56,7 +56,7 @@ impl Nodes<'_> {
         let (node, Some(status)) = (report.node, report.connected()) else { return Readiness::Minority };
         Readiness::of(status.not_ready, file_digest(status.config_digest) == config).limited(
             !reach.is_minority(env, node, owner),
-            owner.is_none_or(|owner| status.peers_heard.contains(owner)),
+            owner.is_none_or(|owner| status.peers_heard.contains(owner) && report.knows_owner(owner)),
             self.trust.distrusted_until(env.now, node).is_none(),
         )
     }

@@ -9,7 +9,9 @@ use crate::boot_time::BootTime;
 use crate::guard::Guard;
 use crate::lease_duration::{longest_grant, release_deadline};
 use crate::message::{FailCount, Heartbeat, NodeStatus, Origin};
-use crate::types::{LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Term, VipFault, VipId};
+use crate::types::{
+    LinkId, MAX_NODES, NoQuorumPolicy, NodeId, NodeSet, NotReady, Placements, Term, VipFault, VipId,
+};
 use crate::wire::{FORMAT_LEVEL, format_level};
 
 #[derive(Debug)]
@@ -85,11 +87,18 @@ pub(super) struct Report<'a> {
     pub(super) fail_count: Option<FailCount>,
     /// The VIPs that the node owns or wants to own; see [`Heartbeat::lease_requests`].
     pub(super) lease_requests: &'a [VipId],
+    /// The placements that a peer knew when it reported its status.
+    placements: Option<&'a Placements>,
 }
 
 impl<'a> Report<'a> {
     pub(super) fn find(reports: &[Self], node: NodeId) -> Option<&Self> {
         reports.iter().find(|report| report.node == node)
+    }
+
+    /// Whether the node knew that `owner` has VIPs. Otherwise it can report to be ready without the connections of that owner.
+    pub(super) fn knows_owner(&self, owner: NodeId) -> bool {
+        self.placements.is_none_or(|it| it.vips.iter().any(|vip| vip.owner == Some(owner)))
     }
 
     /// The node's status, if the node is connected.
@@ -372,6 +381,7 @@ impl Membership {
             lease_requests: self
                 .last_heartbeat(node)
                 .map_or(&[], |heartbeat| heartbeat.lease_requests.as_slice()),
+            placements: self.last_heartbeat(node).map(|heartbeat| &heartbeat.placements),
         };
         let this = Report {
             node: me,
@@ -379,6 +389,7 @@ impl Membership {
             is_connected: true,
             fail_count: own_fail_count,
             lease_requests: own_requests,
+            placements: None,
         };
         env.settings.nodes().map(|node| if node == me { this } else { other(node) }).collect()
     }

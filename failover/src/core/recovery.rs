@@ -11,7 +11,7 @@ use super::membership::Membership;
 use super::settings::Env;
 use crate::boot_time::BootTime;
 use crate::guard::Guard;
-use crate::types::{NodeId, NodeSet, Role};
+use crate::types::NodeSet;
 
 /// The longest wait for synchronised connections and fresh health check results, which may never arrive.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -28,46 +28,27 @@ pub struct Missing {
 
 impl Missing {
     /// Determines what a rejoining node has to catch up on. `owners` are the other nodes that own VIPs and are heard.
-    pub(super) fn new(
-        env: &Env,
-        recovery: &Recovery,
-        membership: &Membership,
-        owners: NodeSet,
-        has_dc: bool,
-    ) -> Self {
+    pub(super) fn new(env: &Env, recovery: &Recovery, membership: &Membership, owners: NodeSet) -> Self {
         if !env.guards(Guard::Recovery) {
             return Self::default();
         }
-
+        if owners.is_empty() {
+            return Self {
+                checks: recovery.checked.is_some() && membership.may_be_outdated(env),
+                ..Self::default()
+            };
+        }
         // Synchronised connections or check results from before the reconnection at `since` do not count. `since` is `None` until then: a
         // peer that is heard may not hear this node yet.
         let lacks = |since: Option<BootTime>, got: Option<BootTime>| {
             since.is_none_or(|since| got < Some(since) && env.now < since + LIMIT)
         };
-        // If the placements are outdated, any director can have become an owner.
-        let is_current = has_dc && !membership.may_be_outdated(env);
-        let may_own = |node: &NodeId| {
-            owners.contains(*node)
-                || !is_current
-                    && env.settings.role(*node) == Role::Director
-                    && membership.heartbeat(env, *node).is_some()
-        };
         let connections = recovery.synced.iter().flat_map(|synced| {
-            env.settings
-                .others()
-                .filter(may_own)
-                .filter(|node| lacks(membership.connected_since(*node), synced.get(node).copied()))
+            let owners = owners.iter();
+            owners.filter(|node| lacks(membership.connected_since(*node), synced.get(node).copied()))
         });
-        let connections = connections.collect();
-        if owners.is_empty() {
-            return Self {
-                connections,
-                checks: recovery.checked.is_some() && membership.may_be_outdated(env),
-                packets: false,
-            };
-        }
         Self {
-            connections,
+            connections: connections.collect(),
             checks: recovery.checked.is_some_and(|checked| lacks(membership.returned(env), Some(checked))),
             packets: recovery.is_untested,
         }

@@ -282,8 +282,7 @@ impl Core {
         let alive = self.membership.alive(&self.env);
         let owners =
             owners.filter(|owner| *owner != self.env.settings.me && alive.contains(*owner)).collect();
-        let has_dc = self.leadership().leader.is_some();
-        Missing::new(&self.env, &self.status.recovery, &self.membership, owners, has_dc)
+        Missing::new(&self.env, &self.status.recovery, &self.membership, owners)
     }
 
     /// The VIPs that this node cannot own, each with the reason.

@@ -87,8 +87,8 @@ pub(crate) struct Checks {
     pub(crate) answers: BTreeMap<&'static str, u64>,
     nodes: Vec<NodeHistory>,
     accepted: BTreeSet<usize>,
-    /// The node that last answered for each VIP, and since when. A node on which the VIP was only placed has no connections of its own.
-    served: BTreeMap<VipId, (NodeId, Duration)>,
+    /// The VIPs that have ever been on an interface. Only these can have connections.
+    served: BTreeSet<VipId>,
     /// The time at which each VIP was last removed from an interface, and the node.
     removed: BTreeMap<VipId, (NodeId, Duration)>,
     /// VIPs must not move at the moment.
@@ -137,6 +137,8 @@ struct NodeHistory {
     incarnations: Vec<u64>,
     /// The owners in its latest message.
     table: Placements,
+    /// Since when its heartbeats name each owner.
+    owners: BTreeMap<NodeId, Duration>,
     connectivity: Connectivity,
     connectivity_changed: Duration,
     /// The sizes of the majorities in its documents, each with the last time at which the node had that document.
@@ -169,7 +171,7 @@ impl Checks {
             answers: BTreeMap::new(),
             nodes: vec![history; count],
             accepted: BTreeSet::new(),
-            served: BTreeMap::new(),
+            served: BTreeSet::new(),
             removed: BTreeMap::new(),
             frozen: false,
             gap_limit: None,
@@ -227,12 +229,7 @@ impl Checks {
             nodes.iter().filter(|node| node.answers(vip, now)).map(|node| node.settings.me).collect();
         ensure!(answering.len() < 2 || self.unsafe_policy, "I1", "{vip:?} is at {answering:?}");
         ensure!(!self.frozen, "I13", "{id} moves {vip:?}");
-        if let Some(&node) = answering.first()
-            && (self.removed.contains_key(&vip)
-                || self.served.get(&vip).is_none_or(|(last, _)| *last != node))
-        {
-            self.served.insert(vip, (node, now));
-        }
+        self.served.insert(vip);
         if answering.is_empty() {
             self.removed.entry(vip).or_insert((id, now));
         } else if let Some((from, since)) = self.removed.remove(&vip)
@@ -281,6 +278,8 @@ impl Checks {
         let term = message.term;
         ensure!(term >= history.term, "I2", "{id} goes back from {:?} to {term:?}", history.term);
         history.term = term;
+        let owners = message.placements.vips.iter().filter_map(|it| it.owner);
+        history.owners = owners.map(|it| (it, history.owners.get(&it).copied().unwrap_or(now))).collect();
         history.table.clone_from(&message.placements);
         if std::mem::replace(&mut history.connectivity, message.status.connectivity)
             != message.status.connectivity
@@ -318,9 +317,11 @@ impl Checks {
 
     /// Whether a message contains new placements of its sender.
     pub(crate) fn writes(&self, id: NodeId, message: &Heartbeat) -> bool {
-        let known = self.nodes.get(id.index()).map(|history| history.table.revision);
+        let known = self.nodes.get(id.index()).map(|history| &history.table);
         let own = message.leader == Some(id) && message.placements.revision.term == message.term;
-        own && known != Some(message.placements.revision)
+        // After a split with `ignore`, a DC can give its former table a new revision, which decides nothing.
+        own && known
+            .is_none_or(|it| it.revision != message.placements.revision && it.vips != message.placements.vips)
     }
 
     /// Checks I17: a VIP leaves an owner that works only for a node that serves clients as well.
@@ -345,13 +346,11 @@ impl Checks {
         };
         let returned = there.receptions.get(from.index()).copied().unwrap_or_default().returned;
         let copied = there.copied.get(from.index()).copied().unwrap_or_default();
-        let Some(&(_, since)) = self.served.get(&vip).filter(|(node, _)| *node == from) else {
-            return Ok(());
-        };
-        // The DC may still have a message from before the return, or from before the owner had any clients.
-        let is_known = id == to || here.heard.get(to.index()).copied().flatten() > Some(returned.max(since));
+
+        // The DC may still have a message from before the return.
+        let is_known = id == to || here.heard.get(to.index()).copied().flatten() > Some(returned);
         ensure!(
-            copied >= returned || !is_known,
+            copied >= returned || !is_known || !self.served.contains(&vip),
             "I17",
             "{id} moves a VIP from {from} to {to}, which hears {from} since {returned:?} and has its connections of {copied:?}"
         );
@@ -405,8 +404,12 @@ impl Checks {
                 changed.max(met).is_none_or(|changed| changed + self.dampen + self.lease < now)
             };
             let hears_owner = |node: &NodeId| {
-                let node = view.node(*node);
-                before.is_none_or(|owner| node.is_some_and(|node| node.status.peers_heard.contains(owner)))
+                let heard = self.nodes.get(id.index()).and_then(|it| *it.heard.get(node.index())?);
+                before.is_none_or(|owner| {
+                    let known = self.nodes.get(node.index()).and_then(|it| it.owners.get(&owner));
+                    known.is_some_and(|since| heard > Some(*since))
+                        && view.node(*node).is_some_and(|it| it.status.peers_heard.contains(owner))
+                })
             };
             let ready = others.find(|it| is_ready(view, id, *it, vip) && is_stable(it) && hears_owner(it));
             // An operator can move a VIP to a node that lacks connections.
@@ -417,6 +420,7 @@ impl Checks {
                     || node.status.not_ready.is_none()
                     || ready.is_none()
                     || is_commanded
+                    || monitors::is_held_by_follower(view, vip)
                     || monitors::is_required(view, vip),
                 "I15",
                 "{id} grants {vip:?} to {owner} ({:?}): {:?}, and {ready:?} is ready",

@@ -66,6 +66,12 @@ pub(crate) fn is_required(view: &View, vip: VipId) -> bool {
     vips.any(|it| it.has_required_monitor() && VipId::of(&it.name) == vip)
 }
 
+/// Whether a VIP has to go to the node for which its follower is reserved.
+pub(crate) fn is_held_by_follower(view: &View, vip: VipId) -> bool {
+    let cib = view.document.cib();
+    vip == VipId::of(cib.declaration.leader_of(FOLLOWER)) && cib.reservations.contains_key(FOLLOWER)
+}
+
 /// Whether a VIP may stay on a stopping node with these verdicts. A node that stops for good reports no required monitor.
 pub(crate) fn may_stay(view: &View, vip: VipId, verdicts: &[Verdicts]) -> bool {
     [LEADER, FOLLOWER].map(VipId::of).contains(&vip)
