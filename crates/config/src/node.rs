@@ -150,7 +150,10 @@ pub(crate) fn nodes(section: &Section<'_>, context: &mut ClusterContext) -> Resu
         id: node.id.map_or_else(|| MemberId::of_slot(position), |id| id.value),
         key: node.key.map(|key| key.value),
     };
-    Ok(nodes.into_iter().zip((0..).map_while(NodeId::new)).map(node).collect())
+    let mut nodes: Vec<_> = nodes.into_iter().zip((0..).map_while(NodeId::new)).map(node).collect();
+    // With ids, the order in the file has no meaning.
+    nodes.sort_by_key(|it| it.id);
+    Ok(nodes)
 }
 
 /// Checks that all nodes or none have an id, and that each id has its own slot.
