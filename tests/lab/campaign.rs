@@ -76,6 +76,8 @@ fn run_seed(seed: u64) {
     }
     let model = Model::new(scenario);
     let mut steps: Vec<(usize, Step)> = (1..).zip(schedule::choose(&model, &mut random)).collect();
+    let uses_apply = release.is_none() && seed & 1 == 0;
+    let replacement = uses_apply.then(|| members::add_steps(seed, &model, &mut steps)).flatten();
     if let Some(selection) = variable("STEPS") {
         steps.retain(|(number, _)| is_selected(&selection, *number));
     }
@@ -84,7 +86,6 @@ fn run_seed(seed: u64) {
     println!("seed {seed}\n{}", config::file(&model));
     println!("repeat it with: {prefix}LVSD_CAMPAIGN_SEED={seed} ./scripts/test campaign::chosen_seed");
 
-    let uses_apply = release.is_none() && seed & 1 == 0;
     let mut run = Run::start(model, release.map_or_else(|| LVSD.into(), |commit| release_program(&commit)));
     let (mut report, mut numbers, mut violations) = (String::new(), Vec::new(), 0);
     // Idle clients send their last request before the loss of the majority, which may end all connections.
@@ -98,7 +99,7 @@ fn run_seed(seed: u64) {
         println!("==== step {number}: {step}");
         let found = run.step(number, &step, number == last);
         if number == 0 && uses_apply && found.is_empty() {
-            run.allow_apply(seed);
+            run.allow_apply(seed, replacement);
         }
         writeln!(report, "{number:3}. {step} [{}]", run.placement()).unwrap();
         for violation in &found {

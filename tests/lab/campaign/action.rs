@@ -19,6 +19,8 @@ pub(super) enum Action {
     Command(usize, Command),
     /// Changes the file, and reloads one node after the other.
     Reload(Edit),
+    /// Witnesses join and are removed, and the key is rotated. No client may notice that.
+    ChangeMembers,
     /// The other nodes lose power, and this director restarts without `[cluster]`, as docs/runbooks/no-quorum.md says.
     LoseMajority(usize),
 }
@@ -119,6 +121,7 @@ impl fmt::Display for Action {
             Self::End(fault) => write!(f, "end: {fault}"),
             Self::Command(node, command) => write!(f, "on {}: {command}", NAMES[node]),
             Self::Reload(edit) => write!(f, "reload: {edit}"),
+            Self::ChangeMembers => f.write_str("change the witnesses and the key"),
             Self::LoseMajority(node) => {
                 write!(f, "only {} is left, and restarts without [cluster]", NAMES[node])
             }

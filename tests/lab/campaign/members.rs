@@ -1,19 +1,48 @@
-//! Changes the members of a settled cluster. In the end it has the same three machines, but ids, a list of voters and a new key.
+//! Changes the members of a settled cluster. In the end it has the same three machines, but with ids and a list of voters.
 
+use std::time::Duration;
+
+use lvsd::config::edit;
 use nix::sys::signal::Signal;
 
+use super::action::{Action, Fault, Outage, Step};
+use super::model::Model;
 use super::operator::run;
 use super::random::Random;
+use super::{config, schedule};
 use crate::harness::members::Machine;
 use crate::harness::three_directors::{NAMES, ThreeDirectors};
 use crate::harness::wait::until;
 
+/// Adds a change of the members to a schedule. The new steps get the next numbers, so that the other steps keep theirs.
+/// Returns the number of the step that needs [`replace`].
+pub(super) fn add_steps(seed: u64, model: &Model, steps: &mut Vec<(usize, Step)>) -> Option<usize> {
+    let (mut random, next) = (Random::new(Random::new(seed + (1 << 25)).number()), steps.len() + 1);
+    if seed.is_multiple_of(4) {
+        let (mut model, mut places) = (model.clone(), Vec::new());
+        for (index, (_, step)) in steps.iter().enumerate().take(steps.len() / 2) {
+            places.extend(schedule::allows(&model, Action::ChangeMembers).then_some(index));
+            step.0.iter().for_each(|it| model.apply(*it));
+        }
+        steps.insert(places[random.below(places.len())], (next, Step(vec![Action::ChangeMembers])));
+        None
+    } else {
+        let outage = if random.once_in(2) { Outage::Killed } else { Outage::Stopped };
+        let fault = Fault::Node(random.below(model.scenario.directors), outage);
+        let actions = [Action::Begin(fault, Duration::ZERO), Action::End(fault)];
+        steps.splice(..0, (next..).zip(actions.map(|it| Step(vec![it]))));
+        Some(next + 1)
+    }
+}
+
 /// A spare witness joins, and is removed alive or dead. Meanwhile the cluster's own witness, if there is one, is removed and joins again.
+/// At last, the key is rotated.
 pub(super) fn change(
     cluster: &mut ThreeDirectors,
-    directors: usize,
+    model: &mut Model,
     random: &mut Random,
 ) -> Result<(), String> {
+    let directors = model.scenario.directors;
     let (at, mut spare) = (random.below(directors), Machine::new(cluster, 1));
     spare.join(&cluster.directors[at], " --witness");
     until_heard(cluster, at);
@@ -21,16 +50,39 @@ pub(super) fn change(
         run(&cluster.directors[at], &format!("cluster remove {name}"), &[0])?;
         // The daemon ends when it learns of its removal.
         cluster.directors[witness].wait();
-        let arguments = cluster.directors[at].token(" --witness") + " --witness";
-        cluster.directors[witness].join_as(name, 0, &arguments);
-        cluster.start_again(witness);
-        until_heard(cluster, at);
+        join_again(cluster, at, witness, " --witness");
     }
     if random.once_in(2) {
         spare.lvsd.stop(Signal::SIGKILL);
     }
     run(&cluster.directors[at], &format!("cluster remove {}", spare.name), &[0])?;
+    until_all_vote(cluster, at);
+    model.members = edit::nodes(cluster.directors[at].file().as_bytes());
     run(&cluster.directors[random.below(directors)], "cluster rotate-key", &[0])
+}
+
+/// Removes a director whose daemon has ended. The daemon starts in vain, and its machine then joins as a new member.
+pub(super) fn replace(cluster: &mut ThreeDirectors, model: &mut Model, node: usize) -> Result<(), String> {
+    let (at, name) = ((node + 1) % model.scenario.directors, NAMES[node]);
+    run(&cluster.directors[at], &format!("cluster remove {name} --force"), &[0])?;
+    cluster.directors[node].launch(&["--node", name]);
+    assert_eq!(cluster.directors[node].wait().code(), Some(78));
+    join_again(cluster, at, node, "");
+    until_all_vote(cluster, at);
+    let director = &cluster.directors[at];
+    model.members = edit::nodes(director.file().as_bytes());
+    // The removal has dropped the node from `prefer`.
+    run(director, &director.apply_command(&config::file(model), "--force"), &[0])
+}
+
+fn join_again(cluster: &mut ThreeDirectors, at: usize, node: usize, role: &str) {
+    cluster.directors[node].join_as(NAMES[node], 0, &(cluster.directors[at].token(role) + role));
+    cluster.start_again(node);
+    until_heard(cluster, at);
+}
+
+fn until_all_vote(cluster: &ThreeDirectors, at: usize) {
+    until("all nodes vote", || cluster.status(at).cluster.unwrap().nodes.iter().all(|it| it.voter));
 }
 
 fn until_heard(cluster: &ThreeDirectors, at: usize) {

@@ -72,6 +72,7 @@ impl Model {
                 self.edit(edit);
                 self.note_deletions(&before);
             }
+            Action::ChangeMembers => {}
             Action::LoseMajority(node) => {
                 self.is_standalone = true;
                 self.faults.extend(
@@ -156,6 +157,7 @@ impl Model {
                 | Edit::RenameService(it)
                 | Edit::Scheduler(it, _),
             ) => [it].into(),
+            Action::ChangeMembers => BTreeSet::new(),
             Action::Command(..) | Action::LoseMajority(_) => return None,
         })
     }

@@ -1,8 +1,9 @@
-//! Chooses how an operator carries out an action: with `lvsd apply`, `lvsd rollback` or `--wait`. The result is the same for the model.
+//! Chooses how an operator carries out an action: with `lvsd apply`, `lvsd rollback`, `lvsd cluster` or `--wait`. The result is the same
+//! for the model.
 
 use std::collections::BTreeMap;
 
-use super::action::{Action, Command, Override};
+use super::action::{Action, Command, Fault, Override};
 use super::model::Model;
 use super::random::Random;
 use super::{config, members};
@@ -12,17 +13,19 @@ use crate::harness::wait::until;
 
 pub(super) struct Operator {
     seed: u64,
+    /// The step in which a director returns as a new member.
+    replacement: Option<usize>,
     /// The version of each file that a change has replaced.
     versions: BTreeMap<String, u64>,
 }
 
 impl Operator {
-    pub(super) fn start(seed: u64, cluster: &ThreeDirectors) -> Self {
+    pub(super) fn start(seed: u64, replacement: Option<usize>, cluster: &ThreeDirectors) -> Self {
         cluster.allow_apply();
-        Self { seed, versions: BTreeMap::new() }
+        Self { seed, replacement, versions: BTreeMap::new() }
     }
 
-    /// Carries out the action of a step in a settled cluster without faults. Returns `None` if there is only the usual way.
+    /// Carries out the action of a step that no fault hinders. Returns `None` if there is only the usual way.
     pub(super) fn carry_out(
         &mut self,
         step: usize,
@@ -32,18 +35,17 @@ impl Operator {
     ) -> Option<Result<(), String>> {
         // These numbers depend neither on the schedule nor on the steps that are left out.
         let mut random = Random::new(Random::new(self.seed + ((step as u64) << 32)).number());
-        if self.seed.is_multiple_of(4) && model.members.is_none() && matches!(action, Action::Reload(_)) {
-            if let Err(answer) = members::change(cluster, model.scenario.directors, &mut random) {
-                return Some(Err(answer));
-            }
-            model.members = lvsd::config::edit::nodes(cluster.directors[0].file().as_bytes());
-        }
+
         let name = |it: usize| {
             format!("{}/{}", model.scenario.service_of(it).name, model.scenario.realservers[it].name)
         };
         Some(match action {
             Action::Reload(_) => {
                 self.change(&cluster.directors[..model.scenario.directors], &config::file(model), &mut random)
+            }
+            Action::ChangeMembers => members::change(cluster, model, &mut random),
+            Action::End(Fault::Node(node, _)) if self.replacement == Some(step) => {
+                members::replace(cluster, model, node)
             }
             // Sessions stay open, so the time can run out.
             Action::Command(node, Command::Override(it, Override::Drain)) => run(

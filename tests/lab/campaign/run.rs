@@ -74,8 +74,8 @@ impl Run {
         }
     }
 
-    pub(super) fn allow_apply(&mut self, seed: u64) {
-        self.operator = Some(Operator::start(seed, &self.testbed.cluster));
+    pub(super) fn allow_apply(&mut self, seed: u64, replacement: Option<usize>) {
+        self.operator = Some(Operator::start(seed, replacement, &self.testbed.cluster));
     }
 
     pub(super) fn allows(&self, step: &Step) -> bool {
@@ -130,7 +130,8 @@ impl Run {
             let began = Instant::now();
             self.model.apply(action);
             let is_settled = history.phases.is_empty() && self.model.faults.is_empty();
-            let operator = self.operator.as_mut().filter(|_| is_settled);
+            let operator =
+                self.operator.as_mut().filter(|_| is_settled || matches!(action, Action::ChangeMembers));
             let result = operator
                 .and_then(|it| it.carry_out(number, &mut self.testbed.cluster, &mut self.model, action));
             if let Err(answer) = result.unwrap_or_else(|| self.testbed.apply(&self.model, action)) {

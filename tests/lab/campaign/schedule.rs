@@ -116,12 +116,15 @@ pub(super) fn after(model: &Model, step: &Step) -> Option<Model> {
     })
 }
 
-fn allows(model: &Model, action: Action) -> bool {
+pub(super) fn allows(model: &Model, action: Action) -> bool {
     match action {
         Action::Begin(fault, _) => !model.faults.contains(&fault) && allows_fault(model, fault),
         Action::End(fault) => model.faults.contains(&fault),
         Action::Command(node, command) => model.outage(node).is_none() && allows_command(model, command),
         Action::Reload(edit) => allows_edit(model, edit),
+        Action::ChangeMembers => {
+            !model.faults.iter().any(|it| matches!(it, Fault::Node(..) | Fault::FullDisk(_)))
+        }
         Action::LoseMajority(_) => model.faults.is_empty(),
     }
 }

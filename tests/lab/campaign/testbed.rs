@@ -92,6 +92,7 @@ impl Testbed {
                     }
                 }
             }
+            Action::ChangeMembers => return Err("this step needs `lvsd allow-apply`".to_owned()),
             Action::LoseMajority(node) => {
                 (0..NODES).filter(|it| *it != node).for_each(|it| self.begin_outage(it, Outage::PoweredOff));
                 self.cluster.directors[node].write(&config::file(model));
