@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use failover::Role;
 use failover::cib::Version;
 use failover::core::View;
 use failover::placement::file_digest;
+use failover::{NotReady, Role};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
@@ -127,9 +127,11 @@ impl Peers {
         let mut report = self.report.clone();
         let agreement = report.wait_for(|report| {
             let heard = report.view.nodes.iter().filter(|it| it.state.is_heard());
+            // A node reports its new file a moment before it reports the end of its switch.
+            let is_switching = heard.clone().any(|it| it.status.not_ready == Some(NotReady::Config));
             let states =
                 heard.map(|it| (it.config_digest().map(file_digest), it.document.map(|it| it.digest)));
-            states.collect::<BTreeSet<_>>().len() == 1
+            !is_switching && states.collect::<BTreeSet<_>>().len() == 1
         });
         drop(tokio::time::timeout(HEARTBEAT_TIMEOUT, agreement).await);
     }
