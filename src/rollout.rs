@@ -48,7 +48,7 @@ pub use message::NodePlan;
 pub use outcome::{Outcome, Report};
 pub use peers::Peers;
 pub(crate) use restart::forget_revision;
-pub(crate) use storage::record_joined_file;
+pub use storage::record_joined_file;
 
 use node::Node;
 use storage::Disk;

@@ -195,7 +195,7 @@ pub(super) fn forget_follower(state_directory: &Path) -> anyhow::Result<()> {
 }
 
 /// Tells the next daemon that a join has written this file, which would otherwise count as edited by hand after later versions.
-pub(crate) fn record_joined_file(state_directory: &Path, text: &[u8]) -> anyhow::Result<()> {
+pub fn record_joined_file(state_directory: &Path, text: &[u8]) -> anyhow::Result<()> {
     let disk = Disk::new(state_directory, PathBuf::new(), false);
     let storage = disk.0.try_lock()?;
     let mut saved = Some(storage.saved()?).filter(|it| it.is_shared).unwrap_or_default();
