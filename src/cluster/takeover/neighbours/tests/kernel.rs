@@ -48,12 +48,13 @@ impl Node {
         bytes.try_into().unwrap()
     }
 
-    /// Sends and receives until `is_done` or for `timeout`.
+    /// Sends and receives until `is_done` or for `timeout`. Leaves out the single replies, from which the results follow.
     fn run(&mut self, timeout: Duration, is_done: impl Fn(&Self, &[ArpEvent]) -> bool) -> Vec<ArpEvent> {
         let end = Instant::now() + timeout;
         let mut all = Vec::new();
         while Instant::now() < end && !is_done(self, &all) {
-            all.extend(self.neighbours.receive(self.now()));
+            let events = self.neighbours.receive(self.now());
+            all.extend(events.into_iter().filter(|it| !matches!(it, ArpEvent::Reply(_))));
             for (index, frame) in self.neighbours.poll(self.now()) {
                 self.socket.send(index, &frame).unwrap();
             }
