@@ -413,7 +413,8 @@ impl Checks {
             };
             let ready = others.find(|it| is_ready(view, id, *it, vip) && is_stable(it) && hears_owner(it));
             // An operator can move a VIP to a node that lacks connections.
-            let is_commanded = view.vip(vip).is_some_and(|it| it.moved_to == Some(owner))
+            let is_commanded = (grant.reason == PlacementReason::Moved
+                || view.vip(vip).is_some_and(|it| it.moved_to == Some(owner)))
                 && node.status.not_ready == Some(NotReady::Checks);
             ensure!(
                 had || owner == id
