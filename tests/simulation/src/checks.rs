@@ -227,7 +227,7 @@ impl Checks {
     ) -> Result<(), Violation> {
         let answering: Vec<NodeId> =
             nodes.iter().filter(|node| node.answers(vip, now)).map(|node| node.settings.me).collect();
-        ensure!(answering.len() < 2 || self.unsafe_policy, "I1", "{vip:?} is at {answering:?}");
+        ensure!(answering.len() < 2 || self.unsafe_policy && !self.keeps_leases, "I1", "{vip:?} is at {answering:?}");
         ensure!(!self.frozen, "I13", "{id} moves {vip:?}");
         self.served.insert(vip);
         if answering.is_empty() {

@@ -90,7 +90,7 @@ fn settings(random: &mut Random, kind: Kind) -> Settings {
             ..Declaration::default()
         },
         ids: if count == 1 { vec![MemberId::FIRST] } else { Vec::new() },
-        tie_break: pair && kind == Kind::AllFaults,
+        tie_break: pair && kind == Kind::AllFaults || kind.changes_members() && random.once_in(16),
         pings: true,
         dampen: random.time(deadtime..deadtime * 2),
     }
