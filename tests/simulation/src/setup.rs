@@ -90,7 +90,8 @@ fn settings(random: &mut Random, kind: Kind) -> Settings {
             ..Declaration::default()
         },
         ids: if count == 1 { vec![MemberId::FIRST] } else { Vec::new() },
-        tie_break: pair && kind == Kind::AllFaults || kind.changes_members() && random.once_in(16),
+        // In a partition, a tie-break lets one voter commit alone, which can undo later changes of the voters.
+        tie_break: pair && kind == Kind::AllFaults || kind == Kind::MembersWithoutFaults && random.once_in(4),
         pings: true,
         dampen: random.time(deadtime..deadtime * 2),
     }
