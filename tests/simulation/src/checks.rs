@@ -227,7 +227,11 @@ impl Checks {
     ) -> Result<(), Violation> {
         let answering: Vec<NodeId> =
             nodes.iter().filter(|node| node.answers(vip, now)).map(|node| node.settings.me).collect();
-        ensure!(answering.len() < 2 || self.unsafe_policy && !self.keeps_leases, "I1", "{vip:?} is at {answering:?}");
+        ensure!(
+            answering.len() < 2 || self.unsafe_policy && !self.keeps_leases,
+            "I1",
+            "{vip:?} is at {answering:?}"
+        );
         ensure!(!self.frozen, "I13", "{id} moves {vip:?}");
         self.served.insert(vip);
         if answering.is_empty() {
@@ -457,6 +461,13 @@ impl Checks {
     pub(crate) fn proposes(&mut self, ticket: u64, base: Version, document: &Document) {
         self.proposed.entry(document.digest()).or_default().insert(base);
         self.tickets.insert(ticket, document.digest());
+    }
+
+    /// Records that a DC has written a document for its reloaded file. By chance, a proposal can have the same text and another base.
+    pub(crate) fn declares(&mut self, base: Version, document: &Document) {
+        if let Some(bases) = self.proposed.get_mut(&document.digest()) {
+            bases.insert(base);
+        }
     }
 
     /// Checks I5: committed versions have one content and only increase. Each commit is based on the previous one. A

@@ -99,10 +99,16 @@ impl World {
             }
             node.settings.clone_from(settings);
         }
+        let is_reload = matches!(event, Event::Reconfigured(_));
         process.core.handle(node.clock.shows(now), event);
         let outputs: Vec<Output> = std::iter::from_fn(|| process.core.poll_output()).collect();
         if node.local_status.verdicts.iter().any(|it| it.failing | it.unknown != 0) {
             monitors::check_leases(&process.core, id, node.clock.shows(now), &outputs)?;
+        }
+        for output in outputs.iter().filter(|_| is_reload) {
+            if let (Output::StoreDocument(document), Some(base)) = (output, &node.disk.documents.accepted) {
+                self.checks.declares(base.version(), document);
+            }
         }
         let wake = process.core.poll_timeout().map(|at| node.clock.real(at));
         process.timer += 1;
