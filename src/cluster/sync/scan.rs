@@ -48,7 +48,12 @@ pub(super) fn start(
     selection: Selection,
 ) -> Scan {
     let (sender, scan) = mpsc::channel(MAX_WAITING);
-    tokio::task::spawn_blocking(move || Scanner::new(own, checks, &listing, selection, sender).run());
+    if own.addresses.is_empty() {
+        // A director without a VIP has only copies of connections, and would discard the whole table.
+        drop(sender.try_send(Scanned::Pass(Tally::default())));
+    } else {
+        tokio::task::spawn_blocking(move || Scanner::new(own, checks, &listing, selection, sender).run());
+    }
     scan
 }
 
@@ -206,6 +211,14 @@ mod tests {
             (Updated::default(), [1000, 1001].map(|port| record(port, "ESTABLISHED")));
         updated.add(&record(1000, "FIN_WAIT"));
         assert!(updated.others(&scanned.concat()).map(Record::bytes).eq([&scanned[1]]));
+    }
+
+    #[test]
+    fn a_scan_without_a_vip_ends_without_reading_the_table() {
+        let own = OwnConnections { addresses: BTreeSet::new(), marks: Arc::default() };
+        let mut scan = start(own, Arc::default(), Arc::default(), Selection::All);
+        assert!(matches!(scan.try_recv(), Ok(Scanned::Pass(Tally { all: 0, active: 0 }))));
+        assert!(scan.is_closed());
     }
 
     #[test]
