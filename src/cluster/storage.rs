@@ -31,6 +31,7 @@ use super::settings::ClusterSettings;
 use crate::reconcile::state::{is_disk_failure, write_atomically};
 use crate::support::background;
 use crate::support::format::hex;
+use crate::support::paths::with_suffix;
 
 const HARD_STATE: &str = "vote.json";
 const ACCEPTED: &str = "cib-accepted.toml";
@@ -272,10 +273,9 @@ fn write_document(path: &Path, identity: &Identity, document: &Document) -> io::
 
 /// Renames an unusable file, so that nothing is lost and the next start does not find it again.
 fn set_aside(path: &Path, reason: &str, rejected: &mut Vec<String>) -> io::Result<()> {
-    let mut aside = path.as_os_str().to_owned();
-    aside.push(".refused");
+    let aside = with_suffix(path, ".refused");
     let outcome = match fs::rename(path, &aside) {
-        Ok(()) => format!("moved to {}", Path::new(&aside).display()),
+        Ok(()) => format!("moved to {}", aside.display()),
         Err(error) if is_disk_failure(&error) => format!("ignored, and not moved: {error}"),
         Err(error) => return Err(error),
     };

@@ -201,11 +201,3 @@ impl Founder {
         read_limited(self.file(), MAX_BYTES).ok().filter(|text| text != active.text.expose())
     }
 }
-
-/// The name under which a replaced file is kept: the first of `NAME.old`, `NAME.old.old` and so on that does not exist.
-pub(crate) fn backup_of(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".old");
-    let backup = PathBuf::from(name);
-    if backup.symlink_metadata().is_ok() { backup_of(&backup) } else { backup }
-}

@@ -26,6 +26,8 @@ pub struct View {
     pub needed: usize,
     /// The number of voters. 0 on a new node that waits for the CIB document.
     pub voters: usize,
+    /// A node that has just started gets no vote for about this time.
+    pub initdead: Duration,
     /// The latest CIB document on this node's disk that is known to be committed.
     pub document: Document,
     /// A later committed CIB document, which this node has only in memory because its disk is slow or fails.
@@ -48,6 +50,12 @@ impl View {
     #[must_use]
     pub fn latest_document(&self) -> &Document {
         self.unstored.as_ref().unwrap_or(&self.document)
+    }
+
+    /// Whether this node hears more than half of the voters. A quorum by `tie_break` or by the policy `ignore` needs fewer voters.
+    #[must_use]
+    pub fn hears_majority(&self) -> bool {
+        self.nodes.iter().filter(|it| it.is_voter && it.state.is_heard()).count() * 2 > self.voters
     }
 
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeView)> {
@@ -154,6 +162,7 @@ impl Core {
             term: leadership.term,
             needed: self.quorum().acquire,
             voters: self.env.voters.count,
+            initdead: settings.initdead,
             document: self.replica.committed().clone(),
             unstored: self.replica.unstored().cloned(),
             returned: self.membership.returned(&self.env),

@@ -9,13 +9,14 @@ use anyhow::{Context as _, bail, ensure};
 use failover::MemberId;
 use failover::keys::KeyRing;
 
-use super::{Draft, Founder, Founding, backup_of};
+use super::{Draft, Founder, Founding};
 use crate::config::{Cluster, Config, Name, Node, Role, edit};
 use crate::kernel::address::Addresses;
 use crate::kernel::lease_filter::{self, LeaseFilter};
 use crate::kernel::nat::{ServiceSource, Source};
 use crate::kernel::{InterfaceAddress, error_text, random};
 use crate::reconcile::state::{self, Found, State, write_privately};
+use crate::support::paths::backup_of;
 
 pub(super) fn draft(
     founder: &Founder,

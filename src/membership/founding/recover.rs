@@ -4,10 +4,11 @@ use anyhow::{Context as _, ensure};
 use failover::cib::DocumentId;
 use failover::core::{NodeView, View};
 
-use super::{Draft, Founder, backup_of};
+use super::{Draft, Founder};
 use crate::cluster::ClusterSettings;
 use crate::config::{Config, Node, Role, edit};
 use crate::reconcile::state::write_privately;
+use crate::support::paths::backup_of;
 
 pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -> anyhow::Result<Draft> {
     let (node, file) = (&founder.node, founder.file().display());
@@ -74,8 +75,7 @@ pub(super) fn draft(founder: &Founder, config: &Config, key: Option<[u8; 32]>) -
 
 /// Refuses while the cluster works, or may work without a recovery. `heard` has the other nodes that this node hears.
 fn check_need(node: &str, view: &View, heard: &[&NodeView], has_lost_key: bool) -> anyhow::Result<()> {
-    let votes = view.nodes.iter().filter(|it| it.is_voter && it.state.is_heard()).count();
-    let has_majority = votes * 2 > view.voters;
+    let has_majority = view.hears_majority();
     // No other node can replace a sole voter that has lost its key.
     let is_stuck = has_lost_key && view.voters == 1;
     ensure!(

@@ -19,6 +19,7 @@ use sha2::{Digest, Sha256};
 use super::StoreError;
 use crate::support::background::LatestWriter;
 use crate::support::format::hex;
+use crate::support::paths::with_suffix;
 use crate::support::threads;
 
 /// A disk that has not finished a write for so long counts as hung.
@@ -177,7 +178,5 @@ pub(super) fn write_unsynchronised(path: &Path, content: &[u8]) -> io::Result<()
 }
 
 fn fresh(path: &Path) -> PathBuf {
-    let mut fresh = path.as_os_str().to_owned();
-    fresh.push(".new");
-    fresh.into()
+    with_suffix(path, ".new")
 }

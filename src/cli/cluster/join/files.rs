@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use nix::unistd::{Gid, Uid};
 
-use crate::membership::founding::backup_of;
+use crate::support::paths::{backup_of, with_suffix};
 
 /// The user of a witness.
 pub(super) type Owner = (Uid, Gid);
@@ -58,12 +58,6 @@ fn finish(path: &Path, result: io::Result<()>) -> anyhow::Result<()> {
 
 fn temporary(path: &Path) -> PathBuf {
     with_suffix(path, ".joining")
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
 }
 
 #[cfg(test)]

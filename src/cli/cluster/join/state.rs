@@ -10,8 +10,8 @@ use nix::unistd::{User, chown, getegid, geteuid, setegid, seteuid, setgroups};
 use super::files::Owner;
 use crate::cluster::former::Removal;
 use crate::config::Role;
-use crate::membership::founding::backup_of;
 use crate::reconcile::state::{Store, StoreError};
+use crate::support::paths::backup_of;
 
 /// The user and the state directory of `lvsd-witness.service`.
 const WITNESS_USER: &str = "_lvsd-witness";
