@@ -60,6 +60,7 @@ async fn answer(node: &Node, caller: &str, request: &[u8]) -> anyhow::Result<Vec
             success((), &[])
         }
         Message::Rotate(step) => success(super::rotation::take_step(node, step).await?, &[]),
+        Message::AwaitCopies => success(super::rotation::await_copies(node).await?, &[]),
         Message::History => success(node.disk.run(Storage::history).await?, &[]),
     })
 }

@@ -33,6 +33,8 @@ pub(super) enum Message {
     History,
     /// Takes a step towards a new key, if one is given. The answer has the numbers of the node's keys.
     Rotate(Option<(Rotation, RotationStep)>),
+    /// Waits until the node has copied the connections of its peers on streams with the new key.
+    AwaitCopies,
 }
 
 #[derive(Serialize, Deserialize)]

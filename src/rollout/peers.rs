@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::message::{Message, Text, decode, encode};
 use crate::cluster::peers::{Calls, Trust};
-use crate::cluster::{Handle, Proposer, Report};
+use crate::cluster::{Handle, Proposer, Report, sync};
 use crate::support::format::printable;
 
 /// How long a command waits for heartbeats that show its effect.
@@ -27,6 +27,7 @@ pub struct Peers {
     pub(super) calls: Calls,
     pub(super) proposer: Proposer,
     pub(super) report: watch::Receiver<Arc<Report>>,
+    pub(super) sync: watch::Receiver<Arc<sync::Report>>,
     pub(super) is_witness: bool,
 }
 
@@ -45,6 +46,7 @@ impl Peers {
             calls: handle.sync.calls.clone(),
             proposer: handle.proposer(),
             report: handle.report.clone(),
+            sync: handle.sync.report.clone(),
             is_witness: handle.witness,
         }
     }
@@ -62,11 +64,10 @@ impl Peers {
         misses_documents(&self.report.borrow().view)
     }
 
-    /// Whether the DC can change the voters. A quorum by `tie_break` or by the policy `ignore` is not enough for that.
+    /// Whether the DC can change the voters.
     pub(super) fn has_majority(&self) -> bool {
         let view = &self.report.borrow().view;
-        view.quorate
-            && view.nodes.iter().filter(|it| it.is_voter && it.state.is_heard()).count() * 2 > view.voters
+        view.quorate && view.hears_majority()
     }
 
     /// Waits until the nodes that are heard have stored a version of the CIB. Retiring nodes do not count.
@@ -114,7 +115,7 @@ impl Peers {
         let patience = Duration::from_secs(match message {
             Message::Exchange(_) => 2,
             // Reading the file can take 30 s, and the trial 60 s plus the longest timeout of a check.
-            Message::Try { .. } | Message::Rotate(_) => 180,
+            Message::Try { .. } | Message::Rotate(_) | Message::AwaitCopies => 180,
             Message::Store | Message::Fetch(_) | Message::History => 25,
         });
         let answer = self.calls.call_encrypted(&peer.name, &encode(message, text), patience).await;

@@ -1,10 +1,11 @@
 //! `lvsd cluster rotate-key`: takes all nodes through the steps of a [`Rotation`], by encrypted calls.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use failover::keys::{Key, KeyRing, Rotation, RotationStep};
+use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::message::Message;
@@ -16,6 +17,8 @@ use crate::support::events::{Cause, Kind};
 /// How long the streams may take to use new keys, and how often that is checked.
 const STREAMS_TIMEOUT: Duration = Duration::from_secs(10);
 const STREAMS_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a director may take to copy the connections of its peers.
+const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn rotate(node: &Node) -> anyhow::Result<String> {
     let absent: Vec<_> = node.others().into_iter().filter(|it| !it.is_heard).map(|it| it.name).collect();
@@ -39,7 +42,29 @@ pub(super) async fn rotate(node: &Node) -> anyhow::Result<String> {
         "the key of the heartbeats was replaced",
         Cause::Operator,
     );
-    Ok(format!("the heartbeats have a new key on {}", Vec::from_iter(names).join(", ")))
+    let done = format!("the heartbeats have a new key on {}", Vec::from_iter(names).join(", "));
+    Ok([vec![done], await_all_copies(node).await].concat().join("\n"))
+}
+
+/// The last step ends the streams of the former key. Until their successors are complete, a director that stops loses connections.
+/// Returns a warning for each director whose copy is not complete.
+async fn await_all_copies(node: &Node) -> Vec<String> {
+    let calls = node.others().into_iter().filter(|it| it.is_director).map(|peer| async move {
+        node.call::<()>(&peer, &Message::AwaitCopies, &[]).await.map(drop).context(peer.name)
+    });
+    let (own, others) = tokio::join!(await_copies(node), join_all(calls));
+    let errors = others.into_iter().chain([own.context(node.name.clone())]).filter_map(Result::err);
+    errors.map(|error| format!("{error:#}; see `lvsd status` before you stop a director")).collect()
+}
+
+pub(super) async fn await_copies(node: &Node) -> anyhow::Result<()> {
+    let (Some(peers), Some(rotated)) = (&node.peers, node.state().rotated) else { return Ok(()) };
+    let mut report = peers.sync.clone();
+    let copied = report.wait_for(|it| it.error.is_some() || it.uncopied_since(rotated).is_empty());
+    drop(timeout(COPY_TIMEOUT, copied).await);
+    let uncopied = report.borrow().uncopied_since(rotated).join(", ");
+    ensure!(uncopied.is_empty(), "has not yet copied the connections of {uncopied}");
+    Ok(())
 }
 
 /// All nodes, in an order that is the same on each director.
@@ -87,6 +112,7 @@ pub(super) async fn take_step(
     });
     let keys: KeyRing = stored.await?;
     if step.is_some() {
+        node.state().rotated = Some(Instant::now());
         let loaded = node.ask(|reply| Request::LoadKeys { reply }).await?;
         loaded.map_err(|error| anyhow::anyhow!(error.for_caller()))?;
         let in_use = async {

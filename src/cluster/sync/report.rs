@@ -37,6 +37,16 @@ impl Report {
         self.peers.values().any(|peer| !peer.sending.uncompared.is_empty())
     }
 
+    /// The names of the peers whose connections this director has not copied since this time.
+    #[must_use]
+    pub fn uncopied_since(&self, time: Instant) -> Vec<&str> {
+        let peers = self
+            .peers
+            .values()
+            .filter(|it| it.receiving.state != State::Complete || it.receiving.since < time);
+        peers.map(|it| it.node.name.as_str()).collect()
+    }
+
     /// How many connections of this director each peer lacks in spite of a repair, by node name. Leaves out peers that have all.
     #[must_use]
     pub fn missing(&self) -> BTreeMap<String, u64> {

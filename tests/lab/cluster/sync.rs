@@ -158,7 +158,7 @@ fn connections_survive_the_failure_of_their_owner() {
 }
 
 /// The lines of a director's connection table with established connections.
-fn established(cluster: &ThreeDirectors, index: usize) -> Vec<String> {
+pub(super) fn established(cluster: &ThreeDirectors, index: usize) -> Vec<String> {
     let table =
         cluster.nodes[index].enter(|| std::fs::read_to_string("/proc/thread-self/net/ip_vs_conn")).unwrap();
     table.lines().filter(|line| line.contains("ESTABLISHED")).map(str::to_owned).collect()
@@ -177,7 +177,7 @@ fn lose_copies(cluster: &ThreeDirectors, index: usize, count: usize) {
 }
 
 /// Sends sync records to the backup daemon of a director.
-fn deliver(cluster: &ThreeDirectors, index: usize, records: &[u8]) {
+pub(super) fn deliver(cluster: &ThreeDirectors, index: usize, records: &[u8]) {
     let message = messages(1, ipvs::sync::records(records).map(Result::unwrap)).remove(0);
     cluster.nodes[index].enter(|| {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();

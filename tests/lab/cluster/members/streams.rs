@@ -2,9 +2,11 @@
 
 use std::fs;
 
+use ipvs::{ConnectionEntry, Forward};
 use lvsd::status::Status;
 use lvsd::status::cluster::SyncState;
 
+use crate::cluster::sync::{deliver, established};
 use crate::harness::members::{ALONE, Machine};
 use crate::harness::three_directors::{NAMES, ThreeDirectors, with_witness};
 use crate::harness::wait::until;
@@ -14,10 +16,28 @@ fn has_connections_of(node: &str, status: Status) -> bool {
     node.and_then(|it| it.sync).is_some_and(|it| it.received.state == SyncState::Complete)
 }
 
+/// Gives the first director so many connections that their copy takes longer than a command.
+fn add_connections(cluster: &ThreeDirectors) {
+    cluster.until_owner(0);
+    for client in 0..128 {
+        let mut records = Vec::new();
+        for port in 1000..1032 {
+            let line = format!("TCP C63364{client:02X} {port} C0A847CD 0050 C0A847DC 0050 ESTABLISHED 60");
+            assert!(ConnectionEntry::parse(&line).unwrap().append_record(
+                Forward::Masquerade,
+                0,
+                &mut records
+            ));
+        }
+        deliver(cluster, 0, &records);
+    }
+}
+
 #[test]
 fn a_change_of_members_copies_no_connections_between_the_others() {
     let mut cluster = ThreeDirectors::with_realservers(2);
-    cluster.start_with(&format!("{}{ALONE}", with_witness()));
+    let services = ALONE.replace("'eth0'", "'eth0'\nprefer = { litsha21 = 200 }");
+    cluster.start_with(&(with_witness() + &services));
     cluster.until_settled();
     cluster.allow_apply();
     until("the directors are synchronised", || has_connections_of(NAMES[1], cluster.status(0)));
@@ -38,10 +58,12 @@ fn a_change_of_members_copies_no_connections_between_the_others() {
     }
     assert_eq!(since().duration_since(before).as_secs(), 0, "the stream has started again");
 
-    cluster.run(1, ["cluster", "rotate-key"]);
-    until("a stream with the new key is complete", || {
-        since().duration_since(before).as_secs() > 0 && has_connections_of(NAMES[1], cluster.status(0))
-    });
+    add_connections(&cluster);
+    let answer = cluster.directors[1].expect_exit(0, "cluster rotate-key");
+    assert!(has_connections_of(NAMES[0], cluster.status(1)), "the command has not waited for the new copy");
+    assert!(established(&cluster, 1).len() > 2000);
+    assert_eq!(answer.lines().count(), 1, "{answer}");
+    assert!(since().duration_since(before).as_secs() > 0, "the stream still has the former key");
     assert_eq!(failures(), failures_before);
 
     director.write(&former_file);
