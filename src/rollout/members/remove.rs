@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use failover::MemberId;
 use failover::cib::Cib;
-use failover::core::View;
+use failover::core::{NodeView, View};
 use tokio::time::timeout;
 
 use super::Members;
@@ -24,7 +24,7 @@ use crate::rollout::apply::Options;
 /// The DC needs a few leases for each change of the voters. A spare must also have caught up.
 const LEASES: u32 = 15;
 const CATCH_UP: Duration = Duration::from_secs(30);
-/// How long the command waits for a director that is getting ready for the VIPs.
+/// How long the command waits for a node that is getting ready for the VIPs or the vote.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Rollout {
@@ -44,10 +44,11 @@ impl Rollout {
         // The other nodes could not verify a version that a former member has signed.
         ensure!(name != self.0.name, "a director cannot remove itself; run this command on another director");
         let mut reports = members.peers.report.clone();
-        drop(timeout(READY_TIMEOUT, reports.wait_for(|it| check_vips(it, leaver).is_ok())).await);
+        let is_ready =
+            |it: &Arc<Report>| check(&it.view, leaver, force).and_then(|()| check_vips(it, leaver));
+        drop(timeout(READY_TIMEOUT, reports.wait_for(|it| is_ready(it).is_ok())).await);
         let report = Arc::clone(&reports.borrow());
-        check(&report.view, leaver, force)?;
-        check_vips(&report, leaver)?;
+        is_ready(&report)?;
         members.change(&members.without(leaver), Options { dry_run: true, ..Options::default() }).await?;
 
         let steps = async {
@@ -90,18 +91,25 @@ impl Members<'_> {
         .await?;
         check_other_removals(&self.peers.report.borrow().view, leaver)?;
         let mut report = self.peers.report.clone();
-        let lease = report.borrow().view.nodes.iter().filter_map(|it| it.lease).max().unwrap_or_default();
+        let patience = retirement_timeout(&report.borrow().view);
         let retired = report.wait_for(|report| has_retired(&report.view, leaver));
-        let is_retired = timeout(CATCH_UP + lease * LEASES, retired).await.is_ok_and(|it| it.is_ok());
+        let is_retired = timeout(patience, retired).await.is_ok_and(|it| it.is_ok());
         ensure!(
             is_retired,
-            "{} still has its vote or a vip; `lvsd status` shows which nodes are not ready",
+            "{} still has its vote or a vip; `lvsd status` shows which nodes are not ready. If another voter is dead, start that \
+             voter or let another node join",
             leaver.name
         );
         let mut proposer = self.peers.proposer.clone();
         let version = proposer.edit(|cib| former::add(cib, leaver, Reason::Removed, &self.node.name)).await?;
         self.peers.await_document(version).await
     }
+}
+
+fn retirement_timeout(view: &View) -> Duration {
+    let lease = view.nodes.iter().filter_map(|it| it.lease).max().unwrap_or_default();
+    // A spare that has just started gets the vote after `initdead` and a margin for the drift of clocks.
+    CATCH_UP + view.initdead * 2 + lease * LEASES
 }
 
 fn has_retired(view: &View, leaver: &config::Node) -> bool {
@@ -181,39 +189,66 @@ fn check(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> 
     }
     let absent: Vec<_> =
         others().filter(|it| it.is_voter && !it.state.is_heard()).map(|it| it.name.as_str()).collect();
-    let (heard, voters) =
-        (others().filter(|it| it.state.is_heard()).count(), others().filter(|it| it.is_voter).count());
+    let voters = others().filter(|it| it.is_voter).count();
     ensure!(
         absent.is_empty() || 2 * absent.len() < voters,
         "without {name}, no majority of the voters would be heard; start or remove {} first",
         absent.join(", ")
     );
     ensure!(
-        force || voters != 2 || heard > 2,
+        force || voters != 2 || others().any(|it| is_spare(view, it)),
         "only two voters would remain, and without tie_break the failure of either stops all vips; \
-         let another node join first (`lvsd cluster token`), or use --force"
+         let another node join first (`lvsd cluster token`) and wait until it reaches all voters, or use --force"
     );
     Ok(())
 }
 
+/// Whether the DC can give a node a vote: the node stores documents, and exchanges heartbeats with all live voters.
+fn is_spare(view: &View, node: &NodeView) -> bool {
+    let hears = |a: &NodeView, b: &NodeView| a.status.peers_heard.contains(b.member.slot());
+    let mut voters = view.nodes.iter().filter(|it| it.is_voter && it.state.is_heard());
+    !node.is_voter
+        && node.state.is_heard()
+        && node.document.is_none_or(|it| it.id >= view.document.id())
+        && voters.all(|voter| hears(node, voter) && hears(voter, node))
+}
+
 #[cfg(test)]
 mod tests {
+    use failover::message::ReplicaStatus;
     use failover::{RoutedVip, VipId};
 
     use super::*;
     use crate::cluster::cib::sample::{TEXT, cluster_state};
 
+    fn leaver() -> config::Node {
+        let (name, role) = (config::Name::new("a").unwrap(), config::Role::Director);
+        config::Node { name, role, links: Vec::new(), id: MemberId::FIRST, key: None }
+    }
+
+    #[test]
+    fn only_a_current_spare_that_all_voters_hear_replaces_the_third_voter() {
+        for (deaf_voters, document) in [(0, None), (1, None), (0, Some(ReplicaStatus::default()))] {
+            let state = cluster_state(TEXT, |view| {
+                let member = MemberId::new(4).unwrap();
+                view.nodes.push(NodeView { member, is_voter: false, document, ..view.nodes[1].clone() });
+                for node in &mut view.nodes[deaf_voters..] {
+                    node.status.peers_heard = (0..4).filter_map(failover::NodeId::new).collect();
+                }
+            });
+            assert_eq!(check(state.view(), &leaver(), false).is_ok(), deaf_voters == 0 && document.is_none());
+        }
+    }
+
     #[test]
     fn another_director_must_advertise_all_services_of_a_routed_vip() {
-        let (name, role) = (config::Name::new("a").unwrap(), config::Role::Director);
-        let leaver = config::Node { name, role, links: Vec::new(), id: MemberId::FIRST, key: None };
         let own = RoutedVip { vip: VipId::of("anycast"), advertised: true, serving: 2, selection: 0 };
         for other in [own, RoutedVip { serving: 1, ..own }, RoutedVip { advertised: false, ..own }] {
             let state = cluster_state(TEXT, |view| {
                 view.nodes[0].status.routed_vips = vec![own];
                 view.nodes[1].status.routed_vips = vec![other];
             });
-            assert_eq!(check_routed_vips(state.view(), &leaver).is_ok(), other == own);
+            assert_eq!(check_routed_vips(state.view(), &leaver()).is_ok(), other == own);
         }
     }
 }
