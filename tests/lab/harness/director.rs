@@ -145,6 +145,15 @@ impl Director {
         self.node.enter(|| command.output()).expect("lvsd can be started")
     }
 
+    /// Kills the command with the words of `line` after a delay. Returns its exit status if it has ended before.
+    pub(crate) fn kill_after(&self, delay: Duration, line: &str) -> Option<i32> {
+        let mut command = self.command(&self.lvsd);
+        command.arg("--socket").arg(self.socket()).args(line.split(' '));
+        let mut child = self.node.enter(|| command.spawn()).expect("lvsd can be started");
+        std::thread::sleep(delay);
+        child.kill().and_then(|()| child.wait()).expect("a child process").code()
+    }
+
     /// Runs the command with the words of `line`, which must end with this exit status. Returns standard output, then standard error.
     #[track_caller]
     pub(crate) fn expect_exit(&self, status: i32, line: &str) -> String {

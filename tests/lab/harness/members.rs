@@ -72,11 +72,11 @@ impl Machine {
 impl Director {
     #[track_caller]
     pub(crate) fn join_as(&self, name: &str, status: i32, arguments: &str) -> String {
-        let file = self.config();
-        self.expect_exit(
-            status,
-            &format!("--node {name} cluster join {arguments} --no-start -c {}", file.display()),
-        )
+        self.expect_exit(status, &self.join_command(name, arguments))
+    }
+
+    pub(crate) fn join_command(&self, name: &str, arguments: &str) -> String {
+        format!("--node {name} cluster join {arguments} --no-start -c {}", self.config().display())
     }
 
     /// Returns `ADDRESS TOKEN`. `role` is empty or ` --witness`.

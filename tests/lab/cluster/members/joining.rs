@@ -2,6 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
+use std::thread::sleep;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
 
 use crate::harness::members::{ALONE, Machine};
 use crate::harness::three_directors::ThreeDirectors;
@@ -59,10 +63,56 @@ fn a_token_admits_one_machine_in_one_role() {
     assert!(log.contains("may not join") && !log.contains("lvsd1-"), "{log}");
 
     let token = first.lvsd.token("");
-    first.lvsd.stop(nix::sys::signal::Signal::SIGTERM);
+    first.lvsd.stop(Signal::SIGTERM);
     first.start();
     until("the director has quorum", || first.status().cluster.is_some_and(|it| it.quorate));
     assert_refused(&third, &token, "without an open token");
+}
+
+#[test]
+fn a_token_expires() {
+    if !crate::is_long_run() {
+        return;
+    }
+    let network = ThreeDirectors::with_realservers(2);
+    let [first, second, _] = machines(&network);
+    let token = first.lvsd.token("");
+    sleep(Duration::from_secs(15 * 60));
+    assert_refused(&second, &token, "without an open token");
+    let next = first.lvsd.token("");
+    assert_refused(&second, &token, "expired");
+    second.try_join(0, &next);
+}
+
+#[test]
+fn a_killed_join_leaves_no_voter_and_can_be_repeated() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [first, mut second, _] = machines(&network);
+    let command = second.lvsd.join_command(&second.name, &first.lvsd.token(""));
+    let mut delays = std::iter::successors(Some(Duration::from_millis(5)), |it| Some(*it * 9 / 8));
+    let status = delays.find_map(|delay| {
+        let (members, votes_needed) = size(&first);
+        println!("{members} members; the next join gets {delay:?}");
+        assert!(members <= 2 && votes_needed == 1);
+        second.lvsd.kill_after(delay, &command)
+    });
+    assert_eq!(status, Some(0));
+    second.start();
+    until("the new member has quorum", || second.status().cluster.is_some_and(|it| it.quorate));
+    assert_eq!(size(&first), (2, 1));
+}
+
+#[test]
+fn a_removal_waits_until_a_new_member_may_vote() {
+    let network = ThreeDirectors::with_realservers(2);
+    let [first, mut second, _] = machines(&network);
+    let file = fs::read_to_string(first.lvsd.config()).unwrap();
+    fs::write(first.lvsd.config(), file.replace("[cluster]", "[cluster]\ninitdead = '55s'")).unwrap();
+    first.lvsd.expect_exit(0, "reload");
+    second.join(&first.lvsd, "");
+    until("the new member has quorum", || second.status().cluster.is_some_and(|it| it.quorate));
+    second.lvsd.expect_exit(0, "cluster remove lb1");
+    until("the VIP has moved", || second.has_vip());
 }
 
 #[test]
