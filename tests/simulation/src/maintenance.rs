@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use failover::cib::{Document, Reservation};
+use failover::cib::{Document, Reservation, Version};
 use failover::{NoQuorumPolicy, NodeId, VipId};
 
 use crate::setup;
@@ -15,6 +15,8 @@ pub(crate) struct Maintenance {
     step: Step,
     /// The daemon may be stopped until then, unless all faults end earlier.
     until: Duration,
+    /// The version in which the last step was complete. An earlier document can look as if the next step were complete too.
+    version: Version,
 }
 
 /// The next change of the document.
@@ -36,7 +38,13 @@ pub(crate) fn begin(world: &mut World, vip: String) {
     if let Some(node) = owner
         && world.maintained.insert(vip.clone())
     {
-        let maintenance = Maintenance { vip, node, step: Step::Reserve, until: Duration::ZERO };
+        let maintenance = Maintenance {
+            vip,
+            node,
+            step: Step::Reserve,
+            until: Duration::ZERO,
+            version: Version::default(),
+        };
         world.after(Duration::ZERO, Occurrence::Maintenance(Box::new(maintenance)));
     }
 }
@@ -49,7 +57,13 @@ pub(crate) fn repeat_end(world: &mut World) {
         let node = world.ids().find(|id| setup::name(id.index()) == reservation.node);
         if let Some(node) = node.filter(|_| !world.maintained.contains(&vip)) {
             world.maintained.insert(vip.clone());
-            let maintenance = Maintenance { vip, node, step: Step::Manage, until: Duration::ZERO };
+            let maintenance = Maintenance {
+                vip,
+                node,
+                step: Step::Manage,
+                until: Duration::ZERO,
+                version: Version::default(),
+            };
             world.after(Duration::ZERO, Occurrence::Maintenance(Box::new(maintenance)));
         }
     }
@@ -62,6 +76,10 @@ impl Maintenance {
         // The owner itself must know that its lease will end again.
         let reader = if self.step == Step::Manage { self.node } else { latest.unwrap_or(self.node) };
         let Some(document) = world.document(reader) else { return self.retry(world) };
+        // Like a proposal of the real command, a step fails on a node that lags. After the loss of a disk, versions can decrease.
+        if document.version() < self.version && !world.checks.lost_disk {
+            return self.retry(world);
+        }
         let known = document.cib().reservations.get(&self.vip).cloned();
         let reserved = |unmanaged| Some(Reservation { node: setup::name(self.node.index()), unmanaged });
         if self.step == Step::Manage && world.now < self.until && !world.faults_ended {
@@ -82,7 +100,7 @@ impl Maintenance {
             return self.retry(world);
         }
         if let Some(next) = next {
-            self.step = next;
+            (self.step, self.version) = (next, document.version());
             self.until = world.now + world.random.time(Duration::ZERO..world.config.deadtime * 6);
             world.after(pause, Occurrence::Maintenance(Box::new(self)));
         } else {
