@@ -112,7 +112,7 @@ struct Reception {
     accepted: Duration,
     /// The end of the last silence of more than a lease.
     returned: Duration,
-    /// When the sender's present process was first heard.
+    /// When the sender's present process was first heard, or heard again after its messages were lost or delayed for more than a lease.
     met: Duration,
 }
 
@@ -404,7 +404,7 @@ impl Checks {
                 let changed = self.nodes.get(node.index()).map(|history| history.connectivity_changed);
                 // The DC counts a node as having reached nothing before it was heard, and learns of changes during a silence only afterwards.
                 let reception = self.nodes.get(id.index()).and_then(|it| it.receptions.get(node.index()));
-                let met = reception.map(|it| it.met.max(it.returned));
+                let met = reception.map(|it| it.met);
                 changed.max(met).is_none_or(|changed| changed + self.dampen + self.lease < now)
             };
             let hears_owner = |node: &NodeId| {
@@ -564,7 +564,9 @@ impl Checks {
         let silence = self.lease * 11 / 10;
         let history = self.history(id);
         if let Some(reception) = history.receptions.get_mut(path.from.index()) {
-            if history.incarnations.get(path.from.index()) != Some(&incarnation) {
+            if history.incarnations.get(path.from.index()) != Some(&incarnation)
+                || reception.accepted + silence < now
+            {
                 reception.met = now;
             }
             // Neither a delay nor a stopped process is a silence.

@@ -204,6 +204,13 @@ impl Scenario {
                     Err(why) => ensure!(false, "I12", "no longer settled: {why}"),
                 }
             }
+            // A node that is trusted again just before the last check of the rest can still be getting its VIPs then.
+            Phase::Resting(until) if until <= world.now + world.config.deadtime => {
+                if let Some(trusted) = next_trusted(world).filter(|it| *it <= until + world.config.keepalive)
+                {
+                    self.phase = Phase::Resting(trusted + world.config.deadtime * 2);
+                }
+            }
             Phase::Unchanged(until, before, sent) => {
                 let now = settled(world);
                 ensure!(now.as_ref() == Ok(&before), "I12", "{before:?} became {now:?} without a reason");
