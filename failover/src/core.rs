@@ -472,6 +472,10 @@ impl Core {
             let reports = self.membership.reports(&self.env, &own, None, &[]);
             self.coordinator = Coordinator::new(&self.env, &reports, self.replica.has_uncommitted());
             self.replica.reaccept(&self.env, self.election.term(), &mut self.out);
+            // A DC without a majority may not know the placements that are in force.
+            if self.env.voters.is_majority(self.membership.alive(&self.env)) {
+                self.placements.reaccept(self.election.term(), &mut self.out);
+            }
         }
     }
 

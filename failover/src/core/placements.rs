@@ -29,6 +29,14 @@ impl LatestPlacements {
         }
     }
 
+    /// As the new DC of `term`, supersedes the decisions of former DCs that no majority has heard, like the first entry of a leader in Raft.
+    /// For example, a DC takes the owner for dead just before it notices its own isolation. Its return must not move that VIP.
+    pub(super) fn reaccept(&mut self, term: Term, out: &mut Outbox) {
+        if !self.vips.is_empty() {
+            self.write(self.vips.clone(), term, out);
+        }
+    }
+
     /// As the cluster leader (DC) of `term`, publishes placements under a revision higher than any that this node knows.
     pub(super) fn write(&mut self, vips: Vec<Placement>, term: Term, out: &mut Outbox) {
         let latest = self.revision;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::net::{Net, ms, node, three};
+use super::net::{Net, ms, node, placements_of, three};
 use super::{Connectivity, LONG, NoQuorumPolicy, NotReady, PlacementReason, Role, VIP, VipFault};
 use crate::core::Settings;
 use crate::score::Score;
@@ -314,4 +314,24 @@ fn an_owner_that_only_restarts_loses_the_vip() {
         restart_owner(&mut net);
     }
     assert_eq!(net.view(1).vips[0].owner, Some(node(1)));
+}
+
+#[test]
+fn the_unheard_decision_of_a_former_dc_moves_no_vip() {
+    let mut net = settled(&three());
+    let before = net.view(0);
+    let dc = before.leader.unwrap().index();
+    let (owner, other) = ((dc + 1) % 3, (dc + 2) % 3);
+    net.move_vip(dc, Some(owner));
+    net.run(LONG);
+    net.kill(dc);
+    net.run(LONG);
+    let since = net.held_since(owner);
+
+    let mut unheard = placements_of(node(other));
+    (unheard.revision.term, unheard.revision.number) = (before.term, 100);
+    net.merge_placements(owner, &unheard);
+    assert_eq!(net.view(owner).vips[0].owner, Some(node(owner)));
+    assert_stays(&mut net, owner, "the new DC has superseded the decision");
+    assert_eq!(net.held_since(owner), since);
 }
