@@ -82,7 +82,6 @@ pub(crate) struct Checks {
     committed: BTreeMap<DocumentId, Digest>,
     /// All proposed documents, with their base versions. Two proposals can have the same content.
     proposed: BTreeMap<Digest, BTreeSet<Version>>,
-    refused: BTreeSet<Digest>,
     tickets: BTreeMap<u64, Digest>,
     pub(crate) answers: BTreeMap<&'static str, u64>,
     nodes: Vec<NodeHistory>,
@@ -143,7 +142,7 @@ struct NodeHistory {
     connectivity_changed: Duration,
     /// The sizes of the majorities in its documents, each with the last time at which the node had that document.
     majorities: BTreeMap<usize, Duration>,
-    /// When it last requested a lease on each VIP.
+    /// When its last request for a lease on each VIP was sent or arrived.
     requests: BTreeMap<VipId, Duration>,
 }
 
@@ -166,7 +165,6 @@ impl Checks {
             lost_disk: false,
             committed: BTreeMap::new(),
             proposed: BTreeMap::new(),
-            refused: BTreeSet::new(),
             tickets: BTreeMap::new(),
             answers: BTreeMap::new(),
             nodes: vec![history; count],
@@ -309,6 +307,11 @@ impl Checks {
         Ok(())
     }
 
+    /// A receiver cannot know that a heartbeat was delayed, and takes its requests for current.
+    pub(crate) fn receives(&mut self, now: Duration, from: NodeId, message: &Heartbeat) {
+        self.history(from).requests.extend(message.lease_requests.iter().map(|vip| (*vip, now)));
+    }
+
     fn leads(&mut self, id: NodeId, term: Term) -> Result<(), Violation> {
         let known = *self.leaders.entry(term).or_insert(id);
         if self.lost_disk || self.unsafe_policy {
@@ -323,7 +326,7 @@ impl Checks {
     pub(crate) fn writes(&self, id: NodeId, message: &Heartbeat) -> bool {
         let known = self.nodes.get(id.index()).map(|history| &history.table);
         let own = message.leader == Some(id) && message.placements.revision.term == message.term;
-        // After a split with `ignore`, a DC can give its former table a new revision, which decides nothing.
+        // After its election or a split, a DC can give its former table a new revision, which decides nothing.
         own && known
             .is_none_or(|it| it.revision != message.placements.revision && it.vips != message.placements.vips)
     }
@@ -463,13 +466,6 @@ impl Checks {
         self.tickets.insert(ticket, document.digest());
     }
 
-    /// Records that a DC has written a document for its reloaded file. By chance, a proposal can have the same text and another base.
-    pub(crate) fn declares(&mut self, base: Version, document: &Document) {
-        if let Some(bases) = self.proposed.get_mut(&document.digest()) {
-            bases.insert(base);
-        }
-    }
-
     /// Checks I5: committed versions have one content and only increase. Each commit is based on the previous one. A
     /// minority commits nothing.
     pub(crate) fn commits(
@@ -498,11 +494,7 @@ impl Checks {
         ensure!(after.is_none_or(|it| fits(new, it)), "I5", "{id} commits {document:?} before {after:?}");
         let replaced = self.committed.keys().rev().find(|it| **it < stamp && it.version < stamp.version);
         let replaced = replaced.map(|it| it.version).unwrap_or_default();
-        // By chance, a DC that changes the voters can write the same text as a proposal that it has refused.
-        let bases = self
-            .proposed
-            .get(&digest)
-            .filter(|_| document.cib().voters.is_none() || !self.refused.contains(&digest));
+        let bases = self.proposed.get(&digest);
         ensure!(
             bases.is_none_or(|bases| bases.contains(&replaced)),
             "I5",
@@ -536,8 +528,6 @@ impl Checks {
         };
         *self.answers.entry(name).or_default() += 1;
         let digest = self.tickets.get(&ticket);
-        self.refused.extend(digest.filter(|_| matches!(outcome, Err(ProposalError::Conflict(_)))));
-
         let is_correct = outcome.is_err() || self.committed.values().any(|it| Some(it) == digest);
         ensure!(is_correct, "I5", "{ticket} is reported as committed: {outcome:?}");
         Ok(())

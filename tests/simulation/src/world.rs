@@ -222,6 +222,8 @@ impl World {
         if self.random.once_in(2) {
             cib.version = cib.version.next_epoch();
         }
+        // I5 recognises a proposal by its text, which the DC must not write by chance. The DC's own epochs begin with update 0.
+        cib.version.num_updates = 100;
         let Ok(document) = Document::write(&cib) else { return };
         self.tickets += 1;
         let (ticket, incarnation) = (self.tickets, self.node(id).incarnation);

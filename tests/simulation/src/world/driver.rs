@@ -99,16 +99,10 @@ impl World {
             }
             node.settings.clone_from(settings);
         }
-        let is_reload = matches!(event, Event::Reconfigured(_));
         process.core.handle(node.clock.shows(now), event);
         let outputs: Vec<Output> = std::iter::from_fn(|| process.core.poll_output()).collect();
         if node.local_status.verdicts.iter().any(|it| it.failing | it.unknown != 0) {
             monitors::check_leases(&process.core, id, node.clock.shows(now), &outputs)?;
-        }
-        for output in outputs.iter().filter(|_| is_reload) {
-            if let (Output::StoreDocument(document), Some(base)) = (output, &node.disk.documents.accepted) {
-                self.checks.declares(base.version(), document);
-            }
         }
         let wake = process.core.poll_timeout().map(|at| node.clock.real(at));
         process.timer += 1;
@@ -255,6 +249,9 @@ impl World {
         match process.channel.open(moment, &datagram.bytes) {
             Ok(Received::Message(origin, message)) => {
                 self.checks.accepts(now, to, &datagram)?;
+                if let Message::Heartbeat(heartbeat) = &message {
+                    self.checks.receives(now, origin.from, heartbeat);
+                }
                 if self.node(to).earlier && matches!(message, Message::Document(_)) {
                     return Ok(());
                 }
