@@ -140,15 +140,19 @@ impl Director {
 
     /// Runs an lvsd command against this daemon.
     pub(crate) fn lvsd<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Output {
+        let mut command = self.client(arguments);
+        self.node.enter(|| command.output()).expect("lvsd can be started")
+    }
+
+    fn client<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
         let mut command = self.command(&self.lvsd);
         command.arg("--socket").arg(self.socket()).args(arguments);
-        self.node.enter(|| command.output()).expect("lvsd can be started")
+        command
     }
 
     /// Kills the command with the words of `line` after a delay. Returns its exit status if it has ended before.
     pub(crate) fn kill_after(&self, delay: Duration, line: &str) -> Option<i32> {
-        let mut command = self.command(&self.lvsd);
-        command.arg("--socket").arg(self.socket()).args(line.split(' '));
+        let mut command = self.client(line.split(' '));
         let mut child = self.node.enter(|| command.spawn()).expect("lvsd can be started");
         std::thread::sleep(delay);
         child.kill().and_then(|()| child.wait()).expect("a child process").code()

@@ -90,13 +90,16 @@ fn a_killed_join_leaves_no_voter_and_can_be_repeated() {
     let [first, mut second, _] = machines(&network);
     let command = second.lvsd.join_command(&second.name, &first.lvsd.token(""));
     let mut delays = std::iter::successors(Some(Duration::from_millis(5)), |it| Some(*it * 9 / 8));
+    let mut attempts = 0;
     let status = delays.find_map(|delay| {
+        attempts += 1;
         let (members, votes_needed) = size(&first);
         println!("{members} members; the next join gets {delay:?}");
         assert!(members <= 2 && votes_needed == 1);
         second.lvsd.kill_after(delay, &command)
     });
     assert_eq!(status, Some(0));
+    assert!(attempts > 1, "no join was killed");
     second.start();
     until("the new member has quorum", || second.status().cluster.is_some_and(|it| it.quorate));
     assert_eq!(size(&first), (2, 1));
