@@ -11,7 +11,7 @@ use crate::cib::{Cib, Document, MONITORS_LEVEL};
 use crate::message::{Heartbeat, NodeStatus, ReplicaStatus, Sightings};
 use crate::placement::Constraints;
 use crate::types::{
-    MAX_VIPS, MemberId, NodeId, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId,
+    MAX_VIPS, MemberId, NodeId, NodeSet, NodeState, NotReady, PlacementReason, Role, Term, VipFault, VipId,
 };
 
 /// The cluster, as one node sees it.
@@ -26,6 +26,8 @@ pub struct View {
     pub needed: usize,
     /// The number of voters. 0 on a new node that waits for the CIB document.
     pub voters: usize,
+    /// The nodes without a vote that are up to date, and that the DC can promote once their `initdead` is over.
+    pub spares: NodeSet,
     /// A node that has just started gets no vote for about this time.
     pub initdead: Duration,
     /// The latest CIB document on this node's disk that is known to be committed.
@@ -162,6 +164,7 @@ impl Core {
             term: leadership.term,
             needed: self.quorum().acquire,
             voters: self.env.voters.count,
+            spares: self.spares(),
             initdead: settings.initdead,
             document: self.replica.committed().clone(),
             unstored: self.replica.unstored().cloned(),

@@ -161,6 +161,28 @@ impl Core {
             .collect()
     }
 
+    /// Whether a connected node is admitted, and exchanges heartbeats with all connected voters. A voter that does not hear the node may
+    /// still lack the file with that node.
+    fn can_vote(&self, node: NodeId) -> bool {
+        let (settings, voters) = (&self.env.settings, &self.replica.accepted_cib().voters);
+        let hears = |listener: NodeId, sender: NodeId| {
+            listener == settings.me
+                || self
+                    .membership
+                    .last_heartbeat(listener)
+                    .is_some_and(|it| it.status.peers_heard.contains(sender))
+        };
+        let live_voters = self.env.voters.nodes.intersection(self.membership.connected(&self.env));
+        settings.member(node).zip(voters.as_ref()).is_some_and(|(id, voters)| voters.admits(id))
+            && live_voters.iter().all(|voter| hears(node, voter) && hears(voter, node))
+    }
+
+    /// See [`View::spares`](super::View::spares).
+    pub(super) fn spares(&self) -> NodeSet {
+        let current = self.accepted_by().intersection(self.membership.connected(&self.env));
+        current.iter().filter(|node| !self.env.voters.nodes.contains(*node) && self.can_vote(*node)).collect()
+    }
+
     fn facts(&self, voters: &Voters) -> Facts {
         let settings = &self.env.settings;
         let connected = self.membership.connected(&self.env);
@@ -170,14 +192,6 @@ impl Core {
             self.peers_with(|node, _| self.membership.has_started_within(&self.env, node, hold_off));
         let ready = self.peers_with(|node, it| {
             it.document.id > voters.fence && !it.status.leaving && !starting.contains(node)
-        });
-        let live_voters = self.env.voters.nodes.intersection(connected);
-        let spares = self.peers_with(|node, it| {
-            // A voter that does not hear the node may still lack the file with that node.
-            let deaf = self.peers_with(|_, other| !other.status.peers_heard.contains(node));
-            settings.member(node).is_some_and(|id| voters.admits(id))
-                && it.status.peers_heard.intersection(live_voters) == live_voters
-                && self.env.voters.among(deaf) == 0
         });
         let holders = self.peers_with(|_, it| !it.lease_requests.is_empty()).iter();
         let placed = self.placements.vips.iter().filter_map(|it| it.owner);
@@ -195,7 +209,7 @@ impl Core {
             connected,
             starting,
             ready: ready.with(settings.me),
-            spares,
+            spares: self.peers_with(|node, _| self.can_vote(node)),
             directors: settings.nodes().filter(|node| settings.role(*node) == Role::Director).collect(),
             successors: self.peers_with(|node, it| {
                 it.status.not_ready.is_none() && !self.constraints.standby.contains(node)

@@ -57,6 +57,7 @@ pub(crate) fn cluster_state(text: &str, change: impl FnOnce(&mut View)) -> Clust
         term: Term(7),
         needed: 2,
         voters: 3,
+        spares: failover::NodeSet::default(),
         initdead: Duration::ZERO,
         document: Document::read(Term(7), text.as_bytes()).unwrap(),
         unstored: None,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use failover::MemberId;
 use failover::cib::Cib;
-use failover::core::{NodeView, View};
+use failover::core::View;
 use tokio::time::timeout;
 
 use super::Members;
@@ -45,9 +45,11 @@ impl Rollout {
         ensure!(name != self.0.name, "a director cannot remove itself; run this command on another director");
         let mut reports = members.peers.report.clone();
         let is_ready =
-            |it: &Arc<Report>| check(&it.view, leaver, force).and_then(|()| check_vips(it, leaver));
-        drop(timeout(READY_TIMEOUT, reports.wait_for(|it| is_ready(it).is_ok())).await);
+            |it: &Arc<Report>| check_spare(&it.view, leaver, force).and_then(|()| check_vips(it, leaver));
+        let is_decided = |it: &Arc<Report>| check(&it.view, leaver).is_err() || is_ready(it).is_ok();
+        drop(timeout(READY_TIMEOUT, reports.wait_for(is_decided)).await);
         let report = Arc::clone(&reports.borrow());
+        check(&report.view, leaver)?;
         is_ready(&report)?;
         members.change(&members.without(leaver), Options { dry_run: true, ..Options::default() }).await?;
 
@@ -167,7 +169,7 @@ fn check_routed_vips(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
 }
 
 /// Refuses a removal that would harm clients, or could not end.
-fn check(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
+fn check(view: &View, leaver: &config::Node) -> anyhow::Result<()> {
     let (name, cib) = (leaver.name.as_str(), view.latest_document().cib());
     if let Some((vip, _)) = cib.reservations.iter().find(|(_, it)| it.node == name) {
         bail!("only {name} may own the vip {vip}; run `lvsd vip manage {vip}` first");
@@ -195,27 +197,23 @@ fn check(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> 
         "without {name}, no majority of the voters would be heard; start or remove {} first",
         absent.join(", ")
     );
+    Ok(())
+}
+
+/// Refuses to take the third vote away while no spare can get that vote.
+fn check_spare(view: &View, leaver: &config::Node, force: bool) -> anyhow::Result<()> {
+    let voters: Vec<_> = view.nodes.iter().filter(|it| it.is_voter).map(|it| it.member).collect();
+    let leaves_two = voters.len() == 3 && voters.contains(&leaver.id) && view.spares.is_empty();
     ensure!(
-        force || voters != 2 || others().any(|it| is_spare(view, it)),
+        !leaves_two || force || is_retiring(view, leaver.id),
         "only two voters would remain, and without tie_break the failure of either stops all vips; \
          let another node join first (`lvsd cluster token`) and wait until it reaches all voters, or use --force"
     );
     Ok(())
 }
 
-/// Whether the DC can give a node a vote: the node stores documents, and exchanges heartbeats with all live voters.
-fn is_spare(view: &View, node: &NodeView) -> bool {
-    let hears = |a: &NodeView, b: &NodeView| a.status.peers_heard.contains(b.member.slot());
-    let mut voters = view.nodes.iter().filter(|it| it.is_voter && it.state.is_heard());
-    !node.is_voter
-        && node.state.is_heard()
-        && node.document.is_none_or(|it| it.id >= view.document.id())
-        && voters.all(|voter| hears(node, voter) && hears(voter, node))
-}
-
 #[cfg(test)]
 mod tests {
-    use failover::message::ReplicaStatus;
     use failover::{RoutedVip, VipId};
 
     use super::*;
@@ -227,16 +225,10 @@ mod tests {
     }
 
     #[test]
-    fn only_a_current_spare_that_all_voters_hear_replaces_the_third_voter() {
-        for (deaf_voters, document) in [(0, None), (1, None), (0, Some(ReplicaStatus::default()))] {
-            let state = cluster_state(TEXT, |view| {
-                let member = MemberId::new(4).unwrap();
-                view.nodes.push(NodeView { member, is_voter: false, document, ..view.nodes[1].clone() });
-                for node in &mut view.nodes[deaf_voters..] {
-                    node.status.peers_heard = (0..4).filter_map(failover::NodeId::new).collect();
-                }
-            });
-            assert_eq!(check(state.view(), &leaver(), false).is_ok(), deaf_voters == 0 && document.is_none());
+    fn the_third_voter_leaves_only_for_a_spare_or_by_force() {
+        for (spare, force) in [(None, false), (None, true), (failover::NodeId::new(3), false)] {
+            let state = cluster_state(TEXT, |view| view.spares = spare.into_iter().collect());
+            assert_eq!(check_spare(state.view(), &leaver(), force).is_ok(), force || spare.is_some());
         }
     }
 

@@ -271,3 +271,17 @@ fn a_recovered_document_lets_the_survivor_serve() {
     net.run(ms(1_500));
     assert_eq!(net.lease(2), Some(BootTime::MAX));
 }
+
+#[test]
+fn a_spare_exchanges_heartbeats_with_all_live_voters() {
+    let mut net = grown(&[1, 2, 3, 4]);
+    let spare = net.view(0).nodes.iter().position(|it| !it.is_voter).unwrap();
+    assert!((0..4).all(|at| net.view(at).spares.iter().eq([node(spare)])));
+    let voter = if spare == 1 { 2 } else { 1 };
+    net.cut(spare, voter);
+    net.run(LONG);
+    assert!(net.view(0).spares.is_empty());
+    net.kill(voter);
+    net.run(LONG);
+    assert!(net.view(0).spares.contains(node(spare)));
+}

@@ -68,6 +68,7 @@ fn view(owner: Option<usize>, moved_to: Option<usize>, lease: LeaseState) -> Vie
         term: Term(1),
         needed: 2,
         voters: 3,
+        spares: failover::NodeSet::default(),
         initdead: Duration::ZERO,
         document: Document::read(Term(1), TEXT.as_bytes()).unwrap(),
         unstored: None,

@@ -120,6 +120,7 @@ fn report() -> Report {
             term: Term(7),
             needed: 2,
             voters: 3,
+            spares: NodeSet::default(),
             initdead: Duration::ZERO,
             document: Document::read(Term(7), DOCUMENT.as_bytes()).unwrap(),
             unstored: None,
