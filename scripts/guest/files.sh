@@ -45,14 +45,30 @@ test_files() {
     command -v cargo-nextest
 }
 
-# archive_test_files: sets TEST_MODULES and TEST_FILES to archives of `test_modules` and of these files.
-# They are made once for each kernel, and for each build.
-archive_test_files() {
-    TEST_MODULES=$CACHE/test-modules TEST_FILES=target/test-files
+# program_files PROGRAM...: lists these programs, those that scripts/guest/init needs, and the files without which they cannot run.
+program_files() {
+    local program path
+    printf '%s\n' /{bin,dev,lib,lib64,proc,run,sbin,sys,tmp,var/run} /etc/{group,ld.so.cache,passwd,protocols,services}
+    for program in /bin/{bash,sh} /sbin/modprobe busybox chroot ip nft tc "$@"; do
+        path=$(type -P "$program") || die "there is no program $program"
+        realpath --no-symlinks "$path"
+        # ldd fails for static programs.
+        ldd "$path" 2>/dev/null | sed -nE 's,^[^/]*(/.*) \(0x.*,\1,p' || true
+    done | sed -E 's,^/(s?bin|lib(64)?)/,/usr&,'
+}
+
+# archive_test_modules: sets TEST_MODULES to an archive of `test_modules`, which is made once for each kernel.
+archive_test_modules() {
+    TEST_MODULES=$CACHE/test-modules
     if [ ! -e "$TEST_MODULES" ]; then
         test_modules | archive >"$TEST_MODULES.new"
         mv "$TEST_MODULES.new" "$TEST_MODULES"
     fi
+}
+
+# archive_test_files: sets TEST_FILES to an archive of `test_files`, which is made once for each build.
+archive_test_files() {
+    TEST_FILES=target/test-files
     if [ ! $TEST_FILES -nt target/lab/binaries.json ]; then
         # It contains password hashes and keys of this machine.
         (umask 077 && test_files | archive as_root >$TEST_FILES.new)
