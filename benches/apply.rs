@@ -12,9 +12,13 @@
 )]
 
 #[path = "common/daemon.rs"]
+#[expect(dead_code, reason = "other benchmarks use the rest")]
 mod daemon;
 #[path = "common/process.rs"]
+#[expect(dead_code, reason = "other benchmarks use the rest")]
 mod process;
+#[path = "common/program.rs"]
+mod program;
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -36,7 +40,7 @@ use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType
 use nix::unistd::Pid;
 
 use daemon::{Daemon, Running};
-use process::{processor_time, resident};
+use process::{resident, total_processor_time};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -237,7 +241,7 @@ struct Measured {
 
 impl Measured {
     fn work(&self) -> Outcome<Duration> {
-        self.running.processes().into_iter().map(processor_time).sum()
+        total_processor_time(&self.running.processes())
     }
 }
 

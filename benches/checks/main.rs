@@ -1,13 +1,8 @@
-//! The cost of health checks, and how fast their results reach the IPVS table: `./scripts/bench checks`.
-//!
-//! On this machine: ten thousand realservers on the loopback interface. In the guest, which has IPVS: lvsd and
-//! keepalived with the same realservers.
+//! The cost of checking ten thousand realservers on the loopback interface of this machine: `./scripts/bench checks`.
 
-#[path = "../common/daemon.rs"]
-mod daemon;
-mod guest;
 mod loopback;
 #[path = "../common/process.rs"]
+#[expect(dead_code, reason = "other benchmarks use the rest")]
 mod process;
 mod server;
 
@@ -16,11 +11,5 @@ use std::error::Error;
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
 fn main() -> Outcome<()> {
-    if std::env::args().any(|argument| argument == server::SERVE) {
-        server::serve()
-    } else if std::env::var_os("LVSD_LAB").is_some() {
-        guest::run()
-    } else {
-        loopback::run()
-    }
+    if std::env::args().any(|argument| argument == server::SERVE) { server::serve() } else { loopback::run() }
 }

@@ -1,4 +1,4 @@
-//! lvsd and keepalived, as the benchmarks start them.
+//! lvsd, keepalived and HAProxy, as the benchmarks start them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ impl Daemon {
         let config = directory.join("lvsd.toml");
         let socket = directory.join("lvsd.sock");
         let arguments = ["--socket", &text(&socket), "run", "-c", &text(&config)].map(str::to_owned).into();
-        let program = env!("CARGO_BIN_EXE_lvsd").into();
+        let program = crate::program::lvsd().into();
         Self { program, arguments, config, state: directory.join("state") }
     }
 
@@ -44,6 +44,17 @@ impl Daemon {
         let arguments = arguments.map(str::to_owned).into();
         let (program, state) = ("keepalived".into(), directory.join("state"));
         Self { program, arguments, config, state }
+    }
+
+    pub(crate) fn haproxy(directory: &Path) -> Self {
+        let config = directory.join("haproxy.cfg");
+        let arguments = ["-db", "-n", "1000", "-f", &text(&config)].map(str::to_owned).into();
+        Self { program: "haproxy".into(), arguments, config, state: directory.join("state") }
+    }
+
+    pub(crate) fn with_argument(mut self, argument: &str) -> Self {
+        self.arguments.push(argument.to_owned());
+        self
     }
 
     pub(crate) fn write_config(&self, config: &str) -> Outcome<()> {

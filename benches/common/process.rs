@@ -1,22 +1,38 @@
-//! The resources that processes use, from proc(5).
+//! The resources that processes use.
 
 use std::fs;
 use std::time::Duration;
 
+use nix::time::clock_getcpuclockid;
+use nix::unistd::Pid;
+
 use crate::Outcome;
 
-/// Returns the user and system time of a process: fields 14 and 15 of `stat`.
+/// Returns the user and system time of a process, including that of threads that have ended.
 pub(crate) fn processor_time(process: u32) -> Outcome<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    let (_, rest) = stat.rsplit_once(')').ok_or("a stat without a name")?;
-    let times = rest.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
-    Ok(Duration::from_millis(10 * times.sum::<Result<u64, _>>()?))
+    Ok(clock_getcpuclockid(Pid::from_raw(process.cast_signed()))?.now()?.into())
+}
+
+pub(crate) fn total_processor_time(processes: &[u32]) -> Outcome<Duration> {
+    processes.iter().copied().map(processor_time).sum()
 }
 
 /// Returns the resident memory of a process in bytes.
 pub(crate) fn resident(process: u32) -> Outcome<u64> {
+    memory(process, "VmRSS:")
+}
+
+/// Returns the most resident memory of a process since the previous call, in bytes.
+pub(crate) fn take_peak(process: u32) -> Outcome<u64> {
+    let peak = memory(process, "VmHWM:")?;
+    // Source: proc(5).
+    fs::write(format!("/proc/{process}/clear_refs"), "5")?;
+    Ok(peak)
+}
+
+fn memory(process: u32, field: &str) -> Outcome<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).ok_or("the process has ended")?;
     Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
 }
 

@@ -26,6 +26,8 @@ const STATION: &str = "192.168.71.99";
 /// it.
 const ARP_SOURCE: &str = "192.168.71.98";
 
+/// The interval between two datagrams to the VIP.
+const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 /// The cluster is settled if the same director has answered for this long.
 const SETTLED: Duration = Duration::from_millis(1500);
 
@@ -49,6 +51,10 @@ pub(crate) struct Director {
 impl Cluster {
     /// Starts all directors and waits until the first one has the VIP.
     pub(crate) fn start(program: Program, timing: &Timing) -> Self {
+        Self::with_probe_interval(program, timing, PROBE_INTERVAL)
+    }
+
+    pub(crate) fn with_probe_interval(program: Program, timing: &Timing, interval: Duration) -> Self {
         let lab = Lab::new();
         let [service, heartbeat] = [(); 2].map(|()| lab.switch());
         let station = lab.node("station").link(&service, &format!("{STATION}/24"));
@@ -72,7 +78,7 @@ impl Cluster {
         let cluster = Self {
             directors: started.collect(),
             program,
-            probe: UdpProbe::start(&station, VIP.parse().expect("an address")),
+            probe: UdpProbe::start(&station, VIP.parse().expect("an address"), interval),
             station,
             _web_server: WebServer::start(&realserver),
             _lab: lab,
@@ -105,7 +111,7 @@ impl Cluster {
             // Otherwise the VIP returns later after each fault.
             let node = &self.directors[1].node;
             let socket = node.directory().join("lvsd.sock").display().to_string();
-            node.run([env!("CARGO_BIN_EXE_lvsd"), "--socket", &socket, "vip", "cleanup", "web", NAMES[0]]);
+            node.run([&crate::program::lvsd(), "--socket", &socket, "vip", "cleanup", "web", NAMES[0]]);
         }
         self.until_steady();
     }
@@ -132,6 +138,16 @@ impl Cluster {
     /// Starts to send HTTP requests from the station.
     pub(crate) fn send_requests(&self) -> ProbeClient {
         ProbeClient::with_long_timeout(&self.station, &format!("{VIP}:80"))
+    }
+
+    /// Starts to send HTTP requests that are given up before TCP repeats a lost SYN.
+    pub(crate) fn send_requests_with_short_timeout(&self) -> ProbeClient {
+        ProbeClient::start(&self.station, &format!("{VIP}:80"))
+    }
+
+    /// Starts to send further datagrams from the station.
+    pub(crate) fn start_probe(&self, interval: Duration) -> UdpProbe {
+        UdpProbe::start(&self.station, VIP.parse().expect("an address"), interval)
     }
 
     /// Stops all daemons with SIGTERM.

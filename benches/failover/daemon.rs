@@ -40,18 +40,13 @@ impl Program {
 
     /// Writes the configuration files and prepares IPVS.
     pub(crate) fn prepare(self, node: &Node, index: usize, timing: &Timing) {
-        let write = |name: &str, text: String| {
-            let path = node.directory().join(name);
-            fs::write(&path, text).expect("the lab's directory is writable");
-            fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("a mode");
-        };
         match self {
             Self::Lvsd => {
-                write("authkeys", "auth 1\n1 sha256 the laboratory's own secret\n".to_owned());
-                write("lvsd.toml", lvsd_file(timing));
+                write_keys(node);
+                write(node, "lvsd.toml", &lvsd_file(timing));
             }
             Self::Keepalived => {
-                write("keepalived.conf", keepalived_file(index, timing));
+                write(node, "keepalived.conf", &keepalived_file(index, timing));
                 realserver::write_table(node);
             }
         }
@@ -62,7 +57,7 @@ impl Program {
     pub(crate) fn spawn(self, node: &Node) -> Process {
         let file = |name: &str| node.directory().join(name);
         let mut command = match self {
-            Self::Lvsd => Command::new(env!("CARGO_BIN_EXE_lvsd")),
+            Self::Lvsd => Command::new(crate::program::lvsd()),
             Self::Keepalived => Command::new("keepalived"),
         };
         match self {
@@ -84,6 +79,17 @@ impl Program {
         command.process_group(0);
         node.spawn(self.name(), command)
     }
+}
+
+/// Writes the key with which lvsd signs heartbeats.
+pub(crate) fn write_keys(node: &Node) {
+    write(node, "authkeys", "auth 1\n1 sha256 the laboratory's own secret\n");
+}
+
+fn write(node: &Node, name: &str, text: &str) {
+    let path = node.directory().join(name);
+    fs::write(&path, text).expect("the lab's directory is writable");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("a mode");
 }
 
 fn lvsd_file(timing: &Timing) -> String {

@@ -1,10 +1,11 @@
 //! The time without an answer when a director is cut off or stopped, and the time with two owners when heartbeats are
-//! lost, for lvsd and keepalived in the same network: `./scripts/bench failover`.
+//! lost, for lvsd and keepalived in the same network: `./scripts/bench failover [ROW...]`.
 //!
 //! The directors themselves echo datagrams, so the results contain only the time in which the VIP moves.
 
 #![expect(clippy::indexing_slicing, reason = "the sizes are known")]
 
+#[expect(dead_code, reason = "other benchmarks use the rest")]
 mod cluster;
 mod daemon;
 #[path = "../../tests/lab/harness"]
@@ -16,12 +17,15 @@ mod harness {
     pub(crate) mod probe_client;
     pub(crate) mod wait;
 }
+mod moves;
 mod packet_filter;
-#[path = "../common/process.rs"]
-#[expect(dead_code, reason = "other benchmarks also measure memory")]
-mod process;
+#[path = "../common/program.rs"]
+mod program;
 mod realserver;
 mod report;
+#[path = "../common/rows.rs"]
+mod rows;
+#[expect(dead_code, reason = "other benchmarks use the rest")]
 mod udp_probe;
 
 use std::error::Error;
@@ -32,7 +36,6 @@ use nix::sys::signal::Signal;
 
 use cluster::Cluster;
 use daemon::{Program, Timing};
-use process::{processor_time, with_descendants};
 use udp_probe::Interruption;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
@@ -42,12 +45,22 @@ const CUTS: u32 = 15;
 const STOPS: usize = 5;
 /// How long heartbeats are lost.
 const HEARTBEAT_LOSS: Duration = Duration::from_secs(8);
-/// The period in which heartbeats and processor time are measured without faults.
+/// The period in which heartbeats are counted without faults.
 const IDLE: Duration = Duration::from_secs(10);
 
-const TIMINGS: [Timing; 2] = [
-    Timing { heartbeat: Duration::from_millis(100), deadtime: Duration::from_millis(300) },
-    Timing { heartbeat: Duration::from_millis(30), deadtime: Duration::from_millis(90) },
+const FAST: Timing = Timing { heartbeat: Duration::from_millis(100), deadtime: Duration::from_millis(300) };
+const FASTEST: Timing = Timing { heartbeat: Duration::from_millis(30), deadtime: Duration::from_millis(90) };
+/// The defaults of `keepalive` and `deadtime`.
+const LVSD_DEFAULT: Timing =
+    Timing { heartbeat: Duration::from_millis(200), deadtime: Duration::from_secs(1) };
+/// The default of `advert_int`.
+const KEEPALIVED_DEFAULT: Timing = Timing { heartbeat: Duration::from_secs(1), ..LVSD_DEFAULT };
+
+const ROWS: [(&str, fn()); 4] = [
+    ("100ms", || with_same_timers(&FAST)),
+    ("30ms", || with_same_timers(&FASTEST)),
+    ("default", with_default_timers),
+    ("moves", || moves::run(&FAST)),
 ];
 
 /// The results of one program with one timing.
@@ -62,8 +75,6 @@ struct Figures {
     two_owners: Duration,
     /// The size of all heartbeats per second, without faults.
     heartbeat_bytes: f64,
-    /// The share of a processor that the owner's daemon uses without faults.
-    idle_cpu: f64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,36 +87,50 @@ fn main() -> Outcome<()> {
     if std::env::var_os("LVSD_LAB").is_none() {
         return Err("this benchmark needs the guest: ./scripts/bench failover".into());
     }
+    let rows = rows::selected(&ROWS)?;
+    let clock = if rows::counts_instructions() { "counted" } else { "real" };
     println!(
-        "three directors, one VIP, a datagram every 2 ms; median of {CUTS} cuts and {STOPS} stops (least..most)\n"
+        "three directors, one VIP, a datagram every 2 ms, {clock} clock; gaps are medians (least..most)"
     );
-    for timing in &TIMINGS {
-        let [ours, theirs] = Program::ALL.map(|program| measure(program, timing));
-        report::print(timing, &ours?, &theirs?);
+    for (_, run) in rows {
+        run();
     }
     Ok(())
 }
 
-fn measure(program: Program, timing: &Timing) -> Outcome<Figures> {
+fn with_same_timers(timing: &Timing) {
+    let [ours, theirs] = Program::ALL.map(|program| measure(program, timing));
+    report::head(&format!("{}; {CUTS} cuts, {STOPS} stops", report::timers(timing)));
+    report::print(&ours, &theirs, ["not longer than keepalived's", "at most 50 ms"]);
+}
+
+fn with_default_timers() {
+    let (ours, theirs) =
+        (measure(Program::Lvsd, &LVSD_DEFAULT), measure(Program::Keepalived, &KEEPALIVED_DEFAULT));
+    let (timers, interval) = (report::timers(&LVSD_DEFAULT), KEEPALIVED_DEFAULT.heartbeat);
+    report::head(&format!(
+        "defaults: {timers}; keepalived's heartbeat {interval:?}; {CUTS} cuts, {STOPS} stops"
+    ));
+    report::print(&ours, &theirs, ["", ""]);
+}
+
+fn measure(program: Program, timing: &Timing) -> Figures {
     let mut cluster = Cluster::start(program, timing);
-    let (heartbeat_bytes, idle_cpu) = idle(&cluster)?;
+    let heartbeat_bytes = heartbeat_bytes(&cluster);
     let cut = (0..CUTS).map(|number| cut(&cluster, timing.heartbeat * number / CUTS)).collect();
     let (stop, requests) = stops(&mut cluster);
     let two_owners = lose_heartbeats(&cluster);
     cluster.stop();
-    Ok(Figures { cut, stop, requests, two_owners, heartbeat_bytes, idle_cpu })
+    Figures { cut, stop, requests, two_owners, heartbeat_bytes }
 }
 
-fn idle(cluster: &Cluster) -> Outcome<(f64, f64)> {
+fn heartbeat_bytes(cluster: &Cluster) -> f64 {
     let nodes = || cluster.directors.iter().map(|director| &director.node);
     let sent = || nodes().map(packet_filter::sent_bytes).sum::<u64>();
-    let processes = with_descendants(cluster.first().process());
-    let work = || processes.iter().copied().map(processor_time).sum::<Outcome<Duration>>();
     nodes().for_each(|node| packet_filter::count_sent(node, &packet_filter::HEARTBEATS));
-    let (began, before, worked) = (Instant::now(), sent(), work()?);
+    let (began, before) = (Instant::now(), sent());
     sleep(IDLE);
-    let (worked, after, elapsed) = (work()?.saturating_sub(worked), sent(), began.elapsed().as_secs_f64());
-    Ok((f64::from(u32::try_from(after - before)?) / elapsed, worked.div_duration_f64(IDLE)))
+    f64::from(u32::try_from(sent() - before).expect("less than 4 GB")) / began.elapsed().as_secs_f64()
 }
 
 fn cut(cluster: &Cluster, delay: Duration) -> Interruption {

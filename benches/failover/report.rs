@@ -6,13 +6,19 @@ use crate::Figures;
 use crate::daemon::Timing;
 use crate::udp_probe::Interruption;
 
-pub(crate) fn print(timing: &Timing, ours: &Figures, theirs: &Figures) {
-    println!(
-        "heartbeat {:?}, deadtime {:?}         lvsd                      keepalived                ratio",
-        timing.heartbeat, timing.deadtime
-    );
-    interruptions("cut off", &ours.cut, &theirs.cut, "not longer than keepalived's");
-    interruptions("stopped", &ours.stop, &theirs.stop, "at most 50 ms");
+pub(crate) fn timers(timing: &Timing) -> String {
+    format!("heartbeat {:?}, deadtime {:?}", timing.heartbeat, timing.deadtime)
+}
+
+pub(crate) fn head(title: &str) {
+    println!("\n{title}");
+    row("", "lvsd", "keepalived", "ratio", "");
+}
+
+/// Prints all figures, with the limits of the two gaps unless they are empty.
+pub(crate) fn print(ours: &Figures, theirs: &Figures, [cut_limit, stop_limit]: [&str; 2]) {
+    interruptions("cut off", &ours.cut, &theirs.cut, cut_limit);
+    interruptions("stopped", &ours.stop, &theirs.stop, stop_limit);
     let requests = |figures: &Figures| {
         let requests = figures.requests;
         format!("{} of {}", requests.failed, requests.answered + requests.failed)
@@ -20,21 +26,11 @@ pub(crate) fn print(timing: &Timing, ours: &Figures, theirs: &Figures) {
     row("stopped: requests failed", &requests(ours), &requests(theirs), "", "0");
     pair("two owners, of 8 s (s)", ours.two_owners.as_secs_f64(), theirs.two_owners.as_secs_f64(), "0");
     pair("heartbeats (bytes/s)", ours.heartbeat_bytes, theirs.heartbeat_bytes, "");
-    pair("CPU at idle (% of one)", 100.0 * ours.idle_cpu, 100.0 * theirs.idle_cpu, "");
-    println!();
 }
 
 fn interruptions(what: &str, ours: &[Interruption], theirs: &[Interruption], limit: &str) {
-    let gaps = |all: &[Interruption]| sorted(all.iter().map(|interruption| interruption.gap));
-    let (our_gaps, their_gaps) = (gaps(ours), gaps(theirs));
-    let ratio = median(&our_gaps) / median(&their_gaps);
-    row(
-        &format!("{what}: gap (ms)"),
-        &spread(&our_gaps),
-        &spread(&their_gaps),
-        &format!("{ratio:.2}"),
-        limit,
-    );
+    let times = |all: &[Interruption]| all.iter().map(|interruption| interruption.gap).collect::<Vec<_>>();
+    gaps(&format!("{what}: gap (ms)"), &times(ours), &times(theirs), limit);
     let lost = |all: &[Interruption]| {
         let lost: usize = all.iter().map(|interruption| interruption.lost).sum();
         let outside: usize = all.iter().map(|interruption| interruption.lost_outside_gap).sum();
@@ -43,8 +39,13 @@ fn interruptions(what: &str, ours: &[Interruption], theirs: &[Interruption], lim
     row(&format!("{what}: datagrams lost"), &lost(ours), &lost(theirs), "", "");
 }
 
-fn sorted(gaps: impl Iterator<Item = Duration>) -> Vec<f64> {
-    let mut gaps: Vec<f64> = gaps.map(|gap| 1e3 * gap.as_secs_f64()).collect();
+pub(crate) fn gaps(what: &str, ours: &[Duration], theirs: &[Duration], limit: &str) {
+    let (ours, theirs) = (sorted(ours), sorted(theirs));
+    row(what, &spread(&ours), &spread(&theirs), &format!("{:.2}", median(&ours) / median(&theirs)), limit);
+}
+
+fn sorted(gaps: &[Duration]) -> Vec<f64> {
+    let mut gaps: Vec<f64> = gaps.iter().map(|gap| 1e3 * gap.as_secs_f64()).collect();
     gaps.sort_by(f64::total_cmp);
     gaps
 }

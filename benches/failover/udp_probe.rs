@@ -1,4 +1,4 @@
-//! Sends a datagram to the VIP every other millisecond and records which director echoes it.
+//! Sends datagrams to the VIP at a fixed interval and records which director echoes them.
 
 use std::cell::{RefCell, RefMut};
 use std::io;
@@ -14,8 +14,6 @@ use crate::harness::background::BackgroundThread;
 use crate::harness::network::Node;
 
 const PORT: u16 = 7;
-/// The interval between two datagrams.
-const INTERVAL: Duration = Duration::from_millis(2);
 /// A datagram without a reply after this time is lost.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 /// The interval at which idle threads check whether they have been stopped.
@@ -84,13 +82,15 @@ pub(crate) struct Interruption {
 }
 
 impl UdpProbe {
-    pub(crate) fn start(client: &Node, vip: Ipv4Addr) -> Self {
+    pub(crate) fn start(client: &Node, vip: Ipv4Addr, interval: Duration) -> Self {
         let (sender, events) = channel();
         let socket = bind(client, 0);
         let receiver_socket = socket.try_clone().expect("a duplicated socket");
         let sent = sender.clone();
         let threads = [
-            start_real_time(move |stopped| send(&socket, SocketAddr::from((vip, PORT)), &sent, stopped)),
+            start_real_time(move |stopped| {
+                send(&socket, SocketAddr::from((vip, PORT)), interval, &sent, stopped)
+            }),
             start_real_time(move |stopped| receive(&receiver_socket, &sender, stopped)),
         ];
         Self { events, log: RefCell::default(), _threads: threads }
@@ -112,6 +112,15 @@ impl UdpProbe {
         let mut datagrams = recent.filter(|datagram| datagram.is_settled()).peekable();
         datagrams.peek().is_some()
             && datagrams.all(|datagram| datagram.reply.is_some_and(|(_, from)| from == IpAddr::V4(director)))
+    }
+
+    /// Whether the latest reply has come from this director.
+    pub(crate) fn is_latest(&self, director: Ipv4Addr) -> bool {
+        let log = self.log();
+        log.answered
+            .last()
+            .and_then(|number| log.datagrams[*number].reply)
+            .is_some_and(|(_, from)| from == director)
     }
 
     /// Waits for the last replies and returns the interruption since a moment.
@@ -174,7 +183,13 @@ fn start_real_time(work: impl FnOnce(&AtomicBool) + Send + 'static) -> Backgroun
     })
 }
 
-fn send(socket: &UdpSocket, vip: SocketAddr, events: &Sender<Event>, stopped: &AtomicBool) {
+fn send(
+    socket: &UdpSocket,
+    vip: SocketAddr,
+    interval: Duration,
+    events: &Sender<Event>,
+    stopped: &AtomicBool,
+) {
     let mut next = Instant::now();
     for number in 0_u32.. {
         if stopped.load(Ordering::Relaxed) || events.send(Event::Sent(Instant::now())).is_err() {
@@ -182,7 +197,7 @@ fn send(socket: &UdpSocket, vip: SocketAddr, events: &Sender<Event>, stopped: &A
         }
         // This fails while no director has the VIP.
         let _: io::Result<usize> = socket.send_to(&number.to_be_bytes(), vip);
-        next += INTERVAL;
+        next += interval;
         thread::sleep(next.saturating_duration_since(Instant::now()));
     }
 }

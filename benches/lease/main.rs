@@ -22,6 +22,8 @@ mod harness {
 #[path = "../failover/packet_filter.rs"]
 #[expect(dead_code, reason = "the other benchmark counts and drops heartbeats")]
 mod packet_filter;
+#[path = "../common/program.rs"]
+mod program;
 #[path = "../failover/realserver.rs"]
 mod realserver;
 #[path = "../failover/udp_probe.rs"]

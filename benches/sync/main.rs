@@ -19,6 +19,8 @@ mod harness {
 #[path = "../failover/packet_filter.rs"]
 #[expect(dead_code, reason = "the other benchmark drops heartbeats")]
 mod packet_filter;
+#[path = "../common/program.rs"]
+mod program;
 mod realserver;
 
 use std::error::Error;

@@ -11,15 +11,15 @@ use std::time::Duration;
 use crate::Outcome;
 
 /// The endpoint of its statistics.
-const STATUS: &str = "10.1.0.1:81";
+const STATUS: &str = "127.0.0.1:81";
 
 /// Dropping it ends nginx.
-pub(super) struct Nginx(Child);
+pub(crate) struct Nginx(Child);
 
 impl Nginx {
-    /// Enters a new network namespace and starts nginx there.
-    pub(super) fn start(directory: &Path) -> Outcome<Self> {
-        super::empty_kernel()?;
+    pub(crate) fn start(directory: &Path) -> Outcome<Self> {
+        // A guest with its root in memory lacks the directory for temporary files.
+        fs::create_dir_all("/var/lib/nginx")?;
         let config = directory.join("nginx.conf");
         fs::write(
             &config,
@@ -45,7 +45,7 @@ impl Nginx {
 
     /// Returns the number of requests until now, including this one.
     #[expect(clippy::unused_self, reason = "requires a running nginx")]
-    pub(super) fn requests(&self) -> Outcome<u32> {
+    pub(crate) fn requests(&self) -> Outcome<u32> {
         let mut connection = TcpStream::connect(STATUS)?;
         connection.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
         let mut text = String::new();

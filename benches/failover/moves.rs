@@ -1,0 +1,62 @@
+//! The gaps at a stop, a return and an isolation. Runs with the counted and with the real clock differ by what the emulator adds.
+
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+
+use crate::cluster::Cluster;
+use crate::daemon::{Program, Timing};
+use crate::{packet_filter, report};
+
+const ROUNDS: usize = 3;
+
+type Move = fn(&mut Cluster);
+
+const MOVES: [(&str, Move); 3] = [
+    ("stopped", |cluster| {
+        cluster.signal(Signal::SIGTERM);
+        cluster.until_moved();
+    }),
+    ("returned", Cluster::start_again),
+    ("cut off", |cluster| {
+        packet_filter::isolate(&cluster.first().node);
+        cluster.until_moved();
+    }),
+];
+
+/// The gaps of one kind of move.
+#[derive(Default)]
+struct Gaps {
+    udp: Vec<Duration>,
+    /// These also contain the time until the client repeats a lost segment or request.
+    http: Vec<Duration>,
+}
+
+pub(crate) fn run(timing: &Timing) {
+    let [ours, theirs] = Program::ALL.map(|program| measure(program, timing));
+    report::head(&format!("{}; {ROUNDS} rounds", report::timers(timing)));
+    for (((name, _), ours), theirs) in MOVES.into_iter().zip(ours).zip(theirs) {
+        report::gaps(&format!("{name}: gap (ms)"), &ours.udp, &theirs.udp, "");
+        report::gaps(&format!("{name}: HTTP gap (ms)"), &ours.http, &theirs.http, "");
+    }
+}
+
+fn measure(program: Program, timing: &Timing) -> [Gaps; 3] {
+    let mut cluster = Cluster::start(program, timing);
+    let mut all = <[Gaps; 3]>::default();
+    for _ in 0..ROUNDS {
+        for ((_, move_vip), gaps) in MOVES.into_iter().zip(&mut all) {
+            let client = cluster.send_requests_with_short_timeout();
+            client.wait_for_answers(1);
+            let moment = Instant::now();
+            move_vip(&mut cluster);
+            client.wait_for_answers(1);
+            gaps.http.push(client.stop().longest_gap());
+            gaps.udp.push(cluster.probe.since(moment).gap);
+        }
+        packet_filter::reconnect(&cluster.first().node);
+        cluster.until_settled();
+    }
+    cluster.stop();
+    all
+}

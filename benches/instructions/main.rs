@@ -1,0 +1,127 @@
+//! The instructions that lvsd and keepalived need for packets, flows, checks and heartbeats: `./scripts/bench instructions [ROW...]`.
+//!
+//! The guest has one processor, and its clock advances by a nanosecond for each instruction. The figures therefore do not depend on the
+//! load of the host, but show neither cache misses nor contention.
+
+#![expect(clippy::indexing_slicing, reason = "the sizes are known")]
+
+mod checker;
+mod checks;
+#[path = "../failover/cluster.rs"]
+#[expect(dead_code, reason = "other benchmarks have further clients")]
+mod cluster;
+#[path = "../failover/daemon.rs"]
+mod daemon;
+mod directors;
+#[path = "../common/failing_server.rs"]
+mod failing_server;
+#[path = "../../tests/lab/harness"]
+#[expect(dead_code, reason = "the packet tests need more")]
+mod harness {
+    pub(crate) mod arp_watcher;
+    pub(crate) mod background;
+    pub(crate) mod network;
+    pub(crate) mod probe_client;
+    pub(crate) mod wait;
+}
+#[path = "../common/nginx.rs"]
+mod nginx;
+mod owner;
+mod packets;
+#[path = "../common/pools.rs"]
+mod pools;
+#[path = "../common/process.rs"]
+#[expect(dead_code, reason = "other benchmarks also measure memory")]
+mod process;
+#[path = "../common/program.rs"]
+mod program;
+#[path = "../failover/realserver.rs"]
+mod realserver;
+#[path = "../common/rows.rs"]
+mod rows;
+#[path = "../common/daemon.rs"]
+mod standalone;
+#[path = "../failover/udp_probe.rs"]
+#[expect(dead_code, reason = "another benchmark counts lost datagrams")]
+mod udp_probe;
+mod wire;
+
+use std::error::Error;
+use std::time::Duration;
+
+use wire::Forward;
+
+type Outcome<T> = Result<T, Box<dyn Error>>;
+type Row = fn() -> Outcome<Vec<Line>>;
+
+const ROWS: [(&str, Row); 9] = [
+    ("dr", || packets::in_cluster("packet in a cluster, direct routing", Forward::Direct)),
+    ("nat", || packets::in_cluster("packet in a cluster, NAT", Forward::Nat)),
+    ("beside-snat", packets::beside_source_nat),
+    ("flow", packets::synchronised_flow),
+    ("snat-flow", packets::source_nat_flow),
+    ("check", checks::cost),
+    ("failure", checks::failure),
+    ("stop", owner::stop),
+    ("idle", owner::idle),
+];
+
+/// One comparison of lvsd with another program.
+struct Line {
+    work: &'static str,
+    ours: Duration,
+    theirs: Duration,
+    /// The highest desired ratio.
+    goal: Option<f64>,
+}
+
+impl Line {
+    fn new(work: &'static str, ours: Duration, theirs: Duration) -> Self {
+        Self { work, ours, theirs, goal: None }
+    }
+
+    fn goal(self, goal: f64) -> Self {
+        Self { goal: Some(goal), ..self }
+    }
+
+    fn print(&self, row: &str) {
+        let ratio = self.ours.div_duration_f64(self.theirs);
+        print!(
+            "{row:<13}{:<47}{:>10}{:>12}{ratio:>8.3}",
+            self.work,
+            self.ours.as_nanos(),
+            self.theirs.as_nanos()
+        );
+        match self.goal {
+            Some(goal) => println!("{goal:>7.2}  {}", if ratio <= goal { "met" } else { "missed" }),
+            None => println!(),
+        }
+    }
+}
+
+fn main() -> Outcome<()> {
+    let rows = rows::selected(&ROWS)?;
+    if !rows::counts_instructions() {
+        return Err("this benchmark needs the guest: ./scripts/bench instructions".into());
+    }
+    println!(
+        "Instructions; for delays and gaps, nanoseconds at one instruction each. For packets and flows, keepalived is bare IPVS.\n"
+    );
+    println!("{:<13}{:<47}{:>10}{:>12}{:>8}{:>7}", "row", "work", "lvsd", "keepalived", "ratio", "goal");
+    for (name, measure) in rows {
+        for line in measure().map_err(|error| format!("{name}: {error}"))? {
+            line.print(name);
+        }
+    }
+    Ok(())
+}
+
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort();
+    times[times.len() / 2]
+}
+
+/// [`harness::network`] needs this function to capture packets, which no benchmark does.
+fn runtime() -> &'static tokio::runtime::Runtime {
+    unreachable!("no packets are captured")
+}

@@ -1,0 +1,112 @@
+//! The cost of forwarding a TCP packet, and of the handshake of a new flow.
+
+use std::net::Ipv4Addr;
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::directors::{Directors, is_accepted, kernel_threads, service};
+use crate::process::total_processor_time;
+use crate::wire::{DIRECTOR, Forward, Frames, OTHER_HOST, PORT, Segment};
+use crate::{Line, Outcome};
+
+const HANDSHAKE: [Segment; 3] = [Segment::Syn, Segment::SynAck, Segment::ClientAck];
+/// The flows that are established before a measurement.
+const ESTABLISHED: u16 = 200;
+/// The packets of each established flow, in each direction.
+const PACKETS: usize = 40;
+const NEW_FLOWS: u16 = 2000;
+/// In this time, lvsd synchronises the last flows.
+const SYNC_DELAY: Duration = Duration::from_millis(60);
+
+pub(crate) fn in_cluster(work: &'static str, forward: Forward) -> Outcome<Vec<Line>> {
+    let (load, theirs) = Load::packets(forward).on_bare_ipvs(1)?;
+    Ok(vec![Line::new(work, load.on_lvsd(3, &service(PORT, forward))?, theirs).goal(1.15)])
+}
+
+pub(crate) fn beside_source_nat() -> Outcome<Vec<Line>> {
+    let (load, theirs) = Load::packets(Forward::Direct).on_bare_ipvs(1)?;
+    let services = service(PORT - 1, Forward::SourceNat) + &service(PORT, Forward::Direct);
+    let ours = load.on_lvsd(1, &services)?;
+    let mut lines = vec![Line::new("packet by direct routing beside source_nat", ours, theirs).goal(1.3)];
+    let tracked = services + "[host]\nnotrack = false\n";
+    if is_accepted(&tracked)? {
+        lines.push(Line::new("the same with notrack = false", load.on_lvsd(1, &tracked)?, theirs));
+    }
+    Ok(lines)
+}
+
+pub(crate) fn synchronised_flow() -> Outcome<Vec<Line>> {
+    let (load, theirs) = Load::flows(Forward::Direct).on_bare_ipvs(3)?;
+    let ours = load.on_lvsd(3, &service(PORT, Forward::Direct))?;
+    Ok(vec![Line::new("new flow on the owner, with two peers", ours, theirs).goal(1.7)])
+}
+
+pub(crate) fn source_nat_flow() -> Outcome<Vec<Line>> {
+    let (load, theirs) = Load::flows(Forward::SourceNat).on_bare_ipvs(1)?;
+    let services: String = (PORT - 299..=PORT).map(|port| service(port, Forward::SourceNat)).collect();
+    let ours = load.on_lvsd(1, &services)?;
+    Ok(vec![Line::new("new flow with source_nat, 300 services", ours, theirs).goal(1.05)])
+}
+
+/// The traffic of a measurement. Its cost is given per new flow if it has any, and otherwise per packet.
+struct Load {
+    forward: Forward,
+    new_flows: u16,
+    /// The time to send the frames if the director drops them, which is subtracted.
+    sending: Duration,
+}
+
+impl Load {
+    fn packets(forward: Forward) -> Self {
+        Self { forward, new_flows: 0, sending: Duration::ZERO }
+    }
+
+    fn flows(forward: Forward) -> Self {
+        Self { new_flows: NEW_FLOWS, ..Self::packets(forward) }
+    }
+
+    /// Also measures the sender's share. On a director with lvsd, even dropped frames would pass the lease filter.
+    fn on_bare_ipvs(mut self, count: u8) -> Outcome<(Self, Duration)> {
+        let directors = Directors::bare(count, self.forward);
+        self.sending = directors.wire().send(&self.frames(OTHER_HOST))?;
+        let cost = self.cost(&directors)?;
+        Ok((self, cost))
+    }
+
+    fn on_lvsd(&self, count: u8, services: &str) -> Outcome<Duration> {
+        self.cost(&Directors::lvsd(count, services)?)
+    }
+
+    fn frames(&self, receiver: Ipv4Addr) -> Vec<Frames> {
+        let (flows, segments) = match self.new_flows {
+            0 => (0..ESTABLISHED, [Segment::ClientAck, Segment::ServerAck].repeat(PACKETS)),
+            new => (ESTABLISHED..ESTABLISHED + new, HANDSHAKE.to_vec()),
+        };
+        flows.map(|flow| self.forward.frames(flow, &segments, receiver)).collect()
+    }
+
+    fn cost(&self, directors: &Directors) -> Outcome<Duration> {
+        let wire = directors.wire();
+        let handshakes = (0..ESTABLISHED).map(|flow| self.forward.frames(flow, &HANDSHAKE, DIRECTOR));
+        wire.send(&handshakes.collect::<Vec<_>>())?;
+        directors.until_established(ESTABLISHED);
+
+        let (frames, mut processes) = (self.frames(DIRECTOR), kernel_threads()?);
+        // The daemon's work depends on flows and on time, but not on packets.
+        processes.extend(directors.daemon().filter(|_| self.new_flows > 0));
+        let (received, before) = (wire.received()?, total_processor_time(&processes)?);
+        let forwarding = wire.send(&frames)?.saturating_sub(self.sending);
+        if self.new_flows > 0 {
+            sleep(SYNC_DELAY);
+        }
+        let work = forwarding + total_processor_time(&processes)?.saturating_sub(before);
+
+        let (sent, received) = (u32::try_from(frames.iter().flatten().count())?, wire.received()? - received);
+        if received < sent {
+            return Err(format!("only {received} of {sent} packets were forwarded").into());
+        }
+        directors.until_established(ESTABLISHED + self.new_flows);
+        wire.verify(self.forward, ESTABLISHED + self.new_flows - 1)?;
+        Ok(work / if self.new_flows > 0 { self.new_flows.into() } else { sent })
+    }
+}

@@ -1,0 +1,118 @@
+//! Single operations of a standalone lvsd with services of 100 unchecked realservers, and one service of two checked realservers.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::Outcome;
+use crate::daemon::Daemon;
+use crate::failing_server::FailingServer;
+use crate::nginx::Nginx;
+use crate::pools::{Pool, enter_network};
+use crate::process::{processor_time, resident, take_peak};
+use crate::wait::until;
+
+/// The work in this time after an operation counts as well, since lvsd defers some of it, such as saving its state.
+const FOLLOW_UP: Duration = Duration::from_secs(2);
+/// After that, the operation ends when the daemon works for less than a tenth of this time.
+const QUIET: Duration = Duration::from_millis(50);
+
+pub(crate) struct Cost {
+    pub(crate) operation: &'static str,
+    /// The processor time of the daemon.
+    pub(crate) work: Duration,
+    /// The memory after the operation, in bytes.
+    pub(crate) resident: u64,
+    /// The most memory during the operation, in bytes.
+    pub(crate) peak: u64,
+}
+
+/// Returns the costs, and the time from the failed check to the kernel.
+pub(crate) fn measure(realservers: usize) -> Outcome<(Vec<Cost>, Duration)> {
+    let mut kernel = enter_network()?;
+    let directory = tempfile::tempdir()?;
+    let (_nginx, server) = (Nginx::start(directory.path())?, FailingServer::start()?);
+    let (daemon, socket) = (Daemon::lvsd(directory.path()), directory.path().join("lvsd.sock"));
+    let write = |pools: &[Pool]| daemon.write_config(&pools.iter().map(Pool::toml).collect::<String>());
+    let mut pools = Pool::many(realservers, None);
+    pools.insert(0, Pool::failing());
+    let last = pools.len() - 1;
+
+    write(&pools)?;
+    let running = daemon.start()?;
+    let process = running.id();
+    let mut meter = Meter { process, costs: Vec::new() };
+    until("the kernel has the last service", || pools[last].is_in(&mut kernel));
+    meter.record("start", Duration::ZERO)?;
+    until("the table is complete", || pools.iter().all(|pool| pool.is_in(&mut kernel)));
+
+    pools[last].first_weight = 2;
+    write(&pools)?;
+    meter.measure("reload of one weight", || {
+        kill(Pid::from_raw(process.cast_signed()), Signal::SIGHUP)?;
+        until("the kernel has the weight", || pools[last].is_in(&mut kernel));
+        Ok(())
+    })?;
+    let realserver = pools[last].realservers[0].ip().to_string();
+    meter.measure("status", || request(&socket, "/v1/status", &realserver))?;
+    meter.measure("metrics", || request(&socket, "/metrics", &realserver))?;
+    let delays = meter.measure("failure and recovery", || server.fail_until_deleted(1))?;
+    meter.measure("no operation", || Ok(()))?;
+    Ok((meter.costs, delays[0]))
+}
+
+/// Collects the costs of a daemon's operations.
+struct Meter {
+    process: u32,
+    costs: Vec<Cost>,
+}
+
+impl Meter {
+    fn measure<T>(&mut self, operation: &'static str, run: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+        let before = self.work();
+        let result = run()?;
+        self.record(operation, before)?;
+        Ok(result)
+    }
+
+    /// Waits for the deferred work of an operation that began at the processor time `before`, and records its cost.
+    fn record(&mut self, operation: &'static str, before: Duration) -> Outcome<()> {
+        sleep(FOLLOW_UP);
+        until("the daemon is idle", || {
+            let earlier = self.work();
+            sleep(QUIET);
+            self.work() < earlier + QUIET / 10
+        });
+        let work = self.work().saturating_sub(before);
+        self.costs.push(Cost {
+            operation,
+            work,
+            resident: resident(self.process)?,
+            peak: take_peak(self.process)?,
+        });
+        Ok(())
+    }
+
+    fn work(&self) -> Duration {
+        processor_time(self.process).expect("the daemon runs")
+    }
+}
+
+/// Reads a response, which must name the realserver.
+fn request(socket: &Path, path: &str, realserver: &str) -> Outcome<()> {
+    let mut connection = UnixStream::connect(socket)?;
+    // HTTP/1.0 has no chunks, which could split the name.
+    write!(connection, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+    let (mut response, mut status) = (BufReader::new(connection), String::new());
+    response.read_line(&mut status)?;
+    let rest = std::io::read_to_string(response)?;
+    if !status.contains(" 200 ") || !rest.contains(realserver) {
+        return Err(format!("{path} does not show {realserver}: {}", status.trim_end()).into());
+    }
+    Ok(())
+}
