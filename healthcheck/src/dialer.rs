@@ -9,6 +9,7 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
+use tokio::io::Interest;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, timeout_at};
 
@@ -50,8 +51,15 @@ async fn connect_tcp(
 ) -> io::Result<TcpStream> {
     let socket = dial(address, origin, Type::STREAM, prepare)?;
     let connection = TcpStream::from_std(socket.into())?;
-    connection.writable().await?;
-    connection.take_error()?.map_or(Ok(connection), Err)
+    // The event tells whether there is an error, which saves a system call for each successful connection.
+    let ready = connection.ready(Interest::WRITABLE | Interest::ERROR).await?;
+    if (ready.is_error() || ready.is_write_closed())
+        && let Some(error) = connection.take_error()?
+    {
+        close_later(connection, Instant::now());
+        return Err(error);
+    }
+    Ok(connection)
 }
 
 /// Opens a socket for TCP or UDP, and begins to connect it.
@@ -116,7 +124,7 @@ async fn discard_rest(connection: &TcpStream) -> io::Result<()> {
     while rest > 0 {
         connection.readable().await?;
         // The read buffer is dropped before the next `await`, so that it takes no memory for each waiting connection.
-        match connection.try_read(&mut [0; 16 * 1024]) {
+        match connection.try_read_buf(&mut [MaybeUninit::uninit(); 16 * 1024].as_mut_slice()) {
             Ok(0) => break,
             Ok(length) => rest = rest.saturating_sub(length),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}

@@ -130,6 +130,9 @@ impl Outcome {
 
 /// Returns the first line without control characters, cut at [`Outcome::MAX_DETAIL`].
 fn sanitize(text: &str) -> String {
+    if text.len() <= Outcome::MAX_DETAIL && text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return text.trim_ascii().to_owned();
+    }
     let line = text.trim().lines().next().unwrap_or_default();
     let mut clean = line.replace(char::is_control, "\u{fffd}");
     if clean.len() > Outcome::MAX_DETAIL {

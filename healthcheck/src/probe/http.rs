@@ -102,7 +102,7 @@ async fn exchange(
         return Ok(Answer::Redirection(location));
     }
     if !http.statuses.contain(head.status.as_u16()) {
-        return Err(ProbeResult::new(Code::L7Status, format!("status {}", describe(head.status))));
+        return Err(ProbeResult::new(Code::L7Status, ["status ", &describe(head.status)].concat()));
     }
     if http.method == "HEAD" {
         head.body = Body::NONE;
@@ -183,10 +183,11 @@ impl<S: AsyncRead + Unpin> ResponseReader<S> {
 }
 
 /// Describes an HTTP status with the standard's reason phrase, because a server may send any text.
-fn describe(status: StatusCode) -> String {
+fn describe(status: StatusCode) -> Cow<'static, str> {
     match status.canonical_reason() {
-        Some(reason) => format!("{} {reason}", status.as_u16()),
-        None => status.as_u16().to_string(),
+        _ if status == StatusCode::OK => "200 OK".into(),
+        Some(reason) => [status.as_str(), " ", reason].concat().into(),
+        None => status.as_str().to_owned().into(),
     }
 }
 

@@ -4,13 +4,17 @@ use std::net::SocketAddr;
 
 use url::{Host, Position, Url};
 
-use super::request::authority;
+use super::request::push_authority;
 use crate::{Http, Tls, Trust, passwords};
 
 /// Returns the request that follows a redirect and its port, or why the redirect cannot be followed.
 pub(super) fn follow(http: &Http, address: SocketAddr, location: &[u8]) -> Result<(Http, u16), String> {
     let (scheme, default_port) = if http.tls.is_some() { ("https", 443) } else { ("http", 80) };
-    let host = http.host.clone().unwrap_or_else(|| authority(address, default_port));
+    let mut host = String::new();
+    match &http.host {
+        Some(name) => host.push_str(name),
+        None => push_authority(&mut host, address, default_port),
+    }
     let location = String::from_utf8_lossy(location);
     let invalid = || format!("cannot follow the redirection to {location:?}");
     let current = Url::parse(&format!("{scheme}://{host}{}", http.path)).map_err(|_| invalid())?;

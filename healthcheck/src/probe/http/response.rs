@@ -1,6 +1,6 @@
 //! Parses an HTTP/1 response: its head, and where its body ends (RFC 9112, sections 4 and 6).
 
-use std::mem::MaybeUninit;
+use std::mem::{self, MaybeUninit};
 
 use http::StatusCode;
 use httparse::{Header, ParserConfig, Response, Status, parse_chunk_size};
@@ -13,6 +13,8 @@ const MAX_CHUNK_LINE: usize = 1024;
 
 /// The redirect status codes that clients follow (RFC 9110, section 15.4).
 const REDIRECTIONS: [u16; 5] = [301, 302, 303, 307, 308];
+
+const EVENT_STREAM: &[u8] = b"text/event-stream";
 
 /// Why an HTTP response is invalid.
 #[derive(Debug, Error)]
@@ -64,8 +66,9 @@ impl Head {
             StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED => Body::NONE,
             _ => Body::from_headers(response.headers)?,
         };
-        let is_event_stream = values(response.headers, "content-type")
-            .any(|value| value.to_ascii_lowercase().starts_with(b"text/event-stream"));
+        let is_event_stream = values(response.headers, "content-type").any(|value| {
+            value.get(..EVENT_STREAM.len()).is_some_and(|it| it.eq_ignore_ascii_case(EVENT_STREAM))
+        });
         let location =
             values(response.headers, "location").next().filter(|_| REDIRECTIONS.contains(&status.as_u16()));
         let location = location.map(|value| value.trim_ascii().to_vec());
@@ -103,10 +106,15 @@ pub(super) struct HeadParser {
 impl HeadParser {
     /// Parses all bytes of the HTTP response received so far. Returns the head and its length, or `None` if it is incomplete.
     pub(super) fn parse(&mut self, bytes: &[u8]) -> Result<Option<(Head, usize)>, ParseError> {
-        let is_complete = self.finds_end(bytes.get(self.searched..).unwrap_or_default());
-        self.searched = bytes.len();
-        if !is_complete && bytes.len() < MAX_HEAD && bytes.len() < self.parsed * 2 {
+        if bytes.is_empty() {
             return Ok(None);
+        }
+        // Most heads arrive in one piece, and need no search for their end.
+        if bytes.len() < MAX_HEAD.min(self.parsed * 2) {
+            let searched = mem::replace(&mut self.searched, bytes.len());
+            if !self.finds_end(bytes.get(searched..).unwrap_or_default()) {
+                return Ok(None);
+            }
         }
         self.parsed = bytes.len();
         Head::parse(bytes)
