@@ -27,6 +27,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::mem;
 use std::net::SocketAddr;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -179,7 +180,7 @@ pub struct TargetHealth {
 #[derive(Debug)]
 pub struct Checker<K> {
     targets: BTreeMap<K, TargetState>,
-    /// The state of each check. The values are boxed, because half of a B-tree's slots are empty.
+    /// The state of each check. The values are boxed, because up to half of a hash table's slots are empty.
     checks: Checks<K>,
     next_id: CheckId,
     schedule: Schedule,
@@ -200,7 +201,7 @@ impl<K: Ord + Clone> Checker<K> {
     pub fn new(seed: u64) -> Self {
         Self {
             targets: BTreeMap::new(),
-            checks: BTreeMap::new(),
+            checks: Checks::default(),
             next_id: CheckId::default(),
             schedule: Schedule::new(seed),
             cross_checks: CrossChecks::default(),
@@ -237,7 +238,7 @@ impl<K: Ord + Clone> Checker<K> {
                 }
                 checks.push(id);
                 let Some(check) = self.checks.get_mut(&id) else { continue };
-                check.targets.push(key.clone());
+                check.targets.push((key.clone(), target.group.clone()));
                 if id >= first_new {
                     check.inherit(&target);
                 }
@@ -280,6 +281,7 @@ impl<K: Ord + Clone> Checker<K> {
             }
             is_used
         });
+        self.checks.shrink_to_fit();
         self.unconfirmed.retain(|id| self.checks.contains_key(id));
         self.changes.retain(|change| self.targets.contains_key(&change.key));
         for (key, target) in &mut self.targets {
@@ -341,8 +343,7 @@ impl<K: Ord + Clone> Checker<K> {
     /// The virtual service of each realserver whose health depends on the check.
     pub fn groups(&self, id: CheckId) -> impl Iterator<Item = &Arc<str>> {
         let check = self.checks.get(&id).filter(|check| !check.is_advisory());
-        let targets = check.into_iter().flat_map(|check| &check.targets);
-        targets.filter_map(|key| self.targets.get(key)?.group.as_ref())
+        check.into_iter().flat_map(|check| check.groups())
     }
 
     /// Returns the next check to start.
@@ -362,7 +363,8 @@ impl<K: Ord + Clone> Checker<K> {
         let Self { checks, targets, .. } = self;
         let latest = |id| {
             let Some(check) = checks.get(&id) else { return Latest::Silence };
-            let target = check.targets.first().and_then(|key| targets.get(key));
+            let target =
+                check.targets.first().filter(|_| check.is_passing()).and_then(|(key, _)| targets.get(key));
             if target.is_some_and(|target| target.deciding(checks).all(CheckState::is_passing)) {
                 Latest::Pass
             } else if check.has_answer() && check.vip().is_none() {
@@ -395,7 +397,7 @@ impl<K: Ord + Clone> Checker<K> {
             self.unconfirmed.remove(&id);
         }
         if check.is_suspect() {
-            for group in check.targets.iter().filter_map(|key| self.targets.get(key)?.group.as_ref()) {
+            for group in check.groups() {
                 self.cross_checks.suspect(now, group, id);
             }
         }
@@ -412,7 +414,7 @@ impl<K: Ord + Clone> Checker<K> {
     fn test_service_ports(&mut self, now: Instant, id: CheckId) {
         let Some(check) = self.checks.get(&id) else { return };
         let mut untested = Vec::new();
-        for key in &check.targets {
+        for (key, _) in &check.targets {
             let Some(target) = self.targets.get_mut(key).filter(|it| it.is_tcp && it.is_separate(check))
             else {
                 continue;
@@ -474,15 +476,17 @@ impl<K: Ord + Clone> Checker<K> {
             self.finish_recheck(now, &key, purpose, result);
         }
         self.report(now, id, outcome);
+        let count = self.checks.len();
         let Some(check) = self.checks.get_mut(&id).filter(|check| check.running) else { return };
         check.running = false;
-        check.slot = self.schedule.add_next(now, id, check.slot, check.interval());
+        let is_sparse = schedule::is_sparse(count, &check.monitor.pace);
+        check.slot = self.schedule.add_next(now, id, check.slot, check.interval(), is_sparse);
     }
 
     /// Updates the checked hosts of a check whose health or findings may have changed.
     fn update_targets(&mut self, now: Instant, id: CheckId) {
         let Some(check) = self.checks.get(&id) else { return };
-        for key in &check.targets {
+        for (key, _) in &check.targets {
             let Some(target) = self.targets.get_mut(key) else { continue };
             if let Some(from) = target.update(now, &self.checks) {
                 self.changes.push_back(target.change(key, from, check.last_check()));
@@ -509,9 +513,9 @@ impl<K: Ord + Clone> Checker<K> {
         self.targets.get(key).map(|target| self.health_of(target))
     }
 
-    /// The health of all checked hosts.
-    pub fn targets(&self) -> impl Iterator<Item = (&K, TargetHealth)> {
-        self.targets.iter().map(|(key, target)| (key, self.health_of(target)))
+    /// The health of the checked hosts from `start` on, in the order of their keys.
+    pub fn targets(&self, start: Bound<K>) -> impl Iterator<Item = (&K, TargetHealth)> {
+        self.targets.range((start, Bound::Unbounded)).map(|(key, target)| (key, self.health_of(target)))
     }
 
     /// The latest result of each check that decides a host's health, or `None` for a check that has not run yet.

@@ -7,12 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::ops::Bound;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rustc_hash::FxHashMap;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::task::{AbortHandle, JoinError, JoinSet, yield_now};
 use tokio::time::sleep_until;
 
 use crate::shortage::SHORTAGE;
@@ -21,13 +23,19 @@ use crate::{CheckId, Checker, Code, HealthChange, LastCheck, Monitor, Outcome, T
 /// The capacity of the task's channels for commands and for reports of held connections. Senders wait while a channel is full.
 const QUEUE_LENGTH: usize = 64;
 
+/// How many checks start before the running checks get their turn. Tokio runs tasks in order, so a result waits for all earlier starts.
+const MAX_STARTS: usize = 64;
+
+/// How many hosts of an overview the task copies at a time. The results of checks wait meanwhile.
+const PAGE_LENGTH: usize = 2048;
+
 /// A handle to the task that runs checks. The task ends when all handles, or the receiver of changes, are dropped.
 #[derive(Clone, Debug)]
 pub struct CheckerHandle<K> {
     commands: mpsc::Sender<Command<K>>,
 }
 
-/// A snapshot of the health of all checked hosts, with the statistics of the checks.
+/// The health of all checked hosts, with the statistics of the checks.
 #[derive(Clone, Debug)]
 pub struct Overview<K> {
     /// The health of each checked host.
@@ -97,12 +105,20 @@ impl Histogram {
     }
 }
 
+/// A part of an [`Overview`].
+#[derive(Debug)]
+struct Page<K> {
+    targets: Vec<(K, TargetHealth)>,
+    /// Only the last page has the counters.
+    counters: Option<Counters>,
+}
+
 #[derive(Debug)]
 enum Command<K> {
     Watch(Vec<(K, Target)>),
     Neighbours(Vec<(SocketAddr, Arc<Monitor>)>),
     Recheck(Vec<K>),
-    Overview(oneshot::Sender<Overview<K>>),
+    Overview(Bound<K>, oneshot::Sender<Page<K>>),
     LatestResults(K, oneshot::Sender<Vec<Option<LastCheck>>>),
     Renew(oneshot::Sender<()>),
 }
@@ -175,7 +191,7 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
             probe,
             limit: limit.get(),
             running: JoinSet::new(),
-            abort_handles: BTreeMap::new(),
+            abort_handles: FxHashMap::default(),
             held: BTreeSet::new(),
             waiting: watch::Sender::default(),
             report_sender,
@@ -203,11 +219,20 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
         drop(self.commands.send(Command::Recheck(keys)).await);
     }
 
-    /// Returns the health of all checked hosts and the counters, or `None` if the task has ended.
+    /// Returns the health of all checked hosts and the counters, or `None` if the task has ended. Checks continue meanwhile, so
+    /// later hosts can have newer results.
     pub async fn overview(&self) -> Option<Overview<K>> {
-        let (sender, overview) = oneshot::channel();
-        self.commands.send(Command::Overview(sender)).await.ok()?;
-        overview.await.ok()
+        let mut targets: Vec<(K, _)> = Vec::new();
+        loop {
+            let start = targets.last().map_or(Bound::Unbounded, |(key, _)| Bound::Excluded(key.clone()));
+            let (sender, page) = oneshot::channel();
+            self.commands.send(Command::Overview(start, sender)).await.ok()?;
+            let page = page.await.ok()?;
+            targets.extend(page.targets);
+            if let Some(counters) = page.counters {
+                return Some(Overview { targets: targets.into_iter().collect(), counters });
+            }
+        }
     }
 
     /// Returns [`Checker::latest_results`], or `None` if the task has ended.
@@ -235,7 +260,7 @@ struct Runner<K, P> {
     limit: usize,
     running: JoinSet<(CheckId, Outcome)>,
     /// The abort handles of the running checks that are still needed.
-    abort_handles: BTreeMap<CheckId, AbortHandle>,
+    abort_handles: FxHashMap<CheckId, AbortHandle>,
     /// The running checks that hold a connection.
     held: BTreeSet<CheckId>,
     /// The number of running checks that wait for a slot, or for the program of another check.
@@ -278,17 +303,26 @@ where
                 timer.as_mut().reset(timeout);
             }
             tokio::select! {
-                command = commands.recv() => match command {
-                    Some(command) => self.on_command(command),
-                    None => return,
-                },
-                Some(result) = self.running.join_next() => self.on_finished(result),
-                Some((id, outcome)) = self.reports.recv() => self.on_report(id, outcome),
+                // Verdicts come first, since a failed realserver gets new connections until the receiver knows of the failure.
+                biased;
                 permit = batches.reserve(), if !self.changes.is_empty() => match permit {
                     Ok(permit) => permit.send(mem::take(&mut self.changes).into_values().collect()),
                     Err(_) => return,
                 },
-                () = timer.as_mut(), if timeout.is_some() => self.start_due_checks(),
+                Some(result) = self.running.join_next() => self.on_finished(result),
+                Some((id, outcome)) = self.reports.recv() => self.on_report(id, outcome),
+                command = commands.recv() => {
+                    let Some(command) = command else { return };
+                    self.on_command(command);
+                    // The next command can be there already, so due and running checks get their turn here.
+                    self.start_due_checks();
+                    yield_now().await;
+                }
+                () = timer.as_mut(), if timeout.is_some() => {
+                    if self.start_due_checks() == MAX_STARTS {
+                        yield_now().await;
+                    }
+                }
                 Ok(()) = waiting.changed(), if is_at_limit => {}
             }
         }
@@ -299,10 +333,12 @@ where
         self.running.len().saturating_sub(self.held.len() + *self.waiting.borrow())
     }
 
-    fn start_due_checks(&mut self) {
+    /// Starts up to `MAX_STARTS` checks, and returns their number.
+    fn start_due_checks(&mut self) -> usize {
         let now = now();
-        while self.in_flight() < self.limit {
-            let Some(check) = self.checker.poll(now) else { return };
+        let room = self.limit.saturating_sub(self.in_flight()).min(MAX_STARTS);
+        for started in 0..room {
+            let Some(check) = self.checker.poll(now) else { return started };
             let id = check.id;
             let context = CheckContext {
                 id,
@@ -314,6 +350,7 @@ where
             self.abort_handles.insert(id, self.running.spawn(async move { (id, probe.await) }));
             self.counters.lateness.record(now.saturating_duration_since(check.due));
         }
+        room
     }
 
     fn on_command(&mut self, command: Command<K>) {
@@ -335,17 +372,18 @@ where
             }
             Command::Neighbours(neighbours) => self.checker.set_neighbours(neighbours),
             Command::Recheck(keys) => keys.into_iter().for_each(|key| self.checker.recheck(now(), key)),
-            Command::Overview(sender) => {
-                let targets = self.checker.targets().map(|(key, health)| (key.clone(), health)).collect();
+            Command::Overview(start, sender) => {
+                let targets = self.checker.targets(start).take(PAGE_LENGTH);
+                let targets: Vec<_> = targets.map(|(key, health)| (key.clone(), health)).collect();
                 let (in_flight, held) = (self.in_flight(), self.held.len());
-                let counters = Counters {
+                let counters = (targets.len() < PAGE_LENGTH).then(|| Counters {
                     in_flight,
                     held,
                     is_at_limit: in_flight >= self.limit,
                     ..self.counters.clone()
-                };
+                });
                 // Ignore a failure to send the health overview: the task that asked for it may have been cancelled.
-                drop(sender.send(Overview { targets, counters }));
+                drop(sender.send(Page { targets, counters }));
             }
             Command::LatestResults(key, sender) => drop(sender.send(self.checker.latest_results(&key))),
             Command::Renew(sender) => {

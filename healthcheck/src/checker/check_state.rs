@@ -16,8 +16,8 @@ pub(super) struct CheckState<K> {
     pub(super) monitor: Arc<Monitor>,
     pub(super) slot: Slot,
     pub(super) running: bool,
-    /// The realservers or other hosts that share this health check.
-    pub(super) targets: Vec<K>,
+    /// The realservers or other hosts that share this health check, each with its virtual service.
+    pub(super) targets: Vec<(K, Option<Arc<str>>)>,
     rise_fall: RiseFall,
     latest: Option<(Instant, Arc<Outcome>)>,
     /// When the first and the latest of the check's consecutive failed probes started. `None` unless the latest result is a failure.
@@ -71,6 +71,11 @@ impl<K> CheckState<K> {
             self.is_cumulative =
                 self.is_agent() && target.monitors.iter().filter(|it| it.check.gives_advice()).count() == 1;
         }
+    }
+
+    /// The virtual service of each realserver that shares this check.
+    pub(super) fn groups(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.targets.iter().filter_map(|(_, group)| group.as_ref())
     }
 
     pub(super) const fn health(&self) -> Health {

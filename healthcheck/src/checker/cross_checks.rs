@@ -25,6 +25,8 @@ const SETTLING: Duration = Duration::from_secs(5);
 /// How many realservers in the same subnet are considered as probes of the director's network, if none of the failed realserver's service
 /// passes.
 const MAX_NEIGHBOURS: usize = 256;
+/// How many realservers of a service are considered at a time, so that a round in a large service does not delay the results of checks.
+const SAMPLE: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct CrossChecks {
@@ -157,8 +159,7 @@ impl CrossChecks {
             let Some((_, name)) = self.starts.pop_first() else { break };
             let Some(group) = self.groups.get_mut(&name) else { continue };
             let mut suspects = mem::take(&mut group.suspects);
-            let mut others =
-                spread(group.members.iter().copied().filter(|id| latest(*id) == Latest::Pass), ROUND);
+            let mut others = group.select(|id| latest(id) == Latest::Pass);
             if others.is_empty()
                 && let Some(address) = suspects.iter().find_map(|id| address_of(*id))
             {
@@ -214,6 +215,19 @@ impl CrossChecks {
 }
 
 impl Group {
+    /// Selects the members for a round. It takes evenly spaced samples until enough members pass, or none is left.
+    fn select(&self, passes: impl Fn(CheckId) -> bool) -> Vec<CheckId> {
+        let stride = self.members.len().div_ceil(SAMPLE);
+        let mut passing = Vec::new();
+        for offset in 0..stride {
+            passing.extend(self.members.iter().skip(offset).step_by(stride).filter(|id| passes(**id)));
+            if passing.len() >= ROUND {
+                break;
+            }
+        }
+        spread(passing.into_iter(), ROUND)
+    }
+
     fn next_start(&self, now: Instant) -> Instant {
         self.last_start.map_or(now, |start| now.max(start + PAUSE))
     }
@@ -244,4 +258,24 @@ fn neighbours(by_address: &[(IpAddr, CheckId)], address: IpAddr) -> impl Iterato
     let same =
         by_address.iter().skip(first).take_while(move |(other, _)| network(*other) == network(address));
     same.take(MAX_NEIGHBOURS).map(|(_, id)| *id)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn a_large_service_is_only_searched_until_enough_members_pass() {
+        let group = Group { members: (0..6400).map(CheckId).collect(), ..Group::default() };
+        let considered = Cell::new(0);
+        let selected = group.select(|_| {
+            considered.set(considered.get() + 1);
+            true
+        });
+        assert_eq!(selected, [0, 2100, 4200].map(CheckId));
+        assert_eq!(considered.get(), SAMPLE);
+        assert_eq!(group.select(|id| id.0 == 1 || id.0 == 6399), [1, 6399].map(CheckId));
+    }
 }

@@ -16,6 +16,12 @@ const TICK: Duration = Duration::from_millis(20);
 /// interval.
 const MIN_TICKS: u32 = 16;
 
+/// Replaces `TICK` where few checks would share a wakeup. It is a multiple of `TICK`, and its longer rounding is taken out of the jitter.
+const LONG_TICK: Duration = Duration::from_millis(80);
+
+/// How many checks may start at a `LONG_TICK` on average. More would save little, and wait longer for each other.
+const MAX_PER_LONG_TICK: u64 = 32;
+
 /// When a check starts next.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
@@ -43,16 +49,25 @@ impl Schedule {
         self.origin.get_or_insert(now);
         let interval = pace.fast_interval.min(pace.interval);
         let phase = now + self.random.below(interval);
-        self.add(id, Slot { phase, start: self.round_up(phase, interval) })
+        self.add(id, Slot { phase, start: self.round_up(phase, interval, TICK) })
     }
 
     /// Schedules the next run of a health check that has just ended. Start times that passed while it ran are skipped.
-    pub(super) fn add_next(&mut self, now: Instant, id: CheckId, last: Slot, interval: Duration) -> Slot {
+    pub(super) fn add_next(
+        &mut self,
+        now: Instant,
+        id: CheckId,
+        last: Slot,
+        interval: Duration,
+        is_sparse: bool,
+    ) -> Slot {
         let period = nanos(interval).max(1);
         let elapsed = nanos(now.saturating_duration_since(last.phase)) % period;
         let phase = now + Duration::from_nanos(period - elapsed);
-        let start = phase + self.random.below(interval / JITTER);
-        self.add(id, Slot { phase, start: self.round_up(start, interval) })
+        let max_delay = interval / JITTER + TICK;
+        let tick = if is_sparse && max_delay >= LONG_TICK { LONG_TICK } else { TICK };
+        let start = phase + self.random.below(max_delay.saturating_sub(tick));
+        self.add(id, Slot { phase, start: self.round_up(start, interval, tick) })
     }
 
     fn add(&mut self, id: CheckId, slot: Slot) -> Slot {
@@ -75,16 +90,21 @@ impl Schedule {
         self.starts.remove(&(slot.start, id));
     }
 
-    /// Rounds a health check's start time up to a timer tick, unless the interval is shorter than `MIN_TICKS` ticks.
-    fn round_up(&self, start: Instant, interval: Duration) -> Instant {
+    /// Rounds a health check's start time up to a multiple of `tick`, unless the interval is shorter than `MIN_TICKS` times `TICK`.
+    fn round_up(&self, start: Instant, interval: Duration, tick: Duration) -> Instant {
         match self.origin {
             Some(origin) if interval >= TICK * MIN_TICKS => {
-                let ticks = nanos(start.saturating_duration_since(origin)).div_ceil(nanos(TICK));
-                origin + Duration::from_nanos(ticks.saturating_mul(nanos(TICK)))
+                let ticks = nanos(start.saturating_duration_since(origin)).div_ceil(nanos(tick));
+                origin + Duration::from_nanos(ticks.saturating_mul(nanos(tick)))
             }
             _ => start,
         }
     }
+}
+
+/// Whether `count` checks with this timing are few enough for `LONG_TICK`. They stay as close together as their first starts were.
+pub(super) fn is_sparse(count: usize, pace: &CheckTiming) -> bool {
+    count as u64 <= nanos(pace.fast_interval.min(pace.interval)) / nanos(LONG_TICK) * MAX_PER_LONG_TICK
 }
 
 /// A duration in nanoseconds, at most 584 years.

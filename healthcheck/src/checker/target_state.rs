@@ -1,10 +1,11 @@
 //! What the checks of a target say about it together.
 
-use std::collections::BTreeMap;
 use std::mem;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
+
+use rustc_hash::FxHashMap;
 
 use super::check_state::{CheckState, last_check, path_health};
 use super::rechecks::Purpose;
@@ -44,7 +45,7 @@ impl ServicePort {
     }
 }
 
-pub(super) type Checks<K> = BTreeMap<CheckId, Box<CheckState<K>>>;
+pub(super) type Checks<K> = FxHashMap<CheckId, Box<CheckState<K>>>;
 
 impl TargetState {
     pub(super) fn checks<'a, K>(

@@ -372,6 +372,21 @@ fn checks_that_are_due_in_the_same_tick_start_together() {
 }
 
 #[test]
+fn few_checks_share_longer_ticks() {
+    // (checks with an interval of 2 s, moments at which they start in 4 s)
+    for (count, expected) in [(800, 50), (801, 200)] {
+        let tcp = monitor(Check::Tcp);
+        let pace = CheckTiming { fast_interval: 2 * SECOND, ..tcp.pace };
+        let tcp = [Arc::new(Monitor { pace, ..Monitor::clone(&tcp) })];
+        let targets: Vec<_> = (0..count).map(|it| (&*format!("{it}").leak(), target(it, &tcp))).collect();
+        let mut world = World::new(3, &targets);
+        world.run(4 * SECOND, Duration::ZERO, |_| true);
+        let started = world.run(4 * SECOND, Duration::ZERO, |_| true);
+        assert_eq!(started.iter().map(|&(at, _)| at).collect::<BTreeSet<_>>().len(), expected, "{count}");
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_schedule() {
     let schedule = |seed| {
         let mut world = World::new(seed, &[("a", target(1, &[monitor(Check::Tcp)]))]);

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{advance, sleep};
 
-use super::{CheckContext, CheckerHandle, Histogram};
+use super::{CheckContext, CheckerHandle, Histogram, MAX_STARTS, PAGE_LENGTH};
 use crate::{Check, CheckTiming, Code, Health, HealthChange, Monitor, Origin, Outcome, Target};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -103,6 +103,16 @@ async fn changes_are_sent_and_the_overview_has_everything() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_overview_has_the_hosts_of_all_pages() {
+    let (handle, _receiver, work) = CheckerHandle::new(1, limit(1), |_, _, _| pending());
+    tokio::spawn(work);
+    for count in [0, PAGE_LENGTH, 2 * PAGE_LENGTH + 1] {
+        handle.watch((0..count).map(|key| (key, target(1, Check::Tcp).1)).collect()).await;
+        assert!(handle.overview().await.unwrap().targets.into_keys().eq(0..count));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_more_checks_than_the_limit_run_and_the_others_are_late() {
     let (count, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (at_most, now) = (Arc::clone(&most), Arc::clone(&count));
@@ -122,6 +132,15 @@ async fn no_more_checks_than_the_limit_run_and_the_others_are_late() {
     assert!(overview.targets.values().all(|target| target.health == Health::Up), "every check runs");
     assert_eq!((overview.counters.in_flight, overview.counters.is_at_limit), (3, true));
     assert!(overview.counters.lateness.sum > 60 * SECOND, "{:?}", overview.counters.lateness);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_verdict_does_not_wait_for_all_checks_that_are_due() {
+    let (handle, mut receiver) = start(1, limit(1000), |_, _, _| async { outcome(true) });
+    handle.watch(tcp(0..=255)).await;
+    assert_eq!(health(&handle, 0).await, Health::Unknown);
+    advance(2 * SECOND).await;
+    assert!(changes(&mut receiver).await.len() <= MAX_STARTS);
 }
 
 #[tokio::test(start_paused = true)]
