@@ -83,7 +83,9 @@ impl Cluster {
             _web_server: WebServer::start(&realserver),
             _lab: lab,
         };
-        cluster.until_steady();
+        // Three starts in an emulated guest can take so long that they count as a failure of the first director.
+        cluster.until_one_answers(&cluster.directors);
+        cluster.until_settled();
         cluster
     }
 
@@ -105,7 +107,7 @@ impl Cluster {
         self.until_settled();
     }
 
-    /// Waits until the first director has the VIP again after a fault.
+    /// Waits until the first director has the VIP and answers all datagrams.
     pub(crate) fn until_settled(&self) {
         if self.program == Program::Lvsd {
             // Otherwise the VIP returns later after each fault.
@@ -113,20 +115,19 @@ impl Cluster {
             let socket = node.directory().join("lvsd.sock").display().to_string();
             node.run([&crate::program::lvsd(), "--socket", &socket, "vip", "cleanup", "web", NAMES[0]]);
         }
-        self.until_steady();
-    }
-
-    /// Waits until the first director has the VIP and answers all datagrams.
-    fn until_steady(&self) {
         let first = self.first().address;
         until("the first director has the VIP", || self.probe.is_steady(first, SETTLED));
     }
 
     /// Waits until another director has the VIP.
     pub(crate) fn until_moved(&self) {
+        self.until_one_answers(&self.directors[1..]);
+    }
+
+    fn until_one_answers(&self, directors: &[Director]) {
         let period = Duration::from_millis(300);
-        until("another director has the VIP", || {
-            self.directors[1..].iter().any(|director| self.probe.is_steady(director.address, period))
+        until("one of the expected directors has the VIP", || {
+            directors.iter().any(|director| self.probe.is_steady(director.address, period))
         });
     }
 

@@ -1,4 +1,4 @@
-//! The gaps at a stop, a return and an isolation. Runs with the counted and with the real clock differ by what the emulator adds.
+//! lvsd's gaps at a stop, a return and an isolation. Runs with the counted and with the real clock differ by what the emulator adds.
 
 use std::time::{Duration, Instant};
 
@@ -28,21 +28,21 @@ const MOVES: [(&str, Move); 3] = [
 #[derive(Default)]
 struct Gaps {
     udp: Vec<Duration>,
-    /// These also contain the time until the client repeats a lost segment or request.
+    /// These also contain the client's timeout of 300 ms if a SYN is lost.
     http: Vec<Duration>,
 }
 
 pub(crate) fn run(timing: &Timing) {
-    let [ours, theirs] = Program::ALL.map(|program| measure(program, timing));
-    report::head(&format!("{}; {ROUNDS} rounds", report::timers(timing)));
-    for (((name, _), ours), theirs) in MOVES.into_iter().zip(ours).zip(theirs) {
-        report::gaps(&format!("{name}: gap (ms)"), &ours.udp, &theirs.udp, "");
-        report::gaps(&format!("{name}: HTTP gap (ms)"), &ours.http, &theirs.http, "");
+    println!("\nlvsd with {}; gaps of {ROUNDS} rounds in ms", report::timers(timing));
+    println!("  {:<12}{:<20}HTTP", "", "UDP");
+    for ((name, _), gaps) in MOVES.into_iter().zip(measure(timing)) {
+        let [udp, http] = [gaps.udp, gaps.http].map(|gaps| report::spread(&report::sorted(&gaps)));
+        println!("  {name:<12}{udp:<20}{http}");
     }
 }
 
-fn measure(program: Program, timing: &Timing) -> [Gaps; 3] {
-    let mut cluster = Cluster::start(program, timing);
+fn measure(timing: &Timing) -> [Gaps; 3] {
+    let mut cluster = Cluster::start(Program::Lvsd, timing);
     let mut all = <[Gaps; 3]>::default();
     for _ in 0..ROUNDS {
         for ((_, move_vip), gaps) in MOVES.into_iter().zip(&mut all) {

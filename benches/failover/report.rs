@@ -39,12 +39,12 @@ fn interruptions(what: &str, ours: &[Interruption], theirs: &[Interruption], lim
     row(&format!("{what}: datagrams lost"), &lost(ours), &lost(theirs), "", "");
 }
 
-pub(crate) fn gaps(what: &str, ours: &[Duration], theirs: &[Duration], limit: &str) {
+fn gaps(what: &str, ours: &[Duration], theirs: &[Duration], limit: &str) {
     let (ours, theirs) = (sorted(ours), sorted(theirs));
     row(what, &spread(&ours), &spread(&theirs), &format!("{:.2}", median(&ours) / median(&theirs)), limit);
 }
 
-fn sorted(gaps: &[Duration]) -> Vec<f64> {
+pub(crate) fn sorted(gaps: &[Duration]) -> Vec<f64> {
     let mut gaps: Vec<f64> = gaps.iter().map(|gap| 1e3 * gap.as_secs_f64()).collect();
     gaps.sort_by(f64::total_cmp);
     gaps
@@ -54,7 +54,7 @@ fn median(sorted: &[f64]) -> f64 {
     sorted[sorted.len() / 2]
 }
 
-fn spread(sorted: &[f64]) -> String {
+pub(crate) fn spread(sorted: &[f64]) -> String {
     format!("{:.0} ({:.0}..{:.0})", median(sorted), sorted[0], sorted[sorted.len() - 1])
 }
 
