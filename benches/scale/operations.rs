@@ -48,12 +48,13 @@ pub(crate) fn measure(realservers: usize) -> Outcome<(Vec<Cost>, Duration)> {
     let process = running.id();
     let mut meter = Meter { process, costs: Vec::new() };
     until("the kernel has the last service", || pools[last].is_in(&mut kernel));
-    meter.record("start", Duration::ZERO)?;
+    let work = meter.work_when_idle();
+    meter.record("start", work)?;
     until("the table is complete", || pools.iter().all(|pool| pool.is_in(&mut kernel)));
 
-    pools[last].first_weight = 2;
-    write(&pools)?;
     meter.measure("reload of one weight", || {
+        pools[last].first_weight += 1;
+        write(&pools)?;
         kill(Pid::from_raw(process.cast_signed()), Signal::SIGHUP)?;
         until("the kernel has the weight", || pools[last].is_in(&mut kernel));
         Ok(())
@@ -73,22 +74,29 @@ struct Meter {
 }
 
 impl Meter {
-    fn measure<T>(&mut self, operation: &'static str, run: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
-        let before = self.work();
-        let result = run()?;
-        self.record(operation, before)?;
+    /// Runs an operation twice and takes the cheaper run, since the daemon's periodic work can coincide with one of them.
+    fn measure<T>(&mut self, operation: &'static str, mut run: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+        let mut once = || -> Outcome<_> {
+            let (before, result) = (self.work(), run()?);
+            Ok((self.work_when_idle().saturating_sub(before), result))
+        };
+        let (work, result) = std::cmp::min_by_key(once()?, once()?, |(work, _)| *work);
+        self.record(operation, work)?;
         Ok(result)
     }
 
-    /// Waits for the deferred work of an operation that began at the processor time `before`, and records its cost.
-    fn record(&mut self, operation: &'static str, before: Duration) -> Outcome<()> {
+    /// Waits for the deferred work of an operation, and returns the daemon's processor time since its start.
+    fn work_when_idle(&self) -> Duration {
         sleep(FOLLOW_UP);
         until("the daemon is idle", || {
             let earlier = self.work();
             sleep(QUIET);
             self.work() < earlier + QUIET / 10
         });
-        let work = self.work().saturating_sub(before);
+        self.work()
+    }
+
+    fn record(&mut self, operation: &'static str, work: Duration) -> Outcome<()> {
         self.costs.push(Cost {
             operation,
             work,
