@@ -113,6 +113,12 @@ impl KeyRing {
         other.keys.iter().all(|key| self.keys.iter().any(|it| *it == Key { line: it.line, ..key.clone() }))
     }
 
+    /// The signing key and the key with this number.
+    pub(crate) fn signer_and(&self, number: u8) -> Self {
+        let keys = self.keys.iter().filter(|key| [self.signer.number, number].contains(&key.number));
+        Self { signer: self.signer.clone(), keys: keys.cloned().collect() }
+    }
+
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         // The position and the key numbers of the `auth` line. As in Heartbeat, the first key signs, and the others only have to exist.
         let mut auth: Option<(usize, u8, Vec<u8>)> = None;

@@ -96,6 +96,12 @@ impl Greeting {
         })
     }
 
+    /// Selects the keys that sign the two directions of a stream on which the peer has sent this greeting.
+    #[must_use]
+    pub fn used_keys(&self, keys: &KeyRing) -> KeyRing {
+        keys.signer_and(self.key)
+    }
+
     /// Completes the handshake of a stream: checks the peer's greeting `other`, and derives the keys for both directions.
     pub fn begin(&self, other: &Self, keys: &KeyRing) -> Result<(Sealer, Opener), StreamError> {
         if (other.cluster, other.sender, other.receiver) != (self.cluster, self.receiver, self.sender) {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use failover::BootTime;
@@ -53,8 +53,6 @@ pub(super) struct State {
     pub(super) active: Checksum,
     /// The active file and the files of the revision. A return to the former file must not depend on a disk.
     pub(super) texts: Vec<(Checksum, Text)>,
-    /// When a step of `lvsd cluster rotate-key` last loaded keys.
-    pub(super) rotated: Option<Instant>,
 }
 
 impl Node {

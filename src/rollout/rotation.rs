@@ -1,7 +1,7 @@
 //! `lvsd cluster rotate-key`: takes all nodes through the steps of a [`Rotation`], by encrypted calls.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use failover::keys::{Key, KeyRing, Rotation, RotationStep};
@@ -58,11 +58,12 @@ async fn await_all_copies(node: &Node) -> Vec<String> {
 }
 
 pub(super) async fn await_copies(node: &Node) -> anyhow::Result<()> {
-    let (Some(peers), Some(rotated)) = (&node.peers, node.state().rotated) else { return Ok(()) };
+    let Some(peers) = &node.peers else { return Ok(()) };
+    let Some(keys) = peers.calls.keys() else { return Ok(()) };
     let mut report = peers.sync.clone();
-    let copied = report.wait_for(|it| it.error.is_some() || it.uncopied_since(rotated).is_empty());
+    let copied = report.wait_for(|it| it.error.is_some() || it.uncopied_with(&keys).is_empty());
     drop(timeout(COPY_TIMEOUT, copied).await);
-    let uncopied = report.borrow().uncopied_since(rotated).join(", ");
+    let uncopied = report.borrow().uncopied_with(&keys).join(", ");
     ensure!(uncopied.is_empty(), "has not yet copied the connections of {uncopied}");
     Ok(())
 }
@@ -112,7 +113,6 @@ pub(super) async fn take_step(
     });
     let keys: KeyRing = stored.await?;
     if step.is_some() {
-        node.state().rotated = Some(Instant::now());
         let loaded = node.ask(|reply| Request::LoadKeys { reply }).await?;
         loaded.map_err(|error| anyhow::anyhow!(error.for_caller()))?;
         let in_use = async {

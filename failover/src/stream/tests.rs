@@ -56,6 +56,17 @@ fn messages_are_valid_only_once_on_their_stream_in_their_direction() {
 }
 
 #[test]
+fn a_stream_uses_only_the_keys_with_which_its_ends_sign() {
+    let peer = greeting("web", [1, 0], 2);
+    for (signer, survives) in [(1, true), (2, false)] {
+        let both = keys(&format!("auth {signer}\n1 sha256 first\n2 sha256 second"));
+        let used = peer.used_keys(&both);
+        assert_eq!(keys("auth 1\n1 sha256 first").includes(&used), survives);
+        assert!(!keys("auth 2\n2 sha256 second").includes(&used), "the peer signs with key 1");
+    }
+}
+
+#[test]
 fn a_long_message_is_refused_before_it_arrives() {
     let [_, (_, mut opener)] = stream([1, 2]);
     let length = u32::try_from(MAX_BODY + 1).unwrap();

@@ -70,8 +70,9 @@ pub(in crate::cluster) async fn listen<F: Future<Output = ()> + Send>(
                         }
                         Ok((peer, first, reader, writer)) => {
                             let Some(node) = settings.node(peer) else { return };
+                            let keys = reader.keys.clone();
                             let revoked = async {
-                                live.until_revoked(&settings).await;
+                                live.until_revoked(keys).await;
                                 sleep(KEY_GRACE).await;
                             };
                             tokio::select! {

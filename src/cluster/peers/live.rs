@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use failover::keys::KeyRing;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -48,10 +49,10 @@ impl LiveSettings {
         drop(changes.wait_for(|it| !it.other_nodes().any(|other| other.is_same(node))).await);
     }
 
-    /// Waits until a key of the settings with which a stream began is no longer valid.
-    pub(in crate::cluster) async fn until_revoked(&self, used: &Settings) {
+    /// Waits until a key that a stream uses is no longer valid.
+    pub(in crate::cluster) async fn until_revoked(&self, used: KeyRing) {
         let mut changes = self.0.subscribe();
-        drop(changes.wait_for(|it| !it.keys.includes(&used.keys)).await);
+        drop(changes.wait_for(|it| !it.keys.includes(&used)).await);
     }
 
     /// Runs a task for each other director while it is a member, and calls `forget` after its removal. Ends when a task ends.
@@ -90,7 +91,6 @@ impl LiveSettings {
 
 #[cfg(test)]
 mod tests {
-    use failover::keys::KeyRing;
     use failover::{MemberId, Role};
     use tokio::sync::mpsc;
 

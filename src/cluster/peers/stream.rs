@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use failover::keys::KeyRing;
 use failover::stream::{GREETING_BYTES, Greeting, Opener, Sealer};
 use failover::{NodeId, stream::StreamError};
 use nix::libc;
@@ -43,6 +44,8 @@ pub(in crate::cluster) struct Reader {
     stream: OwnedReadHalf,
     opener: Opener,
     received: Vec<u8>,
+    /// The keys that sign the two directions of the stream.
+    pub(in crate::cluster) keys: KeyRing,
 }
 
 pub(in crate::cluster) struct Writer {
@@ -219,7 +222,8 @@ fn begin(
     stream.set_nodelay(true)?;
     prefer_other_traffic(&stream);
     let (reader, writer) = stream.into_split();
-    Ok((Reader { stream: reader, opener, received: Vec::new() }, Writer { stream: writer, sealer }))
+    let keys = other.used_keys(&settings.keys);
+    Ok((Reader { stream: reader, opener, received: Vec::new(), keys }, Writer { stream: writer, sealer }))
 }
 
 /// Lets heartbeats overtake this connection. It works without this, but heartbeats can then be late.

@@ -148,12 +148,12 @@ impl Summaries {
                 let (reader, mut writer) = stream::connect(first_link, &settings, &peer).await?;
                 writer.send(&Message::SubscribeSummaries).await?;
                 writer.send(&Message::SubscribeReports).await?;
-                let address = reader.peer_address()?;
+                let (address, keys) = (reader.peer_address()?, reader.keys.clone());
                 first_link = peer.links.iter().position(|it| *it == address).unwrap_or_default();
                 tokio::select! {
                     result = self.read(peer.id, reader) => result,
                     error = self.link_failure(peer.id, first_link) => Err(error),
-                    () = live.until_revoked(&settings) => Err(PeerError::Revoked),
+                    () = live.until_revoked(keys) => Err(PeerError::Revoked),
                 }
             };
             let Err(error) = result.await;

@@ -50,7 +50,8 @@ async fn run(context: Arc<Context>, live: LiveSettings, peer: Peer) -> anyhow::R
             let settings = live.get();
             let (reader, writer) = stream::connect(first_link, &settings, &peer).await?;
             joined = None;
-            receive(&context, &peer, &mut inventory, reader, writer, live.until_revoked(&settings)).await
+            let revoked = live.until_revoked(reader.keys.clone());
+            receive(&context, &peer, &mut inventory, reader, writer, revoked).await
         };
         let Err(error) = result.await else {
             context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
@@ -121,7 +122,7 @@ async fn receive(
         };
         let message = message.map_err(|_| PeerError::Silent(SILENCE_TIMEOUT))??;
         if !is_accepted {
-            context.reporter.receiving(peer.id, |direction| direction.set_state(State::Copying));
+            context.reporter.receiving(peer.id, |direction| direction.begin_stream(reader.keys.clone()));
             is_accepted = true;
         }
         match message {

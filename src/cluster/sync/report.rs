@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use failover::keys::KeyRing;
 use failover::{NodeId, VipId};
 use tokio::sync::watch;
 
@@ -37,13 +38,10 @@ impl Report {
         self.peers.values().any(|peer| !peer.sending.uncompared.is_empty())
     }
 
-    /// The names of the peers whose connections this director has not copied since this time.
+    /// The names of the peers whose connections this director has not copied on a stream that uses only these keys.
     #[must_use]
-    pub fn uncopied_since(&self, time: Instant) -> Vec<&str> {
-        let peers = self
-            .peers
-            .values()
-            .filter(|it| it.receiving.state != State::Complete || it.receiving.since < time);
+    pub fn uncopied_with(&self, keys: &KeyRing) -> Vec<&str> {
+        let peers = self.peers.values().filter(|it| !it.receiving.is_complete_with(keys));
         peers.map(|it| it.node.name.as_str()).collect()
     }
 
@@ -69,6 +67,8 @@ pub struct PeerProgress {
 pub struct Direction {
     pub state: State,
     pub since: Instant,
+    /// The keys of the latest stream. Only the receiving director records them.
+    keys: Option<KeyRing>,
     /// How many connections the receiving director has.
     pub synced: u64,
     /// How many connections the sending director has.
@@ -126,6 +126,7 @@ impl Direction {
         Self {
             state: State::Connecting,
             since,
+            keys: None,
             synced: 0,
             total: 0,
             last_message: None,
@@ -145,6 +146,15 @@ impl Direction {
     pub fn is_complete_within(&self, time: Duration) -> bool {
         let latest = self.last_punctual.map_or(self.since, |at| at.max(self.since));
         self.state == State::Complete && latest.elapsed() < time
+    }
+
+    fn is_complete_with(&self, keys: &KeyRing) -> bool {
+        self.state == State::Complete && self.keys.as_ref().is_some_and(|used| keys.includes(used))
+    }
+
+    pub(super) fn begin_stream(&mut self, keys: KeyRing) {
+        self.keys = Some(keys);
+        self.set_state(State::Copying);
     }
 
     pub(super) fn set_state(&mut self, state: State) {
@@ -292,6 +302,19 @@ impl Reporter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_with_the_former_key_does_not_end_a_rotation() {
+        let [former, new] = [[1; 32], [2; 32]].map(KeyRing::generate);
+        let mut direction = Direction::new();
+        direction.begin_stream(former);
+        direction.set_state(State::Complete);
+        assert!(!direction.is_complete_with(&new), "this stream is about to end");
+        direction.begin_stream(new.clone());
+        assert!(!direction.is_complete_with(&new), "copying");
+        direction.set_state(State::Complete);
+        assert!(direction.is_complete_with(&new));
+    }
 
     #[test]
     fn connections_are_complete_only_if_the_sender_was_heard_lately() {
