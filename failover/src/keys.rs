@@ -21,7 +21,6 @@ use std::{fmt, io};
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha1::Sha1;
-use sha2::Sha256;
 
 use crate::types::{ClusterId, MemberId, NodeId};
 
@@ -114,6 +113,7 @@ impl KeyRing {
     }
 
     /// The signing key and the key with this number.
+    #[cfg(feature = "io")]
     pub(crate) fn signer_and(&self, number: u8) -> Self {
         let keys = self.keys.iter().filter(|key| [self.signer.number, number].contains(&key.number));
         Self { signer: self.signer.clone(), keys: keys.cloned().collect() }
@@ -307,7 +307,11 @@ pub struct Mac(Keyed);
 
 #[derive(Clone)]
 enum Keyed {
-    Sha256(Hmac<Sha256>),
+    /// On processors without SHA instructions, ring's assembly code is faster than the crate `sha2`.
+    #[cfg(feature = "io")]
+    Sha256(ring::hmac::Key),
+    #[cfg(not(feature = "io"))]
+    Sha256(Hmac<sha2::Sha256>),
     Sha1(Hmac<Sha1>),
 }
 
@@ -317,6 +321,9 @@ impl Mac {
     pub fn new(method: Method, key: &[u8]) -> Self {
         let any = "HMAC takes a key of any length";
         Self(match method {
+            #[cfg(feature = "io")]
+            Method::Sha256 => Keyed::Sha256(ring::hmac::Key::new(ring::hmac::HMAC_SHA256, key)),
+            #[cfg(not(feature = "io"))]
             Method::Sha256 => Keyed::Sha256(Hmac::new_from_slice(key).expect(any)),
             Method::Sha1 => Keyed::Sha1(Hmac::new_from_slice(key).expect(any)),
         })
@@ -326,12 +333,16 @@ impl Mac {
     #[must_use]
     pub fn sign(&self, bytes: &[u8]) -> Vec<u8> {
         match &self.0 {
+            #[cfg(feature = "io")]
+            Keyed::Sha256(key) => ring::hmac::sign(key, bytes).as_ref().to_vec(),
+            #[cfg(not(feature = "io"))]
             Keyed::Sha256(mac) => mac.clone().chain_update(bytes).finalize().into_bytes().to_vec(),
             Keyed::Sha1(mac) => mac.clone().chain_update(bytes).finalize().into_bytes().to_vec(),
         }
     }
 
     /// The length of an authentication code in bytes.
+    #[cfg(feature = "io")]
     pub(crate) const fn size(&self) -> usize {
         match self.0 {
             Keyed::Sha256(_) => 32,
@@ -343,6 +354,9 @@ impl Mac {
     #[must_use]
     pub fn verify(&self, bytes: &[u8], code: &[u8]) -> bool {
         match &self.0 {
+            #[cfg(feature = "io")]
+            Keyed::Sha256(key) => ring::hmac::verify(key, bytes, code).is_ok(),
+            #[cfg(not(feature = "io"))]
             Keyed::Sha256(mac) => mac.clone().chain_update(bytes).verify_slice(code).is_ok(),
             Keyed::Sha1(mac) => mac.clone().chain_update(bytes).verify_slice(code).is_ok(),
         }

@@ -13,7 +13,8 @@
 //!
 //! The crate starts no threads. The daemon drives `Channel` and `Core` from its real-time `cluster` thread.
 //!
-//! Only the feature `io` adds system calls: packet sockets, reading the keys file and reading the clock.
+//! Only the feature `io` adds system calls: packet sockets, reading the keys file and reading the clock. It also adds
+//! `stream`, because the crate `ring` depends on libc.
 
 #[cfg(feature = "io")]
 pub mod announcement_frames;
@@ -36,6 +37,7 @@ pub mod packet;
 pub mod placement;
 pub mod rollout;
 mod score;
+#[cfg(feature = "io")]
 pub mod stream;
 mod types;
 mod verdicts;

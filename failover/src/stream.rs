@@ -22,6 +22,16 @@
 //!
 //! Each direction between two nodes has its own key, and each stream has new nonces. So a message is valid only on its stream, in
 //! its direction and at its position. Greetings are not authenticated; a node must not act on a stream before its first message.
+//!
+//! # Poly1305
+//!
+//! Both ends can switch a direction to a cheaper MAC, after a message on which they agree. The MAC is then the tag (16 bytes) of
+//! ChaCha20-Poly1305 (RFC 8439) for an empty plaintext, with the body as associated data and the number of the message as nonce. The key
+//! is the SHA-256 of the HMAC of `poly1305`, `stream` and both nonces. It depends on the sender's own random nonce, so no peer can make
+//! the sender use a key and a number twice.
+
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, Tag, UnboundKey};
+use ring::digest::{SHA256, digest};
 
 use crate::keys::{Key, KeyRing, Mac};
 use crate::types::{ClusterId, NodeId};
@@ -33,6 +43,7 @@ pub const MAX_BODY: usize = 1 << 16;
 const MAGIC: [u8; 4] = *b"lvss";
 const VERSION: u8 = 1;
 const LABEL: &[u8] = b"stream";
+const POLY1305_LABEL: &[u8] = b"poly1305";
 const LENGTH_BYTES: usize = 4;
 
 /// Why an authenticated stream between two nodes has to be closed.
@@ -113,6 +124,7 @@ impl Greeting {
             mac: key.derive(self.cluster, from.sender, to.sender),
             context: [LABEL, &from.nonce, &to.nonce].concat(),
             messages: 0,
+            poly1305: None,
         };
         Ok((Sealer(direction(keys.signer(), self, other)), Opener(direction(key, other, self))))
     }
@@ -125,15 +137,52 @@ struct Direction {
     context: Vec<u8>,
     /// The number of messages so far in this direction, which is the implicit sequence number.
     messages: u64,
+    /// The key that has replaced `mac`.
+    poly1305: Option<Box<LessSafeKey>>,
 }
 
 impl Direction {
-    /// Returns the MAC input for the next message, and advances the sequence number.
-    fn next(&mut self, body: &[u8]) -> Vec<u8> {
-        let signed = [&self.context, &self.messages.to_be_bytes()[..], body].concat();
-        self.messages += 1;
-        signed
+    fn use_poly1305(&mut self) {
+        // HMAC-SHA-1 alone is too short for a key.
+        let secret = digest(&SHA256, &self.mac.sign(&[POLY1305_LABEL, &self.context].concat()));
+        let key = UnboundKey::new(&CHACHA20_POLY1305, secret.as_ref()).expect("a key of 32 bytes");
+        self.poly1305 = Some(Box::new(LessSafeKey::new(key)));
     }
+
+    fn code_size(&self) -> usize {
+        if self.poly1305.is_some() { CHACHA20_POLY1305.tag_len() } else { self.mac.size() }
+    }
+
+    /// Returns the number of the next message, and advances it.
+    const fn next(&mut self) -> [u8; 8] {
+        self.messages += 1;
+        (self.messages - 1).to_be_bytes()
+    }
+
+    fn sign(&mut self, body: &[u8]) -> Vec<u8> {
+        let number = self.next();
+        let Some(key) = &self.poly1305 else {
+            return self.mac.sign(&[&self.context, &number[..], body].concat());
+        };
+        let tag = key.seal_in_place_separate_tag(nonce(number), Aad::from(body), &mut []);
+        tag.expect("an empty plaintext is not too long").as_ref().to_vec()
+    }
+
+    fn verify(&mut self, body: &[u8], code: &[u8]) -> bool {
+        let number = self.next();
+        let Some(key) = &self.poly1305 else {
+            return self.mac.verify(&[&self.context, &number[..], body].concat(), code);
+        };
+        Tag::try_from(code).is_ok_and(|tag| {
+            key.open_in_place_separate_tag(nonce(number), Aad::from(body), tag, &mut [], 0..).is_ok()
+        })
+    }
+}
+
+fn nonce(number: [u8; 8]) -> Nonce {
+    let mut nonce = [0; NONCE_LEN];
+    nonce[4..].copy_from_slice(&number);
+    Nonce::assume_unique_for_key(nonce)
 }
 
 /// Signs the messages that this node sends to a peer on a stream.
@@ -141,12 +190,16 @@ impl Direction {
 pub struct Sealer(Direction);
 
 impl Sealer {
+    /// Signs all further messages with Poly1305.
+    pub fn use_poly1305(&mut self) {
+        self.0.use_poly1305();
+    }
+
     /// Frames and signs a message. The body must not be longer than [`MAX_BODY`].
     #[must_use]
     pub fn seal(&mut self, body: &[u8]) -> Vec<u8> {
-        let signed = self.0.next(body);
         let length = u32::try_from(body.len()).unwrap_or(u32::MAX).to_be_bytes();
-        [&length, body, &self.0.mac.sign(&signed)].concat()
+        [&length, body, &self.0.sign(body)].concat()
     }
 }
 
@@ -155,6 +208,11 @@ impl Sealer {
 pub struct Opener(Direction);
 
 impl Opener {
+    /// Accepts only Poly1305 for all further messages.
+    pub fn use_poly1305(&mut self) {
+        self.0.use_poly1305();
+    }
+
     /// Removes the first message from the received bytes and returns its body, if it is complete.
     pub fn open(&mut self, received: &mut Vec<u8>) -> Result<Option<Vec<u8>>, StreamError> {
         let Some(length) = received.first_chunk() else { return Ok(None) };
@@ -162,12 +220,11 @@ impl Opener {
         if length > MAX_BODY {
             return Err(StreamError::Oversized);
         }
-        let code_end = LENGTH_BYTES + length + self.0.mac.size();
+        let code_end = LENGTH_BYTES + length + self.0.code_size();
         let Some(message) = received.get(LENGTH_BYTES..code_end) else { return Ok(None) };
         let (body, code) = message.split_at(length);
         let body = body.to_vec();
-        let signed = self.0.next(&body);
-        if !self.0.mac.verify(&signed, code) {
+        if !self.0.verify(&body, code) {
             return Err(StreamError::BadMac);
         }
         received.drain(..code_end);

@@ -40,6 +40,31 @@ fn messages_arrive_in_pieces() {
 
 #[test]
 fn messages_are_valid_only_once_on_their_stream_in_their_direction() {
+    assert_valid_only_once(stream);
+    assert_valid_only_once(|nonces| {
+        stream(nonces).map(|(mut sealer, mut opener)| {
+            sealer.use_poly1305();
+            opener.use_poly1305();
+            (sealer, opener)
+        })
+    });
+}
+
+#[test]
+fn a_second_switch_to_poly1305_repeats_no_nonce() {
+    let [(mut sealer, _), (_, mut opener)] = stream([1, 2]);
+    let messages = [(); 3].map(|()| {
+        let message = sealer.seal(b"body");
+        assert_eq!(opener.open(&mut message.clone()), Ok(Some(b"body".to_vec())));
+        sealer.use_poly1305();
+        opener.use_poly1305();
+        message
+    });
+    assert_eq!(messages.each_ref().map(Vec::len), [8 + 32, 8 + 16, 8 + 16]);
+    assert_ne!(messages[1], messages[2]);
+}
+
+fn assert_valid_only_once(stream: impl Fn([u8; 2]) -> [(Sealer, Opener); 2]) {
     let [(mut sealer, mut own_opener), (_, mut opener)] = stream([1, 2]);
     let message = sealer.seal(b"body");
     assert_eq!(opener.open(&mut message.clone()), Ok(Some(b"body".to_vec())));

@@ -28,6 +28,8 @@
 //! | 20   | `UsageCall`    |                                                               |
 //! | 21   | `KeyCall`      |                                                               |
 //! | 22   | `EncryptedCall` |                                                              |
+//! | 23   | `OfferPoly1305` |                                                              |
+//! | 24   | `UsePoly1305`  |                                                               |
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -46,7 +48,7 @@ const DETAIL_BYTES: usize = 2 + 2 * (16 + 2);
 /// How many bytes of a JSON text fit into one message between directors.
 pub(in crate::cluster) const MAX_PART: usize = MAX_BODY - 2;
 /// The number of message kinds that this release knows.
-const KINDS: u8 = 23;
+const KINDS: u8 = 25;
 /// How many conntrack entries fit into one message between directors.
 pub(in crate::cluster) const MAX_FLOWS: usize = (MAX_BODY - 1) / (FLOW_BYTES + DETAIL_BYTES);
 
@@ -95,6 +97,10 @@ pub(in crate::cluster) enum Message {
     KeyCall,
     /// Announces a call that continues with TLS. Earlier releases end the stream.
     EncryptedCall,
+    /// The receiving director understands `UsePoly1305`. Needs format level 4.
+    OfferPoly1305,
+    /// All further messages in this direction have the cheaper MAC of [`failover::stream`].
+    UsePoly1305,
     /// One fragment of a status summary, or of a remote call's request or answer.
     Part { is_last: bool, part: Vec<u8> },
     /// Tells all directors how many connections survived a VIP handover.
@@ -119,6 +125,8 @@ impl Message {
             Self::UsageCall => vec![20],
             Self::KeyCall => vec![21],
             Self::EncryptedCall => vec![22],
+            Self::OfferPoly1305 => vec![23],
+            Self::UsePoly1305 => vec![24],
             Self::SubscribeReports => vec![14],
             Self::ReportPart { is_last, part } => [&[15, u8::from(*is_last)], &part[..]].concat(),
             Self::Part { is_last, part } => [&[12, u8::from(*is_last)], &part[..]].concat(),
@@ -185,6 +193,8 @@ impl Message {
             20 => Self::UsageCall,
             21 => Self::KeyCall,
             22 => Self::EncryptedCall,
+            23 => Self::OfferPoly1305,
+            24 => Self::UsePoly1305,
             14 => Self::SubscribeReports,
             17 => Self::Compare(reader.vips()?),
             18 => Self::Active(reader.u64()?),
@@ -351,6 +361,8 @@ mod tests {
             Message::UsageCall,
             Message::KeyCall,
             Message::EncryptedCall,
+            Message::OfferPoly1305,
+            Message::UsePoly1305,
             Message::SubscribeReports,
             Message::ReportPart { is_last: true, part: vec![1] },
             Message::Part { is_last: true, part: vec![1, 2, 3] },

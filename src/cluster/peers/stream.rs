@@ -72,7 +72,12 @@ impl Reader {
                 if Message::is_unknown(&body) {
                     continue;
                 }
-                return Message::decode(body).ok_or(PeerError::Malformed);
+                let message = Message::decode(body).ok_or(PeerError::Malformed)?;
+                if matches!(message, Message::UsePoly1305) {
+                    self.opener.use_poly1305();
+                    continue;
+                }
+                return Ok(message);
             }
             if self.stream.read_buf(&mut self.received).await? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
@@ -106,6 +111,13 @@ impl Reader {
 }
 
 impl Writer {
+    /// Switches to a cheaper MAC, which the other director must have offered.
+    pub(in crate::cluster) async fn use_poly1305(&mut self) -> Result<(), PeerError> {
+        self.send(&Message::UsePoly1305).await?;
+        self.sealer.use_poly1305();
+        Ok(())
+    }
+
     /// Sends a JSON text to another director, in fragments if it is too long for one message. The text must not be empty.
     pub(in crate::cluster) async fn send_parts(&mut self, kind: Text, text: &[u8]) -> Result<(), PeerError> {
         let mut parts = text.chunks(MAX_PART).peekable();

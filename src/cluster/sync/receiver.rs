@@ -104,11 +104,15 @@ async fn receive(
 ) -> Result<(), PeerError> {
     tokio::pin!(revoked);
     writer.send(&Message::Subscribe).await?;
-    let mut is_accepted = false;
+    let (mut is_accepted, mut has_offered) = (false, false);
     let (mut is_copying, mut awaited) = (true, Destinations::new());
     let (mut handed_over, mut is_moving) = (None, false);
     let (results, mut compared) = mpsc::unbounded_channel();
     loop {
+        if !has_offered && context.inputs.borrow().format_level >= COMPARE_LEVEL {
+            writer.send(&Message::OfferPoly1305).await?;
+            has_offered = true;
+        }
         // The stream must last until the former owner has reported the result of a handover.
         let can_copy_again = !awaited.is_empty() && !is_moving;
         let message = tokio::select! {

@@ -30,7 +30,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum time between two copies after lost updates. Reading the connection table takes a long time on kernels before 6.14.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
 /// The lowest [format level](failover::wire) at which the next owner of a VIP answers the message `Compare`, and
-/// peers send `Active`.
+/// peers send `Active` and `OfferPoly1305`.
 pub const COMPARE_LEVEL: u8 = 4;
 
 /// Sends the connections of this director to another one, until the stream ends.
@@ -281,6 +281,7 @@ impl Sender<'_> {
         self.last_message = now;
         self.update_stream(|stream| stream.last_message = now);
         match message {
+            Message::OfferPoly1305 => self.writer.use_poly1305().await?,
             Message::Active(active) => self.synced_active = Some(active),
             Message::Synced(synced) => self.on_synced(synced, now),
             Message::HandedOver(vip) => drop(self.pending.remove(&vip)),
