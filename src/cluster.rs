@@ -22,6 +22,7 @@
 //!
 //! In a planned move, `handovers` delays the release of the VIP until the next owner has its connections.
 
+mod batch;
 pub mod cib;
 mod driver;
 #[cfg(test)]

@@ -280,6 +280,12 @@ impl Core {
         }
     }
 
+    /// Whether this node has requested a lease that no majority has granted yet.
+    #[must_use]
+    pub fn awaits_lease(&self) -> bool {
+        self.leases.await_acquisition()
+    }
+
     /// The next owner of a VIP that this node is releasing.
     #[must_use]
     pub fn successor(&self, vip: VipId) -> Option<NodeId> {

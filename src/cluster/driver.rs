@@ -246,7 +246,9 @@ impl Driver {
         if self.core.poll_timeout().is_none_or(|at| at <= now()) {
             self.core.handle(now(), Event::Timeout);
             let only_heartbeats = self.process_outputs();
-            if only_heartbeats {
+            // Nobody serves a VIP while it moves, so answers must then be read at once.
+            let is_moving = self.core.awaits_lease() || self.handovers.poll_timeout().is_some();
+            if only_heartbeats && !is_moving {
                 self.paused_until = now() + self.settings.core.keepalive / ANSWER_TIME_DIVISOR;
             }
         }

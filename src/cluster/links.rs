@@ -4,21 +4,19 @@
 //! on that link. One more socket on each link receives datagrams from all other addresses. It has a filter that
 //! drops them, and the kernel counts them.
 
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use failover::{BootTime, LinkId, NodeId};
 use nix::sys::socket::sockopt::RcvBufForce;
-use nix::sys::socket::{MsgFlags, MultiHeaders, getsockopt, recvmmsg, setsockopt};
+use nix::sys::socket::{getsockopt, setsockopt};
 use nix::{getsockopt_impl, libc};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 
-/// The maximum datagram size in bytes. No node sends longer datagrams; they would be truncated and then rejected.
-const MAX_DATAGRAM: usize = 2048;
-/// The number of datagrams to read from a socket at once.
-const BATCH: usize = 16;
+use super::batch::Batch;
+
 /// The traffic class of network control, which routers and the interface's queue prefer: class selector 6 of RFC 4594
 /// section 3.1.
 const NETWORK_CONTROL: u32 = 0xc0;
@@ -35,7 +33,7 @@ pub(super) struct Links {
     port: u16,
     next_maintenance: BootTime,
     dropped: Dropped,
-    buffer: Vec<u8>,
+    batch: Batch,
 }
 
 /// The number of datagrams that the kernel has dropped.
@@ -79,7 +77,7 @@ impl Links {
             port,
             next_maintenance: now,
             dropped: Dropped::default(),
-            buffer: vec![0; BATCH * MAX_DATAGRAM],
+            batch: Batch::new(),
         };
         links.set_peers(now, peers);
         links
@@ -142,10 +140,12 @@ impl Links {
     /// Reads a batch of datagrams from each readable socket. `readable` is in the order of [`fds`](Self::fds).
     /// Returns whether more datagrams may be waiting.
     pub(super) fn receive(&mut self, readable: &[bool], mut handle: impl FnMut(&[u8])) -> bool {
-        let Self { all, buffer, .. } = self;
+        let Self { all, batch, .. } = self;
         let mut more = false;
         for (socket, _) in peer_sockets(all).zip(readable).filter(|(_, readable)| **readable) {
-            more |= read(socket, buffer, &mut handle) == BATCH;
+            // Retry once: a pending ICMP error about a sent datagram makes the first read fail.
+            let is_full = batch.receive(socket, &mut handle).or_else(|_| batch.receive(socket, &mut handle));
+            more |= is_full.unwrap_or_default();
         }
         more
     }
@@ -230,20 +230,6 @@ getsockopt_impl!(
     [u32; 9],
     nix::sys::socket::sockopt::GetStruct<[u32; 9]>
 );
-
-/// Reads a batch of datagrams, and returns their number.
-fn read(socket: &Socket, buffer: &mut [u8], handle: &mut impl FnMut(&[u8])) -> usize {
-    // Retry once: a pending ICMP error about a sent datagram makes the first read fail.
-    let received = read_once(socket, buffer, handle).or_else(|_| read_once(socket, buffer, handle));
-    received.unwrap_or_default()
-}
-
-fn read_once(socket: &Socket, buffer: &mut [u8], handle: &mut impl FnMut(&[u8])) -> nix::Result<usize> {
-    let mut headers = MultiHeaders::<()>::preallocate(BATCH, None);
-    let mut slices: Vec<_> = buffer.chunks_mut(MAX_DATAGRAM).map(|chunk| [IoSliceMut::new(chunk)]).collect();
-    let received = recvmmsg(socket.as_raw_fd(), &mut headers, &mut slices, MsgFlags::MSG_DONTWAIT, None)?;
-    Ok(received.map(|datagram| handle(datagram.iovs().next().unwrap_or_default())).count())
-}
 
 fn open(own: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(own), Type::DGRAM, Some(Protocol::UDP))?;

@@ -86,6 +86,14 @@ impl Addresses {
         links.map_err(|cause| Error::new(Operation::ListLinks, cause))
     }
 
+    /// Reads one interface, if it exists.
+    pub fn link(&mut self, interface: &Interface) -> Result<Option<Link>, Error> {
+        match self.read_link(interface) {
+            Err(error) if is(&error, &[libc::ENODEV]) => Ok(None),
+            link => link.map(Some).map_err(|cause| Error::new(Operation::ListLinks, cause)),
+        }
+    }
+
     /// Creates a dummy interface for multicast and brings it up. Succeeds if it exists already.
     pub fn add_dummy(&mut self, interface: &Interface) -> Result<(), Error> {
         let created =
@@ -301,9 +309,13 @@ impl Addresses {
     }
 
     fn index(&mut self, interface: &Interface) -> io::Result<u32> {
+        Ok(self.read_link(interface)?.index)
+    }
+
+    fn read_link(&mut self, interface: &Interface) -> io::Result<Link> {
         let bodies = self.requests.request(libc::RTM_GETLINK, 0, &rtnetlink::link_body(interface))?;
         match bodies.first().map(|body| rtnetlink::parse_link(body)).transpose()?.flatten() {
-            Some((name, link)) if name == *interface => Ok(link.index),
+            Some((name, link)) if name == *interface => Ok(link),
             // The kernel also finds an interface by its alternative names.
             _ => Err(io::Error::from_raw_os_error(libc::ENODEV)),
         }

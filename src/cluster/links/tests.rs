@@ -6,6 +6,7 @@ use std::thread;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::*;
+use crate::cluster::batch::BATCH;
 
 const ME: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const PEERS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 2), Ipv4Addr::new(127, 0, 0, 3)];

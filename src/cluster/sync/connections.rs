@@ -96,7 +96,7 @@ impl OwnConnections {
     /// Extracts the sync records of the selected VIPs from messages of the master daemon. Calls `on_flush` with the port of each dummy
     /// connection that [`BackupSocket::flush`](super::daemons::BackupSocket::flush) has made.
     pub(super) fn select(&self, messages: &[Vec<u8>], mut on_flush: impl FnMut(u16)) -> Vec<u8> {
-        let mut selected = Vec::new();
+        let mut selected = Vec::with_capacity(messages.iter().map(Vec::len).sum());
         let records = messages.iter().filter_map(|message| message_records(message).ok()).flatten();
         // Skip the connections of health checks: another director uses the same mark and port for a different realserver.
         for record in records.flatten().filter(|record| !ProbeMark::MARKS.contains(&record.mark())) {

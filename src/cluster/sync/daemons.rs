@@ -24,6 +24,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::cluster::batch::Batch;
 use crate::config::Interface;
 use crate::kernel::address::Addresses;
 use crate::kernel::rtnetlink;
@@ -40,9 +41,9 @@ const MASTER_LENGTH: u16 = 8 + 4 * 36;
 
 /// The size of the socket receive buffers in bytes. Sync messages wait there while the sync thread is busy.
 const RECEIVE_BUFFER: usize = 8 << 20;
-/// The number of dummy connections that flush the master sync daemon's buffer. They fill eight messages. The master daemon sends at once
-/// when it has eight messages, and otherwise after 20 ms.
-const FLUSH_RECORDS: u16 = 8 * 4;
+/// The number of dummy connections that flush the master sync daemon's buffer. The daemon sends at once when eight messages are
+/// queued, and otherwise after 20 ms. The kernel queues a full message only when the next record arrives.
+const FLUSH_RECORDS: u16 = 8 * 4 + 1;
 /// The ports of the dummy connections that flush the master sync daemon. Servers seldom use these ports, and they lie above the default
 /// ephemeral port range.
 const FLUSH_PORTS: Range<u16> = 61_000..65_000;
@@ -58,6 +59,8 @@ const FLUSH_EXPIRY: u32 = 1;
 const MAX_QUEUED: usize = 32;
 /// How long the backup sync daemon may take to empty its receive queue.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the length of that queue is read without a sleep.
+const DRAIN_YIELDS: usize = 3;
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -135,8 +138,8 @@ impl Daemons {
 
     /// Fails if another program has stopped the IPVS sync daemons or removed their interface.
     pub(super) fn check(&mut self) -> Result<(), Error> {
-        let links = self.addresses.links()?;
-        let is_present = links.get(&interface()).is_some_and(|link| link.index == self.interface && link.up);
+        let link = self.addresses.link(&interface())?;
+        let is_present = link.is_some_and(|link| link.index == self.interface && link.up);
         if !is_present || self.ipvs.daemons()?.len() < 2 {
             return Err(Error::Stopped);
         }
@@ -160,7 +163,7 @@ pub fn remove() -> Result<(), Error> {
 /// Receives the messages of the kernel's master sync daemon.
 pub(super) struct MasterSocket {
     listener: AsyncFd<PacketListener>,
-    frame: Vec<u8>,
+    batch: Batch,
 }
 
 impl MasterSocket {
@@ -171,17 +174,14 @@ impl MasterSocket {
         let _ = setsockopt(&listener, RcvBufForce, &RECEIVE_BUFFER);
         // SAFETY: the listener owns its file descriptor, and never changes or closes it.
         let listener = unsafe { AsyncFd::register_with_interest(listener, Interest::READABLE) }?;
-        Ok(Self { listener, frame: vec![0; 2048] })
+        Ok(Self { listener, batch: Batch::new() })
     }
 
     /// Waits for messages of the master sync daemon, and passes all that have arrived to `handle`.
     pub(super) async fn receive(&mut self, mut handle: impl FnMut(&[u8])) -> io::Result<()> {
         let mut ready = self.listener.readable().await?;
-        while let Some(length) = ready.get_inner().receive(&mut self.frame)? {
-            if let Some(message) = self.frame.get(..length).and_then(payload) {
-                handle(message);
-            }
-        }
+        let mut handle = |frame: &[u8]| payload(frame).into_iter().for_each(&mut handle);
+        while self.batch.receive(ready.get_inner(), &mut handle)? {}
         ready.clear_ready();
         Ok(())
     }
@@ -300,6 +300,13 @@ impl BackupSocket {
             let (_, sender) = self.observer.recv_from(&mut []).await?;
             self.queued -= usize::from(sender == own);
         }
+        // The daemon usually needs less time than the shortest sleep, but it may be waiting for this processor.
+        for _ in 0..DRAIN_YIELDS {
+            std::thread::yield_now();
+            if queue_length()? == 0 {
+                return Ok(());
+            }
+        }
         while queue_length()? > 0 {
             sleep(DRAIN_INTERVAL).await;
         }
@@ -329,9 +336,9 @@ fn queue_length() -> io::Result<u64> {
 fn parse_queue_length(sockets: &str) -> Option<u64> {
     // The kernel prints the address as a number in the machine's byte order.
     let address = format!("{:08X}:{PORT:04X}", u32::from_ne_bytes(GROUP.octets()));
-    let fields = sockets.lines().map(|line| line.split_ascii_whitespace().collect::<Vec<_>>());
-    let mut fields = fields.filter(|fields| fields.get(1) == Some(&&*address));
-    let (_, received) = fields.next()?.get(4)?.split_once(':')?;
+    let mut lines = sockets.lines().map(str::split_ascii_whitespace);
+    let mut fields = lines.find(|fields| fields.clone().nth(1) == Some(&address))?;
+    let (_, received) = fields.nth(4)?.split_once(':')?;
     u64::from_str_radix(received, 16).ok()
 }
 

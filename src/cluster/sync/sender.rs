@@ -11,7 +11,7 @@ use ipvs::Listing;
 use ipvs::sync::append;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, mpsc};
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
 use super::connections::Tally;
 use super::report::{Moved, State};
@@ -29,6 +29,8 @@ use crate::kernel::nat::conntrack::transfer::ServiceFlow;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum time between two copies after lost updates. Reading the connection table takes a long time on kernels before 6.14.
 const COPY_INTERVAL: Duration = Duration::from_secs(30);
+/// How long the scan after a handover waits for the peer's acknowledgement, which it would delay on a busy processor.
+const SCAN_DELAY: Duration = Duration::from_millis(10);
 /// The lowest [format level](failover::wire) at which the next owner of a VIP answers the message `Compare`, and
 /// peers send `Active` and `OfferPoly1305`.
 pub const COMPARE_LEVEL: u8 = 4;
@@ -49,6 +51,7 @@ pub(super) async fn serve(context: &Context, peer: NodeId, reader: Reader, write
         pending: BTreeMap::new(),
         copy: None,
         updated: Updated::default(),
+        postponed: None,
         remaining: None,
         inventory: None,
         moved: BTreeSet::new(),
@@ -90,6 +93,8 @@ struct Sender<'a> {
     /// A running copy of the connection table.
     copy: Option<Scan>,
     updated: Updated,
+    /// When `remaining` starts at the latest, and what it selects.
+    postponed: Option<(Instant, Selection)>,
     /// A running table scan for those connections of moved VIPs that the master daemon has not sent.
     remaining: Option<Scan>,
     /// A running table scan for all connections of the VIPs in `moved`, which follows `remaining`.
@@ -134,6 +139,7 @@ impl Sender<'_> {
                     report.as_mut().reset(schedule::next_report());
                     self.report().await?;
                 }
+                () = until(self.postponed.map(|(at, _)| at)) => self.scan_remaining(),
                 scanned = next(&mut self.remaining) => self.on_remaining(scanned).await?,
                 scanned = next(&mut self.inventory) => self.on_inventory(scanned).await?,
                 scanned = next(&mut self.copy) => self.on_copied(scanned).await?,
@@ -182,6 +188,12 @@ impl Sender<'_> {
             }
         }
         Ok(())
+    }
+
+    fn scan_remaining(&mut self) {
+        if let Some((_, selection)) = self.postponed.take() {
+            self.remaining = Some(self.context.scan(&self.unsent, selection));
+        }
     }
 
     async fn on_remaining(&mut self, scanned: Option<Scanned>) -> Result<(), PeerError> {
@@ -284,7 +296,12 @@ impl Sender<'_> {
             Message::OfferPoly1305 => self.writer.use_poly1305().await?,
             Message::Active(active) => self.synced_active = Some(active),
             Message::Synced(synced) => self.on_synced(synced, now),
-            Message::HandedOver(vip) => drop(self.pending.remove(&vip)),
+            Message::HandedOver(vip) => {
+                self.pending.remove(&vip);
+                if self.pending.is_empty() {
+                    self.scan_remaining();
+                }
+            }
             Message::Moved { vip, synced, total, .. } => {
                 self.context.report_moved(Moved { vip, to: self.peer, at: Instant::now(), synced, total });
                 self.context
@@ -378,11 +395,20 @@ impl Sender<'_> {
         let selection = if is_flushed { Selection::HalfOpen } else { Selection::All };
         self.moved.extend(&vips);
         self.unsent.extend(&vips);
-        (self.remaining, self.inventory) = (Some(self.context.scan(&self.unsent, selection)), None);
+        (self.remaining, self.inventory) = (None, None);
+        self.postponed = Some((Instant::now() + SCAN_DELAY, selection));
         if self.can_compare {
             self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(vips));
         }
         Ok(())
+    }
+}
+
+/// Never completes without a deadline.
+async fn until(deadline: Option<Instant>) {
+    match deadline {
+        Some(at) => sleep_until(at.into()).await,
+        None => std::future::pending().await,
     }
 }
 
