@@ -112,8 +112,13 @@ pub(crate) fn close_later(connection: TcpStream, deadline: Instant) {
     });
 }
 
-/// Whether the server has closed the connection and no unread data is left.
-pub(crate) fn is_closed(connection: &TcpStream) -> bool {
+/// Whether the server has closed the connection and no unread data is left. `is_drained` says that a read has emptied the socket since
+/// the task last waited.
+pub(crate) fn is_closed(connection: &TcpStream, is_drained: bool) -> bool {
+    // After such a read, tokio considers the socket readable only if its event has also reported the end.
+    if is_drained && connection.try_io(Interest::READABLE, || Ok(())).is_ok() {
+        return true;
+    }
     // A direct non-blocking `recv` is faster than waiting for tokio's readiness event.
     matches!(SockRef::from(connection).recv(&mut [MaybeUninit::uninit()]), Ok(0))
 }

@@ -29,14 +29,18 @@ mod tls;
 mod udp;
 
 use std::borrow::Cow;
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
+use tokio::task::coop::{Unconstrained, unconstrained};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::tls::TlsConfigs;
 use crate::shortage::{self, SHORTAGE};
@@ -143,6 +147,9 @@ async fn in_background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'sta
     spawn_blocking(work).await.map_err(|error| ProbeResult::new(Code::L7Response, error.to_string()))
 }
 
+/// The timer for a check's deadline. It is unconstrained, so that it also expires if an endless answer uses up the task's budget in tokio.
+type Timer = Unconstrained<Sleep>;
+
 /// A running health check, with the address and the deadline that all its steps share.
 struct Attempt<'a> {
     address: SocketAddr,
@@ -181,10 +188,29 @@ impl<'a> Attempt<'a> {
     /// Awaits a step of the check. If it does not end before the deadline, the check fails with `code` and the text "`missing` within ...".
     /// All steps have the same deadline, so that a server cannot prolong the check.
     async fn step<T>(&self, code: Code, missing: &str, step: impl Future<Output = Result<T>>) -> Result<T> {
-        match timeout_at(self.deadline(), step).await {
-            Ok(result) => result,
-            Err(_) => Err(ProbeResult::new(code, format!("{missing} within {:?}", self.timeout))),
-        }
+        self.step_until(pin!(self.timer()), code, missing, pin!(step)).await
+    }
+
+    /// A timer for the deadline. Steps that share it register it only once.
+    fn timer(&self) -> Timer {
+        unconstrained(sleep_until(self.deadline()))
+    }
+
+    /// Like [`step`](Self::step), with the caller's timer. `step` is borrowed, since a future that owns it needs room for it twice.
+    fn step_until<T>(
+        &self,
+        mut timer: Pin<&mut Timer>,
+        code: Code,
+        missing: &str,
+        mut step: Pin<&mut impl Future<Output = Result<T>>>,
+    ) -> impl Future<Output = Result<T>> {
+        poll_fn(move |context| {
+            if let Poll::Ready(result) = step.as_mut().poll(context) {
+                return Poll::Ready(result);
+            }
+            ready!(timer.as_mut().poll(context));
+            Poll::Ready(Err(ProbeResult::new(code, format!("{missing} within {:?}", self.timeout))))
+        })
     }
 
     /// Connects to the checked server over TCP.
@@ -199,9 +225,18 @@ impl<'a> Attempt<'a> {
 
     /// Awaits a connection attempt, and maps an error to `L4CON` and a timeout to `L4TOUT`.
     async fn reach<T>(&self, connection: impl Future<Output = io::Result<T>>) -> Result<T> {
+        self.reach_until(pin!(self.timer()), pin!(connection)).await
+    }
+
+    /// Like [`reach`](Self::reach), with the caller's timer.
+    async fn reach_until<T>(
+        &self,
+        timer: Pin<&mut Timer>,
+        connection: Pin<&mut impl Future<Output = io::Result<T>>>,
+    ) -> Result<T> {
         let connected =
             async { connection.await.map_err(|error| ProbeResult::io_error(Code::L4Connection, &error)) };
-        self.step(Code::L4Timeout, "no connection", connected).await
+        self.step_until(timer, Code::L4Timeout, "no connection", pin!(connected)).await
     }
 
     fn outcome(&self, result: &ProbeResult) -> Outcome {

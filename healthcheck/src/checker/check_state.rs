@@ -166,7 +166,11 @@ impl<K> CheckState<K> {
         let (former, first) = (self.failure(), self.failures.map_or(latest, |failures| failures.first));
         self.failures = (!passed).then_some(Failures { first, latest });
         let falls_silent = self.has_answer() && !outcome.is_answer();
-        self.latest = Some((now, Arc::new(outcome)));
+        // The former result's memory is reused, unless a status or a change still refers to it.
+        match self.latest.as_mut().and_then(|(at, former)| Some((at, Arc::get_mut(former)?))) {
+            Some((at, former)) => (*at, *former) = (now, outcome),
+            None => self.latest = Some((now, Arc::new(outcome))),
+        }
         // If a faulty realserver becomes unreachable, the cause may be the network of the director.
         if self.failure() > former {
             self.failures = Some(Failures { first: latest, latest });

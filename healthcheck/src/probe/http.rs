@@ -15,6 +15,7 @@ mod search;
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::{io, mem};
 
 use http::StatusCode;
@@ -23,7 +24,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use self::response::{Body, BodyPart, Head, HeadParser, ParseError};
 use self::search::Search;
 use super::tls::{self, TlsConfigs};
-use super::{Attempt, ProbeResult, Result};
+use super::{Attempt, ProbeResult, Result, Timer};
 use crate::{Code, Http, dialer};
 
 /// How many bytes are read at once for the head and for the body of an HTTP response. Most responses without a body fit in `HEAD_READ`.
@@ -60,12 +61,17 @@ async fn fetch(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsConfigs) -> 
     let request = request::serialize(http, attempt.address).map_err(|reason| {
         ProbeResult::new(Code::L7Response, format!("the request cannot be sent: {reason}"))
     })?;
-    let mut connection = attempt.connect_to_send().await?;
+    let mut timer = pin!(attempt.timer());
+    let mut connection = attempt
+        .reach_until(timer.as_mut(), pin!(dialer::connect_to_send(attempt.address, attempt.origin)))
+        .await?;
     match &http.tls {
         None => {
-            let result = exchange(attempt, http, &request, &mut connection).await;
+            let mut response = ResponseReader::new(&mut connection);
+            let result = exchange(attempt, timer, http, &request, &mut response).await;
+            let is_drained = response.is_drained();
             // Most servers have closed the connection by now. After a failure, closing is deferred so that the result is reported first.
-            if result.is_err() || !dialer::is_closed(&connection) {
+            if result.is_err() || !dialer::is_closed(&connection, is_drained) {
                 dialer::close_later(connection, attempt.close_deadline());
             }
             result
@@ -74,7 +80,8 @@ async fn fetch(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsConfigs) -> 
             // The future is boxed, so that a plain HTTP check needs no memory for TLS state.
             let encrypted = async {
                 let mut stream = tls::handshake(attempt, tls, tls_configs, connection).await?;
-                let result = exchange(attempt, http, &request, &mut stream).await;
+                let result =
+                    exchange(attempt, timer, http, &request, &mut ResponseReader::new(&mut stream)).await;
                 // Send no `close_notify`, since the server closes the connection, and may have done so already.
                 dialer::close_later(stream.into_inner().0, attempt.close_deadline());
                 result
@@ -86,18 +93,18 @@ async fn fetch(attempt: &Attempt<'_>, http: &Http, tls_configs: &TlsConfigs) -> 
 
 async fn exchange(
     attempt: &Attempt<'_>,
+    mut timer: Pin<&mut Timer>,
     http: &Http,
     request: &[u8],
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+    response: &mut ResponseReader<impl AsyncRead + AsyncWrite + Unpin>,
 ) -> Result<Answer> {
-    let mut response = ResponseReader { stream, received: Vec::new(), parsed: 0 };
-    let head = attempt.step(Code::L7Timeout, "no answer", async {
+    let head = async {
         response.stream.write_all(request).await.map_err(|error| connection_error(&error))?;
         // Flush the request, since a TLS stream may buffer it.
         response.stream.flush().await.map_err(|error| connection_error(&error))?;
         response.read_head().await
-    });
-    let mut head = head.await?;
+    };
+    let mut head = attempt.step_until(timer.as_mut(), Code::L7Timeout, "no answer", pin!(head)).await?;
     if let Some(location) = head.location.take().filter(|_| http.redirects > 0) {
         return Ok(Answer::Redirection(location));
     }
@@ -108,7 +115,8 @@ async fn exchange(
         head.body = Body::NONE;
     }
     let search = Search::new(http.body.as_ref(), http.max_body);
-    attempt.step(Code::L7Timeout, "no complete body", response.read_body(&mut head, search)).await?;
+    let body = response.read_body(&mut head, search);
+    attempt.step_until(timer, Code::L7Timeout, "no complete body", pin!(body)).await?;
     Ok(Answer::Final(ProbeResult::new(Code::L7Ok, describe(head.status))))
 }
 
@@ -120,6 +128,15 @@ struct ResponseReader<S> {
 }
 
 impl<S: AsyncRead + Unpin> ResponseReader<S> {
+    fn new(stream: S) -> Self {
+        Self { stream, received: Vec::with_capacity(HEAD_READ), parsed: 0 }
+    }
+
+    /// Whether the latest read has left room in the buffer, so that it has taken all that a TCP socket had.
+    fn is_drained(&self) -> bool {
+        self.received.len() < self.received.capacity()
+    }
+
     /// Reads the head of the final HTTP response, and skips interim (1xx) ones.
     async fn read_head(&mut self) -> Result<Head> {
         let mut parser = HeadParser::default();

@@ -8,8 +8,8 @@ use base64::prelude::BASE64_STANDARD;
 
 use crate::{Credentials, Http, HttpVersion};
 
-/// The initial size of the request buffer in bytes, enough for most requests.
-const CAPACITY: usize = 256;
+/// The initial size of the request buffer in bytes, enough for most requests. dlmalloc is slower for blocks of more than 232 bytes.
+const CAPACITY: usize = 192;
 
 /// Serialises the request. Fails if the method, the path or a header is malformed, which could inject other fields into the request.
 pub(super) fn serialize(http: &Http, address: SocketAddr) -> Result<Vec<u8>, String> {

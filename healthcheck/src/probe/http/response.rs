@@ -69,8 +69,8 @@ impl Head {
         let is_event_stream = values(response.headers, "content-type").any(|value| {
             value.get(..EVENT_STREAM.len()).is_some_and(|it| it.eq_ignore_ascii_case(EVENT_STREAM))
         });
-        let location =
-            values(response.headers, "location").next().filter(|_| REDIRECTIONS.contains(&status.as_u16()));
+        let is_redirection = REDIRECTIONS.contains(&status.as_u16());
+        let location = if is_redirection { values(response.headers, "location").next() } else { None };
         let location = location.map(|value| value.trim_ascii().to_vec());
         Ok(Some((Self { status, body, is_event_stream, location }, length)))
     }
