@@ -538,7 +538,11 @@ async fn a_release_removes_everything_except_foreign_services() {
 async fn a_failed_start_leaves_the_rules_of_the_last_daemon() {
     let machine = Machine::new();
     let rules = kernel::nat::fake::Fake::default();
-    let left = vec![InstalledRule { tag: "vip web 00000000".into(), text: "snat ip to 192.0.2.9".into() }];
+    let left = vec![InstalledRule {
+        tag: "vip web 00000000".into(),
+        text: "snat ip to 192.0.2.9".into(),
+        branch: None,
+    }];
     rules.kernel().rules.clone_from(&left);
     machine.kernel.world().missing_schedulers.insert("rr".into());
     let parts = DirectorParts { nat: RulesThread::start(rules.clone()).unwrap(), ..machine.parts() };

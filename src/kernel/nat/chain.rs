@@ -1,8 +1,10 @@
 //! The chains of lvsd's nftables table.
 
+use std::fmt;
+
 use strum::{IntoStaticStr, VariantArray};
 
-/// An nftables chain. The variants are in the order of the table. The owner of a rule determines its chain.
+/// A base chain. The variants are in the order of the table. The owner of a rule determines its chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "snake_case", const_into_str)]
 pub(super) enum Chain {
@@ -69,5 +71,23 @@ impl Chain {
             Self::OutputAfterIpvs => "filter hook output priority -97",
             Self::Nat => "nat hook postrouting priority 90",
         }
+    }
+}
+
+/// A numbered regular chain, which [`Chain::Nat`] reaches through verdict maps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Branch(pub(super) usize);
+
+impl Branch {
+    const PREFIX: &str = "services_";
+
+    pub(super) fn named(name: &str) -> Option<Self> {
+        name.strip_prefix(Self::PREFIX)?.parse().ok().map(Self)
+    }
+}
+
+impl fmt::Display for Branch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", Self::PREFIX, self.0)
     }
 }

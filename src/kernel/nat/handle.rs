@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use tokio::sync::watch;
 
-use super::rules::{Change, InstalledRule, Rule, RuleSet, changes};
+use super::rules::{Change, Rule, RuleSet, changes, layout};
 use crate::kernel::KernelError;
 use crate::support::threads;
 
@@ -169,7 +169,7 @@ impl Rules {
     #[must_use]
     pub fn changes(&self, rule_set: &RuleSet) -> Vec<Change> {
         let state = self.0.lock();
-        let current: Vec<InstalledRule> = state.requested.rules().iter().map(InstalledRule::from).collect();
+        let current = layout(&state.requested.rules());
         changes(&rule_set.rules(&state.requested.vips), &current)
     }
 

@@ -22,7 +22,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use strum::VariantArray as _;
 
-use super::chain::Chain;
+use super::chain::{Branch, Chain};
 use super::conntrack::{self, StaleFlows};
 use super::rules::InstalledRule;
 use crate::kernel::KernelError;
@@ -198,7 +198,8 @@ pub(super) fn script(rules: &[InstalledRule]) -> String {
     }
     let _ = writeln!(script, "table {FAMILY} {TABLE} {{");
     for &chain in Chain::VARIANTS {
-        let rules: Vec<_> = rules.iter().filter(|rule| rule.chain() == chain).collect();
+        let rules: Vec<_> =
+            rules.iter().filter(|rule| rule.branch.is_none() && rule.chain() == chain).collect();
         if rules.is_empty() {
             continue;
         }
@@ -207,16 +208,27 @@ pub(super) fn script(rules: &[InstalledRule]) -> String {
         }
         let _ =
             writeln!(script, "\tchain {} {{\n\t\ttype {}; policy accept;", chain.into_str(), chain.hook());
-        for InstalledRule { tag, text } in rules {
-            let _ = match tag.as_str() {
-                "" => writeln!(script, "\t\t{text}"),
-                tag => writeln!(script, "\t\t{text} comment \"{tag}\""),
-            };
+        finish_chain(&mut script, rules);
+    }
+    for rules in rules.chunk_by(|a, b| a.branch == b.branch) {
+        if let Some(branch) = rules.first().and_then(|rule| rule.branch) {
+            let _ = writeln!(script, "\tchain {branch} {{");
+            finish_chain(&mut script, rules);
         }
-        script.push_str("\t}\n");
     }
     script.push_str("}\n");
     script
+}
+
+/// Appends the rules of a chain and its closing brace.
+fn finish_chain<'a>(script: &mut String, rules: impl IntoIterator<Item = &'a InstalledRule>) {
+    for InstalledRule { tag, text, .. } in rules {
+        let _ = match tag.as_str() {
+            "" => writeln!(script, "\t\t{text}"),
+            tag => writeln!(script, "\t\t{text} comment \"{tag}\""),
+        };
+    }
+    script.push_str("\t}\n");
 }
 
 /// An `nft` script that deletes a table. `delete table` fails if the table does not exist, so the script adds it first.
@@ -226,20 +238,23 @@ pub(crate) fn deletion(table: &str) -> String {
 
 /// Parses the output of `nft list table`.
 pub(super) fn parse_listing(listing: &str) -> Vec<InstalledRule> {
-    let mut is_in_object = false;
-    let is_rule = |line: &&str| {
+    let (mut rules, mut branch, mut is_in_object) = (Vec::new(), None, false);
+    for line in listing.lines().map(str::trim) {
+        if let Some(name) = line.strip_prefix("chain ") {
+            branch = name.strip_suffix(" {").and_then(Branch::named);
+        }
         let mut objects = Chain::VARIANTS.iter().flat_map(|chain| chain.objects());
         is_in_object =
-            is_in_object && *line != "}" || objects.any(|(name, _)| line.strip_suffix(" {") == Some(name));
+            is_in_object && line != "}" || objects.any(|(name, _)| line.strip_suffix(" {") == Some(name));
         let is_declaration = ["table ", "chain ", "type "].iter().any(|keyword| line.starts_with(keyword));
-        !line.is_empty() && *line != "}" && !is_declaration && !is_in_object
-    };
-    let rule = |line: &str| {
+        if line.is_empty() || line == "}" || is_declaration || is_in_object {
+            continue;
+        }
         let parts = line.strip_suffix('"').and_then(|line| line.rsplit_once(" comment \""));
         let (text, tag) = parts.unwrap_or((line, ""));
-        InstalledRule { tag: tag.to_owned(), text: text.to_owned() }
-    };
-    listing.lines().map(str::trim).filter(is_rule).map(rule).collect()
+        rules.push(InstalledRule { tag: tag.to_owned(), text: text.to_owned(), branch });
+    }
+    rules
 }
 
 /// Whether `nft` is in the search path. A positive result is cached, to avoid further disk access.

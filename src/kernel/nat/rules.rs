@@ -3,6 +3,7 @@
 //! To add a kind of rule, extend [`Match`] or [`Action`], and [`RuleSet::new`].
 
 mod local_node;
+mod lookup;
 mod marks;
 mod notrack;
 mod services;
@@ -18,13 +19,14 @@ use healthcheck::ProbeMark;
 use ipvs::{Family, Protocol, ServiceId};
 use sha2::{Digest, Sha256};
 
-use super::chain::Chain;
+use super::chain::{Branch, Chain};
 use crate::config::{Config, Marks, PortGroup, Traffic, Vip, VirtualService, port_text};
 use crate::kernel::KernelState;
 use crate::kernel::lease_filter::FOR_LOCAL_NODE;
 use crate::support::format::listed;
 use notrack::Notrack;
 
+pub(super) use lookup::layout;
 pub use notrack::DirectPackets;
 pub use services::{Clients, ServiceSource, Source};
 
@@ -123,10 +125,13 @@ impl Rule {
     /// 128.
     #[must_use]
     pub fn tag(&self) -> String {
-        let digest = Sha256::digest(self.text());
-        let start = digest.first_chunk().map_or(0, |start| u32::from_be_bytes(*start));
-        format!("{} {start:08x}", self.owner)
+        tag(&self.owner, &self.text())
     }
+}
+
+fn tag(owner: &str, text: &str) -> String {
+    let start = Sha256::digest(text).first_chunk().map_or(0, |start| u32::from_be_bytes(*start));
+    format!("{owner} {start:08x}")
 }
 
 /// Describes the rule, for example `udp to port 161 of 192.168.4.0/24 by eth0, source 192.168.71.205`.
@@ -179,6 +184,15 @@ impl fmt::Display for Rule {
 }
 
 impl Match {
+    /// The virtual address, if this matches the clients of a service that has one.
+    pub(super) fn service_address(&self) -> Option<IpAddr> {
+        match self {
+            Self::Service(ServiceId::Address { endpoint, .. }, _) => Some(endpoint.address()),
+            Self::MarkedService(group, _) => Some(group.address),
+            _ => None,
+        }
+    }
+
     fn text(&self) -> String {
         match self {
             Self::Traffic(family, traffic) => traffic_text(*family, traffic),
@@ -477,11 +491,14 @@ pub struct InstalledRule {
     pub tag: String,
     /// The rule in nft's syntax, without the comment.
     pub text: String,
+    /// `None` for a rule in a base chain.
+    pub branch: Option<Branch>,
 }
 
 impl From<&Rule> for InstalledRule {
     fn from(rule: &Rule) -> Self {
-        Self { tag: rule.tag(), text: rule.text() }
+        let text = rule.text();
+        Self { tag: tag(&rule.owner, &text), text, branch: None }
     }
 }
 
@@ -502,7 +519,7 @@ pub enum Change {
     Add(String, String),
     /// An installed NAT rule was not requested. Holds the owner from its nftables comment, and its text.
     Remove(String, String),
-    /// The right NAT rules are installed in the wrong order.
+    /// The right NAT rules are installed in the wrong order, or with the wrong verdict maps.
     Reorder,
 }
 
@@ -519,13 +536,15 @@ impl fmt::Display for Change {
 /// The changes that lead from the installed to the requested NAT rules.
 #[must_use]
 pub fn changes(requested: &[Rule], installed: &[InstalledRule]) -> Vec<Change> {
-    let tags: Vec<String> = requested.iter().map(Rule::tag).collect();
-    if tags.iter().eq(installed.iter().map(|rule| &rule.tag)) {
+    let table = layout(requested);
+    if table.iter().map(|it| (&it.tag, it.branch)).eq(installed.iter().map(|it| (&it.tag, it.branch))) {
         return Vec::new();
     }
+    let tags: Vec<String> = requested.iter().map(Rule::tag).collect();
     let wanted: BTreeSet<&String> = tags.iter().collect();
     let present: BTreeSet<&String> = installed.iter().map(|rule| &rule.tag).collect();
-    let removed = installed.iter().filter(|rule| !wanted.contains(&rule.tag));
+    let removed =
+        installed.iter().filter(|rule| !wanted.contains(&rule.tag) && rule.owner() != Some(lookup::OWNER));
     let removed = removed
         .map(|rule| Change::Remove(rule.owner().unwrap_or("another program").to_owned(), rule.text.clone()));
     let added = requested.iter().zip(&tags).filter(|(_, tag)| !present.contains(tag));

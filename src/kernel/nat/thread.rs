@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use super::conntrack::StaleFlows;
 use super::handle::{Rules, Shared, Task};
 use super::nft::{Error, Table, TableChange};
-use super::rules::{Action, Change, InstalledRule, Match, Rule, changes};
+use super::rules::{Action, Change, InstalledRule, Rule, changes, layout};
 use crate::kernel::KernelError;
 use crate::kernel::error_text;
 use crate::support::events::{Cause, Events, Kind};
@@ -205,7 +205,7 @@ impl<'a, T: Table> Worker<'a, T> {
             self.installed = Some(installed);
             return Ok(changes);
         }
-        let new: Vec<InstalledRule> = rules.iter().map(InstalledRule::from).collect();
+        let new = layout(rules);
         self.table.replace(&new).map_err(KernelError::new)?;
         self.initial.get_or_insert(installed);
         self.installed = Some(new);
@@ -228,11 +228,7 @@ impl<'a, T: Table> Worker<'a, T> {
     }
 
     fn delete_flows(&mut self, rules: Vec<Rule>) {
-        let services = rules.iter().filter_map(|rule| match &rule.matches {
-            Match::Service(ipvs::ServiceId::Address { endpoint, .. }, _) => Some(endpoint.address()),
-            Match::MarkedService(group, _) => Some(group.address),
-            _ => None,
-        });
+        let services = rules.iter().filter_map(|rule| rule.matches.service_address());
         let local = services.chain(self.former_sources.iter().copied()).collect();
         let stale = StaleFlows { former_sources: self.former_sources.clone(), local, rules };
         match self.table.delete_flows(&stale) {

@@ -51,7 +51,10 @@ impl Clients {
     fn restrict(self, mut matches: Vec<String>, family: Family) -> String {
         let ip = ip_keyword(family);
         matches.extend(self.is_direct.then(|| "fib daddr type local".to_owned()));
-        matches.extend(self.has_low_port.then(|| "udp sport < 1024".to_owned()));
+        if self.has_low_port {
+            // nft 1.0.6 omits `meta l4proto udp` before this match from its listing, and cannot read a `proto-dst` that follows no protocol.
+            matches.insert(0, "udp sport < 1024".to_owned());
+        }
         // With a fixed seed, all directors give a client the same source.
         matches.extend(
             self.share.map(|(index, count)| format!("jhash {ip} saddr mod {count} seed 0x1 == {index}")),

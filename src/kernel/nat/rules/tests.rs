@@ -3,7 +3,7 @@ use std::path::Path;
 
 use failover::VipId;
 
-use super::{Change, InstalledRule, Rule, RuleSet, changes};
+use super::{Action, Change, Clients, InstalledRule, Match, Rule, RuleSet, changes, layout};
 use crate::config::Config;
 use crate::kernel::nat::nft::{parse_listing, script};
 
@@ -179,7 +179,10 @@ fn installed_rules_are_compared_by_tags_and_order() {
     let twice = [&requested[..], &requested[..1]].concat();
     assert_eq!(changes(&requested, &parse_listing(&listing(&twice))), [Change::Reorder]);
     assert_eq!(changes(&[], &parse_listing("")), []);
-    assert_eq!(changes(&[], &[InstalledRule { tag: String::new(), text: "x".into() }]).len(), 1);
+    assert_eq!(
+        changes(&[], &[InstalledRule { tag: String::new(), text: "x".into(), branch: None }]).len(),
+        1
+    );
 }
 
 #[test]
@@ -189,4 +192,82 @@ fn tags_are_unique_and_fit_into_a_comment() {
     let longest = format!("service {}", "x".repeat(64));
     let rule = Rule { owner: longest, ..rules(&[])[0].clone() };
     assert!(rule.tag().len() <= 128);
+}
+
+/// The rules of services with these keys. A service without `forward` has source NAT.
+pub(in crate::kernel::nat) fn service_rules(services: &[&str]) -> Vec<Rule> {
+    let vips = [("a", "'10.0.0.1/24'"), ("b", "'10.0.0.2/24'"), ("c", "'fd00::1/64', 'fd00::2/64'")].map(
+        |(name, addresses)| {
+            format!("[[vip]]\nname = '{name}'\ninterface = 'eth0'\naddresses = [{addresses}]\n")
+        },
+    );
+    let services = services.iter().enumerate().map(|(index, keys)| {
+        let server = if keys.contains("'c'") { "fd00::9" } else { "10.0.0.9" };
+        let forward = if keys.contains("forward") { "" } else { "forward = 'nat'\nsource_nat = true" };
+        format!("[[service]]\nname = 's{index}'\nmonitor = 'none'\nrealservers = ['{server}']\n{forward}\n{keys}\n")
+    });
+    let file: String = vips.into_iter().chain(services).collect();
+    let config = Config::parse(Path::new("lvsd.toml"), file.as_bytes());
+    RuleSet::new(&config.unwrap_or_else(|report| panic!("{report}"))).rules(&BTreeSet::new())
+}
+
+#[test]
+fn maps_keep_the_order_of_services_that_can_overlap() {
+    let table = layout(&service_rules(&[
+        "vip = 'a'\nport = 80",
+        "vip = 'b'\nport = 80",
+        "vip = 'a'\nport = 81",
+        "fwmark = 7\nforward = 'nat'",
+        "fwmark = 8\nforward = 'nat'",
+        "vip = 'a'\nport = 0\npersistent = '60s'",
+        "vip = 'a'\nport = 82",
+    ]));
+    let outline = table.iter().map(|rule| {
+        (rule.branch.map(|it| it.0), rule.owner().unwrap().strip_prefix("service ").unwrap_or(&rule.text))
+    });
+    assert_eq!(
+        outline.collect::<Vec<_>>(),
+        [
+            (None, "ct original ip daddr vmap { 10.0.0.1 : jump services_2, 10.0.0.2 : jump services_3 }"),
+            (None, "meta mark vmap { 7 : jump services_4, 8 : jump services_5 }"),
+            (None, "s6"),
+            (None, "s5"),
+            (Some(0), "s0"),
+            (Some(1), "s2"),
+            (
+                Some(2),
+                "meta l4proto tcp ct original proto-dst vmap { 80 : jump services_0, 81 : jump services_1 }"
+            ),
+            (Some(3), "s1"),
+            (Some(4), "s3"),
+            (Some(5), "s4"),
+        ]
+    );
+}
+
+#[test]
+fn maps_are_compared_but_not_listed_as_changes() {
+    let rules = service_rules(&["vip = 'a'\nport = 80", "vip = 'a'\nport = 81", "vip = 'a'\nport = 82"]);
+    let mut table = layout(&rules);
+    assert_eq!(changes(&rules, &table), []);
+    assert!(matches!(changes(&rules, &layout(&rules[..2]))[..], [Change::Add(..)]));
+    assert_eq!(changes(&rules, &table[1..]), [Change::Reorder], "without the map");
+    let flat: Vec<_> = rules.iter().map(InstalledRule::from).collect();
+    assert_eq!(changes(&rules, &flat), [Change::Reorder], "the table of an earlier release");
+    table[2].branch = table[1].branch;
+    assert_eq!(changes(&rules, &table), [Change::Reorder], "in the chain of another service");
+}
+
+#[test]
+fn many_addresses_with_few_ports_share_one_map() {
+    let rule = |index: usize| Rule {
+        owner: "service web".to_owned(),
+        matches: Match::Service(
+            format!("tcp [fd00::1:{}]:{}", index / 2, 80 + index % 2).parse().unwrap(),
+            Clients::default(),
+        ),
+        action: Action::Masquerade,
+    };
+    let rules: Vec<_> = (0..600).map(rule).collect();
+    assert_eq!(layout(&rules).len(), rules.len() + 1);
 }

@@ -33,7 +33,8 @@ fn the_thread_sleeps_until_there_is_a_configuration() {
 #[tokio::test]
 async fn rules_of_the_last_run_stay_until_the_first_configuration() {
     let fake = Fake::default();
-    let left = InstalledRule { tag: "vip gone 00000000".into(), text: "snat ip to 192.0.2.9".into() };
+    let left =
+        InstalledRule { tag: "vip gone 00000000".into(), text: "snat ip to 192.0.2.9".into(), branch: None };
     fake.kernel().rules = vec![left];
     let thread = RulesThread::start(fake.clone()).unwrap();
     assert_eq!(thread.rules.add_vip(VipId::of("web")), None);
@@ -49,7 +50,11 @@ async fn rules_of_the_last_run_stay_until_the_first_configuration() {
 #[tokio::test]
 async fn rules_of_the_last_run_are_restored_after_a_failed_start() {
     let fake = Fake::default();
-    let left = vec![InstalledRule { tag: "vip gone 00000000".into(), text: "snat ip to 192.0.2.9".into() }];
+    let left = vec![InstalledRule {
+        tag: "vip gone 00000000".into(),
+        text: "snat ip to 192.0.2.9".into(),
+        branch: None,
+    }];
     fake.kernel().rules.clone_from(&left);
     let thread = RulesThread::start(fake.clone()).unwrap();
     for _ in 0..2 {

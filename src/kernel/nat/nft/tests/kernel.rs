@@ -7,17 +7,15 @@ use ipvs::Family;
 
 use crate::config::{IpProtocol, Traffic};
 use crate::kernel::nat::conntrack::StaleFlows;
-use crate::kernel::nat::nft::{Nft, Table, TableChange, installed_rules};
-use crate::kernel::nat::{Action, InstalledRule, Match, Rule, changes};
+use crate::kernel::nat::nft::{Nft, Table, TableChange, installed_rules, run};
+use crate::kernel::nat::rules::layout;
+use crate::kernel::nat::rules::tests::service_rules;
+use crate::kernel::nat::{Action, Match, Rule, changes};
 use crate::kernel::tests::{enter_new_network, ip};
 
 fn rule(traffic: Traffic) -> Rule {
     let matches = Match::Traffic(Family::V4, traffic);
     Rule { owner: "vip web".to_owned(), matches, action: Action::Snat("192.168.71.205".parse().unwrap()) }
-}
-
-fn present(rules: &[Rule]) -> Vec<InstalledRule> {
-    rules.iter().map(InstalledRule::from).collect()
 }
 
 /// One of each kind.
@@ -72,7 +70,7 @@ fn only_the_table_of_lvsd_is_replaced() {
     assert_eq!(table.read().unwrap(), []);
     table.take_change().unwrap();
 
-    table.replace(&present(&rules())).unwrap();
+    table.replace(&layout(&rules())).unwrap();
     assert_eq!(table.take_change().unwrap(), TableChange::Changed);
     assert_eq!(table.take_change().unwrap(), TableChange::None);
     assert_eq!(changes(&rules(), &installed_rules().unwrap()), []);
@@ -87,11 +85,30 @@ fn only_the_table_of_lvsd_is_replaced() {
     table.replace(&listed).unwrap();
     assert_eq!(installed_rules().unwrap(), listed, "rules that nft has listed can be restored");
 
+    let services = service_rules(&[
+        "vip = 'a'\nport = [53, 123]\nprotocol = 'udp'",
+        "vip = 'a'\nport = 21\nftp = true",
+        "vip = 'a'\nport = 80\nforward = 'dr'",
+        "vip = 'b'\nport = '5000-6000'\nprotocol = 'udp'",
+        "vip = 'c'\nport = [53, 123]\nprotocol = 'udp'",
+        "vip = 'c'\nport = [80, 443]\nforward = 'dr'",
+        "fwmark = 7",
+        "fwmark = 8",
+    ]);
+    table.replace(&layout(&services)).unwrap();
+    let listed = installed_rules().unwrap();
+    assert_eq!(changes(&services, &listed), []);
+    table.replace(&listed).unwrap();
+    assert_eq!(installed_rules().unwrap(), listed, "maps and the rules of services can be restored");
+    assert!(run(&["delete element inet lvsd __map0 { 10.0.0.1 }"], "").is_err());
+    nft(&["flush chain inet lvsd services_0"]);
+    assert_ne!(changes(&services, &installed_rules().unwrap()), []);
+
     // A failed transaction changes nothing.
-    table.replace(&present(&rules()[..2])).unwrap();
+    table.replace(&layout(&rules()[..2])).unwrap();
     let mut wrong = rules();
     wrong[3].owner = "x".repeat(200);
-    let error = table.replace(&present(&wrong)).unwrap_err();
+    let error = table.replace(&layout(&wrong)).unwrap_err();
     assert!(error.to_string().starts_with("nft: "), "{error}");
     assert_eq!(changes(&rules()[..2], &installed_rules().unwrap()), []);
     table.replace(&[]).unwrap();

@@ -1,0 +1,105 @@
+//! Arranges the NAT rules of services below verdict maps, so that a new flow does not walk the rules of all other services.
+//!
+//! A map jumps to a branch: a regular chain with the rules for one address, port or mark. These rules keep all their matches, and a flow
+//! that none of them matches returns. Only rules that exclude each other change their order, so the first match stays the same.
+//!
+//! The maps are anonymous. The kernel lets no program change their elements, so the tags of the rules suffice to detect drift.
+
+use std::collections::BTreeMap;
+
+use ipvs::ServiceId;
+
+use super::{InstalledRule, Match, Rule, ip_keyword, tag};
+use crate::kernel::nat::chain::Branch;
+
+/// The owner in the tags of the rules with a map.
+pub(super) const OWNER: &str = "lookup";
+/// Bounds the number of maps for each of the [`KEYS`]. The kernel's time for a transaction grows with the square of that number: 2,500
+/// maps exceed the timeout of `nft`.
+const MAX_MAPS: usize = 256;
+
+/// Returns an nft expression, and the only value of it with which a rule can match. Different results of one function exclude each other.
+type Key = fn(&Match) -> Option<(String, String)>;
+
+/// Address and port have separate maps, because nft 1.0.6 lists an anonymous map with both without its ports.
+const KEYS: [Key; 3] = [address, port, mark];
+
+fn address(matches: &Match) -> Option<(String, String)> {
+    let address = matches.service_address()?;
+    Some((format!("ct original {} daddr", ip_keyword(address.into())), address.to_string()))
+}
+
+fn port(matches: &Match) -> Option<(String, String)> {
+    let Match::Service(ServiceId::Address { protocol, endpoint }, _) = matches else { return None };
+    (endpoint.port() != 0)
+        .then(|| (format!("meta l4proto {protocol} ct original proto-dst"), endpoint.port().to_string()))
+}
+
+fn mark(matches: &Match) -> Option<(String, String)> {
+    let Match::Service(ServiceId::Mark { mark, .. }, _) = matches else { return None };
+    Some(("meta mark".to_owned(), mark.to_string()))
+}
+
+/// The content of the table for these rules, in the order in which `nft` lists it: the base chains, and then the branches.
+pub(in crate::kernel::nat) fn layout(rules: &[Rule]) -> Vec<InstalledRule> {
+    let mut tree = Tree { branches: Vec::new(), min_rules: rules.len() / MAX_MAPS };
+    let mut table = tree.arrange(&Vec::from_iter(rules), &KEYS);
+    for (index, rules) in tree.branches.into_iter().enumerate() {
+        table.extend(rules.into_iter().map(|rule| InstalledRule { branch: Some(Branch(index)), ..rule }));
+    }
+    table
+}
+
+struct Tree {
+    branches: Vec<Vec<InstalledRule>>,
+    /// Only more rules than this get a map.
+    min_rules: usize,
+}
+
+impl Tree {
+    /// Returns the rules of one chain, and adds the branches to which they jump.
+    fn arrange(&mut self, rules: &[&Rule], keys: &[Key]) -> Vec<InstalledRule> {
+        let Some((key, further)) = keys.split_first() else {
+            return rules.iter().copied().map(InstalledRule::from).collect();
+        };
+        let keyed: Vec<_> = rules.iter().map(|rule| (key(&rule.matches), *rule)).collect();
+        let mut chain = Vec::new();
+        // A rule without the key can match the same flows as its neighbours, so no rule may pass it.
+        for run in keyed.chunk_by(|(a, _), (b, _)| a.is_some() == b.is_some()) {
+            let (mut maps, mut others) = (BTreeMap::<&str, BTreeMap<&str, Vec<_>>>::new(), Vec::new());
+            for (key, rule) in run {
+                match key {
+                    Some((expression, value)) => {
+                        maps.entry(expression).or_default().entry(value).or_default().push(*rule)
+                    }
+                    None => others.push(*rule),
+                }
+            }
+            chain.extend(self.arrange(&others, further));
+            for (expression, cases) in maps {
+                chain.extend(self.select(expression, &cases, further));
+            }
+        }
+        chain
+    }
+
+    /// Returns a rule that jumps to the rules for the expression's value, or all the rules if they are too few for a map.
+    fn select(
+        &mut self,
+        expression: &str,
+        cases: &BTreeMap<&str, Vec<&Rule>>,
+        keys: &[Key],
+    ) -> Vec<InstalledRule> {
+        if cases.len() == 1 || cases.values().map(Vec::len).sum::<usize>() <= self.min_rules {
+            return cases.values().flat_map(|rules| self.arrange(rules, keys)).collect();
+        }
+        let mut elements = Vec::new();
+        for (value, rules) in cases {
+            let branch = self.arrange(rules, keys);
+            elements.push(format!("{value} : jump {}", Branch(self.branches.len())));
+            self.branches.push(branch);
+        }
+        let text = format!("{expression} vmap {{ {} }}", elements.join(", "));
+        vec![InstalledRule { tag: tag(OWNER, &text), text, branch: None }]
+    }
+}
