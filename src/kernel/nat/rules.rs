@@ -93,6 +93,8 @@ pub enum Action {
     RestoreMark(Family),
     /// Exempts the packet from connection tracking.
     Notrack,
+    /// Exempts the packet from the later `Notrack` rules of its chain.
+    Track,
     /// Clears the firewall mark.
     ClearMark,
     /// Sets the priority that tags the packet as [for the local node](Match::ForLocalNode).
@@ -175,6 +177,7 @@ impl fmt::Display for Rule {
             Action::SetMark(mark) => write!(f, ", mark {mark}"),
             Action::RestoreMark(_) => f.write_str(", former mark restored"),
             Action::Notrack => f.write_str(", not tracked"),
+            Action::Track => f.write_str(", tracked"),
             Action::ClearMark => f.write_str(", mark cleared"),
             Action::ToLocalNode => f.write_str(", for this realserver"),
             Action::Invert(Family::V4) => f.write_str(", past IPVS (IPv4)"),
@@ -271,7 +274,7 @@ impl Action {
         match self {
             Self::Snat(address) => format!("snat {} to {address}", ip_keyword(Family::from(address))),
             Self::Masquerade => "masquerade".to_owned(),
-            Self::Accept | Self::KeepMark => "accept".to_owned(),
+            Self::Accept | Self::KeepMark | Self::Track => "accept".to_owned(),
             Self::KeepSource(family) => format!("snat {0} to {0} saddr", ip_keyword(family)),
             Self::ChangePort(family) => format!("snat {0} to {0} saddr : tcp sport ^ 1", ip_keyword(family)),
             Self::FtpHelper => "ct helper set \"ftp\"".to_owned(),

@@ -11,25 +11,27 @@ use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
 
+use ipnet::IpNet;
 use ipvs::{Destination, Endpoint, Family, Forward, ServiceId};
 
-use super::{Action, Match, Rule, ServiceSource, destination_text, ip_keyword, nfproto};
+use super::{Action, Match, Rule, ServiceSource, destination_text, ip_keyword, nfproto, set_text};
 use crate::config::{Config, MAX_UNMARKED_PORTS, Marks, PortGroup};
 use crate::kernel::nat::chain::Chain;
 use crate::kernel::{KernelState, is_path_check};
 use crate::support::format::listed;
 
-/// The packets that a rule exempts from conntrack.
+/// The packets that a bypass rule matches. These rules run for each packet, so their cheapest matches come first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectPackets {
-    /// All packets to these services, unless this machine only routes them to the VIP's owner. One set lookup serves all services, because
-    /// the rule runs for each packet.
+    /// All packets to these services, unless this machine only routes them to the VIP's owner.
     All {
         family: Family,
         services: Vec<ServiceId>,
-        /// The realservers with source NAT. Their replies can go to the address and port of a service, and need conntrack.
-        except_from: Vec<Endpoint>,
+        /// Whether this machine always owns the addresses, which saves a route lookup.
+        is_owner: bool,
     },
+    /// Packets from these realservers with source NAT. They can go to the address and port of a service, and need conntrack.
+    Replies(Family, Vec<Endpoint>),
     /// The packets to this service that conntrack has found invalid.
     Invalid(ServiceId, PortGroup),
     /// The same for a mark that an operator sets.
@@ -41,29 +43,26 @@ pub enum DirectPackets {
 impl DirectPackets {
     pub(super) fn text(&self) -> String {
         match self {
-            Self::All { family, services, except_from } => {
-                let ip = ip_keyword(*family);
-                let element = |it: &Endpoint| format!("{} . {}", it.address(), it.port());
-                let services = services.iter().filter_map(|id| match id {
-                    ServiceId::Address { protocol, endpoint } => {
-                        Some(format!("{} . {}", protocol.name(), element(endpoint)))
-                    }
-                    ServiceId::Mark { .. } => None,
-                });
-                let to = format!(
-                    "meta l4proto . {ip} daddr . th dport {{ {} }} fib daddr type local",
-                    services.collect::<Vec<_>>().join(", ")
-                );
-                match except_from.iter().map(element).collect::<Vec<_>>().join(", ").as_str() {
-                    "" => to,
-                    sources => format!("{to} {ip} saddr . th sport != {{ {sources} }}"),
-                }
+            Self::All { family, services, is_owner } => {
+                services_text(*family, services) + if *is_owner { "" } else { " fib daddr type local" }
+            }
+            Self::Replies(family, servers) => {
+                let ports: BTreeSet<_> = servers.iter().map(|it| it.port()).collect();
+                let servers: Vec<_> =
+                    servers.iter().map(|it| format!("{} . {}", it.address(), it.port())).collect();
+                format!(
+                    "th sport {} {} saddr . th sport {{ {} }}",
+                    set_text(ports.iter().map(ToString::to_string)),
+                    ip_keyword(*family),
+                    servers.join(", ")
+                )
             }
             Self::Errors(family, vips) => {
+                // Without `meta l4proto`, nft would test the address family first, which most packets pass.
                 let icmp = if *family == Family::V4 {
-                    "icmp type destination-unreachable"
+                    "meta l4proto 1 icmp type destination-unreachable"
                 } else {
-                    "icmpv6 type packet-too-big"
+                    "meta l4proto 58 icmpv6 type packet-too-big"
                 };
                 format!(
                     "{icmp} {} daddr {{ {} }} ct state invalid",
@@ -81,10 +80,30 @@ impl DirectPackets {
     }
 }
 
+/// The match for packets to any of these services. It needs at most one set lookup, which is cheaper if only the ports differ.
+fn services_text(family: Family, services: &[ServiceId]) -> String {
+    let ip = ip_keyword(family);
+    let services = services.iter().filter_map(|id| match id {
+        ServiceId::Address { protocol, endpoint } => {
+            Some((protocol.name(), endpoint.address(), endpoint.port()))
+        }
+        ServiceId::Mark { .. } => None,
+    });
+    let targets: BTreeSet<_> = services.clone().map(|(protocol, address, _)| (protocol, address)).collect();
+    if let [(protocol, address)] = Vec::from_iter(targets).as_slice() {
+        let ports = set_text(services.map(|(.., port)| port.to_string()));
+        return format!("{ip} daddr {address} {protocol} dport {ports}");
+    }
+    let elements: Vec<_> =
+        services.map(|(protocol, address, port)| format!("{protocol} . {address} . {port}")).collect();
+    format!("meta l4proto . {ip} daddr . th dport {{ {} }}", elements.join(", "))
+}
+
 impl fmt::Display for DirectPackets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::All { services, .. } => write!(f, "clients of {}", listed(services, 5)),
+            Self::Replies(_, servers) => write!(f, "replies of {}", listed(servers, 5)),
             Self::Errors(_, vips) => {
                 write!(f, "ICMP errors to {} that conntrack cannot follow", listed(vips, 5))
             }
@@ -106,6 +125,8 @@ pub(super) struct Notrack {
     shared: BTreeSet<ServiceId>,
     /// The services with source NAT.
     translated: Vec<ServiceId>,
+    /// The addresses that never move to another director: those of `[[vip]]` without a cluster.
+    permanent: BTreeSet<IpAddr>,
     marks: Marks,
 }
 
@@ -124,6 +145,9 @@ impl Notrack {
             notrack.servers.extend(service.ids.iter().map(|id| (*id, servers(*id))));
         }
         notrack.translated = translated;
+        if config.cluster.is_none() {
+            notrack.permanent = config.vips.iter().flat_map(|vip| &vip.addresses).map(IpNet::addr).collect();
+        }
         notrack.marks.clone_from(marks);
         notrack.shared = notrack.servers.keys().copied().filter(|id| gets_replies(config, *id)).collect();
         notrack.observe([].into_iter(), &KernelState::default());
@@ -138,6 +162,31 @@ impl Notrack {
     ) -> impl Iterator<Item = (Endpoint, Destination)> + Clone {
         let present = kernel.table.get(&id).into_iter().flat_map(|it| &it.destinations);
         self.servers.get(&id).into_iter().flatten().copied().chain(present.map(|(server, it)| (*server, *it)))
+    }
+
+    /// The rules for the services of one family that bypass conntrack completely.
+    fn complete_bypass(
+        &self,
+        family: Family,
+        services: &[ServiceId],
+        with_source_nat: &BTreeSet<Endpoint>,
+    ) -> Vec<Rule> {
+        let services: Vec<_> = services.iter().copied().filter(|it| it.family() == family).collect();
+        if services.is_empty() {
+            return Vec::new();
+        }
+        let servers: Vec<_> = with_source_nat.iter().copied().filter(|it| it.family() == family).collect();
+        let replies = (!servers.is_empty()).then(|| {
+            Rule::new(
+                Chain::BeforeConntrack,
+                Match::Direct(DirectPackets::Replies(family, servers)),
+                Action::Track,
+            )
+        });
+        let is_owner =
+            services.iter().all(|id| id.endpoint().is_some_and(|it| self.permanent.contains(&it.address())));
+        let all = rule(Chain::BeforeConntrack, DirectPackets::All { family, services, is_owner });
+        replies.into_iter().chain([all]).collect()
     }
 
     /// Derives the rules again, and returns whether they have changed.
@@ -182,12 +231,9 @@ impl Notrack {
                 }
             }
         }
-        let complete = [Family::V4, Family::V6].into_iter().filter_map(|family| {
-            let services: Vec<_> = complete.iter().copied().filter(|it| it.family() == family).collect();
-            let except_from = with_source_nat.iter().copied().filter(|it| it.family() == family).collect();
-            (!services.is_empty())
-                .then(|| rule(Chain::BeforeConntrack, DirectPackets::All { family, services, except_from }))
-        });
+        let complete = [Family::V4, Family::V6]
+            .into_iter()
+            .flat_map(|family| self.complete_bypass(family, &complete, &with_source_nat));
         let errors = [Family::V4, Family::V6].into_iter().filter_map(|family| {
             let vips: Vec<IpAddr> = vips.iter().copied().filter(|it| family == (*it).into()).collect();
             (!vips.is_empty()).then(|| rule(Chain::AfterConntrack, DirectPackets::Errors(family, vips)))

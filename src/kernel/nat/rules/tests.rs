@@ -271,3 +271,14 @@ fn many_addresses_with_few_ports_share_one_map() {
     let rules: Vec<_> = (0..600).map(rule).collect();
     assert_eq!(layout(&rules).len(), rules.len() + 1);
 }
+
+#[test]
+fn the_bypass_of_conntrack_looks_up_a_route_only_if_the_vip_can_move() {
+    let direct = "[[service]]\nname = 'direct'\nvip = 'web'\nport = 81\nforward = 'dr'\nmonitor = 'none'\nrealservers = ['192.168.71.222', 'fd00:71::222']";
+    for (file, lookup) in [(FILE, " fib daddr type local"), (&FILE[FILE.find("[[vip]]").unwrap()..], "")] {
+        let config = Config::parse(Path::new("lvsd.toml"), format!("{file}{direct}").as_bytes()).unwrap();
+        let rules = RuleSet::new(&config).rules(&BTreeSet::new());
+        assert_eq!(rules[0].text(), "th sport 80 ip saddr . th sport { 192.168.71.220 . 80 } accept");
+        assert_eq!(rules[1].text(), format!("ip daddr 192.168.71.205 tcp dport 81{lookup} notrack"));
+    }
+}
