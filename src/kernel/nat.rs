@@ -21,6 +21,7 @@ mod rules;
 mod thread;
 pub(crate) mod trace;
 
+pub use chain::Branch;
 pub use handle::{Outcome, Revision, Rules};
 pub(crate) use rules::ip_keyword;
 pub use rules::{
