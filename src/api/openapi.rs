@@ -1,4 +1,4 @@
-//! The OpenAPI description of `/v1/`, which consists of the descriptions of its routes.
+//! The OpenAPI description of `/v1/` and `/metrics`, which consists of the descriptions of their routes.
 //!
 //! Source of the format: the OpenAPI specification, version 3.1.
 

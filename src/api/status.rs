@@ -4,11 +4,13 @@ use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
+use futures_util::{StreamExt as _, stream};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -38,6 +40,13 @@ pub struct EventQuery {
     pub since: u64,
     /// Wait for an event if there is none.
     pub wait: bool,
+}
+
+// Unknown parameters are ignored, since scrapers can add their own.
+#[derive(Deserialize, JsonSchema)]
+struct MetricsQuery {
+    /// Whether to include the metrics of each realserver. Defaults to true.
+    realservers: Option<bool>,
 }
 
 /// The recorded time series for the status page's charts. Clones share them.
@@ -84,7 +93,6 @@ impl StatusApi {
     /// The read-only routes other than the pages. `waiting` limits the number of concurrent long polls for events.
     pub(super) fn routes(self, waiting: usize) -> ApiRouter {
         let others = Router::new()
-            .route("/metrics", get(show_metrics))
             .route(ALIVE, get(async |State(api): State<Self>| api.unless_hung("alive\n")))
             .route(READY, get(async |State(api): State<Self>| api.unless_hung("ready\n")));
         ApiRouter::new()
@@ -99,6 +107,7 @@ impl StatusApi {
                 "Returns the health and the worst problem, with status 503 if there is one",
                 get(show_alerts),
             )
+            .get::<MetricsQuery, String>("/metrics", "Returns the metrics for Prometheus", get(show_metrics))
             .merge(others)
             .with_state(self)
     }
@@ -162,14 +171,16 @@ async fn show_status(State(api): State<StatusApi>) -> Response {
     render(move || Json(&*status).into_response()).await
 }
 
-async fn show_metrics(State(api): State<StatusApi>) -> Response {
-    let status = api.status().await;
-    render(move || {
-        let content_type = [(header::CONTENT_TYPE, metrics::CONTENT_TYPE)];
-        let text = metrics::render(&status, &api.events.totals());
-        text.map(|text| (content_type, text)).map_err(internal_error)
-    })
-    .await
+/// Renders each chunk when the client can take it. A slow client therefore keeps its status in memory, but neither the text nor a thread.
+async fn show_metrics(State(api): State<StatusApi>, Query(query): Query<MetricsQuery>) -> Response {
+    let chunks =
+        metrics::Chunks::new(api.status().await, api.events.totals(), query.realservers.unwrap_or(true));
+    let chunks = stream::iter(chunks).then(|chunk| async {
+        // A fast client must not keep other requests waiting.
+        tokio::task::yield_now().await;
+        chunk
+    });
+    ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], Body::from_stream(chunks)).into_response()
 }
 
 /// One line for monitoring systems, with an error status if an operator has to act.

@@ -168,6 +168,8 @@ async fn all_formats_have_the_same_numbers() {
     assert_eq!(serde_json::from_str::<Status>(&get("/v1/status", "*/*").await).unwrap(), status);
     let (page, text) = (get("/", "text/html").await, get("/", "text/plain").await);
     let metrics = get("/metrics", "*/*").await;
+    let (without_realservers, _) = metrics.split_once("# HELP lvsd_realserver_").unwrap();
+    assert_eq!(get("/metrics?realservers=false&unknown=1", "*/*").await, without_realservers);
     for (labels, active, inactive) in expected {
         for (state, number) in [("active", active), ("inactive", inactive)] {
             let sample = format!("lvsd_realserver_connections{{{labels},state=\"{state}\"}} {number}\n");

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
+use std::sync::Arc;
 
 use strum::VariantArray;
 
@@ -366,16 +367,94 @@ const REALSERVER: [Metric<Realserver>; 6] = [
     }),
 ];
 
-/// Renders all metrics in the Prometheus text format. `events` counts the events of each kind since the daemon started.
+/// The metrics in the Prometheus text format, in chunks that are rendered on demand. The whole text has 1.2 kB for each realserver.
+pub(crate) struct Chunks {
+    status: Arc<Status>,
+    /// The number of events of each kind since the daemon started. `None` after the first chunk.
+    events: Option<BTreeMap<Kind, u64>>,
+    /// The metrics that are not complete yet.
+    of_services: &'static [Metric<Service>],
+    of_realservers: &'static [Metric<Realserver>],
+    /// The positions of the service and of its realserver at which the current metric continues.
+    service: usize,
+    realserver: usize,
+}
+
+impl Chunks {
+    /// The size in bytes after which a chunk ends.
+    const SIZE: usize = 32 * 1024;
+
+    pub(crate) fn new(status: Arc<Status>, events: BTreeMap<Kind, u64>, with_realservers: bool) -> Self {
+        let of_realservers: &[_] = if with_realservers { &REALSERVER } else { &[] };
+        Self {
+            status,
+            events: Some(events),
+            of_services: &SERVICE,
+            of_realservers,
+            service: 0,
+            realserver: 0,
+        }
+    }
+
+    fn chunk(&mut self) -> Result<String, fmt::Error> {
+        let status = Arc::clone(&self.status);
+        let mut text = Text { status: &status, text: String::new() };
+        if let Some(events) = self.events.take() {
+            write_director(&mut text, &events)?;
+        }
+        while text.text.len() < Self::SIZE && self.write_next(&mut text)? {}
+        Ok(text.text)
+    }
+
+    /// Writes the current metric for the next service or realserver. Returns `false` after the last metric.
+    fn write_next(&mut self, text: &mut Text<'_>) -> Result<bool, fmt::Error> {
+        let is_first = (self.service, self.realserver) == (0, 0);
+        let service = self.status.services.get(self.service);
+        if let [metric, rest @ ..] = self.of_services {
+            if is_first {
+                text.header(metric)?;
+            }
+            if let Some(service) = service {
+                text.samples(metric, &[("service", &service.name)], service)?;
+                self.service += 1;
+            } else {
+                (self.of_services, self.service) = (rest, 0);
+            }
+            return Ok(true);
+        }
+        let [metric, rest @ ..] = self.of_realservers else { return Ok(false) };
+        if is_first {
+            text.header(metric)?;
+        }
+        match service.map(|service| (&service.name, service.realservers.get(self.realserver))) {
+            Some((service, Some(it))) => {
+                text.samples(metric, &[("service", service), ("realserver", &it.name)], it)?;
+                self.realserver += 1;
+            }
+            Some((_, None)) => (self.service, self.realserver) = (self.service + 1, 0),
+            None => (self.of_realservers, self.service) = (rest, 0),
+        }
+        Ok(true)
+    }
+}
+
+impl Iterator for Chunks {
+    type Item = Result<String, fmt::Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(self.chunk()).filter(|chunk| !chunk.as_ref().is_ok_and(String::is_empty))
+    }
+}
+
+#[cfg(test)]
 pub(crate) fn render(status: &Status, events: &BTreeMap<Kind, u64>) -> Result<String, fmt::Error> {
+    Chunks::new(Arc::new(status.clone()), events.clone(), true).collect()
+}
+
+/// Writes the metrics that belong neither to a service nor to a realserver.
+fn write_director(text: &mut Text<'_>, events: &BTreeMap<Kind, u64>) -> fmt::Result {
+    let status = text.status;
     let vips = || status.vips.iter().map(|vip| ([("vip", vip.name.as_str())], vip));
-    let services = || status.services.iter().map(|service| ([("service", service.name.as_str())], service));
-    let realservers = || {
-        services().flat_map(|([service], it)| {
-            it.realservers.iter().map(move |it| ([service, ("realserver", it.name.as_str())], it))
-        })
-    };
-    let mut text = Text { status, text: String::new() };
     text.write(&DAEMON, || [([], status)])?;
     text.write(&EVENTS, || [([], events)])?;
     if let Some(cluster) = &status.cluster {
@@ -394,10 +473,7 @@ pub(crate) fn render(status: &Status, events: &BTreeMap<Kind, u64>) -> Result<St
     }
     text.write(&VIP, vips)?;
     text.write(&ROUTED_VIP, || status.routed_vips.iter().map(|vip| ([("vip", vip.name.as_str())], vip)))?;
-    text.write(&CHECKS, || [([], status)])?;
-    text.write(&SERVICE, services)?;
-    text.write(&REALSERVER, realservers)?;
-    Ok(text.text)
+    text.write(&CHECKS, || [([], status)])
 }
 
 type Label<'a> = (&'static str, &'a str);
@@ -408,19 +484,32 @@ struct Text<'a> {
 }
 
 impl Text<'_> {
-    /// Writes Prometheus metrics for a list of objects, such as services, each with its labels.
+    /// Writes Prometheus metrics for a list of objects, such as nodes, each with its labels.
     fn write<'a, T: 'a, const N: usize, I: IntoIterator<Item = ([Label<'a>; N], &'a T)>>(
         &mut self,
         metrics: &[Metric<T>],
         objects: impl Fn() -> I,
     ) -> fmt::Result {
-        for &(kind, name, help, write) in metrics {
-            writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}")?;
+        for metric in metrics {
+            self.header(metric)?;
             for (labels, object) in objects() {
-                write(&mut Samples { text: &mut self.text, name, labels: &labels }, object, self.status)?;
+                self.samples(metric, &labels, object)?;
             }
         }
         Ok(())
+    }
+
+    fn header<T>(&mut self, (kind, name, help, _): &Metric<T>) -> fmt::Result {
+        writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}")
+    }
+
+    fn samples<T>(
+        &mut self,
+        (_, name, _, write): &Metric<T>,
+        labels: &[Label<'_>],
+        object: &T,
+    ) -> fmt::Result {
+        write(&mut Samples { text: &mut self.text, name, labels }, object, self.status)
     }
 }
 
@@ -461,30 +550,31 @@ impl Samples<'_> {
 
     fn sample(&mut self, suffix: &str, labels: &[Label<'_>], value: impl Display) -> fmt::Result {
         let Self { text, name, .. } = self;
-        write!(text, "{name}{suffix}")?;
+        text.push_str(name);
+        text.push_str(suffix);
         let mut separator = '{';
         for (label, value) in self.labels.iter().chain(labels) {
-            write!(text, "{separator}{label}=\"{}\"", Escaped(value))?;
+            text.push(separator);
+            text.push_str(label);
+            text.push_str("=\"");
+            push_escaped(text, value);
+            text.push('"');
             separator = ',';
         }
-        writeln!(text, "{} {value}", if separator == ',' { "}" } else { "" })
+        text.push_str(if separator == ',' { "} " } else { " " });
+        writeln!(text, "{value}")
     }
 }
 
-/// Displays a label value with Prometheus' escaping.
-struct Escaped<'a>(&'a str);
-
-impl Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for c in self.0.chars() {
-            match c {
-                '\\' => f.write_str("\\\\")?,
-                '"' => f.write_str("\\\"")?,
-                '\n' => f.write_str("\\n")?,
-                c => f.write_char(c)?,
-            }
+/// Appends a label value with Prometheus' escaping.
+fn push_escaped(text: &mut String, value: &str) {
+    for c in value.chars() {
+        match c {
+            '\\' => text.push_str("\\\\"),
+            '"' => text.push_str("\\\""),
+            '\n' => text.push_str("\\n"),
+            c => text.push(c),
         }
-        Ok(())
     }
 }
 

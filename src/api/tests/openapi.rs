@@ -51,7 +51,7 @@ async fn the_description_matches_all_answers() {
     let text = description.to_string();
     assert!(!text.contains("`None`") && !text.contains("[`"), "the description has terms of Rust: {text}");
     let paths = description["paths"].as_object().unwrap();
-    assert_eq!(paths.keys().collect::<Vec<_>>(), ["/v1/alerts", "/v1/events", "/v1/status"]);
+    assert_eq!(paths.keys().collect::<Vec<_>>(), ["/metrics", "/v1/alerts", "/v1/events", "/v1/status"]);
     for (path, operations) in paths {
         assert_eq!(operations.as_object().unwrap().keys().collect::<Vec<_>>(), ["get"], "{path}");
         let answer = client.get(format!("{server}{path}")).send().await.unwrap();

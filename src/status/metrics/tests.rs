@@ -151,3 +151,23 @@ fn labels_are_escaped() {
     let (_, series) = scrape(&text);
     assert!(series.keys().any(|name| name.contains("<script>\\\"x'&\\\\\\n\r")), "{text}");
 }
+
+#[test]
+fn a_large_service_is_split_into_chunks() {
+    let mut status = rich();
+    let realserver = status.services[0].realservers[0].clone();
+    let numbered = |number| Realserver { name: format!("copy{number}").into(), ..realserver.clone() };
+    status.services[0].realservers = (0..300).map(numbered).collect();
+    status.services.insert(0, Service::default());
+    let chunks: Vec<_> = Chunks::new(Arc::new(status), BTreeMap::new(), true).map(Result::unwrap).collect();
+    assert!(chunks.iter().all(|chunk| chunk.len() < 2 * Chunks::SIZE));
+    let text = chunks.concat();
+    let (_, series) = scrape(&text);
+    assert_eq!(
+        series.len(),
+        text.lines().filter(|line| !line.starts_with('#')).count(),
+        "no line is repeated"
+    );
+    let copies = series.keys().filter(|it| it.starts_with("lvsd_realserver_state") && it.contains("copy"));
+    assert_eq!(copies.count(), 300 * RealserverState::VARIANTS.len());
+}
