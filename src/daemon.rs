@@ -55,6 +55,9 @@ const RESTART_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How often free heap memory is returned to the kernel.
 const TRIM_INTERVAL: Duration = Duration::from_secs(30);
+/// The pauses before further returns after a start or reload. The larger the table, the later the threads have freed their copies.
+const TRIM_DELAYS: [Duration; 3] =
+    [Duration::from_millis(200), Duration::from_millis(600), Duration::from_secs(3)];
 
 /// The time between two attempts to serve the status page.
 const PAGE_RETRY: Duration = Duration::from_secs(10);
@@ -140,10 +143,10 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<En
         };
         let mut tasks = JoinSet::new();
         if let Some(page) = page {
-            tasks.spawn(serve_page(page, view.clone(), events, until_end()));
+            tasks.spawn(serve_page(page, view.clone(), events.clone(), until_end()));
         }
         let recorder = tokio::spawn(view.clone().record_history(history, until_end()));
-        tokio::spawn(trim_heap());
+        tokio::spawn(trim_heap(events));
         tasks.spawn(socket.serve(requests.clone(), rollout, view, *xml, until_end()));
         notify_manager(&[sd_notify::NotifyState::Ready]);
 
@@ -202,11 +205,30 @@ fn prepare_cluster(
     Ok(handle)
 }
 
-async fn trim_heap() {
-    let mut trimmer = heap::Trimmer::default();
+/// Returns free memory to the kernel after each applied configuration, and periodically.
+async fn trim_heap(events: Events) {
+    let (mut trimmer, mut last_event) = (heap::Trimmer::default(), 0);
     loop {
-        tokio::time::sleep(TRIM_INTERVAL).await;
-        trimmer.trim();
+        if timeout(TRIM_INTERVAL, until_applied(&events, &mut last_event)).await.is_err() {
+            trimmer.trim();
+            continue;
+        }
+        for delay in TRIM_DELAYS {
+            tokio::time::sleep(delay).await;
+            trimmer.trim_now();
+        }
+    }
+}
+
+/// Waits until a configuration is applied after the event with the id `last`, which it advances.
+async fn until_applied(events: &Events, last: &mut u64) {
+    loop {
+        events.wait_after(*last).await;
+        let new = events.since(*last);
+        *last = new.last().map_or(*last, |event| event.id);
+        if new.iter().any(|event| event.kind == Kind::Applied) {
+            return;
+        }
     }
 }
 

@@ -32,9 +32,14 @@ impl Trimmer {
         if self.calls == MAX_CALLS
             || Pages::read().is_some_and(|pages| pages.resident > self.resident + GROWTH)
         {
-            discard_gaps();
-            *self = Self { resident: Pages::read().map_or(0, |pages| pages.resident), calls: 0 };
+            self.trim_now();
         }
+    }
+
+    /// Returns the heap's gaps to the kernel, even if the process has not grown.
+    pub fn trim_now(&mut self) {
+        discard_gaps();
+        *self = Self { resident: Pages::read().map_or(0, |pages| pages.resident), calls: 0 };
     }
 }
 
