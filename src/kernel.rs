@@ -5,7 +5,7 @@
 //!
 //! The trait's methods block until the kernel has answered. The director's thread calls them through a `Handle`, which shares the `Kernel`
 //! behind a mutex with the `kernel` thread. That thread looks for changes by other programs (drift) and for address conflicts, and notifies
-//! the director.
+//! the director. It releases the mutex while it lists the IPVS table.
 //!
 //! Some modules are also used without the trait:
 //!
@@ -43,6 +43,8 @@ pub mod rtnetlink;
 mod sock_diag;
 mod state;
 pub mod sysctl;
+mod table_cache;
+mod table_poll;
 pub mod tables;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -81,6 +83,7 @@ pub use state::{
     is_path_check, mac_text, missing_interface,
 };
 pub use sysctl::Sysctl;
+pub use table_poll::TablePoll;
 pub use wakeups::Wakeups;
 
 /// The minimum time between two polls for kernel changes by other programs.
@@ -98,6 +101,11 @@ pub trait Kernel: Send + 'static {
     /// Reads the whole `KernelState`. Later calls of [`has_changed`](Self::has_changed) and [`apply`](Self::apply) read the same `sysctls`.
     fn observe(&mut self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError>;
 
+    /// Like [`observe`](Self::observe), but may leave changes of the IPVS table by other programs to the next poll.
+    fn observe_host(&mut self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError> {
+        self.observe(sysctls)
+    }
+
     /// Reads the given IPVS services again, and returns the updated state.
     fn refresh(&mut self, services: &[ServiceId]) -> Result<Arc<KernelState>, KernelError>;
 
@@ -108,8 +116,18 @@ pub trait Kernel: Send + 'static {
     /// reset even if they send nothing.
     fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError>;
 
+    /// Prepares a poll of the IPVS table, if one is needed. The caller runs it, and passes it to [`has_changed`](Self::has_changed).
+    fn begin_poll(&mut self) -> Option<TablePoll> {
+        None
+    }
+
+    /// Whether another program has changed the IPVS table during a poll, whose listing may therefore be incomplete.
+    fn has_raced(&mut self, _poll: &TablePoll) -> bool {
+        false
+    }
+
     /// Whether the kernel's state has changed since it was last read, for example through another program.
-    fn has_changed(&mut self) -> Result<bool, KernelError>;
+    fn has_changed(&mut self, poll: Option<TablePoll>) -> Result<bool, KernelError>;
 
     /// The file descriptors that signal changes in the kernel. `None` if only frequent calls of [`has_changed`](Self::has_changed) detect
     /// changes.
@@ -204,8 +222,9 @@ fn poll(kernel: &Mutex<dyn Kernel>, (notify, claims): &Senders, watchdog: &Watch
         if wakeups.is_none_or(|wakeups| wakeups.wait(IDLE_INTERVAL)) {
             thread::sleep(POLL_INTERVAL.saturating_sub(last_look.elapsed()).max(SERIES));
         }
+        let table = poll_table(kernel, watchdog);
         let Ok(mut kernel) = kernel.lock() else { return };
-        if kernel.has_changed() != Ok(false) {
+        if kernel.has_changed(table) != Ok(false) {
             notify.send_replace(());
         }
         if let heard @ [_, ..] = &kernel.claims()[..] {
@@ -213,6 +232,20 @@ fn poll(kernel: &Mutex<dyn Kernel>, (notify, claims): &Senders, watchdog: &Watch
             drop(claims.try_send(heard.to_vec()));
         }
         wakeups = kernel.wakeups();
+    }
+}
+
+/// Polls the IPVS table without holding the lock, and repeats that if another program has interfered.
+fn poll_table(kernel: &Mutex<dyn Kernel>, watchdog: &Watchdog) -> Option<TablePoll> {
+    let mut attempts = 0;
+    loop {
+        let mut poll = kernel.lock().ok()?.begin_poll()?;
+        poll.run();
+        watchdog.report(Component::Kernel);
+        attempts += 1;
+        if attempts == table_cache::MAX_LISTINGS || !kernel.lock().ok()?.has_raced(&poll) {
+            return Some(poll);
+        }
     }
 }
 

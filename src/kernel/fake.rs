@@ -9,7 +9,7 @@ use ipvs::{Op, ServiceId, Statistics, Table};
 use super::neighbour::watch::Transmit;
 use super::{
     Applied, Counters, DestinationCounters, Destinations, Failure, InterfaceAddress, Kernel, KernelChange,
-    KernelError, KernelState, Link, Route, ServiceCounters, Sysctl, advertised,
+    KernelError, KernelState, Link, Route, ServiceCounters, Sysctl, TablePoll, advertised,
 };
 use crate::config::Interface;
 
@@ -160,7 +160,7 @@ impl Kernel for Fake {
         Ok(())
     }
 
-    fn has_changed(&mut self) -> Result<bool, KernelError> {
+    fn has_changed(&mut self, _: Option<TablePoll>) -> Result<bool, KernelError> {
         let before = Arc::clone(&self.seen);
         self.read().map(|actual| before != actual)
     }

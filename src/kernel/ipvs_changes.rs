@@ -39,9 +39,16 @@ pub(super) enum ChangeDetector {
     CompareText,
 }
 
-/// A version of the IPVS table. If two versions are equal, the table has not changed between them.
+/// A version of the IPVS table. If two versions are equal, no other program has changed the table between them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Version(u64);
+
+impl Version {
+    /// The version without kprobes. It also changes with lvsd's own `writes`, since another program may have undone them.
+    pub(super) fn of_text(writes: u64) -> io::Result<Self> {
+        Ok(Self(digest()?.wrapping_add(writes)))
+    }
+}
 
 impl ChangeDetector {
     pub(super) fn open(wakeups: &Wakeups) -> Self {
@@ -54,28 +61,16 @@ impl ChangeDetector {
         }
     }
 
-    /// The current version of the IPVS table.
-    pub(super) fn version(&mut self) -> io::Result<Version> {
-        match self {
-            Self::CountCalls { rings, count } => {
-                for ring in rings {
-                    while let Some(record) = ring.next_record() {
-                        let changes = if record.ty() == SAMPLE { 1 } else { UNKNOWN_CHANGES };
-                        *count = count.wrapping_add(changes);
-                    }
-                }
-                Ok(Version(*count))
+    /// The current version of the IPVS table, in which lvsd's own `writes` do not count. `None` without kprobes.
+    pub(super) fn version(&mut self, writes: u64) -> Option<Version> {
+        let Self::CountCalls { rings, count } = self else { return None };
+        for ring in rings {
+            while let Some(record) = ring.next_record() {
+                let changes = if record.ty() == SAMPLE { 1 } else { UNKNOWN_CHANGES };
+                *count = count.wrapping_add(changes);
             }
-            Self::CompareText => digest().map(Version),
         }
-    }
-
-    /// The IPVS table's version after this many commands of this process, if no other process changes it. `None` without kprobes.
-    pub(super) fn version_after(&self, version: Version, commands: u64) -> Option<Version> {
-        match self {
-            Self::CountCalls { .. } => Some(Version(version.0.wrapping_add(commands))),
-            Self::CompareText => None,
-        }
+        Some(Version(count.wrapping_sub(writes)))
     }
 }
 

@@ -7,50 +7,36 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use failover::packet::{PacketError, PacketSocket};
-use ipvs::{Connection, Endpoint, Op, ServiceId, Timeouts};
+use ipvs::{Endpoint, Op, ServiceId, Timeouts};
 
 use super::address::Addresses;
 use super::connection_sample::{self, ConnectionSample};
 use super::expiry::{self, Clients};
 use super::host::Host;
-use super::ipvs_changes::{ChangeDetector, Version};
 use super::local_routes::LocalRoutes;
 use super::neighbour::sockets::{Listeners, frames};
 use super::neighbour::watch::{Claim, Transmit};
 use super::rtnetlink::{self, NetlinkMonitor, Route};
 use super::state::{InterfaceAddress, KernelChange, KernelState, advertised};
 use super::sysctl::{Sysctl, Sysctls, Value};
+use super::table_cache::TableCache;
+use super::table_poll::TablePoll;
 use super::wakeups::Wakeups;
 use super::watched_file::WatchedFile;
-use super::{
-    Applied, Counters, DestinationLoad, Destinations, Failure, Kernel, KernelError, ServiceCounters,
-};
+use super::{Applied, Counters, DestinationLoad, Destinations, Failure, Kernel, KernelError};
 use crate::config::Interface;
 
-/// An audit reads the whole IPVS table although no change was detected. Audits take at most 1/200 of the time.
-const AUDIT_DIVISOR: u32 = 200;
 /// Routes can change all the time. Looking up those to realservers takes at most 1/20 of the time.
 const ROUTES_DIVISOR: u32 = 20;
-/// The minimum time between two audits (full reads) of the IPVS table, and between two reports of changed routes.
-const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Without traffic, the interval between audits (full reads) of the IPVS table grows by this factor, up to `MAX_IDLE_PAUSE`.
-const IDLE_AUDIT_FACTOR: u32 = 30;
-const MAX_IDLE_PAUSE: Duration = Duration::from_secs(300);
-/// The file with the total packet counts and rates of IPVS. Unlike in `ip_vs_stats`, a packet counts at once.
-const TRAFFIC: &str = "/proc/thread-self/net/ip_vs_stats_percpu";
-/// The maximum number of consecutive dumps of an IPVS table that other programs keep changing. [`Kernel::has_changed`] retries later.
-const MAX_LISTINGS: usize = 5;
-/// The maximum number of changed IPVS services to read individually. Beyond that, reading the whole table is faster.
-const MAX_SINGLE_READS: usize = 16;
+/// The minimum time between two reports of changed routes.
+const MIN_ROUTES_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this number of seconds without a renewal, the kernel removes an advertised address, and its route is withdrawn.
 pub const ADVERTISED_LIFETIME: u32 = 30;
 
 /// The real kernel, as seen from the network namespace in which its sockets were opened.
 pub struct Linux {
-    ipvs: Connection,
-    /// The detector of IPVS changes. Opening it is slow, so that is left to the first [`Kernel::has_changed`].
-    ipvs_changes: Option<ChangeDetector>,
+    table: TableCache,
     addresses: Addresses,
     local_routes: LocalRoutes,
     notices: NetlinkMonitor,
@@ -68,17 +54,6 @@ pub struct Linux {
     /// Whether the cached list of lvsd's local routes may be outdated.
     local_routes_changed: bool,
     state: Arc<KernelState>,
-    counters: Arc<Counters>,
-    /// When the whole IPVS table was last read, or found to be idle.
-    counters_at: Instant,
-    /// The version of the cached IPVS table. `None` if the cache may be outdated.
-    table_version: Option<Version>,
-    next_audit: Instant,
-    audit_interval: Duration,
-    /// Until when the next audit (full read) of an idle IPVS table can be postponed.
-    audit_deadline: Instant,
-    /// The IPVS traffic statistics in `/proc` from before the counters were last read, kept to detect new traffic.
-    traffic: Option<WatchedFile>,
     next_routes: Instant,
 }
 
@@ -96,12 +71,10 @@ pub enum OpenError {
 
 impl Linux {
     pub fn open() -> Result<Self, OpenError> {
-        let now = Instant::now();
-        let (ipvs, notices, wakeups) = (Connection::open()?, NetlinkMonitor::open()?, Wakeups::new()?);
+        let (table, notices, wakeups) = (TableCache::open()?, NetlinkMonitor::open()?, Wakeups::new()?);
         wakeups.add(&notices);
         Ok(Self {
-            ipvs,
-            ipvs_changes: None,
+            table,
             notices,
             addresses: Addresses::open()?,
             local_routes: LocalRoutes::open()?,
@@ -115,81 +88,8 @@ impl Linux {
             routes_changed: false,
             local_routes_changed: true,
             state: Arc::default(),
-            counters: Arc::default(),
-            counters_at: now,
-            table_version: None,
-            next_audit: now,
-            audit_interval: MIN_INTERVAL,
-            audit_deadline: now,
-            traffic: None,
-            next_routes: now,
+            next_routes: Instant::now(),
         })
-    }
-
-    /// Reads the IPVS table if it may have changed.
-    fn read_table(&mut self) -> Result<(), KernelError> {
-        let mut version = self.current_version()?;
-        if version.is_some() && self.table_version == version && !self.needs_audit() {
-            return Ok(());
-        }
-        self.table_version = None;
-        self.traffic = WatchedFile::open(TRAFFIC);
-        let start = Instant::now();
-        let mut listing = self.ipvs.list().map_err(KernelError::new)?;
-        for _ in 1..MAX_LISTINGS {
-            let latest = self.current_version()?;
-            if latest == version {
-                break;
-            }
-            version = latest;
-            listing = self.ipvs.list().map_err(KernelError::new)?;
-        }
-        tracing::debug!(services = listing.services.len(), elapsed = ?start.elapsed(), "read the whole table");
-        Arc::make_mut(&mut self.state).set_listing(&listing);
-        let counters = listing
-            .services
-            .iter()
-            .map(|it| (it.id, ServiceCounters::new(start, it, self.counters.get(&it.id))))
-            .collect();
-        // Keep the `Arc` if the counters are unchanged, so that the director can recognise them by pointer equality.
-        if *self.counters != counters {
-            self.counters = Arc::new(counters);
-        }
-        self.table_version = version;
-        self.counters_at = start;
-        self.audit_interval = pause(start, AUDIT_DIVISOR);
-        self.audit_deadline = start + MAX_IDLE_PAUSE.min(self.audit_interval * IDLE_AUDIT_FACTOR);
-        self.next_audit = Instant::now() + self.audit_interval;
-        Ok(())
-    }
-
-    /// Whether to read the IPVS table although no change was detected. Postpones that while the counters stay the same.
-    fn needs_audit(&mut self) -> bool {
-        let now = Instant::now();
-        if now >= self.next_audit && now < self.audit_deadline && self.is_idle() {
-            self.counters_at = now;
-            self.next_audit = self.audit_deadline.min(now + self.audit_interval);
-        }
-        now >= self.next_audit
-    }
-
-    /// Whether the IPVS counters cannot have changed. Absence of traffic is not enough: connections expire without a packet, and a
-    /// synchronisation daemon adds connections without one.
-    fn is_idle(&mut self) -> bool {
-        self.has_kprobes()
-            && self.state.connections.is_empty()
-            && self.traffic.as_ref().is_some_and(WatchedFile::is_unchanged)
-            && self.ipvs.daemons().is_ok_and(|daemons| daemons.is_empty())
-    }
-
-    const fn has_kprobes(&self) -> bool {
-        matches!(self.ipvs_changes, Some(ChangeDetector::CountCalls { .. }))
-    }
-
-    /// The current version of the IPVS table. `None` if it is not known.
-    fn current_version(&mut self) -> Result<Option<Version>, KernelError> {
-        let version = self.ipvs_changes.as_mut().map(ChangeDetector::version).transpose();
-        version.map_err(KernelError::during("look for changes of the IPVS table"))
     }
 
     /// Drains the rtnetlink notifications, and reads the addresses, links and local routes again if they have changed.
@@ -230,7 +130,8 @@ impl Linux {
         self.sysctl_files = None;
         let mut values = BTreeMap::new();
         let has_timeouts = self.observed_sysctls.iter().any(Sysctl::is_timeout);
-        let timeouts = has_timeouts.then(|| self.ipvs.timeouts()).transpose().map_err(KernelError::new)?;
+        let timeouts =
+            has_timeouts.then(|| self.table.ipvs.timeouts()).transpose().map_err(KernelError::new)?;
         for sysctl in &self.observed_sysctls {
             let value = match sysctl.field_of(&mut timeouts.unwrap_or_default()) {
                 Some(seconds) => Some((*seconds).into()),
@@ -253,7 +154,7 @@ impl Linux {
             return self.sysctls.write(sysctl, value).map(drop).map_err(KernelError::new);
         };
         *seconds = value.to_string().parse().map_err(KernelError::new)?;
-        self.ipvs.set_timeouts(timeouts).map_err(KernelError::new)
+        self.table.ipvs.set_timeouts(timeouts).map_err(KernelError::new)
     }
 
     fn make_change(&mut self, change: &KernelChange, failures: &mut Vec<Failure>) -> Result<(), KernelError> {
@@ -299,53 +200,30 @@ impl Linux {
     }
 
     fn change_table(&mut self, ops: &[Op], failures: &mut Vec<Failure>) -> Result<(), KernelError> {
-        let before = self.table_version.take();
-        let writes = self.ipvs.writes();
-        let start = Instant::now();
-        let refused = self.ipvs.apply(ops).map_err(KernelError::new)?;
-        tracing::debug!(ops = ops.len(), elapsed = ?start.elapsed(), "changed the table");
-        let writes = self.ipvs.writes() - writes;
-        failures.extend(refused.iter().map(|failure| {
-            let what = KernelError::new(failure.clone());
-            if failure.refusal.is_race() { Failure::Raced(what) } else { Failure::Refused(what) }
-        }));
-
-        let changes = before.zip(self.ipvs_changes.as_ref());
-        let expected = changes.and_then(|(version, changes)| changes.version_after(version, writes));
-        let affected: BTreeSet<ServiceId> = ops.iter().map(Op::service).collect();
-        if expected.is_some() && expected == self.current_version()? && affected.len() <= MAX_SINGLE_READS {
-            self.read_services(affected)?;
-            self.table_version = expected;
-        }
-        self.read_table()
-    }
-
-    fn read_services(&mut self, services: impl IntoIterator<Item = ServiceId>) -> Result<(), KernelError> {
-        for id in services {
-            let observed = self.ipvs.list_service(id).map_err(KernelError::new)?;
-            Arc::make_mut(&mut self.state).set_service(id, observed.as_ref());
-            let counters = Arc::make_mut(&mut self.counters);
-            let before = counters.remove(&id);
-            counters.extend(
-                observed.as_ref().map(|it| (id, ServiceCounters::new(Instant::now(), it, before.as_ref()))),
-            );
-        }
-        Ok(())
+        self.table.change(&mut self.state, ops, |failure| {
+            let kind = if failure.refusal.is_race() { Failure::Raced } else { Failure::Refused };
+            failures.push(kind(KernelError::new(failure)));
+        })
     }
 }
 
 impl Kernel for Linux {
     fn observe(&mut self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError> {
+        self.table.read(&mut self.state)?;
+        self.observe_host(sysctls)
+    }
+
+    fn observe_host(&mut self, sysctls: &BTreeSet<Sysctl>) -> Result<Arc<KernelState>, KernelError> {
         self.observed_sysctls.clone_from(sysctls);
         self.process_notices()?;
         self.read_addresses()?;
         self.read_sysctls()?;
-        self.read_table()?;
+        self.table.read_if_invalid(&mut self.state)?;
         Ok(Arc::clone(&self.state))
     }
 
     fn refresh(&mut self, services: &[ServiceId]) -> Result<Arc<KernelState>, KernelError> {
-        self.read_services(services.iter().copied())?;
+        self.table.read_services(&mut self.state, services.iter().copied())?;
         Ok(Arc::clone(&self.state))
     }
 
@@ -368,7 +246,7 @@ impl Kernel for Linux {
     fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError> {
         let trigger =
             expiry::trigger(&self.state).ok_or_else(|| KernelError::other("no firewall mark is free"))?;
-        let buckets = self.ipvs.info().map_err(KernelError::new)?.connection_table_size;
+        let buckets = self.table.ipvs.info().map_err(KernelError::new)?.connection_table_size;
         let clients = Clients::of(destinations);
         let before = self.sysctls.write(&Sysctl::ExpireNodestConn, &true.into()).map_err(KernelError::new)?;
         let mut failures = Vec::new();
@@ -381,8 +259,19 @@ impl Kernel for Linux {
         failures.into_iter().next().map_or(changed, |(Failure::Raced(it) | Failure::Refused(it))| Err(it))
     }
 
-    fn has_changed(&mut self) -> Result<bool, KernelError> {
+    fn begin_poll(&mut self) -> Option<TablePoll> {
+        self.table.begin_poll(&self.state, &self.wakeups)
+    }
+
+    fn has_raced(&mut self, poll: &TablePoll) -> bool {
+        self.table.has_raced(poll)
+    }
+
+    fn has_changed(&mut self, poll: Option<TablePoll>) -> Result<bool, KernelError> {
         let before = Arc::clone(&self.state);
+        if let Some(poll) = poll {
+            self.table.end_poll(&mut self.state, poll)?;
+        }
         self.process_notices()?;
         if self.routes_changed && Instant::now() >= self.next_routes {
             self.routes_changed = false;
@@ -394,19 +283,17 @@ impl Kernel for Linux {
             self.read_sysctls()?;
             self.sysctl_files = files;
         }
-        self.ipvs_changes.get_or_insert_with(|| ChangeDetector::open(&self.wakeups));
-        self.read_table()?;
         let has_changed = before != self.state;
         if !has_changed {
             // Reading the IPVS table has cloned the `KernelState`. Drop the equal clone, so that one copy is shared with the director.
             self.state = before;
         }
-        Ok(has_changed)
+        Ok(self.table.take_hidden_drift() || has_changed)
     }
 
     fn wakeups(&self) -> Option<Wakeups> {
         // Reports of route changes are rate-limited, so a pending report needs polling.
-        (self.has_kprobes() && !self.routes_changed).then(|| self.wakeups.clone())
+        (self.table.has_kprobes() && !self.routes_changed).then(|| self.wakeups.clone())
     }
 
     fn host(&self, interfaces: &BTreeSet<&Interface>) -> Host {
@@ -416,7 +303,7 @@ impl Kernel for Linux {
     fn routes(&mut self, to: &[IpAddr]) -> Result<Vec<Route<Interface>>, KernelError> {
         let start = Instant::now();
         let routes = self.addresses.routes(to).map_err(KernelError::new)?;
-        self.next_routes = Instant::now() + pause(start, ROUTES_DIVISOR);
+        self.next_routes = Instant::now() + (start.elapsed() * ROUTES_DIVISOR).max(MIN_ROUTES_INTERVAL);
         Ok(routes)
     }
 
@@ -436,28 +323,24 @@ impl Kernel for Linux {
     }
 
     fn counters(&self) -> Arc<Counters> {
-        Arc::clone(&self.counters)
+        Arc::clone(&self.table.counters)
     }
 
     fn counters_age(&self) -> Duration {
-        self.counters_at.elapsed()
+        self.table.counters_at.elapsed()
     }
 
     fn load(&mut self, service: ServiceId, destination: Endpoint) -> Result<DestinationLoad, KernelError> {
-        let listing = self.ipvs.list_service(service).map_err(KernelError::new)?;
+        let listing = self.table.ipvs.list_service(service).map_err(KernelError::new)?;
         let mut destinations = listing.iter().flat_map(|it| &it.destinations);
         Ok(destinations.find(|it| it.endpoint == destination).map(DestinationLoad::new).unwrap_or_default())
     }
 
     fn sample_connections(&mut self) -> ConnectionSample {
-        self.ipvs
+        self.table
+            .ipvs
             .timeouts()
             .map(|timeouts| connection_sample::read(&self.state, timeouts))
             .unwrap_or_default()
     }
-}
-
-/// The pause after a read that began at `start`, so that it takes at most 1/`divisor` of the time.
-fn pause(start: Instant, divisor: u32) -> Duration {
-    (start.elapsed() * divisor).max(MIN_INTERVAL)
 }

@@ -9,7 +9,7 @@ use ipvs::ServiceId;
 use super::neighbour::watch::Transmit;
 use super::{
     Applied, Counters, Destinations, InterfaceAddress, Kernel, KernelChange, KernelError, KernelState, Route,
-    Sysctl,
+    Sysctl, TablePoll,
 };
 use crate::config::Interface;
 
@@ -34,7 +34,7 @@ impl Kernel for NullKernel {
         Ok(())
     }
 
-    fn has_changed(&mut self) -> Result<bool, KernelError> {
+    fn has_changed(&mut self, _: Option<TablePoll>) -> Result<bool, KernelError> {
         Ok(false)
     }
 

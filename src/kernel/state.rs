@@ -200,6 +200,25 @@ impl KernelState {
         self.links.get(interface).is_some_and(|link| link.carrier)
     }
 
+    /// Whether everything except IPVS is equal.
+    #[must_use]
+    pub fn has_same_host(&self, other: &Self) -> bool {
+        let Self {
+            links,
+            addresses,
+            secondary,
+            local_routes,
+            routes,
+            sysctls,
+            table: _,
+            orders: _,
+            connections: _,
+            unknown: _,
+        } = self;
+        (links, addresses, secondary) == (&other.links, &other.addresses, &other.secondary)
+            && (local_routes, routes, sysctls) == (&other.local_routes, &other.routes, &other.sysctls)
+    }
+
     pub fn set_listing(&mut self, listing: &Listing) {
         self.table = listing.table();
         self.unknown = listing.unknown.iter().map(ToString::to_string).collect();
@@ -218,7 +237,9 @@ impl KernelState {
 
     /// Replaces the recorded state of one service. `observed` is `None` if the service does not exist.
     pub fn set_service(&mut self, id: ServiceId, observed: Option<&ServiceListing>) {
-        self.connections.retain(|(service, _), _| *service != id);
+        for endpoint in self.table.get(&id).into_iter().flat_map(|service| service.destinations.keys()) {
+            self.connections.remove(&(id, *endpoint));
+        }
         self.orders.remove(&id);
         match observed {
             Some(observed) => {

@@ -9,6 +9,7 @@ mod listen;
 mod local_routes;
 pub(crate) mod neighbour;
 mod sysctl;
+mod table;
 
 use std::fs;
 use std::process::{Command, Output};
