@@ -119,6 +119,7 @@ enum Command<K> {
     Neighbours(Vec<(SocketAddr, Arc<Monitor>)>),
     Recheck(Vec<K>),
     Overview(Bound<K>, oneshot::Sender<Page<K>>),
+    HealthOf(Vec<K>, oneshot::Sender<Vec<(K, TargetHealth)>>),
     LatestResults(K, oneshot::Sender<Vec<Option<LastCheck>>>),
     Renew(oneshot::Sender<()>),
 }
@@ -233,6 +234,13 @@ impl<K: Ord + Clone + Send + 'static> CheckerHandle<K> {
                 return Some(Overview { targets: targets.into_iter().collect(), counters });
             }
         }
+    }
+
+    /// Returns the health of those of these hosts that are checked, or `None` if the task has ended.
+    pub async fn health_of(&self, keys: Vec<K>) -> Option<Vec<(K, TargetHealth)>> {
+        let (sender, health) = oneshot::channel();
+        self.commands.send(Command::HealthOf(keys, sender)).await.ok()?;
+        health.await.ok()
     }
 
     /// Returns [`Checker::latest_results`], or `None` if the task has ended.
@@ -384,6 +392,10 @@ where
                 });
                 // Ignore a failure to send the health overview: the task that asked for it may have been cancelled.
                 drop(sender.send(Page { targets, counters }));
+            }
+            Command::HealthOf(keys, sender) => {
+                let health = |key| self.checker.target_health(&key).map(|health| (key, health));
+                drop(sender.send(keys.into_iter().filter_map(health).collect()));
             }
             Command::LatestResults(key, sender) => drop(sender.send(self.checker.latest_results(&key))),
             Command::Renew(sender) => {

@@ -17,14 +17,19 @@ impl Realservers {
         config.services.iter().map(|service| self.sample(config, service, &failures)).collect()
     }
 
-    /// The number of consecutive failed checks of each failing realserver.
+    /// The number of consecutive failed checks of each realserver that is down.
     async fn consecutive_failures(&self) -> BTreeMap<Key, u32> {
-        let mut members = self.health.decisions().values().flat_map(|decision| decision.members.values());
-        if !members.any(|member| matches!(member.status, Status::Down | Status::Held)) {
+        let down = self.health.decisions().iter().flat_map(|(service, decision)| {
+            let down =
+                decision.members.iter().filter(|(_, it)| matches!(it.status, Status::Down | Status::Held));
+            down.map(|(name, _)| Key::Realserver(service.clone(), name.clone()))
+        });
+        let down: Vec<_> = down.collect();
+        if down.is_empty() {
             return BTreeMap::new();
         }
-        let Some(overview) = self.checks.checker.overview().await else { return BTreeMap::new() };
-        let failures = overview.targets.into_iter().filter_map(|(key, target)| {
+        let targets = self.checks.checker.health_of(down).await.unwrap_or_default();
+        let failures = targets.into_iter().filter_map(|(key, target)| {
             let streak = target.last_check?.streak;
             (!streak.passed).then_some((key, streak.length))
         });
