@@ -223,7 +223,14 @@ impl Director {
                 }
                 Wakeup::Update => {}
             }
+            self.apply_queued_checks();
         }
+    }
+
+    /// Applies waiting check results between two steps that can be slow, so that a failed realserver waits for only one of them.
+    fn apply_queued_checks(&mut self) {
+        self.expire_routes();
+        self.realservers.apply_queued(&self.config, &mut self.reconciler);
     }
 
     /// Updates all components after the last event, in the order of their dependencies: overrides and via-VIP checks decide which
@@ -288,6 +295,7 @@ impl Director {
     async fn on_timeout(&mut self, now: Instant) {
         if self.realservers.next_save() <= now {
             self.realservers.save_health(&self.storage.store);
+            self.apply_queued_checks();
         }
         if self.alerts.next_timeout().is_some_and(|due| due <= now) {
             let samples = self.realservers.samples(&self.config).await;

@@ -2,7 +2,7 @@
 //!
 //! `Reconciler` runs in the director's thread. `desired` derives the `Desired` state, and `plan` compares it with the last observed
 //! `KernelState`. The reconciler applies the difference, and retries failed changes after a second. The same comparison repairs changes by
-//! other programs (drift), which the `kernel` thread reports.
+//! other programs (drift), which the `kernel` thread reports. After a change of health, only the affected services are compared.
 //!
 //! lvsd changes only what it owns, which the state file lists (`state`). An address is added last and removed first, so that no packet
 //! arrives before the kernel can forward it. The `cluster` module, not this one, moves a cluster's VIPs between directors.
@@ -340,17 +340,34 @@ impl Reconciler {
     }
 
     /// Updates the IPVS table after the serving realservers of some services, or their weights, have changed.
-    pub fn update(
-        &mut self,
-        config: &Config,
-        decisions: &Decisions,
-        services: &BTreeSet<Name>,
-        cause: Cause,
-    ) {
-        for service in config.services.iter().filter(|service| services.contains(&service.name)) {
+    pub fn update(&mut self, services: &[&VirtualService], decisions: &Decisions, cause: Cause) {
+        let mut ids = Vec::new();
+        for service in services {
             self.desired.update_table(service, decisions.get(&service.name));
+            ids.extend(&service.ids);
         }
-        self.converge(Arc::clone(&self.observed), cause);
+        let mut observed = Arc::clone(&self.observed);
+        // After a failure, the services may depend on changes that are still missing, such as sysctls.
+        let has_failed = self.error.is_some() || self.next_retry.is_some();
+        if has_failed || !ids.iter().all(|id| plan::is_self_contained(&self.desired, &self.state, *id)) {
+            return self.converge(observed, cause);
+        }
+        let changes = plan::service_changes(&self.desired, &self.state, &observed, &ids);
+        if changes.is_empty() {
+            return self.expiry.update(&self.desired, &observed);
+        }
+        let failures = match self.apply_round(&changes, &mut observed) {
+            Ok(failures) => failures,
+            Err(error) => return self.on_read_error(&error, cause),
+        };
+        // The `kernel` thread will not report the drift that was read back with the changes.
+        let has_drift = !observed.has_same_host(&self.observed)
+            || !plan::service_changes(&self.desired, &self.state, &observed, &ids).is_empty();
+        if has_drift && failures.is_empty() {
+            return self.converge(observed, Cause::Drift);
+        }
+        self.report_failures(&failures, cause);
+        self.settle(observed, cause);
     }
 
     /// Advertises and withdraws routed VIPs.
@@ -423,7 +440,7 @@ impl Reconciler {
         config: &Config,
         decisions: &Decisions,
     ) -> Result<Arc<KernelState>, KernelError> {
-        let observed = self.kernel.lock().observe(&self.sysctls(&self.desired))?;
+        let observed = self.kernel.lock().observe_host(&self.sysctls(&self.desired))?;
         let has_moved = observed.addresses != self.observed.addresses
             || observed.links != self.observed.links
             || observed.routes != self.observed.routes;
@@ -437,7 +454,7 @@ impl Reconciler {
         let routes = std::mem::take(&mut self.desired.routes);
         self.desired = desired(config, &self.paths, &self.state.path_slots, decisions, routes);
         sources::track_connections(&mut self.desired, &self.state);
-        self.kernel.lock().observe(&self.sysctls(&self.desired))
+        self.kernel.lock().observe_host(&self.sysctls(&self.desired))
     }
 
     #[must_use]
@@ -468,7 +485,7 @@ impl Reconciler {
         }
         if self.expiry.timeout().is_some_and(|due| due <= now) {
             self.expire();
-            // The expiry has read the IPVS table, so the `kernel` thread will not report what other programs have changed meanwhile.
+            // The expiry has read the kernel, so the `kernel` thread will not report what other programs have changed meanwhile.
             self.repair(config, decisions, Cause::Drift);
         }
         if self.next_renewal.take_if(|due| *due <= now).is_some() && self.renew_routes() {
@@ -531,21 +548,30 @@ impl Reconciler {
             if round > 0 || matches!(cause, Cause::Drift | Cause::Drain) {
                 self.report_drift(&changes, &observed);
             }
-            self.expiry.note_deletions(&changes, &observed);
-            match self.apply_each(&changes, &mut observed) {
+            match self.apply_round(&changes, &mut observed) {
                 Ok(new) => failures = new,
                 Err(error) => return self.on_read_error(&error, cause),
             }
-            if failures.is_empty() {
-                // The kernel does not report the `mh` weights of quiesced realservers. Record them, or the next round would set them again.
-                let mut state = self.state.clone();
-                state.hash_weights = plan::hash_weights(&self.desired, &observed);
-                self.save(state);
-            }
-            self.announce_changes(&changes);
         }
         self.report_failures(&failures, cause);
         self.settle(observed, cause);
+    }
+
+    /// Applies the result of one comparison, and records its effects. Returns what failed.
+    fn apply_round(
+        &mut self,
+        changes: &[KernelChange],
+        observed: &mut Arc<KernelState>,
+    ) -> Result<Vec<Failure>, KernelError> {
+        self.expiry.note_deletions(changes, observed);
+        let failures = self.apply_each(changes, observed)?;
+        // The kernel does not report the `mh` weights of quiesced realservers. Record them, or the next round would set them again.
+        let hash_weights = plan::hash_weights(&self.desired, observed);
+        if failures.is_empty() && hash_weights != self.state.hash_weights {
+            self.save(State { hash_weights, ..self.state.clone() });
+        }
+        self.announce_changes(changes);
+        Ok(failures)
     }
 
     /// Makes each change to the kernel, even if others fail, and updates `observed`. Returns what failed.
@@ -587,7 +613,9 @@ impl Reconciler {
         // The first renewal is immediate: after a restart, the advertised addresses may be about to expire.
         self.next_renewal = is_advertising.then(|| self.next_renewal.unwrap_or_else(Instant::now));
         let is_draining = self.draining_services().next().is_some() || self.has_drained_sources();
-        self.next_drain_check = is_draining.then(|| Instant::now() + DRAIN_CHECK);
+        // Frequent changes of other services must not postpone the end of a drain.
+        self.next_drain_check =
+            is_draining.then(|| self.next_drain_check.unwrap_or_else(|| Instant::now() + DRAIN_CHECK));
     }
 
     /// The sysctls that matter: those to set, and those to restore.

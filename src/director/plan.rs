@@ -140,7 +140,7 @@ pub fn plan(
     };
     health.observe(config, &observed.kernel.table, &retiring);
     health.own_addresses = observed.kernel.own_addresses();
-    let service_changes = health.update(now, config, &overrides, None);
+    let service_changes = health.update(now, &config.services, &overrides);
     let mut routed_vips = current.routed_vips.clone();
     routed_vips.configure(config, &observed.kernel.routes().advertised, state.standby, now);
     state.path_slots =

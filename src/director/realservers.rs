@@ -14,8 +14,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
 use healthcheck::HealthChange;
+use rustc_hash::FxHashMap;
 
-use crate::config::{Config, Diagnostic};
+use crate::config::{Config, Diagnostic, Name};
 use crate::realservers::checks::Checks;
 use crate::realservers::health::{HealthTracker, Key, PathMonitors};
 use crate::realservers::overrides::Overrides;
@@ -31,6 +32,8 @@ const SAVE_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) struct Realservers {
     health: HealthTracker,
+    /// The position of each service in the active configuration.
+    positions: FxHashMap<Name, usize>,
     /// The realserver overrides in force, of this director and of its cluster.
     overrides: Overrides,
     checks: Checks,
@@ -52,6 +55,7 @@ impl Realservers {
         health.restore(&store.health(), config, is_known, Instant::now());
         Self {
             health,
+            positions: FxHashMap::default(),
             overrides: Overrides::default(),
             checks,
             peers: PeerHealth::new(RandomState::new().hash_one(())),
@@ -73,6 +77,7 @@ impl Realservers {
         cause: Cause,
     ) {
         (self.health, self.overrides) = (health, overrides);
+        self.positions = config.services.iter().map(|service| service.name.clone()).zip(0..).collect();
         self.follow_drains(config, reconciler);
         self.health.retain(config);
         self.report_path_limits(config, reconciler, cause);

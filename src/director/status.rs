@@ -1,9 +1,11 @@
 //! Takes a snapshot of all components, and publishes the status that [`build`] builds from it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use failover::{NodeId, VipId};
+use healthcheck::TargetHealth;
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::watch;
 
@@ -12,6 +14,7 @@ use super::cluster::ClusterMember;
 use crate::cluster;
 use crate::config::Config;
 use crate::kernel::{Counters, KernelState};
+use crate::realservers::health::Key;
 use crate::reconcile::Reconciler;
 use crate::status::build::{self, ClusterSnapshot, ProblemStarts, Snapshot};
 use crate::status::handshakes::Handshakes;
@@ -96,6 +99,16 @@ impl StatusPublisher {
     }
 }
 
+/// The inputs of a status that stay the same while check results interrupt its build.
+struct Readings {
+    now: Timestamp,
+    instant: Instant,
+    counters: Arc<Counters>,
+    counters_at: Timestamp,
+    targets: BTreeMap<Key, TargetHealth>,
+    checks: healthcheck::Counters,
+}
+
 impl Director {
     /// Publishes a new status, unless the last status is recent.
     pub(super) async fn publish_status(&mut self) {
@@ -113,8 +126,10 @@ impl Director {
         self.status
             .handshakes
             .update(Instant::now(), services, &counters, || self.reconciler.sample_connections());
-        let (mut status, starts) =
-            build::build(&self.snapshot(&counters, counters_at, now).await, &self.status.problem_starts);
+        let checked = self.realservers.checks().checker.overview().await;
+        let (targets, checks) = checked.map(|it| (it.targets, it.counters)).unwrap_or_default();
+        let readings = Readings { now, instant: Instant::now(), counters, counters_at, targets, checks };
+        let (mut status, starts) = self.build_status(&readings);
         if let Some(member) = &self.cluster {
             let missing_connections = member.handle.sync.report.borrow().missing();
             let encode = |report| {
@@ -127,27 +142,35 @@ impl Director {
         publisher.past_findings.retain(|(end, _)| Instant::now() < *end);
         status.findings.extend(publisher.past_findings.iter().map(|(_, finding)| finding.clone()));
         publisher.problem_starts = starts;
-        publisher.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&counters));
+        publisher.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&readings.counters));
         publisher.status.send_replace(Arc::new(status));
     }
 
-    async fn snapshot<'a>(
-        &'a self,
-        counters: &'a Counters,
-        counters_at: Timestamp,
-        now: Timestamp,
-    ) -> Snapshot<'a> {
+    /// Builds the status in slices, between which it applies new check results. Services that are already built show the earlier state.
+    fn build_status(&mut self, readings: &Readings) -> (Status, ProblemStarts) {
+        let mut services = Vec::with_capacity(self.config.services.len());
+        let mut snapshot = self.snapshot(readings);
+        while snapshot.add_services(&mut services) {
+            if !self.realservers.checks().changes.is_empty() {
+                drop(snapshot);
+                self.apply_queued_checks();
+                snapshot = self.snapshot(readings);
+            }
+        }
+        build::build(&snapshot, services, &self.status.problem_starts)
+    }
+
+    fn snapshot<'a>(&'a self, readings: &'a Readings) -> Snapshot<'a> {
+        let &Readings { now, instant, ref counters, counters_at, ref targets, ref checks } = readings;
         let Self { config, loader, realservers, reconciler, nat, .. } = self;
         let routing = self.routing();
-        let checked = realservers.checks().checker.overview().await;
-        let (targets, checks) = checked.map(|it| (it.targets, it.counters)).unwrap_or_default();
         let retiring = reconciler.retiring().map(|(id, endpoint)| (id, endpoint, None));
         let draining = reconciler.draining().map(|(id, endpoint, left)| (id, endpoint, Some(left)));
         let host = reconciler.host(config);
         Snapshot {
             number: self.status.latest().snapshot + 1,
             now,
-            instant: Instant::now(),
+            instant,
             node: &self.node,
             config,
             file: loader.file(),

@@ -352,20 +352,16 @@ impl HealthTracker {
         }
     }
 
-    /// Decides which realservers serve, for all services or only for `services`. Returns the services whose state changed.
-    pub fn update(
+    /// Decides which realservers of `services` serve. Returns the services whose state changed.
+    pub fn update<'a>(
         &mut self,
         now: Instant,
-        config: &Config,
+        services: impl IntoIterator<Item = &'a VirtualService>,
         overrides: &Overrides,
-        services: Option<&BTreeSet<Name>>,
     ) -> Vec<ServiceChange> {
         let mut changes = Vec::new();
-        for service in &config.services {
+        for service in services {
             let name = &service.name;
-            if services.is_some_and(|services| !services.contains(name)) {
-                continue;
-            }
             // A service without realservers needs a decision even if it has no checks, so that its fallback server takes over.
             if !is_checked(service)
                 && !service.realservers.is_empty()

@@ -265,14 +265,7 @@ pub(super) fn changes(
     now: BootTime,
 ) -> Vec<KernelChange> {
     let target = target_table(desired, state, observed, now);
-    let is_owned = |id: &ServiceId| state.services.contains_key(id);
-    let lookup_tables = LookupTables { desired, state, observed };
-    let mut table = table_changes(&lookup_tables.assumed_table(&target), &target, is_owned);
-    for change in &mut table {
-        if let KernelChange::Table(ops) = change {
-            *ops = mem::take(ops).into_iter().flat_map(|op| lookup_tables.complete(op)).collect();
-        }
-    }
+    let table = ipvs_changes(LookupTables { desired, state, observed }, &observed.table, &target);
 
     // Tracking ends before the rules that contain it are removed. While a service with source NAT drains, `desired` has the sysctl.
     let is_tracking =
@@ -309,6 +302,39 @@ pub(super) fn changes(
         .chain(interface.map(KernelChange::RemoveInterface))
         .chain(restored)
         .collect()
+}
+
+/// Whether a service has neither retiring nor draining realservers, so that its health affects nothing but its own IPVS entries.
+pub(super) fn is_self_contained(desired: &Desired, state: &State, id: ServiceId) -> bool {
+    let known = desired.services.get(&id).zip(state.services.get(&id));
+    known.is_some_and(|(info, owned)| owned.draining.is_empty() && info.members == owned.realservers)
+}
+
+/// The part of [`changes`] that concerns the given [self-contained](is_self_contained) services.
+pub(super) fn service_changes(
+    desired: &Desired,
+    state: &State,
+    observed: &KernelState,
+    services: &[ServiceId],
+) -> Vec<KernelChange> {
+    let select = |table: &Table| {
+        let mut selected = Table::new();
+        selected.extend(services.iter().filter_map(|id| Some((*id, table.get(id)?.clone()))));
+        selected
+    };
+    ipvs_changes(LookupTables { desired, state, observed }, &select(&observed.table), &select(&desired.table))
+}
+
+/// The changes from the services in `present` to `target`, with the operations that the scheduler `mh` needs.
+fn ipvs_changes(lookup_tables: LookupTables<'_>, present: &Table, target: &Table) -> Vec<KernelChange> {
+    let is_owned = |id: &ServiceId| lookup_tables.state.services.contains_key(id);
+    let mut changes = table_changes(&lookup_tables.assumed_table(present, target), target, is_owned);
+    for change in &mut changes {
+        if let KernelChange::Table(ops) = change {
+            *ops = mem::take(ops).into_iter().flat_map(|op| lookup_tables.complete(op)).collect();
+        }
+    }
+    changes
 }
 
 fn advertised_interface(observed: &KernelState) -> Option<Interface> {

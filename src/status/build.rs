@@ -16,15 +16,21 @@ mod thresholds;
 mod vips;
 
 use super::findings;
-use crate::status::{ActiveConfig, Health, Status, summary};
+use crate::status::{ActiveConfig, Health, Service, Status, summary};
 
 pub(crate) use cluster::ClusterSnapshot;
 pub(crate) use problems::{ProblemStarts, SHOW_LOG};
 pub(crate) use snapshot::Snapshot;
 
-/// Builds the director's status. Also returns when each problem started, to pass to the next call.
-pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status, ProblemStarts) {
-    let (mut services, vips) = (snapshot.services(), snapshot.vips());
+/// Builds the director's status with the `services` from [`Snapshot::add_services`]. Also returns when each problem started, to pass to
+/// the next call.
+pub(crate) fn build(
+    snapshot: &Snapshot<'_>,
+    mut services: Vec<Service>,
+    starts: &ProblemStarts,
+) -> (Status, ProblemStarts) {
+    snapshot.add_leaving(&mut services);
+    let vips = snapshot.vips();
     let summaries = snapshot.cluster.iter().flat_map(|cluster| cluster.summaries.values().cloned());
     let summaries: Vec<_> = summaries.collect();
     summary::add_up(&mut services, &vips, &summaries);
@@ -52,11 +58,11 @@ pub(crate) fn build(snapshot: &Snapshot<'_>, starts: &ProblemStarts) -> (Status,
         vips,
         routed_vips: snapshot.routed_vips(),
         services,
-        checks: services::check_counters(&snapshot.checks),
+        checks: services::check_counters(snapshot.checks),
     };
     let (problems, starts) = problems::find(snapshot, &status, starts);
     let health = problems.first().map_or(Health::Ok, |problem| problem.severity);
     let mut findings = findings::findings(snapshot.config, &status, &snapshot.host);
-    findings.extend(findings::reached_limits(snapshot.config, snapshot.path_limits, &snapshot.checks));
+    findings.extend(findings::reached_limits(snapshot.config, snapshot.path_limits, snapshot.checks));
     (Status { health, problems, findings, ..status }, starts)
 }

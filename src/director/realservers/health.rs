@@ -69,16 +69,24 @@ impl Realservers {
         services: &BTreeSet<Name>,
         cause: Cause,
     ) -> Vec<ServiceChange> {
-        let changes = self.health.update(now, config, &self.overrides, Some(services));
-        reconciler.update(config, self.health.decisions(), services, cause);
+        let mut positions: Vec<_> = services.iter().filter_map(|name| self.positions.get(name)).collect();
+        positions.sort_unstable();
+        let services: Vec<_> = positions.into_iter().filter_map(|it| config.services.get(*it)).collect();
+        let changes = self.health.update(now, services.iter().copied(), &self.overrides);
+        reconciler.update(&services, self.health.decisions(), cause);
         changes
+    }
+
+    /// Applies the next batch of check results. Returns whether one was queued.
+    pub(in crate::director) fn apply_queued(&mut self, config: &Config, reconciler: &mut Reconciler) -> bool {
+        let Ok(changes) = self.checks.changes.try_recv() else { return false };
+        self.on_health_changes(config, reconciler, &changes);
+        true
     }
 
     /// Applies the check results that are already queued.
     pub(in crate::director) fn drain_changes(&mut self, config: &Config, reconciler: &mut Reconciler) {
-        while let Ok(changes) = self.checks.changes.try_recv() {
-            self.on_health_changes(config, reconciler, &changes);
-        }
+        while self.apply_queued(config, reconciler) {}
     }
 
     /// Records events for changes of health. `before` has the former state of each realserver, and the start of that state.

@@ -410,3 +410,46 @@ async fn the_connections_of_the_fallback_end_when_a_realserver_returns() {
         "the third has no connections to keep"
     );
 }
+
+fn checked_file(services: Services<'_>) -> String {
+    file(services).replacen("\"none\"", "\"tcp\"", 1)
+}
+
+#[tokio::test]
+async fn a_failed_check_compares_only_its_service() {
+    let machine = super::Machine::new();
+    let mut director = machine.start_with(&checked_file(&[(1, &[1, 2]), (2, &[1])])).await.unwrap();
+    machine.kernel.world().actual.table.remove(&id(2));
+    set_health(&mut director, 1, Health::Down);
+    assert_eq!(machine.table(), desired_table(&[(1, &[2])]));
+    director.reconciler.on_change(&director.config, director.realservers.health().decisions());
+    assert_eq!(machine.table(), desired_table(&[(1, &[2]), (2, &[1])]));
+}
+
+#[tokio::test]
+async fn drift_that_is_read_back_after_a_failed_check_is_repaired() {
+    let changes: [fn(&mut kernel::KernelState); 2] = [|it| it.addresses.clear(), |it| it.table.clear()];
+    for change in changes {
+        let machine = super::Machine::new();
+        let mut director = machine.start_with(&checked_file(&[(1, &[1, 2])])).await.unwrap();
+        machine.kernel.world().foreign_change = Some(change);
+        set_health(&mut director, 1, Health::Down);
+        assert_eq!(machine.table(), desired_table(&[(1, &[2])]));
+        assert_eq!(machine.kernel.world().actual.addresses.len(), 1);
+        assert!(machine.kinds().contains(&Kind::DriftRepaired));
+    }
+}
+
+#[tokio::test]
+async fn a_failed_check_interrupts_the_build_of_a_large_status() {
+    let (machine, realservers) = (super::Machine::new(), (1..=250).collect::<Vec<_>>());
+    let services: Vec<_> = (1..=9).map(|service| (service, &realservers[..])).collect();
+    let config = Config::parse(&machine.path(), checked_file(&services).as_bytes()).unwrap();
+    let ((results, changes), mut parts) = (mpsc::channel(1), machine.parts());
+    parts.checks.changes = changes;
+    let mut director = Director::start(config, parts).await.unwrap();
+    results.try_send(vec![change(&director, 1, Health::Down)]).unwrap();
+    let status = new_status(&mut director).await;
+    assert!(status.services.iter().map(|it| it.name.clone()).eq((1..=9).map(|it| format!("s{it}"))));
+    assert!(!machine.table()[&id(1)].destinations.contains_key(&realserver(1)));
+}

@@ -50,7 +50,7 @@ fn no_alert_is_sent_for_a_failure_while_a_dependency_is_down() {
         if let Some(key) = broken.clone() {
             health.record(&down(key), now);
         }
-        health.update(now, &config, &Overrides::default(), None);
+        health.update(now, &config.services, &Overrides::default());
         let suppressed = [db, app, web].map(|service| health.suppressed_by(&config, service).is_some());
         assert_eq!(suppressed, expected, "{broken:?}");
     }
@@ -99,9 +99,9 @@ fn a_new_realserver_waits_for_its_first_checks_for_a_limited_time() {
     let start = Instant::now();
     let mut health = HealthTracker::default();
     health.record(&up, start);
-    health.update(start, &one, &Overrides::default(), None);
+    health.update(start, &one.services, &Overrides::default());
     let mut serves = |at| {
-        health.update(at, &two, &Overrides::default(), None);
+        health.update(at, &two.services, &Overrides::default());
         matches!(health.realserver(name, new).unwrap().entry, TableEntry::Serving { .. })
     };
     let grace = two.services[0].policy.first_check_grace;
@@ -117,7 +117,7 @@ fn a_change_of_state_is_reported_once() {
     let key = Key::Realserver(name.clone(), config.services[0].realservers[0].name.clone());
     let mut health = HealthTracker::default();
     let update = |health: &mut HealthTracker| -> Vec<_> {
-        let changes = health.update(Instant::now(), &config, &Overrides::default(), None);
+        let changes = health.update(Instant::now(), &config.services, &Overrides::default());
         changes
             .into_iter()
             .map(|change| (change.before.map(|before| before.state), change.after.state))
@@ -140,7 +140,7 @@ fn a_realserver_without_monitor_counts_towards_min_serving() {
         HealthChange { findings: healthcheck::Findings::default(), key, from, to, cause: None }
     };
     let statuses = |health: &mut HealthTracker, at| {
-        health.update(at, &config, &Overrides::default(), None);
+        health.update(at, &config.services, &Overrides::default());
         let status = |it: &Realserver| health.realserver(&service.name, &it.name).unwrap().status;
         service.realservers.iter().map(status).collect::<Vec<_>>()
     };
@@ -187,7 +187,7 @@ fn a_realserver_with_a_broken_path_is_removed_only_if_another_one_serves() {
             };
             health.record(&HealthChange { from: Health::Unknown, to, findings, ..change }, now);
         }
-        health.update(now, &config, &Overrides::default(), None);
+        health.update(now, &config.services, &Overrides::default());
         let states = health.decisions()[&web.name].members.values().map(|member| member.status);
         assert_eq!(states.collect::<Vec<_>>(), expected, "{name}");
     }
@@ -219,7 +219,7 @@ fn maintenance_keeps_connections_unless_other_clients_would_fail() {
         change.findings.agent_report = AgentReport::default().after(Reply::parse("maint"));
         let (mut health, now) = (HealthTracker::default(), Instant::now());
         health.record(&change, now);
-        health.update(now, &config, &Overrides::default(), None);
+        health.update(now, &config.services, &Overrides::default());
         let member = health.decisions()[&web.name].members[&realserver.name];
         assert_eq!((member.entry, member.status), (entry, Status::Disabled), "{keys} {to:?}");
     }

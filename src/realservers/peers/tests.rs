@@ -71,7 +71,7 @@ impl Pair {
         let findings =
             Findings { failure_kind: Some(FailureKind::Unreachable), recheck, ..Findings::default() };
         health.record(&HealthChange { key, from, to, findings, cause: None }, self.now);
-        health.update(self.now, &self.config, &Overrides::default(), None);
+        health.update(self.now, &self.config.services, &Overrides::default());
     }
 
     /// The regular checks of a director find a realserver down. Half a second passes.

@@ -22,11 +22,13 @@ pub(super) struct LookupTables<'a> {
 }
 
 impl<'a> LookupTables<'a> {
-    /// The kernel's IPVS table, altered so that destinations with the wrong place or weight in the `mh` lookup table differ from `target`.
+    /// Alters the observed services so that destinations with the wrong place or weight in the `mh` lookup table differ from `target`.
     /// The diff then has an operation for each.
-    pub(super) fn assumed_table(self, target: &Table) -> Cow<'a, Table> {
-        let mut assumed = Cow::Borrowed(&self.observed.table);
-        for (&id, service) in target.iter().filter(|(id, _)| uses_maglev(self.desired, **id)) {
+    pub(super) fn assumed_table(self, present: &'a Table, target: &Table) -> Cow<'a, Table> {
+        let mut assumed = Cow::Borrowed(present);
+        for (&id, service) in
+            target.iter().filter(|(id, it)| it.service.uses_maglev() && uses_maglev(self.desired, **id))
+        {
             let Some(present) = self.observed.table.get(&id) else { continue };
             let mut by_age = self.observed.by_age(id);
             for (endpoint, destination) in &service.destinations {
@@ -109,7 +111,8 @@ fn counted_weight(desired: &Desired, id: ServiceId, endpoint: Endpoint, destinat
 
 /// The weights by which quiesced destinations count in the `mh` lookup table when the kernel is as desired.
 pub(in crate::reconcile) fn hash_weights(desired: &Desired, observed: &KernelState) -> HashWeights {
-    let services = observed.table.iter().filter(|(id, _)| uses_maglev(desired, **id));
+    let services = desired.table.iter().filter(|(_, entry)| entry.service.uses_maglev());
+    let services = services.filter_map(|(id, _)| observed.table.get_key_value(id));
     let weights = services.map(|(&id, service)| {
         let quiesced =
             service.destinations.iter().filter(|(_, destination)| destination.weight == Weight::QUIESCED);

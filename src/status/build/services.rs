@@ -18,14 +18,24 @@ use crate::status::summary::Traffic;
 use crate::status::{self, Check, CheckCounters, Histogram, RealserverState, ServiceState};
 use crate::support::format::span;
 
+/// The number of services and realservers whose status is built without a break. That takes a few milliseconds.
+const SLICE: usize = 2000;
+
 /// An IPVS service, its destination for a removed realserver, and the remaining drain time, or `None` if the realserver still serves.
 type LeavingEntry = (ServiceId, Endpoint, Option<Duration>);
 
 impl Snapshot<'_> {
-    pub(super) fn services(&self) -> Vec<status::Service> {
-        let mut services = self.config.services.iter().map(|service| self.service(service)).collect();
-        self.add_leaving(&mut services);
-        services
+    /// Appends the next configured services to `services`, with about [`SLICE`] realservers. Returns whether further services remain.
+    pub(crate) fn add_services(&self, services: &mut Vec<status::Service>) -> bool {
+        let mut size = 0;
+        for service in self.config.services.iter().skip(services.len()) {
+            if size >= SLICE {
+                return true;
+            }
+            size += 1 + service.realservers.len();
+            services.push(self.service(service));
+        }
+        false
     }
 
     pub(super) fn destination(&self, id: ServiceId, endpoint: Endpoint) -> Option<&DestinationCounters> {
@@ -143,7 +153,7 @@ impl Snapshot<'_> {
     }
 
     /// Adds the realservers that left the configuration and still have connections, also those of deleted services.
-    fn add_leaving(&self, services: &mut Vec<status::Service>) {
+    pub(super) fn add_leaving(&self, services: &mut Vec<status::Service>) {
         let mut leaving: BTreeMap<(&str, Deleted), Vec<LeavingEntry>> = BTreeMap::new();
         for &(id, endpoint, left) in &self.leaving {
             if let Some(service) = self.owned.services.get(&id) {

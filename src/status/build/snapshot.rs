@@ -40,8 +40,8 @@ pub(crate) struct Snapshot<'a> {
 
     pub(crate) overrides: &'a Overrides,
     pub(crate) health: &'a HealthTracker,
-    pub(crate) targets: BTreeMap<Key, TargetHealth>,
-    pub(crate) checks: Counters,
+    pub(crate) targets: &'a BTreeMap<Key, TargetHealth>,
+    pub(crate) checks: &'a Counters,
     /// Why a service's alerts are suppressed, by service name.
     pub(crate) suppressed_alerts: BTreeMap<Name, String>,
 
