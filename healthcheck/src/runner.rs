@@ -4,13 +4,13 @@
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::ops::Bound;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{mem, thread};
 
 use rustc_hash::FxHashMap;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -18,7 +18,9 @@ use tokio::task::{AbortHandle, JoinError, JoinSet, yield_now};
 use tokio::time::sleep_until;
 
 use crate::shortage::SHORTAGE;
-use crate::{CheckId, Checker, Code, HealthChange, LastCheck, Monitor, Outcome, Target, TargetHealth};
+use crate::{
+    CheckId, Checker, Code, Health, HealthChange, LastCheck, Monitor, Outcome, Target, TargetHealth,
+};
 
 /// The capacity of the task's channels for commands and for reports of held connections. Senders wait while a channel is full.
 const QUEUE_LENGTH: usize = 64;
@@ -314,7 +316,7 @@ where
                 // Verdicts come first, since a failed realserver gets new connections until the receiver knows of the failure.
                 biased;
                 permit = batches.reserve(), if !self.changes.is_empty() => match permit {
-                    Ok(permit) => permit.send(mem::take(&mut self.changes).into_values().collect()),
+                    Ok(permit) => self.send_changes(permit),
                     Err(_) => return,
                 },
                 Some(result) = self.running.join_next() => self.on_finished(result),
@@ -333,6 +335,15 @@ where
                 }
                 Ok(()) = waiting.changed(), if is_at_limit => {}
             }
+        }
+    }
+
+    fn send_changes(&mut self, permit: mpsc::Permit<'_, Vec<HealthChange<K>>>) {
+        let has_failure = self.changes.values().any(|it| (it.from, it.to) == (Health::Up, Health::Down));
+        permit.send(mem::take(&mut self.changes).into_values().collect());
+        if has_failure {
+            // If the receiver's thread wakes on this processor, it would otherwise wait while this thread closes sockets and cross-checks.
+            thread::yield_now();
         }
     }
 
