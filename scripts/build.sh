@@ -70,8 +70,8 @@ compile_release() (
     # Other profiles or other dependencies of tests would make cargo compile most libraries again.
     { sed '/^\[dev-dependencies\]/,/^$/d; /^\[profile/,$d' Cargo.toml &&
         sed -n '/^\[dev-dependencies\]/,/^$/p; /^\[profile/,$p' "$here/Cargo.toml"; } >manifest && mv manifest Cargo.toml || exit 1
-    # So would the features that neli needs in common libraries. Earlier releases lack neli.
-    sed -i '/^\[dev-dependencies\]/a neli = { version = "0.7", default-features = false }\nlog = { version = "0.4", features = ["max_level_debug"] }' Cargo.toml
+    # So would the features that aya and neli need in common libraries. Earlier releases lack both.
+    sed -i '/^\[dev-dependencies\]/a aya = "0.14"\nneli = { version = "0.7", default-features = false }\nlog = { version = "0.4", features = ["max_level_debug"] }' Cargo.toml
     # Without assertions, the crates of the release do not replace today's in the shared directory.
     CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$here/target CARGO_TARGET_DIR=target \
         cargo build "${OTHER_COMMIT[@]}" &&

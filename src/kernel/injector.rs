@@ -2,11 +2,9 @@
 
 use std::io;
 
-use super::bpf::Program;
-use super::bpf::assembly::{assemble, call, exit, set};
+use aya::maps::Array;
 
-const CLONE_REDIRECT: i32 = 13;
-const BPF_F_INGRESS: i32 = 1;
+use super::bpf::{self, GLOBALS, Object, Program};
 
 /// An eBPF program that injects frames into an interface's ingress path. It leaves nothing in the kernel when the process ends.
 #[derive(Debug)]
@@ -15,9 +13,12 @@ pub struct Injector(Program);
 impl Injector {
     /// Loads the frame-injecting eBPF program for the interface with this index. Needs `CAP_BPF` and `CAP_NET_ADMIN`.
     pub fn open(interface: u32) -> io::Result<Self> {
-        let interface = interface.try_into().map_err(io::Error::other)?;
-        let lines = [set(2, interface), set(3, BPF_F_INGRESS), call(CLONE_REDIRECT), exit()];
-        Program::load(&assemble::<()>(&lines)).map(Self)
+        let mut object = Object::parse(aya::include_bytes_aligned!("bpf/injector.o"))?;
+        let globals = object.create_map(GLOBALS)?;
+        object.link(&[(GLOBALS, &globals)])?;
+        let mut globals: Array<_, u32> = bpf::typed(globals)?;
+        globals.set(0, interface, 0).map_err(bpf::io_error)?;
+        object.load("inject").map(Self)
     }
 
     /// Injects a frame, which traverses all filters like a frame from the network.

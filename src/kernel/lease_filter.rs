@@ -4,52 +4,47 @@
 //! The end of a [`Lease`] is an absolute boot time in memory that this process shares with the kernel. So renewing it needs no
 //! system call, and a process that was delayed cannot renew an expired lease by mistake.
 //!
-//! `LeaseFilter` loads the two eBPF programs of `program`, and attaches them to the `tc` ingress and egress hooks of the VIPs' interfaces.
+//! `LeaseFilter` loads two eBPF programs of `bpf/lease_filter.c`, and attaches them to the `tc` hooks of the VIPs' interfaces.
 //! The `cluster` module moves the end of a lease whenever a majority has granted it again. The maps of addresses and leases are pinned in
 //! the BPF file system, so leases survive a restart of the daemon. `local_node` has the exceptions for a director that is also a
 //! realserver.
 
+mod address_map;
 mod local_node;
-mod program;
 mod tc;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fs, io};
 
+use aya::maps::{Array, HashMap, MapData};
 use failover::BootTime;
 
 use super::address::Addresses;
-use super::bpf::{Map, MapKind, Program};
+use super::bpf::{self, GLOBALS, Object, Program};
 use super::error_text;
 use super::rtnetlink::Link;
 
+use address_map::{AddressMap, Key};
 use local_node::{NO_LEASE, NOBODY};
-use program::{Maps, RESETS};
 use tc::{Hook, Tc};
 
 pub use local_node::{FOR_LOCAL_NODE, Served};
 
-/// The length of the BPF array of leases. Each lease has two entries: its expiry time and, [`RESETS`] entries later, the time until which
-/// TCP resets are dropped.
+/// The length of the BPF array of leases. Its first half has their expiry times, its second half the times until which TCP resets are
+/// dropped.
 const SLOTS: u32 = 1024;
-/// The BPF map from a VIP address, in IPv6 form, to the array index of its lease: a hash table whose entries are allocated when they are
-/// added (`BPF_F_NO_PREALLOC`).
-const ADDRESSES: MapKind = MapKind { kind: 1, key_bytes: 16, value_bytes: 4, entries: 16 * SLOTS, flags: 1 };
-/// The BPF map with the expiry times of leases, on the boot clock: an array in shared memory (`BPF_F_MMAPABLE`).
-const LEASES: MapKind = MapKind { kind: 2, key_bytes: 4, value_bytes: 8, entries: SLOTS, flags: 1 << 10 };
-/// The layout of the BPF map of hosts that may forward packets to the local node. It is not pinned, so each process has its own.
-const FORWARDERS: MapKind = MapKind { value_bytes: 16, ..ADDRESSES };
+/// The names of the maps in `lease_filter.c`. The first two are pinned under these names.
+const ADDRESSES: &str = "addresses";
+const LEASES: &str = "leases";
+const FORWARDERS: &str = "forwarders";
 /// The directory for pinned maps in the BPF file system, which all network namespaces share. The systemd unit can write to it, but not
 /// create it.
 const PINS: &str = "/sys/fs/bpf/lvsd";
-
-const _: () = assert!(SLOTS == 2 * RESETS.unsigned_abs());
 
 type Programs = [(Hook, Program); 2];
 
@@ -134,8 +129,9 @@ impl Leases {
 pub struct LeaseFilter {
     tc: Tc,
     programs: Programs,
-    addresses: Map<16, 4>,
-    forwarders: Map<16, 16>,
+    addresses: AddressMap,
+    /// The values are `struct forwarder` in `lease_filter.c`.
+    forwarders: HashMap<MapData, Key, [i64; 2]>,
     leases: Leases,
     served: Served,
     /// The VIP addresses with leases, and the indices of their interfaces.
@@ -151,18 +147,22 @@ impl LeaseFilter {
     ///
     /// The leases of the previous process in this network namespace stay as they are, if there is a BPF file system.
     pub fn open() -> Result<Self, Error> {
-        let (addresses, leases) = open_pinned().or_else(|_| create_pinned())?;
-        let (programs, forwarders) = load_programs(&addresses, &leases)?;
+        let mut object = object()?;
+        let (addresses, leases) = open_pinned(&object).or_else(|_| create_pinned(&object))?;
+        let (forwarders, globals) = link(&mut object, &addresses, &leases)?;
+        let programs = load_programs(&object)?;
+        let addresses = AddressMap::new(addresses, &globals)
+            .map_err(Error::new("read the leases of the previous process"))?;
         // The first call of `serve` replaces or removes the previous process's local-node addresses. No interface has the index 0.
-        let served = slots(&addresses).unwrap_or_default().into_iter().filter(|(_, slot)| *slot == NO_LEASE);
+        let served = addresses.slots().unwrap_or_default().into_iter().filter(|(_, slot)| *slot == NO_LEASE);
         let served =
             Served { addresses: served.map(|(address, _)| (address, 0)).collect(), ..Served::default() };
         Ok(Self {
             tc: Tc::open().map_err(Error::new("open a netlink socket"))?,
             programs,
-            leases: Leases(leases.share(SLOTS).map_err(Error::new("map the memory of a BPF map"))?),
+            leases: Leases(bpf::share(&leases).map_err(Error::new("map the memory of a BPF map"))?),
             addresses,
-            forwarders,
+            forwarders: bpf::typed(forwarders).map_err(Error::new("create a BPF map"))?,
             served,
             leased: BTreeMap::new(),
             interfaces: BTreeMap::new(),
@@ -177,8 +177,8 @@ impl LeaseFilter {
 
     /// All VIP addresses that have a lease, including those left by the previous process.
     pub fn addresses(&self) -> Result<BTreeMap<IpAddr, Lease>, Error> {
-        let slots = slots(&self.addresses).map_err(Error::new("read the leases of the previous process"))?;
-        let lease = |slot| self.leases.iter().find(|lease| lease.slot.to_ne_bytes() == slot);
+        let slots = self.addresses.slots().map_err(Error::new("read the leases of the previous process"))?;
+        let lease = |slot| self.leases.iter().find(|lease| lease.slot == slot);
         Ok(slots.into_iter().filter_map(|(address, slot)| Some((address, lease(slot)?))).collect())
     }
 
@@ -189,7 +189,7 @@ impl LeaseFilter {
             let cause = io::Error::other("it is not an Ethernet interface");
             return Err(Error { operation: "attach the filter that enforces leases", cause });
         }
-        let inserted = self.addresses.insert(key(address), lease.slot.to_ne_bytes());
+        let inserted = self.addresses.insert(address, lease.slot);
         inserted.map_err(Error::new("add an address to the leases"))?;
         if self.leased.insert(address, link.index).is_none() {
             self.set_forwarder(address, NOBODY)?;
@@ -217,9 +217,9 @@ impl LeaseFilter {
     pub fn remove(&mut self, address: IpAddr) {
         // The BPF map operations fail only if the map is full, or lacks the address.
         let _ = if self.served.addresses.contains_key(&address) {
-            self.addresses.insert(key(address), NO_LEASE)
+            self.addresses.insert(address, NO_LEASE)
         } else {
-            self.addresses.remove(key(address))
+            self.addresses.remove(address)
         };
         if let Some(interface) = self.leased.remove(&address) {
             self.detach_unused(interface);
@@ -279,13 +279,20 @@ impl LeaseFilter {
 
 /// Fails if the kernel cannot enforce leases, or if this process lacks the privileges for that. Changes nothing.
 pub fn check_support() -> Result<(), Error> {
-    let (addresses, leases) = create_maps()?;
-    load_programs(&addresses, &leases).map(drop)
+    let mut object = object()?;
+    let (addresses, leases) = create_maps(&object)?;
+    let _maps = link(&mut object, &addresses, &leases)?;
+    load_programs(&object).map(drop)
+}
+
+fn object() -> Result<Object, Error> {
+    Object::parse(aya::include_bytes_aligned!("bpf/lease_filter.o"))
+        .map_err(Error::new("read the BPF programs"))
 }
 
 /// Creates and pins the address and lease maps. If pinning in [`PINS`] fails, the next process cannot take the leases over.
-fn create_pinned() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
-    let (addresses, leases) = create_maps()?;
+fn create_pinned(object: &Object) -> Result<(MapData, MapData), Error> {
+    let (addresses, leases) = create_maps(object)?;
     if let Err(error) = pin(&addresses, &leases) {
         tracing::warn!(
             error = error_text(&error),
@@ -296,25 +303,39 @@ fn create_pinned() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
     Ok((addresses, leases))
 }
 
-fn create_maps() -> Result<(Map<16, 4>, Map<4, 8>), Error> {
-    let operation =
-        "create a BPF map (this needs Linux 5.8 and CAP_BPF; before Linux 5.11, also `ulimit -l unlimited`)";
-    let addresses = Map::create(ADDRESSES).map_err(Error::new(operation))?;
-    Ok((addresses, Map::create(LEASES).map_err(Error::new(operation))?))
+fn create_maps(object: &Object) -> Result<(MapData, MapData), Error> {
+    Ok((create_map(object, ADDRESSES)?, create_map(object, LEASES)?))
 }
 
-/// Loads the ingress and egress eBPF programs, and returns them with their new map of hosts that may forward to the local node.
-fn load_programs(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> Result<(Programs, Map<16, 16>), Error> {
-    let forwarders = Map::create(FORWARDERS).map_err(Error::new("create a BPF map"))?;
-    let maps = Maps { addresses: addresses.as_fd(), leases: leases.as_fd(), forwarders: forwarders.as_fd() };
-    let load = |instructions: Vec<_>| {
+fn create_map(object: &Object, name: &str) -> Result<MapData, Error> {
+    let operation =
+        "create a BPF map (this needs Linux 5.8 and CAP_BPF; before Linux 5.11, also `ulimit -l unlimited`)";
+    object.create_map(name).map_err(Error::new(operation))
+}
+
+/// Links the programs to their maps. Returns the two maps that each process creates for itself: the forwarders and the global variables.
+fn link(object: &mut Object, addresses: &MapData, leases: &MapData) -> Result<(MapData, MapData), Error> {
+    let (forwarders, globals) = (create_map(object, FORWARDERS)?, create_map(object, GLOBALS)?);
+    let maps = [(ADDRESSES, addresses), (LEASES, leases), (FORWARDERS, &forwarders), (GLOBALS, &globals)];
+    object.link(&maps).map_err(Error::new("link the BPF programs"))?;
+    Ok((forwarders, globals))
+}
+
+/// Loads the ingress and egress programs, with their fast path if the kernel accepts it.
+fn load_programs(object: &Object) -> Result<Programs, Error> {
+    let load = |hook: Hook| {
         let operation = "load a BPF program (this needs Linux 5.8, CAP_BPF and CAP_NET_ADMIN; before Linux 5.11, also \
                          `ulimit -l unlimited`)";
-        Program::load(&instructions).map_err(Error::new(operation))
+        let program = object.load(&format!("fast_{hook}")).or_else(|error| {
+            tracing::debug!(
+                error = error_text(&error),
+                "the kernel refuses the lease filter's fast path for {hook}"
+            );
+            object.load(&format!("plain_{hook}"))
+        });
+        Ok((hook, program.map_err(Error::new(operation))?))
     };
-    let programs =
-        [(Hook::Ingress, load(program::arriving(maps))?), (Hook::Egress, load(program::leaving(maps))?)];
-    Ok((programs, forwarders))
+    Ok([load(Hook::Ingress)?, load(Hook::Egress)?])
 }
 
 /// Removes the filters and the leases of an earlier process in this network namespace.
@@ -334,48 +355,38 @@ fn detach(tc: &mut Tc, interface: u32) -> Result<(), Error> {
     detached.map_err(Error::new("remove the filter that enforces leases"))
 }
 
-/// The key of an address in the BPF maps.
-fn key(address: IpAddr) -> [u8; 16] {
-    match address {
-        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
-        IpAddr::V6(address) => address.octets(),
-    }
-}
-
 /// The expiry times of the leases that the last process in this network namespace has left. Fails if there are no pinned maps.
 pub fn last_leases() -> io::Result<BTreeMap<IpAddr, BootTime>> {
-    let (addresses, leases) = open_pinned()?;
-    let mut ends = BTreeMap::new();
-    for (address, slot) in slots(&addresses)? {
-        let end = leases.get(slot)?.map(u64::from_ne_bytes);
-        ends.extend(end.map(|end| (address, boot_time(end))));
-    }
-    Ok(ends)
-}
-
-fn slots(addresses: &Map<16, 4>) -> io::Result<BTreeMap<IpAddr, [u8; 4]>> {
-    let slot = |key| Ok(addresses.get(key)?.map(|slot| (IpAddr::from(key).to_canonical(), slot)));
-    addresses.keys()?.into_iter().filter_map(|key| slot(key).transpose()).collect()
+    let (addresses, leases) = open_pinned(&object().map_err(io::Error::other)?)?;
+    let leases: Array<_, u64> = bpf::typed(leases)?;
+    let slots = address_map::slots(&bpf::typed(addresses)?)?.into_iter().filter(|(_, slot)| *slot < SLOTS);
+    slots
+        .map(|(address, slot)| Ok((address, boot_time(leases.get(&slot, 0).map_err(bpf::io_error)?))))
+        .collect()
 }
 
 /// Opens the BPF maps that the previous process in this network namespace has pinned.
-fn open_pinned() -> io::Result<(Map<16, 4>, Map<4, 8>)> {
+fn open_pinned(object: &Object) -> io::Result<(MapData, MapData)> {
     let directory = directory()?;
-    let addresses = Map::open_pinned(&directory.join("addresses"), ADDRESSES)?;
-    Ok((addresses, Map::open_pinned(&directory.join("leases"), LEASES)?))
+    Ok((object.open_map(&directory, ADDRESSES)?, object.open_map(&directory, LEASES)?))
 }
 
 /// Pins the BPF maps, so that the next process finds them.
-fn pin(addresses: &Map<16, 4>, leases: &Map<4, 8>) -> io::Result<()> {
+fn pin(addresses: &MapData, leases: &MapData) -> io::Result<()> {
     let directory = directory()?;
     // The removal fails harmlessly if the directory does not exist.
     let _ = fs::remove_dir_all(&directory);
     fs::create_dir_all(&directory)?;
-    addresses.pin(&directory.join("addresses"))?;
-    leases.pin(&directory.join("leases"))
+    addresses.pin(directory.join(ADDRESSES)).map_err(io::Error::other)?;
+    leases.pin(directory.join(LEASES)).map_err(io::Error::other)
 }
 
 fn directory() -> io::Result<PathBuf> {
     let namespace = fs::metadata("/proc/thread-self/ns/net")?.ino();
     Ok(Path::new(PINS).join(namespace.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    mod kernel;
 }

@@ -147,7 +147,7 @@ impl Interfaces for Linux {
     }
 
     fn accept_from_all(&mut self, address: IpAddr) -> Result<(), lease_filter::Error> {
-        self.lease_filter.as_ref().map_or(Ok(()), |filter| filter.accept_from_all(address))
+        self.lease_filter.as_mut().map_or(Ok(()), |filter| filter.accept_from_all(address))
     }
 }
 

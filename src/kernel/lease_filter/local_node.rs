@@ -9,17 +9,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::{Error, LeaseFilter, SLOTS, key};
+use healthcheck::ProbeMark;
+
+use super::address_map::key;
+use super::{Error, LeaseFilter, SLOTS};
+use crate::kernel::bpf::io_error;
+
+const _: () = assert!(ProbeMark::HOP_LIMIT == 255, "change CHECK_HOP_LIMIT in lease_filter.c, too");
 
 /// The `skb` priority of packets that IPVS must not schedule. In contrast to firewall marks, nobody else sets it for arriving packets.
 pub const FOR_LOCAL_NODE: i32 = i32::from_be_bytes(*b"lvsd");
 
 /// Sentinel values for the MAC address of the host that may forward packets to the local node.
-pub(super) const ANYONE: i32 = 0;
-pub(super) const NOBODY: i32 = -1;
+const ANYONE: i64 = 0;
+pub(super) const NOBODY: i64 = -1;
 
 /// The lease index that marks an address as having no lease: one past the end of the BPF array of leases.
-pub(super) const NO_LEASE: [u8; 4] = SLOTS.to_ne_bytes();
+pub(super) const NO_LEASE: u32 = SLOTS;
 
 /// The addresses and interfaces on which this machine serves as a local node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,9 +42,9 @@ impl LeaseFilter {
         let former = std::mem::replace(&mut self.served, served.clone());
         for address in former.addresses.keys().filter(|it| !served.addresses.contains_key(it)) {
             // The removals fail only if the address is not in the BPF map.
-            let _ = self.forwarders.remove(key(*address));
+            let _ = self.forwarders.remove(&key(*address));
             if !self.leased.contains_key(address) {
-                let _ = self.addresses.remove(key(*address));
+                let _ = self.addresses.remove(*address);
             }
         }
         former.interfaces.into_iter().for_each(|interface| self.detach_unused(interface));
@@ -59,17 +65,16 @@ impl LeaseFilter {
 
     /// Accepts packets for a local-node address from all hosts, until its next lease: this machine may have missed the announcements of the
     /// VIP's owner.
-    pub fn accept_from_all(&self, address: IpAddr) -> Result<(), Error> {
+    pub fn accept_from_all(&mut self, address: IpAddr) -> Result<(), Error> {
         self.set_forwarder(address, ANYONE)
     }
 
     /// Sets who may forward packets for `address`: `ANYONE` or `NOBODY`. Does nothing unless the local node serves the address.
-    pub(super) fn set_forwarder(&self, address: IpAddr, forwarder: i32) -> Result<(), Error> {
+    pub(super) fn set_forwarder(&mut self, address: IpAddr, forwarder: i64) -> Result<(), Error> {
         let Some(&interface) = self.served.addresses.get(&address) else { return Ok(()) };
-        let mut value = [0; 16];
-        value.copy_from_slice([forwarder.into(), interface.into()].map(i64::to_ne_bytes).as_flattened());
         self.forwarders
-            .insert(key(address), value)
+            .insert(key(address), [forwarder, interface.into()], 0)
+            .map_err(io_error)
             .map_err(Error::new("add an address of a realserver to the filter"))
     }
 }

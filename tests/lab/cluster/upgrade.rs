@@ -13,7 +13,7 @@ use crate::alert::notifications::STATION;
 use crate::alert::webhooks::Webhook;
 use crate::harness::constant_rate::ConstantRateClient;
 use crate::harness::director::{LVSD, release_program};
-use crate::harness::guarantee::guarantee;
+use crate::harness::guarantee::{guarantee, guarantee_one_owner};
 use crate::harness::held::{Connections, Server};
 use crate::harness::three_directors::{
     CLUSTER, NAMES, ThreeDirectors, VIP, VIPS, accept_all, config, drop_packets, with_witness,
@@ -190,6 +190,42 @@ fn an_earlier_release_ignores_neither_wait_nor_keep() {
     }
     assert_eq!(cluster.status(1).services[0].serving, 5);
     assert!(!cluster.has_event(1, "alert_failed", ""));
+}
+
+/// Each program takes over the pinned maps of the other, and replaces its filters.
+#[test]
+fn an_owner_that_changes_its_release_within_its_lease_keeps_the_vip() {
+    let (former, current) = (RELEASES[0].program(), PathBuf::from(LVSD));
+    let mut cluster = ThreeDirectors::new();
+    cluster.prepare(NAMES.len(), &config(&CLUSTER.replace("\"1s\"", "\"5s\""), VIPS));
+    cluster.directors[0].install(&former);
+    cluster.launch();
+    cluster.until_owner(0);
+    let watcher = cluster.watch_arp();
+    let load = ConstantRateClient::start(&cluster.client, &format!("{VIP}:80"), 20);
+    let filters = |cluster: &ThreeDirectors| {
+        ["ingress", "egress"].map(|hook| {
+            let listed = cluster.nodes[0].run(["tc", "filter", "show", "dev", "eth0", hook]);
+            guarantee(listed.matches("lvsd_lease").count() == 1, || format!("{hook}: {listed}"));
+            listed
+        })
+    };
+    for program in [&current, &former, &current] {
+        cluster.stop(0, Signal::SIGKILL);
+        let before = filters(&cluster);
+        cluster.directors[0].install(program);
+        cluster.start_again(0);
+        until("both filters are replaced", || filters(&cluster).iter().all(|it| !before.contains(it)));
+        until_no_problems(&cluster);
+    }
+    let failures = load.stop().failures;
+    guarantee(failures.is_empty(), || format!("{failures:?}"));
+    assert!((1..3).all(|index| !cluster.has_event(index, "vip_acquired", "")), "the VIP must not move");
+
+    cluster.stop(0, Signal::SIGKILL);
+    until("another director has the VIP", || cluster.has_vip(1) || cluster.has_vip(2));
+    cluster.probe().wait_for_answers(20);
+    guarantee_one_owner(watcher);
 }
 
 #[test]
