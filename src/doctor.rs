@@ -6,12 +6,13 @@
 //! - `transit` follows a client's handshake through this director's firewall and IPVS, with the TCP of `client`.
 //! - `paths` probes each realserver through the VIP, and `mtu` finds path MTU black holes.
 //! - `network` finds address conflicts, and clients in the subnet of a NAT realserver.
-//! - `routing` examines local routes and reverse path filtering, and `exposure` writes the notes.
+//! - `routing` examines local routes and reverse path filtering, and `exposure` and `buckets` write the notes.
 //! - `peers` compares the nodes' configurations and probes the heartbeat links.
 //!
 //! Two modules run in the command line's process instead: [`managers`] looks for programs that interfere with lvsd, and `drill` is the test
 //! client of `lvsd vip drill`.
 
+mod buckets;
 mod client;
 #[cfg(feature = "cli")]
 pub(crate) mod drill;
@@ -113,6 +114,7 @@ impl DoctorRun {
         let problems = self.other_problems(&diagnosis.findings);
         diagnosis.findings.extend(problems);
         diagnosis.notes.extend(self.exposure());
+        diagnosis.notes.extend(self.small_connection_table());
         Some(diagnosis)
     }
 

@@ -7,6 +7,7 @@ use super::Healthy;
 use crate::harness::limit::Limit;
 use crate::harness::realserver::Forward;
 use crate::harness::three_directors::drop_packets;
+use crate::harness::wait::until;
 
 #[test]
 fn settings_of_the_file() {
@@ -86,6 +87,18 @@ fn tables_that_are_nearly_full() {
 
     // The kernel does not remove permanent entries while the test runs.
     shell.run("seq -f 'neighbour add 10.9.0.%g lladdr 2:0:0:0:0:1 dev eth0' 250 | ip -batch -");
-    let _limit = Limit::set("ipv4/neigh/default/gc_thresh3", 260);
+    let limit = Limit::set("ipv4/neigh/default/gc_thresh3", 260);
     cures("neighbours_full");
+    drop(limit);
+
+    // IPVS has 4,096 buckets.
+    healthy.reload(&healthy.file("protocol = 'udp'").replacen("port = 80", "port = '1000-18000'", 1));
+    drop_packets(&topology.director, "output", "udp dport 1000-18000");
+    for port in 1000..18000 {
+        socket.send_to(b"?", ("192.168.71.205", port)).unwrap();
+    }
+    until("the daemon has counted the connections", || {
+        let (status, text) = shell.run("lvsd doctor");
+        status == Some(0) && text.contains("conn_tab_bits=15 ")
+    });
 }
