@@ -75,7 +75,7 @@ impl Chain {
 }
 
 /// A numbered regular chain, which [`Chain::Nat`] reaches through verdict maps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Branch(pub(super) usize);
 
 impl Branch {

@@ -216,6 +216,13 @@ pub(super) fn script(rules: &[InstalledRule]) -> String {
             finish_chain(&mut script, rules);
         }
     }
+    // A map can lead to a chain that another program has flushed.
+    let filled: BTreeSet<_> = rules.iter().filter_map(|rule| rule.branch).collect();
+    let targets: BTreeSet<_> =
+        rules.iter().flat_map(|rule| rule.text.split([' ', ','])).filter_map(Branch::named).collect();
+    for branch in targets.difference(&filled) {
+        let _ = writeln!(script, "\tchain {branch} {{\n\t}}");
+    }
     script.push_str("}\n");
     script
 }

@@ -102,6 +102,7 @@ fn only_the_table_of_lvsd_is_replaced() {
     assert_eq!(installed_rules().unwrap(), listed, "maps and the rules of services can be restored");
     assert!(run(&["delete element inet lvsd __map0 { 10.0.0.1 }"], "").is_err());
     nft(&["flush chain inet lvsd services_0"]);
+    table.replace(&installed_rules().unwrap()).expect("a table with an empty chain can be restored");
     assert_ne!(changes(&services, &installed_rules().unwrap()), []);
 
     // A failed transaction changes nothing.
