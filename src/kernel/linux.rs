@@ -244,6 +244,8 @@ impl Kernel for Linux {
     }
 
     fn expire_connections(&mut self, destinations: &Destinations) -> Result<(), KernelError> {
+        // The duration of the expiry depends on the connections of all services.
+        self.table.read(&mut self.state)?;
         let trigger =
             expiry::trigger(&self.state).ok_or_else(|| KernelError::other("no firewall mark is free"))?;
         let buckets = self.table.ipvs.info().map_err(KernelError::new)?.connection_table_size;
