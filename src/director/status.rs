@@ -154,6 +154,7 @@ impl Director {
             if !self.realservers.checks().changes.is_empty() {
                 drop(snapshot);
                 self.apply_queued_checks();
+                self.status.invalidate();
                 snapshot = self.snapshot(readings);
             }
         }
