@@ -265,7 +265,8 @@ impl BackupSocket {
         let address = flush_address(services);
         let Ok(socket) = UdpSocket::bind((address, 0)).await else { return Ok(false) };
         let ports = self.flush_port..self.flush_port + FLUSH_RECORDS;
-        self.flush_port = if ports.end < FLUSH_PORTS.end { ports.end } else { FLUSH_PORTS.start };
+        self.flush_port =
+            if ports.end + FLUSH_RECORDS <= FLUSH_PORTS.end { ports.end } else { FLUSH_PORTS.start };
         let endpoint = |port| Endpoint::new(address, port).map_err(io::Error::other);
         let source = endpoint(socket.local_addr()?.port())?;
         let mut connections = Vec::new();
@@ -302,10 +303,10 @@ impl BackupSocket {
         }
         // The daemon usually needs less time than the shortest sleep, but it may be waiting for this processor.
         for _ in 0..DRAIN_YIELDS {
-            std::thread::yield_now();
             if queue_length()? == 0 {
                 return Ok(());
             }
+            std::thread::yield_now();
         }
         while queue_length()? > 0 {
             sleep(DRAIN_INTERVAL).await;

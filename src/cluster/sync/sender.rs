@@ -397,6 +397,10 @@ impl Sender<'_> {
         self.unsent.extend(&vips);
         (self.remaining, self.inventory) = (None, None);
         self.postponed = Some((Instant::now() + SCAN_DELAY, selection));
+        // Without a comparison, a stopping daemon does not wait for the scan. After a failed flush, established connections depend on it.
+        if !self.can_compare || !is_flushed {
+            self.scan_remaining();
+        }
         if self.can_compare {
             self.context.reporter.sending(self.peer, |direction| direction.uncompared.extend(vips));
         }
