@@ -30,7 +30,12 @@ async fn fixed_status(machine: &Machine, director: &mut Director) -> Status {
     ] {
         json = Regex::new(pattern).unwrap().replace_all(&json, fixed).into_owned();
     }
-    Status { version: "1.0.0".into(), generated_at: now(), ..serde_json::from_str(&json).unwrap() }
+    let mut status: Status = serde_json::from_str(&json).unwrap();
+    // On a slow machine, the first check has started by now.
+    let checks = &mut status.checks;
+    (checks.in_flight, checks.lateness.count, checks.lateness.sum_seconds) = (0, 0, 0.0);
+    checks.lateness.buckets.iter_mut().for_each(|(_, count)| *count = 0);
+    Status { version: "1.0.0".into(), generated_at: now(), ..status }
 }
 
 fn compare(name: &str, status: &Status, objects: &[&str]) {
