@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use nix::sys::resource::{RLIM_INFINITY, Resource, setrlimit};
 use nix::sys::signal::Signal;
 use regex::Regex;
 use serde_json::Value;
@@ -195,6 +196,8 @@ fn an_earlier_release_ignores_neither_wait_nor_keep() {
 /// Each program takes over the pinned maps of the other, and replaces its filters.
 #[test]
 fn an_owner_that_changes_its_release_within_its_lease_keeps_the_vip() {
+    // As in the unit. Linux 5.10 counts maps as locked memory, and the former release does not raise the limit if it finds pinned maps.
+    setrlimit(Resource::RLIMIT_MEMLOCK, RLIM_INFINITY, RLIM_INFINITY).unwrap();
     let (former, current) = (RELEASES[0].program(), PathBuf::from(LVSD));
     let mut cluster = ThreeDirectors::new();
     cluster.prepare(NAMES.len(), &config(&CLUSTER.replace("\"1s\"", "\"5s\""), VIPS));
