@@ -86,6 +86,12 @@ impl StatusApi {
         self
     }
 
+    /// Whether this server has the forms under `/action/`.
+    #[must_use]
+    pub fn has_actions(&self) -> bool {
+        false
+    }
+
     pub(super) fn has_node(&self, name: &str) -> bool {
         self.status.borrow().cluster.iter().flat_map(|cluster| &cluster.nodes).any(|node| node.name == name)
     }
