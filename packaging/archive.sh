@@ -1,14 +1,15 @@
+# shellcheck shell=bash
 # Builds the archives of packages. Source this file.
 
 # build_archive: writes a folder that any web server can serve: archives for apt and dnf, signed with the key LVSD_SIGNING_KEY of gpg.
 build_archive() {
-    local archive=$out/archive
+    local archive=${out:?}/archive
     mkdir -p "$archive"/{apt,rpm}
     gpg --armor --export "$LVSD_SIGNING_KEY" >"$archive/lvsd.asc"
     [ -s "$archive/lvsd.asc" ] || die "gpg has no key $LVSD_SIGNING_KEY; \`gpg --list-secret-keys\` lists those that it has"
     cp "$out"/*.deb "$archive/apt"
     (
-        cd "$archive/apt"
+        cd "$archive/apt" || exit
         apt-ftparchive packages . >Packages
         gzip --keep --no-name Packages
         apt-ftparchive -o APT::FTPArchive::Release::Origin=lvsd -o APT::FTPArchive::Release::Label=lvsd release . >../Release

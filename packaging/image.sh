@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Builds images for container engines. Source this file.
 
 # What the image has besides lvsd: `nft`, `setpriv` and `choom`, a shell for monitors, and certificates.
@@ -5,14 +6,15 @@ IMAGE_PACKAGES=nftables,util-linux,busybox-static,iputils-ping,ca-certificates
 
 # build_image ARCHITECTURE: writes an image with the content of the Debian package, in the format of OCI and of `docker save`.
 build_image() {
-    local image=$out/image base=$out/base-$1 config manifest
+    local image=${out:?}/image base=$out/base-$1 config manifest
     local blobs=$image/blobs/sha256 contents=() layers=()
     mkdir -p "$blobs" "$image/root"
     # All versions have the same first layer. Its packages are only unpacked, which also works for other architectures.
+    # shellcheck disable=SC2016 # mmdebstrap expands its hook
     [ -e "$base" ] || as_root env SOURCE_DATE_EPOCH="$SOURCE_DATE_EPOCH" mmdebstrap --quiet --variant=extract --architectures="$1" \
         --include=$IMAGE_PACKAGES --extract-hook='packaging/image-base "$1"' bookworm - >"$base"
     add_layer "$base"
-    dpkg-deb --extract "$out/lvsd_$version-1_$1.deb" "$image/root"
+    dpkg-deb --extract "$out/lvsd_${version:?}-1_$1.deb" "$image/root"
     archive_of "$image/root" . >"$image/layer"
     add_layer "$image/layer"
     config=$(add_blob "$(jq --null-input --arg architecture "$1" --arg version "$version" \

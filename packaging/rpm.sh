@@ -1,8 +1,9 @@
+# shellcheck shell=bash
 # Builds RPM packages. Source this file.
 
 # build_rpms ARCHITECTURE CPU: converts the Debian packages of $version in $out, so that both have the same files.
 build_rpms() {
-    local work=$PWD/$out/rpm package
+    local work=$PWD/${out:?}/rpm package
     local macros=(
         "version_of_lvsd ${version//-/'~'}" "debian_scripts $PWD/packaging/debian"
         "_topdir $work" "_rpmdir $PWD/$out" "_build_name_fmt %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm"

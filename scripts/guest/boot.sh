@@ -1,4 +1,7 @@
+# shellcheck shell=bash
 # Runs a command in the guest, and returns its output and exit status.
+#
+# shellcheck disable=SC2054 # QEMU's options contain commas
 
 # command_script DIRECTORY WORKDIR COMMAND...: writes the script that the guest runs.
 command_script() {
@@ -21,13 +24,14 @@ choose_accelerator() {
         trial=$(mktemp -d)
         command_script "$trial" / true
         if [ -w /dev/kvm ]; then
-            LVSD_LAB_TIMEOUT=6 LVSD_LAB_ROOT= LVSD_LAB_CLOCK= boot "$trial" kvm
+            LVSD_LAB_TIMEOUT=6 LVSD_LAB_ROOT='' LVSD_LAB_CLOCK='' boot "$trial" kvm
             [ "$(exit_status "$trial")" != 0 ] || choice=kvm
         fi
         rm -rf "$trial"
         echo "$choice" >"$CACHE/accelerator"
         say "the guest runs with $choice"
     fi
+    # shellcheck disable=SC2034 # for scripts/lab
     ACCELERATOR=$(cat "$CACHE/accelerator")
 }
 

@@ -1,10 +1,11 @@
+# shellcheck shell=bash
 # Functions for tests that are a list of commands. Source this file, and set `work` to a directory for output. A script can define
 # `explain_failure`, which prints more than the output of what failed.
 
 # check TEXT COMMAND...: prints the text. Exits if the command fails.
 check() {
     local status=0
-    "${@:2}" >"$work/new" 2>&1 || status=$?
+    "${@:2}" >"${work:?}/new" 2>&1 || status=$?
     mv "$work/new" "$work/output"
     [ $status = 0 ] || fail "$1"
     echo "ok      $1"

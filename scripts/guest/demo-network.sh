@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # The network of the demo: a namespace for each machine, and one for the switches.
 #
 #   client 192.168.4.100 --- 192.168.4.1 router 192.168.71.1 ---+
@@ -18,7 +19,7 @@ MACHINES=$(mktemp -d)
 # on MACHINE [COMMAND...]: runs a command on a machine, or opens a shell there.
 on() {
     if [ ! -f "$MACHINES/${1:-}" ]; then
-        echo "usage: on MACHINE [COMMAND...]; the machines are: $(ls "$MACHINES" | xargs)" >&2
+        echo "usage: on MACHINE [COMMAND...]; the machines are: $(cd "$MACHINES" && echo *)" >&2
         return 2
     fi
     [ $# -gt 1 ] || set -- "$1" bash --norc

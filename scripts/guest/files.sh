@@ -1,7 +1,9 @@
+# shellcheck shell=bash
 # Copies files of this machine into the guest's memory. There, they take no time to read, and the guest needs no other access to this
 # machine.
 
 # The Debian packages that every guest needs.
+# shellcheck disable=SC2034 # for the scripts that source this file
 LAB_PACKAGES="busybox-static cpio kmod nftables qemu-system-x86 xz-utils zstd"
 
 # The Debian packages that packet tests use. Their dependencies are added.

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Builds and caches what the guest boots from: Debian's kernel with its modules, and a small initrd.
 
 # The values of LVSD_LAB_KERNEL: name, the package that depends on the kernel, and its suite if that is not the one of this machine.
@@ -30,6 +31,7 @@ prepare_image() {
     local name package suite
     read -r name package suite < <(awk -v name="${LVSD_LAB_KERNEL:-6.1}" '$1 "" == name' <<<"$KERNELS") ||
         die "LVSD_LAB_KERNEL: there is no kernel $LVSD_LAB_KERNEL; use one of: $(cut -d ' ' -f 1 <<<"$KERNELS" | paste -sd ' ')"
+    # shellcheck disable=SC2153 # common.sh sets CACHES
     CACHE=$CACHES/$(cat - scripts/guest/image.sh scripts/guest/init <<<"$name" | sha256sum | cut -c1-16)
     mkdir -p "$CACHE"
     exec 8>"$CACHES/lock"
@@ -39,6 +41,7 @@ prepare_image() {
     (cd "$CACHE" && sha256sum --status -c checksums 2>/dev/null) ||
         long_step "building the guest with the kernel $name, a download of about 100 MB" 1 build_image "$package" "$suite"
     exec 8>&-
+    # shellcheck disable=SC2034 # for boot.sh
     KERNEL=$CACHE/vmlinux INITRD=$CACHE/initrd MODULES=$CACHE/root/lib/modules
 }
 
@@ -77,6 +80,7 @@ download_kernel() {
     if [ -z "$2" ]; then
         update_lists
     else
+        # shellcheck disable=SC2016 # apt expands its format
         mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
         echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} $2 main" >"$apt/list"
         options=(-o "Dir::Etc::sourcelist=$apt/list" -o "Dir::Etc::sourceparts=$apt/empty" -o "Dir::State::lists=$apt/lists"

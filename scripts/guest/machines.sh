@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Machines in the guest: containers with a systemd and a network namespace of their own. Their network is 192.0.2.0/24, in which the guest
 # itself has the address 192.0.2.1. Source this file in a guest with LVSD_LAB_DISK=debian.
 MACHINES_DIRECTORY=/run/machines
