@@ -135,7 +135,9 @@ pub fn run(config: Config, store: Store, options: &Options) -> anyhow::Result<En
         let handover = SHUTDOWN_TIMEOUT + director::handover_timeout(&config);
         let (status, director) = start_director(config, parts, inbox).await?;
         rollout.start().await;
-        let view = StatusApi::new(status, events.clone(), watchdog).with_updates(requests.clone());
+        let view = StatusApi::new(status, events.clone(), watchdog)
+            .with_updates(requests.clone())
+            .with_config_history(rollout.public_history());
         let (end, ended) = watch::channel(());
         let until_end = || {
             let mut ended = ended.clone();

@@ -35,10 +35,11 @@ mod storage;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::cluster::peers::{Calls, Topic};
 use crate::director::Request;
+use crate::status::config_history::PublicVersion;
 use crate::support::events::Events;
 
 pub use apply::{MemberChange, Options};
@@ -80,6 +81,12 @@ impl Rollout {
     #[must_use]
     pub fn events(&self) -> &Events {
         &self.0.events
+    }
+
+    /// The versions that this node has stored, newest first.
+    #[must_use]
+    pub fn public_history(&self) -> watch::Receiver<Vec<PublicVersion>> {
+        self.0.disk.public_history()
     }
 
     /// Whether this node may still return to the former file by itself.

@@ -9,24 +9,32 @@
 //! - `summary` is the part of the status that directors exchange.
 //! - `usage` is not part of the status: the figures of one realserver, read on demand for `lvsd realserver --wait`.
 //! - `text`, `page` and `metrics` render the status for terminals, browsers and Prometheus. The first two share `explain` and `wording`.
+//! - `delivery` decides whether the clients of a service are served, and `headline` says so in a sentence.
+//! - `causes` groups the problems by their root cause, each with one of the `runbooks`.
+//! - `config_history` is what the page shows of earlier configurations.
 //! - `history` keeps seven days of the values listed in `charts`.
 //!
 //! The doc comments of the fields are their descriptions in `/v1/openapi.json`.
 
 pub(crate) mod build;
+pub mod causes;
 pub mod charts;
 pub mod cluster;
 mod code;
+pub mod config_history;
+pub mod delivery;
 pub mod explain;
 pub(crate) mod filter;
 mod finding;
 pub(crate) mod findings;
 mod former_names;
 pub(crate) mod handshakes;
+pub mod headline;
 pub mod history;
 pub(crate) mod metrics;
 pub(crate) mod page;
 mod routed_vip;
+pub mod runbooks;
 #[cfg(test)]
 pub(crate) mod sample;
 pub mod summary;
@@ -50,7 +58,7 @@ use cluster::{Announced, Cluster, Conflict, LeaseState};
 use summary::Traffic;
 
 pub use crate::realservers::ServiceState;
-pub use finding::{Diagnosis, Finding, Problem};
+pub use finding::{Diagnosis, Finding, Problem, Topic};
 pub use routed_vip::{RouteState, RoutedVip, RoutedVipDirector};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -198,6 +206,9 @@ pub struct Vip {
     pub interface: String,
     /// The director that owns the VIP, or will own it after a handover in progress. Null if there is no known owner.
     pub owner: Option<String>,
+    /// The director from which the VIP last moved away, if it has moved since the daemon started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_owner: Option<String>,
     /// Whether this director owns the VIP.
     pub mine: bool,
     /// When the VIP's owner last changed.
@@ -238,6 +249,23 @@ pub struct Vip {
     pub with: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub monitors: Vec<VipMonitor>,
+}
+
+impl Vip {
+    /// Whether the VIP's last change has led from one director to another.
+    #[must_use]
+    pub fn has_moved(&self) -> bool {
+        self.owner.is_some() && self.previous_owner.is_some() && self.owner != self.previous_owner
+    }
+
+    /// Whether the VIP was on a node when that node fell silent.
+    fn was_lost_with(&self, node: &cluster::Node) -> bool {
+        node.is_lost() && self.previous_owner.as_ref() == Some(&node.name) && self.since >= node.since
+    }
+
+    fn failed_over_from(&self, node: &cluster::Node) -> bool {
+        self.has_moved() && self.was_lost_with(node)
+    }
 }
 
 /// A monitor of a VIP. A director that is in neither list has no result yet, is not heard, or has another file.
@@ -288,6 +316,9 @@ pub struct Service {
     pub reason: String,
     /// When the service entered its state.
     pub since: Timestamp,
+    /// Whether many clients connect to an address of the service at this director, but none completes its handshake.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub handshakes_fail: bool,
     /// The number of configured realservers that get new connections.
     pub serving: u32,
     /// The minimum number of realservers that stay in service even if their checks fail.
@@ -395,6 +426,12 @@ pub struct Realserver {
 }
 
 impl Realserver {
+    /// The last check if it has failed, directly or else through the VIP.
+    fn failed_check(&self) -> Option<&Check> {
+        let mut checks = self.check.as_deref().into_iter().chain(self.broken_path().map(|it| &it.check));
+        checks.find(|check| check.request.is_some())
+    }
+
     /// The result of checking the realserver through the VIP, if that check fails.
     #[must_use]
     pub fn broken_path(&self) -> Option<&Path> {
@@ -472,6 +509,9 @@ pub struct Check {
     pub seconds: f64,
     /// When the check completed.
     pub at: Timestamp,
+    /// The type and the address of a failed check, for the page.
+    #[serde(skip)]
+    pub request: Option<Box<str>>,
 }
 
 impl Check {

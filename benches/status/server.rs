@@ -65,6 +65,7 @@ fn service(number: usize, snapshot: u64) -> Service {
             detail: "200 OK".to_owned(),
             seconds: 0.001,
             at: since,
+            request: None,
         })),
     };
     Service {
@@ -78,6 +79,7 @@ fn service(number: usize, snapshot: u64) -> Service {
         state: ServiceState::Up,
         reason: "all realservers serve".to_owned(),
         since,
+        handshakes_fail: false,
         serving: 10,
         min_serving: 0,
         connections_total: snapshot,

@@ -19,6 +19,7 @@ use super::Reply;
 use super::openapi::ApiRouter;
 use super::server::render;
 use crate::director::Request;
+use crate::status::config_history::PublicVersion;
 use crate::status::history::History;
 use crate::status::{Health, Status, metrics};
 use crate::support::events::{Event, Events};
@@ -66,6 +67,7 @@ impl SharedHistory {
 #[derive(Clone)]
 pub struct StatusApi {
     status: watch::Receiver<Arc<Status>>,
+    versions: watch::Receiver<Vec<PublicVersion>>,
     pub(super) events: Events,
     /// The channel for asking the director to refresh `status`.
     director: Option<mpsc::Sender<Request>>,
@@ -76,7 +78,25 @@ pub struct StatusApi {
 impl StatusApi {
     #[must_use]
     pub fn new(status: watch::Receiver<Arc<Status>>, events: Events, watchdog: Watchdog) -> Self {
-        Self { status, events, director: None, watchdog, history: SharedHistory::default() }
+        Self {
+            status,
+            versions: watch::channel(Vec::new()).1,
+            events,
+            director: None,
+            watchdog,
+            history: SharedHistory::default(),
+        }
+    }
+
+    #[must_use]
+    pub fn with_config_history(self, versions: watch::Receiver<Vec<PublicVersion>>) -> Self {
+        Self { versions, ..self }
+    }
+
+    /// The versions of the configuration, newest first.
+    #[must_use]
+    pub fn config_history(&self) -> Vec<PublicVersion> {
+        self.versions.borrow().clone()
     }
 
     /// Asks the director for a new status at each request.

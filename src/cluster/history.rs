@@ -30,6 +30,7 @@ pub(crate) enum Subject {
 pub(crate) struct History {
     start: Timestamp,
     changes: HashMap<Subject, Changes>,
+    previous_owners: HashMap<VipId, NodeId>,
     pub(crate) conflicts: Conflicts,
     /// Since when a node selects other realservers for a routed VIP than this one.
     selection_mismatches: BTreeMap<(VipId, NodeId), Timestamp>,
@@ -46,6 +47,7 @@ impl History {
         Self {
             start,
             changes: HashMap::new(),
+            previous_owners: HashMap::new(),
             conflicts: Conflicts::default(),
             selection_mismatches: BTreeMap::new(),
         }
@@ -54,6 +56,9 @@ impl History {
     pub(crate) fn record(&mut self, event: &ClusterEvent, now: Timestamp) {
         match event {
             ClusterEvent::Notice(notice) => {
+                if let Notice::Placed { vip, from: Some(from), .. } = *notice {
+                    self.previous_owners.insert(vip, from);
+                }
                 if let Some(subject) = subject(notice) {
                     let count = self.changes(subject) + 1;
                     self.changes.insert(subject, Changes { count, last: now });
@@ -78,6 +83,7 @@ impl History {
 
     /// Starts the history of a new member, whose slot may have belonged to a former member.
     pub(crate) fn on_joined(&mut self, node: NodeId, links: usize, now: Timestamp) {
+        self.previous_owners.retain(|_, owner| *owner != node);
         let links = (0..).take(links).map(|link| Subject::Link(node, LinkId(link)));
         self.changes
             .extend(links.chain([Subject::Node(node)]).map(|it| (it, Changes { count: 0, last: now })));
@@ -98,6 +104,11 @@ impl History {
 
     pub(crate) fn selection_mismatch(&self, vip: VipId, node: NodeId) -> Option<Timestamp> {
         self.selection_mismatches.get(&(vip, node)).copied()
+    }
+
+    /// The node from which a VIP last moved away.
+    pub(crate) fn previous_owner(&self, vip: VipId) -> Option<NodeId> {
+        self.previous_owners.get(&vip).copied()
     }
 
     /// When a node, link or VIP last changed, or the start of the director if it has not.

@@ -6,12 +6,15 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Difference;
+use crate::status::config_history::PublicVersion;
 use crate::support::format::truncated;
 
 const MAX_VERSIONS: usize = 100;
 /// The most differences of a version, and the most characters of each. With these limits, a history fits into one call.
 const MAX_DIFFERENCES: usize = 100;
 const MAX_LINE: usize = 300;
+/// The most changed keys of a version that the status page names.
+const MAX_KEYS: usize = 10;
 /// The digits of a checksum by which the history names a file without a number.
 const SHORT_CHECKSUM: usize = 12;
 
@@ -45,6 +48,9 @@ pub struct Version {
     pub comment: Option<String>,
     /// How the file differs from the file before it, without secrets.
     pub differences: Vec<String>,
+    /// The first differences without their values, for the status page.
+    #[serde(default)]
+    pub keys: Vec<String>,
 }
 
 impl Version {
@@ -60,16 +66,18 @@ impl Version {
             node,
             comment,
             differences: Vec::new(),
+            keys: Vec::new(),
         }
     }
 
     pub(super) fn compare(&mut self, old: &[u8], new: &[u8]) {
         let all = Difference::between(old, new);
-        self.differences =
-            all.iter().take(MAX_DIFFERENCES).map(|it| truncated(&it.to_string(), MAX_LINE)).collect();
-        if all.len() > MAX_DIFFERENCES {
-            self.differences.push(format!("and {} more differences", all.len() - MAX_DIFFERENCES));
-        }
+        let lines = |max: usize, line: fn(&Difference) -> String| {
+            let more = (all.len() > max).then(|| format!("and {} more differences", all.len() - max));
+            all.iter().take(max).map(|it| truncated(&line(it), MAX_LINE)).chain(more).collect()
+        };
+        self.differences = lines(MAX_DIFFERENCES, ToString::to_string);
+        self.keys = lines(MAX_KEYS, |it| Difference { old: None, new: None, ..it.clone() }.to_string());
     }
 
     /// The argument of `lvsd rollback` for this version.
@@ -81,6 +89,12 @@ impl Version {
 }
 
 impl History {
+    /// Omits edits that were never loaded: they can be invalid, with a secret in the place of a key.
+    pub(super) fn public(&self) -> Vec<PublicVersion> {
+        let loaded = self.versions.iter().filter(|it| it.origin != Origin::Edit);
+        loaded.map(|it| PublicVersion { name: it.name(), at: it.at, keys: it.keys.clone() }).collect()
+    }
+
     pub(super) fn highest(&self) -> u64 {
         self.versions.iter().filter_map(|it| it.number).max().unwrap_or_default()
     }
@@ -124,7 +138,7 @@ impl History {
                 // A node that has missed the version before could not compare the files.
                 Some(own) if own.shared => {
                     if own.differences.is_empty() && own.checksum == new.checksum {
-                        own.differences = new.differences;
+                        (own.differences, own.keys) = (new.differences, new.keys);
                     }
                     continue;
                 }

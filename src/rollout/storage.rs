@@ -16,11 +16,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use failover::keys::KeyRing;
-use failover::rollout::{Checksum, Follower};
+use failover::rollout::{Checksum, Follower, Origin};
 use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 
 use super::config_file::ConfigFile;
@@ -28,6 +28,7 @@ use super::history::{History, Version};
 use crate::cluster::received_file;
 use crate::config::{self, MAX_BYTES, Role, read_limited};
 use crate::reconcile::state::write_privately;
+use crate::status::config_history::PublicVersion;
 use crate::support::background::Pending;
 
 /// How long an operation waits for its turn, and then for the disk.
@@ -52,12 +53,17 @@ pub(super) struct Saved {
 }
 
 /// Runs one operation on files at a time. A disk that hangs therefore blocks only one thread.
-pub(super) struct Disk(Arc<Mutex<Storage>>);
+pub(super) struct Disk(Arc<Mutex<Storage>>, watch::Receiver<Vec<PublicVersion>>);
 
 impl Disk {
     pub(super) fn new(state_directory: &Path, file: PathBuf, is_witness: bool) -> Self {
         let (directory, state_directory) = (state_directory.join("versions"), state_directory.to_owned());
-        Self(Arc::new(Mutex::new(Storage { directory, state_directory, file, is_witness })))
+        let (public, versions) = watch::channel(Vec::new());
+        Self(Arc::new(Mutex::new(Storage { directory, state_directory, file, is_witness, public })), versions)
+    }
+
+    pub(super) fn public_history(&self) -> watch::Receiver<Vec<PublicVersion>> {
+        self.1.clone()
     }
 
     pub(super) async fn run<T: Send + 'static>(
@@ -76,6 +82,8 @@ pub(super) struct Storage {
     /// The path of `lvsd.toml`.
     file: PathBuf,
     is_witness: bool,
+    /// The history as it was last read or written, so that visitors of the status page cause no disk access.
+    public: watch::Sender<Vec<PublicVersion>>,
 }
 
 impl Storage {
@@ -121,7 +129,9 @@ impl Storage {
     }
 
     pub(super) fn history(&self) -> anyhow::Result<History> {
-        self.read(HISTORY)
+        let history: History = self.read(HISTORY)?;
+        self.public.send_replace(history.public());
+        Ok(history)
     }
 
     /// Adds a version to the history, with its differences from the file `former`, or else from the newest entry.
@@ -140,7 +150,12 @@ impl Storage {
         if let Some(old) = former.and_then(|it| self.text(it)) {
             version.compare(&old, text);
         }
+        // The keys of an edit that was never loaded must not become public as removed keys.
+        if history.versions.iter().any(|it| it.origin == Origin::Edit && Some(it.checksum) == former) {
+            version.keys.clear();
+        }
         history.add(version);
+        self.public.send_replace(history.public());
         self.write(HISTORY, &serde_json::to_vec(&history)?)
     }
 
@@ -205,4 +220,31 @@ pub fn record_joined_file(state_directory: &Path, text: &[u8]) -> anyhow::Result
 
 fn file_name(file: Checksum) -> String {
     format!("{file}.toml")
+}
+
+#[cfg(test)]
+mod tests {
+    use failover::rollout::Author;
+
+    use super::*;
+
+    #[test]
+    fn the_public_history_names_keys_without_values_and_survives_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let [disk, restarted] = [(); 2].map(|()| Disk::new(directory.path(), PathBuf::new(), false));
+        for (origin, text) in [
+            (Origin::Start, "status.user = 'a'"),
+            (Origin::Reload, "status.user = 'b'"),
+            (Origin::Edit, "status.secret = 1"),
+            (Origin::Reload, "status.user = 'c'"),
+        ] {
+            let version = Version::new(checksum(text.as_bytes()), Author { origin, ..Author::default() });
+            disk.0.try_lock().unwrap().record(version, text.as_bytes(), None).unwrap();
+        }
+        restarted.0.try_lock().unwrap().history().unwrap();
+        for disk in [disk, restarted] {
+            let keys: Vec<_> = disk.public_history().borrow().iter().map(|it| it.keys.concat()).collect();
+            assert_eq!(keys, ["", "status: changed user", ""]);
+        }
+    }
 }

@@ -19,6 +19,8 @@ use super::findings;
 use crate::status::{ActiveConfig, Health, Service, Status, summary};
 
 pub(crate) use cluster::ClusterSnapshot;
+#[cfg(test)]
+pub(crate) use problems::sample_problems;
 pub(crate) use problems::{ProblemStarts, SHOW_LOG};
 pub(crate) use snapshot::Snapshot;
 

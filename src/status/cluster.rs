@@ -59,6 +59,13 @@ pub struct Cluster {
     pub age_seconds: f64,
 }
 
+impl Cluster {
+    #[must_use]
+    pub fn node(&self, name: &str) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.name == name)
+    }
+}
+
 /// In earlier releases, all nodes vote.
 const fn votes_by_default() -> bool {
     true
@@ -126,6 +133,14 @@ pub struct Node {
     /// How far the node's clock is ahead of the local clock.
     #[serde(default)]
     pub clock_offset_seconds: Option<f64>,
+}
+
+impl Node {
+    /// Whether the node is silent without having announced its stop.
+    #[must_use]
+    pub const fn is_lost(&self) -> bool {
+        matches!(self.state, NodeState::Dead | NodeState::Unknown)
+    }
 }
 
 /// The synchronisation of connections with another director.

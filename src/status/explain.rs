@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use strum::{IntoStaticStr, VariantArray};
 
 use super::cluster::{Cluster, Node};
+use super::delivery::{Deliveries, Delivery};
 use super::history::realserver_name;
 use super::summary::Traffic;
 use super::wording::Level;
@@ -92,12 +93,23 @@ pub struct Explanation<'a> {
     pub problems: Vec<&'a Finding>,
     /// The explained object if it is a service, so that its realservers can be listed.
     pub service: Option<&'a Service>,
+    /// What the clients of `service` get.
+    pub delivery: Delivery,
 }
 
 impl<'a> Explanation<'a> {
     fn new(level: Level, state: &str, since: Timestamp, reason: &str, facts: Vec<(&'a str, String)>) -> Self {
         let (state, reason) = (state.to_owned(), reason.to_owned());
-        Self { level, state, since, reason, facts, problems: Vec::new(), service: None }
+        Self {
+            level,
+            state,
+            since,
+            reason,
+            facts,
+            problems: Vec::new(),
+            service: None,
+            delivery: Delivery::NotOffered,
+        }
     }
 }
 
@@ -107,7 +119,7 @@ impl Status {
     pub fn explain(&self, object: &Subject, now: Timestamp) -> Option<Explanation<'_>> {
         let name = object.name.as_str();
         let mut explanation = match object.kind {
-            SubjectKind::Service => self.service_named(name)?.explain(),
+            SubjectKind::Service => self.service_named(name)?.explain(&Deliveries::new(self)),
             SubjectKind::Realserver => {
                 let (service, realserver) = name.split_once('/')?;
                 let realservers = &self.service_named(service)?.realservers;
@@ -170,7 +182,9 @@ impl Status {
 }
 
 impl Service {
-    fn explain(&self) -> Explanation<'_> {
+    fn explain(&self, deliveries: &Deliveries<'_>) -> Explanation<'_> {
+        let delivery = deliveries.of(self);
+        let (level, state, reason) = delivery.shown(self);
         let minimum = match self.min_serving {
             0 => String::new(),
             minimum => format!(", at least {minimum}"),
@@ -180,13 +194,15 @@ impl Service {
             ("address", format!("{protocol} {address}").trim_start().to_owned()),
             ("vip", self.vip.clone().unwrap_or_else(|| "none".to_owned())),
             ("scheduler", format!("{scheduler}, {forward}")),
-            ("serving", format!("{} of {} realservers{minimum}", self.serving, self.configured().count())),
+            (
+                if delivery.overrules(self) { "ready" } else { "serving" },
+                format!("{} of {} realservers{minimum}", self.serving, self.configured().count()),
+            ),
             ("traffic", self.total().to_string()),
             ("so far at this director", connection_count(self.connections_total)),
         ];
-        let explanation =
-            Explanation::new(self.state.level(), self.state.into_str(), self.since, &self.reason, facts);
-        Explanation { service: Some(self), ..explanation }
+        let explanation = Explanation::new(level, state, self.since, reason, facts);
+        Explanation { service: Some(self), delivery, ..explanation }
     }
 }
 

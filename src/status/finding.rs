@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, FromInto};
-use strum::EnumMessage as _;
+use strum::{EnumMessage as _, VariantArray};
 
 use super::Health;
 use super::code::Code;
@@ -30,6 +30,39 @@ pub struct Finding {
     /// When a finding that lowers the director's health began.
     #[serde(skip)]
     pub since: Timestamp,
+    #[serde(skip)]
+    pub topic: Topic,
+}
+
+/// Selects the root cause and the runbook of a problem, since most problems share one released code. Causes precede their consequences.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, VariantArray)]
+pub enum Topic {
+    Quorum,
+    SilentNode,
+    LateNode,
+    Link,
+    /// A realserver serves although its checks fail.
+    Held,
+    FailedChecks,
+    /// A service lacks realservers.
+    Service,
+    /// Packets may not get from a VIP to a realserver and back.
+    Path,
+    FileDiffers,
+    /// A reload was refused.
+    Refused,
+    Unowned,
+    /// A director cannot take over VIPs.
+    Takeover,
+    Unmanaged,
+    /// Another host uses an address.
+    Conflict,
+    Sync,
+    Voters,
+    Rules,
+    LateChecks,
+    #[default]
+    Other,
 }
 
 impl Finding {
@@ -59,6 +92,11 @@ impl Code {
             command: command.into(),
             severity: Health::Ok,
             since: Timestamp::UNIX_EPOCH,
+            topic: match self {
+                Self::AddressConflict => Topic::Conflict,
+                Self::ChecksLimited => Topic::LateChecks,
+                _ => Topic::Other,
+            },
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Examples for tests.
 
+pub(crate) mod scenario;
+
 use jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{
@@ -10,8 +12,10 @@ use super::code::Code;
 use super::summary::Traffic;
 use super::{
     ActiveConfig, Awaited, Check, CheckCounters, Finding, Health, Histogram, Realserver, RealserverState,
-    RouteState, RoutedVip, RoutedVipDirector, Service, ServiceState, Snat, Status, Vip,
+    RouteState, RoutedVip, RoutedVipDirector, Service, ServiceState, Snat, Status, Topic, Vip,
 };
+
+pub(crate) use scenario::Scenario;
 
 /// The current time in tests.
 pub(crate) fn now() -> Timestamp {
@@ -33,7 +37,7 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
         Down | Held => ("L4TOUT", "no answer within 3s", 3.0),
         _ => ("L7OK", "200 OK", 0.0012),
     };
-    let check = Check { code: code.into(), detail: detail.into(), seconds, at: before(2) };
+    let check = Check { code: code.into(), detail: detail.into(), seconds, at: before(2), request: None };
     Realserver {
         name: name.into(),
         address: "192.168.71.150:80".into(),
@@ -74,6 +78,7 @@ pub(crate) fn service(
         reason: reason.into(),
         since: before(252),
         serving: u32::try_from(serving).unwrap(),
+        handshakes_fail: false,
         min_serving: 3,
         connections_total: 123_456,
         packets_in_total: 1_234_560,
@@ -205,6 +210,7 @@ fn vips() -> Vec<Vip> {
         addresses: vec!["192.168.71.205/24".into(), "2001:db8::205/64".into()],
         interface: "eth0".into(),
         owner: owner.map(Into::into),
+        previous_owner: None,
         mine: owner == Some("litsha21"),
         since: before(9_000),
         reason: reason.into(),
@@ -307,6 +313,7 @@ pub(crate) fn rich() -> Status {
             object: "host".into(),
             severity: Health::Ok,
             since: Timestamp::UNIX_EPOCH,
+            topic: Topic::Other,
             what: "net.ipv4.vs.backup_only is 1".into(),
             effect: "none is served while a backup daemon of IPVS runs".into(),
             command: "sysctl -w net.ipv4.vs.backup_only=0".into(),
@@ -457,6 +464,7 @@ pub(crate) fn many(realservers: usize, services: usize, state: RealserverState) 
                         detail: long.clone(),
                         seconds: 0.01,
                         at: now(),
+                        request: None,
                     })),
                     ..realserver(&format!("realserver-{number}-{at}"), state, &long)
                 })

@@ -15,7 +15,7 @@ use super::{Finding, Service, Status, Vip};
 use crate::cluster::peers::PeerReport;
 use crate::support::format::truncated;
 
-const MAX_PROBLEMS: usize = 20;
+pub(super) const MAX_PROBLEMS: usize = 20;
 /// The longest text of a problem in the status summary sent to other directors, in characters.
 const MAX_TEXT: usize = 300;
 

@@ -4,7 +4,9 @@ use jiff::Timestamp;
 use unicode_width::UnicodeWidthStr;
 
 use super::cluster::{Cluster, Node};
+use super::delivery::{Deliveries, Delivery};
 use super::explain::{Explanation, Subject};
+use super::headline::Headline;
 use super::wording::Level;
 use super::{Diagnosis, Finding, Realserver, RoutedVip, RoutedVipDirector, Service, Status, Vip};
 use crate::support::events::Event;
@@ -52,6 +54,7 @@ const REALSERVER: [Column<Realserver>; 10] = [
 pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
     let mut writer = StyledWriter { style, text: String::new() };
     writer.line(&summary(status, now));
+    writer.line(&[Cell::new(Headline::of(status, now).to_string())]);
     if let Some(error) = &status.config.error {
         let error = format!("the current file was refused: {error}");
         writer.line(&[Cell::coloured(Level::Warn, error)]);
@@ -86,7 +89,10 @@ pub fn render(status: &Status, now: Timestamp, style: Style) -> String {
     }
     if !status.services.is_empty() {
         writer.title("services");
-        write_services(&mut writer, &status.services_by_state(), now);
+        let deliveries = Deliveries::new(status);
+        let services: Vec<_> =
+            status.services_by_state().into_iter().map(|it| (it, deliveries.of(it))).collect();
+        write_services(&mut writer, &services, now);
         if let Some(age) = status.counters_age(now) {
             writer.line(&[Cell::new(""), Cell::new(format!("counters: {age}"))]);
         }
@@ -114,7 +120,7 @@ pub fn render_explanation(
     events: &[Event],
     now: Timestamp,
 ) -> String {
-    let Explanation { level, state, since, reason, facts, problems, service } = explanation;
+    let Explanation { level, state, since, reason, facts, problems, service, delivery } = explanation;
     let mut writer = StyledWriter { style: Style::default(), text: String::new() };
     let since = format!("since {} ({})", instant(since), age(now, since));
     writer.line(&[Cell::new(object.to_string()), Cell::coloured(level, state), Cell::new(since)]);
@@ -131,7 +137,7 @@ pub fn render_explanation(
     }
     if let Some(service) = service {
         writer.title("realservers");
-        write_services(&mut writer, &[service], now);
+        write_services(&mut writer, &[(service, delivery)], now);
     }
     let events: Vec<&Event> = events.iter().filter(|event| object.includes(&event.object)).collect();
     if !events.is_empty() {
@@ -301,7 +307,7 @@ fn routed_vip_row(vip: &RoutedVip, now: Timestamp) -> Vec<Cell> {
 }
 
 /// Writes services and their realservers. All services have the same column widths.
-fn write_services(writer: &mut StyledWriter, services: &[&Service], now: Timestamp) {
+fn write_services(writer: &mut StyledWriter, services: &[(&Service, Delivery)], now: Timestamp) {
     let indent = || [Cell::new(""), Cell::new("")].into_iter();
     let titles = REALSERVER.map(|(title, align, _)| Cell { align, ..Cell::new(title) });
     let titles: Vec<Cell> = indent().chain(titles).collect();
@@ -309,10 +315,11 @@ fn write_services(writer: &mut StyledWriter, services: &[&Service], now: Timesta
         let cells = REALSERVER.map(|(_, align, cell)| Cell { align, ..cell(realserver, now) });
         indent().chain(cells).collect()
     };
-    let service_rows: Vec<_> = services.iter().map(|service| service_row(service, now)).collect();
+    let service_rows: Vec<_> =
+        services.iter().map(|(service, delivery)| service_row(service, *delivery, now)).collect();
     let realserver_rows: Vec<Vec<_>> = services
         .iter()
-        .map(|service| service.realservers_by_level().into_iter().map(realserver_row).collect())
+        .map(|(service, _)| service.realservers_by_level().into_iter().map(realserver_row).collect())
         .collect();
     let service_widths = widths(&service_rows);
     let realserver_widths = widths(realserver_rows.iter().flatten().chain([&titles]));
@@ -327,7 +334,13 @@ fn write_services(writer: &mut StyledWriter, services: &[&Service], now: Timesta
     }
 }
 
-fn service_row(service: &Service, now: Timestamp) -> Vec<Cell> {
+fn service_row(service: &Service, delivery: Delivery, now: Timestamp) -> Vec<Cell> {
+    let (level, state, reason) = delivery.shown(service);
+    let (since, verb) = if delivery.overrules(service) {
+        (String::new(), "ready")
+    } else {
+        (age(now, service.since), "serving")
+    };
     let minimum = match service.min_serving {
         0 => String::new(),
         minimum => format!(" (at least {minimum})"),
@@ -337,11 +350,11 @@ fn service_row(service: &Service, now: Timestamp) -> Vec<Cell> {
         Cell::new(&service.name),
         Cell::new(format!("{} {}", service.protocol, service.address).trim_start()),
         Cell::new(format!("{} {}", service.scheduler, service.forward)),
-        Cell::coloured(service.state.level(), service.state.into_str()),
-        Cell::new(age(now, service.since)),
-        Cell::new(format!("{}/{} serving{minimum}", service.serving, service.configured().count())),
+        Cell::coloured(level, state),
+        Cell::new(since),
+        Cell::new(format!("{}/{} {verb}{minimum}", service.serving, service.configured().count())),
         Cell::new(format!("{} conn/s", rate(service.total().connections_per_second))),
-        Cell::new(&service.reason),
+        Cell::new(reason),
     ]
 }
 

@@ -7,7 +7,25 @@ use strum::IntoStaticStr;
 
 use super::cluster::{Cluster, LeaseState, LinkState, Node, NodeState, SyncDirection};
 use super::{Awaited, Finding, Health, Realserver, RealserverState, Service, ServiceState, Status, Vip};
-use crate::support::format::{connections, span};
+use crate::support::format::{connections, span, truncated};
+
+/// The most names in a sentence, and the most characters of each.
+const MAX_NAMES: usize = 3;
+const MAX_NAME: usize = 40;
+
+/// Lists names in a sentence of bounded length: `a and b`, or `a, b, c and 2 more`.
+pub(super) fn names(all: &[&str]) -> String {
+    let mut parts: Vec<_> = all.iter().take(MAX_NAMES).map(|name| truncated(name, MAX_NAME)).collect();
+    parts.extend((all.len() > MAX_NAMES).then(|| format!("{} more", all.len() - MAX_NAMES)));
+    let last = parts.pop().unwrap_or_default();
+    if parts.is_empty() { last } else { format!("{} and {last}", parts.join(", ")) }
+}
+
+/// Names followed by the singular or the plural of a predicate. `None` without names.
+pub(super) fn clause(subjects: &[&str], [one, several]: [&str; 2]) -> Option<String> {
+    let predicate = if subjects.len() == 1 { one } else { several };
+    (!subjects.is_empty()).then(|| format!("{} {predicate}", names(subjects)))
+}
 
 /// How much attention a state needs. Determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, IntoStaticStr)]
@@ -231,7 +249,7 @@ impl Vip {
     pub fn location(&self) -> (Level, String) {
         match (&self.owner, self.lease) {
             _ if self.mine => (Level::Good, "here".to_owned()),
-            (_, LeaseState::Requested) => (Level::Warn, "acquiring".to_owned()),
+            (Some(_), LeaseState::Requested) => (Level::Warn, "acquiring".to_owned()),
             (_, LeaseState::Releasing) => (Level::Warn, "releasing".to_owned()),
             (Some(owner), _) => (Level::Note, format!("on {owner}")),
             (None, _) => (Level::Bad, "no owner".to_owned()),

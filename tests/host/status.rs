@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use lvsd::api::{Socket, StatusApi};
 use lvsd::cli::XML;
 use lvsd::config::Config;
-use lvsd::status::{Finding, Health, Status};
+use lvsd::status::{Finding, Health, Status, Topic};
 use lvsd::support::events::Events;
 use tokio::sync::{mpsc, watch};
 
@@ -27,6 +27,7 @@ fn status(health: Health) -> Status {
             what: "\u{1b}]0;owned\u{7}\u{9b}2J".into(),
             command: String::new(),
             since: Timestamp::UNIX_EPOCH,
+            topic: Topic::Other,
         });
     }
     status

@@ -16,6 +16,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table, Wrap};
 
 use super::Answer;
+use crate::status::delivery::Deliveries;
 use crate::status::explain::{Subject, SubjectKind};
 use crate::status::filter::Filter;
 use crate::status::history::realserver_name;
@@ -294,9 +295,15 @@ fn entries(status: &Status) -> Vec<Entry> {
     let routed_vips = status.routed_vips.iter();
     let routed_vips = routed_vips.map(|vip| entry(SubjectKind::Vip, &vip.name, vip.state.into_str(), None));
     let mut entries: Vec<_> = nodes.chain(vips).chain(routed_vips).collect();
+    let deliveries = Deliveries::new(status);
     for service in status.services_by_state() {
         let load = service.total().connections_per_second;
-        entries.push(entry(SubjectKind::Service, &service.name, service.state.into_str(), Some(load)));
+        entries.push(entry(
+            SubjectKind::Service,
+            &service.name,
+            deliveries.of(service).shown(service).1,
+            Some(load),
+        ));
         entries.extend(service.realservers_by_level().into_iter().map(|realserver| {
             let name = realserver_name(&service.name, &realserver.name);
             let load = f64::from(realserver.active_everywhere);

@@ -99,6 +99,11 @@ impl ClusterSnapshot<'_> {
             addresses: vip.addresses.iter().map(ToString::to_string).collect(),
             interface: vip.interface.to_string(),
             owner: owner.map(|owner| self.names.node(owner)),
+            previous_owner: self
+                .history
+                .previous_owner(id)
+                .filter(|it| view.node(*it).is_some())
+                .map(|it| self.names.node(it)),
             mine,
             since: self.history.since(Subject::Vip(id)),
             reason: self.reason(seen, mine),

@@ -21,7 +21,7 @@ use crate::config::text::shell_word;
 use crate::kernel::tables::Table;
 use crate::reconcile::paths::RoutingProblemKind;
 use crate::status::findings::{self, Code};
-use crate::status::{Finding, Health, Status, Vip};
+use crate::status::{Finding, Health, Status, Topic, Vip};
 use crate::support::object::Object;
 
 use routed_vips::RoutedVipContext;
@@ -62,6 +62,22 @@ enum Kind {
     OnLink(IpAddr),
     Overflow(Table),
     Shortage,
+}
+
+impl Kind {
+    const fn topic(&self) -> Topic {
+        match self {
+            Self::Sync => Topic::Sync,
+            Self::OtherFile | Self::OtherRealservers | Self::OtherDeadtime => Topic::FileDiffers,
+            Self::NotReady | Self::Fault(_) => Topic::Takeover,
+            Self::Voters => Topic::Voters,
+            Self::Unmanaged | Self::Reserved => Topic::Unmanaged,
+            Self::Interface => Topic::Unowned,
+            Self::RoutingProblem(..) | Self::BrokenPath => Topic::Path,
+            Self::Unserved => Topic::Service,
+            _ => Topic::Other,
+        }
+    }
 }
 
 /// When the current problems were first detected, by kind and object.
@@ -110,6 +126,19 @@ pub(super) fn find(
     (list.problems, list.starts)
 }
 
+/// The problems that follow from the cluster and the services of a status, without a snapshot.
+#[cfg(test)]
+pub(crate) fn sample_problems(status: &Status) -> Vec<Finding> {
+    let before = ProblemStarts::default();
+    let mut list = List::new(&before, status.generated_at);
+    if let Some(cluster) = &status.cluster {
+        list.cluster(cluster, &status.vips, false, &status.config.path);
+    }
+    list.services(&status.services);
+    list.problems.sort_by_key(|problem| Reverse(problem.severity));
+    list.problems
+}
+
 struct List<'a> {
     problems: Vec<Finding>,
     starts: ProblemStarts,
@@ -125,13 +154,19 @@ impl<'a> List<'a> {
     /// Adds a problem, and the command that shows its cause or resolves it.
     fn add(
         &mut self,
+        topic: Topic,
         severity: Health,
         object: Object,
         what: String,
         command: impl Into<String>,
         since: Timestamp,
     ) {
-        self.problems.push(Code::StatusProblem.finding(object, what, command).into_problem(severity, since));
+        self.problems.push(Finding {
+            topic,
+            severity,
+            since,
+            ..Code::StatusProblem.finding(object, what, command)
+        });
     }
 
     /// Adds a problem, using the time of its first detection as its start time.
@@ -143,8 +178,8 @@ impl<'a> List<'a> {
         what: String,
         command: impl Into<String>,
     ) {
-        let since = self.start(kind, &object);
-        self.add(severity, object, what, command, since);
+        let (topic, since) = (kind.topic(), self.start(kind, &object));
+        self.add(topic, severity, object, what, command, since);
     }
 
     /// Returns when a problem was first detected, and remembers that time for the next status.

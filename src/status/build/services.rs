@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use compact_str::{CompactString, CompactStringExt as _, ToCompactString as _, format_compact};
-use healthcheck::{AgentReport, Counters, LastCheck, MemberState, PathHealth, Reason, TargetHealth};
+use healthcheck::{AgentReport, Counters, LastCheck, MemberState, Monitor, PathHealth, Reason, TargetHealth};
 use ipvs::{Destination, Endpoint, Forward, Service, ServiceId, Statistics};
 use rustc_hash::FxHashMap;
 
@@ -72,6 +72,7 @@ impl Snapshot<'_> {
             state,
             reason,
             since,
+            handshakes_fail: service.ids.iter().any(|id| self.handshakes.fail_at(*id)),
             serving: number(serving),
             min_serving: number(decision.map_or(0, |decision| decision.min_serving)),
             check_duration: histogram(
@@ -263,7 +264,7 @@ impl Snapshot<'_> {
             Some(Box::new(status::Path {
                 works,
                 vip: last.monitor.origin.through()?.0,
-                check: self.check(last),
+                check: self.check(last, realserver),
             }))
         });
         let is_up = matches!(state, RealserverState::Up | RealserverState::Failing);
@@ -302,19 +303,31 @@ impl Snapshot<'_> {
             active_everywhere: 0,
             inactive_everywhere: 0,
             connections_total: seen().map(|it| it.total).sum(),
-            check: last_check.map(|it| Box::new(self.check(it))),
+            check: last_check.map(|it| Box::new(self.check(it, realserver))),
             path,
             overrides: in_force.notable().map(override_status).collect(),
         }
     }
 
-    fn check(&self, last: &LastCheck) -> Check {
+    fn check(&self, last: &LastCheck, realserver: &Realserver) -> Check {
         Check {
             code: last.outcome.code.name().to_owned(),
             detail: last.outcome.detail.clone(),
             seconds: last.outcome.took.as_secs_f64(),
             at: self.timestamp(last.at),
+            request: (!last.streak.passed).then(|| public_request(&last.monitor, realserver).into()),
         }
+    }
+}
+
+/// The request of a check, without its path: that can be confidential, and only `lvsd explain` shows it.
+fn public_request(monitor: &Monitor, realserver: &Realserver) -> String {
+    let direct = monitor.address_for(realserver.endpoint.into());
+    let (kind, address) = (monitor.check.name(), monitor.origin.through().map_or(direct, |(vip, _)| vip));
+    match &monitor.check {
+        healthcheck::Check::Http(http) => format!("{} {kind}://{address}/\u{2026}", http.method),
+        healthcheck::Check::Ping => format!("{kind} {}", address.ip()),
+        _ => format!("{kind} {address}"),
     }
 }
 

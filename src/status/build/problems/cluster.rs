@@ -4,7 +4,7 @@ use super::{Kind, List, SHOW_LOG};
 use crate::config::text::shell_word;
 use crate::status::build::cluster::ClusterSnapshot;
 use crate::status::cluster::{Cluster, LinkState, Node, NodeState};
-use crate::status::{Health, Vip};
+use crate::status::{Health, Topic, Vip};
 use crate::support::object::Object;
 
 /// How old the cluster thread's last report may get before the thread is considered hung, in seconds.
@@ -67,7 +67,7 @@ impl List<'_> {
             let silent =
                 cluster.nodes.iter().filter(|node| !node.state.is_heard()).min_by_key(|node| !node.voter);
             let command = silent.map_or_else(|| "lvsd events".to_owned(), |node| show_daemon(&node.name));
-            self.add(Health::Critical, "cluster".into(), what, command, cluster.since);
+            self.add(Topic::Quorum, Health::Critical, "cluster".into(), what, command, cluster.since);
         }
     }
 
@@ -83,7 +83,8 @@ impl List<'_> {
             _ => None,
         };
         if let Some(what) = silence {
-            self.add(Health::Degraded, object(), what.to_owned(), show_daemon(&node.name), node.since);
+            let topic = if node.is_lost() { Topic::SilentNode } else { Topic::LateNode };
+            self.add(topic, Health::Degraded, object(), what.to_owned(), show_daemon(&node.name), node.since);
         }
         if !node.state.is_heard() {
             return;
@@ -92,7 +93,7 @@ impl List<'_> {
             let what = format!("down: {} is not heard on {}", node.name, link.address);
             let (object, command) =
                 (Object::Link(number, node.name.clone()), format!("ping -c 3 {}", link.address));
-            self.add(Health::Degraded, object, what, command, link.since);
+            self.add(Topic::Link, Health::Degraded, object, what, command, link.since);
         }
         if node.config_match == Some(false) {
             let what = "its file differs from this director's".to_owned();
@@ -171,7 +172,14 @@ impl List<'_> {
                 None => format!("{}: can own it", node.name),
             });
             let what = format!("no owner: {}", each.collect::<Vec<_>>().join("; "));
-            self.add(Health::Critical, object(), what, format!("lvsd vip explain {}", vip.name), vip.since);
+            self.add(
+                Topic::Unowned,
+                Health::Critical,
+                object(),
+                what,
+                format!("lvsd vip explain {}", vip.name),
+                vip.since,
+            );
         }
         self.conflicts(vip);
     }

@@ -10,7 +10,7 @@ use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::snapshot::Snapshot;
 use crate::status::findings::Code;
 use crate::status::findings::host::full_table;
-use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Vip};
+use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Topic, Vip};
 use crate::support::object::Object;
 
 /// How long a kernel table stays a problem after it has last dropped packets, unless its limit is raised.
@@ -84,7 +84,7 @@ impl List<'_> {
                 let object = Object::Service(service.name.clone());
                 let what = format!("{}: {}", service.state.into_str(), service.reason);
                 let command = format!("lvsd explain {object}");
-                self.add(severity, object, what, command, service.since);
+                self.add(Topic::Service, severity, object, what, command, service.since);
             }
             for it in &service.realservers {
                 if matches!(it.state, RealserverState::Down | RealserverState::Held) {
@@ -95,7 +95,9 @@ impl List<'_> {
                         Some(_) => setup(service, it),
                         None => format!("lvsd explain realserver {}", shell_word(&name)),
                     };
-                    self.add(Health::Degraded, object, what, command, it.since);
+                    let topic =
+                        if it.state == RealserverState::Held { Topic::Held } else { Topic::FailedChecks };
+                    self.add(topic, Health::Degraded, object, what, command, it.since);
                 }
             }
         }
@@ -143,11 +145,11 @@ impl List<'_> {
 
     pub(super) fn components(&mut self, snapshot: &Snapshot<'_>) {
         if let Some((since, what)) = snapshot.kernel_error {
-            self.add(Health::Degraded, "kernel".into(), what.clone(), SHOW_LOG, *since);
+            self.add(Topic::Other, Health::Degraded, "kernel".into(), what.clone(), SHOW_LOG, *since);
         }
         if let Some((since, error)) = &snapshot.storage_error {
             let what = format!("{error}; reloads may be refused, and a reboot would undo recent commands");
-            self.add(Health::Degraded, "state".into(), what, SHOW_LOG, *since);
+            self.add(Topic::Other, Health::Degraded, "state".into(), what, SHOW_LOG, *since);
         }
         if snapshot.cluster.is_some() && snapshot.owned.overrides.iter().any(|it| !it.is_local) {
             let what = "some that were carried over are not in the cluster's document yet, so a failover can end them";
@@ -156,7 +158,7 @@ impl List<'_> {
         if let Some((since, error)) = &snapshot.nat_error {
             let effect = if snapshot.is_realserver { "go in circles, or " } else { "" };
             let what = format!("packets may {effect}leave with a wrong source: {error}");
-            self.add(Health::Degraded, "rules".into(), what, SHOW_LOG, *since);
+            self.add(Topic::Rules, Health::Degraded, "rules".into(), what, SHOW_LOG, *since);
         }
         if snapshot.is_realserver
             && snapshot.cluster.as_ref().is_some_and(|it| it.report.enforcement_error.is_some())
@@ -166,13 +168,14 @@ impl List<'_> {
         }
         if let Some((since, _)) = snapshot.rejected {
             let what = "the changed file was refused; the previous configuration is still active".to_owned();
-            self.add(Health::Degraded, Object::File, what, "lvsd check", *since);
+            self.add(Topic::Refused, Health::Degraded, Object::File, what, "lvsd check", *since);
         }
         if let Some((since, what, command)) = snapshot.rollout {
-            self.add(Health::Degraded, Object::File, what.to_owned(), command, since);
+            self.add(Topic::Other, Health::Degraded, Object::File, what.to_owned(), command, since);
         }
         for (source, since, what) in &snapshot.lookup_problems {
             self.add(
+                Topic::Other,
                 Health::Degraded,
                 Object::Source(source.to_string()),
                 what.clone(),
@@ -185,6 +188,7 @@ impl List<'_> {
                 record.cause.as_ref().map(|last| format!(": {} {}", last.outcome.code, last.outcome.detail));
             let what = format!("fails, so vips avoid this director{}", result.unwrap_or_default());
             self.add(
+                Topic::Other,
                 Health::Degraded,
                 monitor.object(),
                 what,

@@ -1,7 +1,7 @@
 //! Adds the problems of services whose clients go through another director.
 
 use super::List;
-use crate::status::{Finding, Status};
+use crate::status::{Finding, Health, Status, Topic};
 use crate::support::object::Object;
 
 impl List<'_> {
@@ -33,6 +33,12 @@ impl List<'_> {
                     self.problems.push(Finding {
                         what: format!("on {}, which {verb} its vip: {}", node.name, problem.what),
                         command: format!("ssh {} lvsd status", node.name),
+                        // Peers send no topics, but only a service that is down is critical.
+                        topic: if problem.severity == Health::Critical {
+                            Topic::Service
+                        } else {
+                            Topic::Other
+                        },
                         ..problem.clone()
                     });
                 }

@@ -10,7 +10,7 @@ use super::{Kind, List};
 use crate::config::text::shell_word;
 use crate::kernel::InterfaceAddress;
 use crate::status::cluster::{Cluster, Node, NodeState};
-use crate::status::{Health, RouteState, RoutedVip};
+use crate::status::{Health, RouteState, RoutedVip, Topic};
 use crate::support::object::Object;
 
 /// How long directors may select different realservers before that is a problem. They detect a failure at different times.
@@ -89,7 +89,7 @@ impl List<'_> {
                      a realserver on one of them only"
                 );
                 let command = format!("ssh {node} lvsd status");
-                self.add(Health::Degraded, Object::Vip(vip.name.clone()), what, command, since);
+                self.add(Topic::Other, Health::Degraded, Object::Vip(vip.name.clone()), what, command, since);
             }
         }
     }

@@ -1,0 +1,171 @@
+//! Groups this director's problems by their root cause, and says what each cause means for clients.
+//!
+//! Each problem is a symptom of exactly one cause. Problems that only other directors report are not included.
+
+mod effects;
+mod roots;
+
+use std::cmp::Reverse;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::explain::Subject;
+use super::headline::quorum_reason;
+use super::wording::{Level, clause, names};
+use super::{Finding, RealserverState, Status, Topic, runbooks};
+use crate::support::events::{self, Event, Kind};
+use crate::support::format::{age, truncated};
+use crate::support::object::Object;
+
+use effects::Effects;
+use roots::{Member, Root, Roots};
+
+/// How long before a fault a change counts as its possible reason.
+const SHORTLY: SignedDuration = SignedDuration::from_mins(5);
+/// How many of the latest changes are compared with each cause.
+const MAX_CHANGES: usize = 50;
+/// The longest quoted text, in characters.
+const MAX_TEXT: usize = 300;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cause<'a> {
+    /// `Note` for realservers that are out of service on purpose.
+    pub severity: Level,
+    pub title: String,
+    /// The object whose page has the details.
+    pub subject: Option<Subject>,
+    /// Sentences about what clients notice.
+    pub effect: String,
+    pub since: Timestamp,
+    /// The failed check and its result.
+    pub request: Option<String>,
+    /// A sentence about a reload or a command shortly before `since`.
+    pub change: Option<String>,
+    pub command: String,
+    /// A name for [`runbooks::find`].
+    pub runbook: &'static str,
+    /// The problems that have this cause. There can be thousands.
+    pub symptoms: Vec<&'a Finding>,
+}
+
+/// The causes, most severe first. `events` can have any order.
+#[must_use]
+pub fn causes<'a>(status: &'a Status, events: &[Event], now: Timestamp) -> Vec<Cause<'a>> {
+    let (roots, effects) = (Roots::new(status), Effects::new(status));
+    let mut changes: Vec<_> = events.iter().filter(|it| is_change(it)).collect();
+    changes.sort_by_key(|event| Reverse(event.at));
+    changes.truncate(MAX_CHANGES);
+    let faults = roots.groups().into_iter().filter_map(|(root, symptoms)| {
+        let cause = fault(status, root, symptoms, &roots, &effects)?;
+        Some(Cause { change: change_before(&cause, &changes), ..cause })
+    });
+    let planned =
+        [RealserverState::Draining, RealserverState::Disabled].map(|it| maintenance(status, it, now));
+    let mut causes: Vec<_> = faults.chain(planned.into_iter().flatten()).collect();
+    causes.sort_by_key(|cause| Reverse(cause.severity));
+    causes
+}
+
+fn fault<'a>(
+    status: &Status,
+    root: Root<'_>,
+    symptoms: Vec<&'a Finding>,
+    roots: &Roots<'a>,
+    effects: &Effects<'_>,
+) -> Option<Cause<'a>> {
+    let main = *symptoms.iter().min_by_key(|it| it.topic)?;
+    let members: Vec<_> = symptoms.iter().filter_map(|it| roots.member(it)).collect();
+    let (title, effect) = match (root, &status.cluster) {
+        (Root::Quorum, Some(cluster)) => {
+            (format!("No quorum: {}", quorum_reason(cluster)), effects.of_quorum(cluster))
+        }
+        (Root::Node(name), Some(cluster)) => (
+            format!("{} is silent on all links", names(&[name])),
+            effects.of_node(cluster.node(name)?, &members),
+        ),
+        (Root::Hosts(_), _) => {
+            (title(&members, ["fails its checks", "fail their checks"])?, effects.of_failed(&members))
+        }
+        _ => (truncated(&format!("{}: {}", main.object, main.what), MAX_TEXT), effects.of_problem(main)),
+    };
+    Some(Cause {
+        severity: symptoms.iter().map(|it| it.severity.level()).max()?,
+        title,
+        subject: Subject::of(&main.object),
+        effect,
+        since: symptoms.iter().filter(|it| it.topic == main.topic).map(|it| it.since).min()?,
+        request: roots.member(main).and_then(request),
+        change: None,
+        command: main.command.clone(),
+        runbook: runbooks::name_for(main.topic),
+        symptoms,
+    })
+}
+
+/// One entry for all realservers that are in a state on purpose.
+fn maintenance(status: &Status, state: RealserverState, now: Timestamp) -> Option<Cause<'_>> {
+    let members: Vec<_> = roots::members(status).filter(|(_, it)| it.state == state).collect();
+    let (service, first) = members.iter().min_by_key(|(_, it)| it.since)?;
+    let subject = Subject::of(&Object::realserver(&service.name, &first.name))?;
+    let word = state.into_str();
+    Some(Cause {
+        severity: Level::Note,
+        title: title(&members, [&format!("is {word}"), &format!("are {word}")])?,
+        effect: effects::of_maintenance(&members, now),
+        since: first.since,
+        request: None,
+        change: None,
+        command: subject.command(),
+        subject: Some(subject),
+        runbook: "drain-does-not-end",
+        symptoms: Vec::new(),
+    })
+}
+
+/// Such as `web3 is draining in http and https`.
+fn title(members: &[Member<'_>], predicate: [&str; 2]) -> Option<String> {
+    let (mut services, mut realservers): (Vec<_>, Vec<_>) =
+        members.iter().map(|(service, it)| (&*service.name, &*it.name)).unzip();
+    services.dedup();
+    realservers.sort_unstable();
+    realservers.dedup();
+    Some(format!("{} in {}", clause(&realservers, predicate)?, names(&services)))
+}
+
+fn request((_, realserver): Member<'_>) -> Option<String> {
+    let check = realserver.failed_check()?;
+    Some(truncated(
+        &format!("{} \u{2192} {} {}", check.request.as_ref()?, check.code, check.detail),
+        MAX_TEXT,
+    ))
+}
+
+fn is_change(event: &Event) -> bool {
+    match event.kind {
+        Kind::Applied => event.cause == <&str>::from(events::Cause::Reload),
+        kind => {
+            matches!(kind, Kind::OperatorCommand | Kind::OverrideChanged | Kind::NodeStandby | Kind::NodeLeft)
+        }
+    }
+}
+
+/// Describes the latest of the `changes` that can have led to a cause.
+fn change_before(cause: &Cause<'_>, changes: &[&Event]) -> Option<String> {
+    let can_cause = |event: &Event, symptom: &Finding| match (&event.object, &symptom.object) {
+        (Object::Member(changed, _), Object::Service(name) | Object::Realserver(name, _)) => changed == name,
+        (Object::Node(_), _) if matches!(symptom.topic, Topic::Quorum | Topic::Unowned) => true,
+        (changed, affected) => event.kind == Kind::Applied || changed == affected,
+    };
+    // A reload records its event after the changes of state that it causes.
+    let window = SignedDuration::from_millis(-500)..SHORTLY;
+    let mut recent = changes.iter().filter(|event| window.contains(&cause.since.duration_since(event.at)));
+    let event = recent.find(|event| cause.symptoms.iter().any(|symptom| can_cause(event, symptom)))?;
+    let lead = age(cause.since, event.at);
+    Some(match event.kind {
+        Kind::Applied => format!("The configuration was reloaded {lead} earlier."),
+        _ => truncated(&format!("{}, {lead} earlier: {}.", event.object, event.what), MAX_TEXT),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! Says what a cause means for clients.
+
+use jiff::Timestamp;
+use rustc_hash::FxHashMap;
+
+use super::roots::Member;
+use crate::status::cluster::{Cluster, Node};
+use crate::status::code::Code;
+use crate::status::delivery::{Deliveries, Delivery};
+use crate::status::headline::{by_delivery, moves, predicate, quorum_effect};
+use crate::status::wording::{clause, names};
+use crate::status::{Finding, RealserverState, Service, Status, Topic, Vip};
+use crate::support::format::{connection_count, duration, short_age};
+use crate::support::object::Object;
+
+pub(super) struct Effects<'a> {
+    status: &'a Status,
+    deliveries: Deliveries<'a>,
+    services: FxHashMap<&'a str, Delivery>,
+}
+
+impl<'a> Effects<'a> {
+    pub(super) fn new(status: &'a Status) -> Self {
+        let deliveries = Deliveries::new(status);
+        let services = status.services.iter().map(|it| (&*it.name, deliveries.of(it))).collect();
+        Self { status, deliveries, services }
+    }
+
+    pub(super) fn of_quorum(&self, cluster: &Cluster) -> String {
+        let effect =
+            self.unanswered(|_| true).or_else(|| quorum_effect(self.status, cluster, &self.deliveries));
+        effect.unwrap_or_else(|| "No VIP can move until there is a quorum.".to_owned())
+    }
+
+    /// `members` are the failed realservers on the node's machine.
+    pub(super) fn of_node(&self, node: &Node, members: &[Member<'_>]) -> String {
+        let Status { vips, routed_vips, .. } = self.status;
+        let moved: Vec<_> = vips.iter().filter(|vip| vip.failed_over_from(node)).collect();
+        let gap = moved.iter().map(|vip| vip.since.duration_since(node.since)).max();
+        let is_named = |name: &String| *name == node.name;
+        let sentences = [
+            self.unanswered(|vip| vip.was_lost_with(node)),
+            moves(&moved).zip(gap).map(|(moved, gap)| {
+                format!("{moved}, {} after the last heartbeat.", duration(gap.as_secs_f64()))
+            }),
+            vips.iter()
+                .any(|vip| vip.owner.iter().chain(&vip.unmanaged_at).any(is_named))
+                .then(|| "Its VIPs have not moved, and may not answer.".to_owned()),
+            (node.role == "director" && !routed_vips.is_empty())
+                .then(|| "If it is down, routers send its clients to other directors.".to_owned()),
+            (!members.is_empty()).then(|| self.of_failed(members)),
+        ];
+        joined(sentences)
+            .unwrap_or_else(|| "The node has no VIP, but the cluster can bear fewer failures.".to_owned())
+    }
+
+    pub(super) fn of_failed(&self, members: &[Member<'_>]) -> String {
+        let mut services: Vec<_> = members.iter().map(|it| it.0).collect();
+        services.dedup_by_key(|it| std::ptr::from_ref::<Service>(it));
+        let is_held = members.iter().any(|(_, it)| it.state == RealserverState::Held);
+        let held =
+            is_held.then(|| "Failing realservers still get clients, because too few others work.".to_owned());
+        let state = match services[..] {
+            [it] if it.serving > 0 && self.services.get(&*it.name) == Some(&Delivery::Served) => {
+                Some(format!(
+                    "{} is served by {} of {} realservers.",
+                    names(&[&it.name]),
+                    it.serving,
+                    it.configured().count()
+                ))
+            }
+            _ => self.states(services.iter().map(|it| &*it.name)),
+        };
+        joined([state, held]).unwrap_or_else(|| "lvsd only checks these realservers.".to_owned())
+    }
+
+    pub(super) fn of_problem(&self, problem: &Finding) -> String {
+        let specific = match (problem.topic, &problem.object) {
+            _ if problem.code() != Some(Code::StatusProblem) => {
+                Some(format!("For clients: {}.", problem.effect))
+            }
+            (Topic::Service, Object::Service(name)) => self.states([&**name].into_iter()),
+            (_, Object::Vip(name)) if self.deliveries.of_vip(name) == Delivery::Unreachable => {
+                Some(format!("No client reaches {}.", names(&[name])))
+            }
+            _ => None,
+        };
+        specific.unwrap_or_else(|| usual_effect(problem.topic).to_owned())
+    }
+
+    /// Says what the clients of some services get, the worst first.
+    fn states<'n>(&self, services: impl Iterator<Item = &'n str>) -> Option<String> {
+        let groups = by_delivery(services.filter_map(|name| Some((*self.services.get(name)?, name))));
+        joined(groups.iter().rev().map(|(delivery, names)| {
+            let still = (*delivery == Delivery::Served).then_some(["is still served", "are still served"]);
+            Some(clause(names, still.unwrap_or_else(|| predicate(*delivery)))? + ".")
+        }))
+    }
+
+    fn unanswered(&self, test: impl Fn(&Vip) -> bool) -> Option<String> {
+        let vips = self.status.vips.iter().filter(|vip| test(vip)).map(|vip| &*vip.name);
+        let vips: Vec<_> =
+            vips.filter(|name| self.deliveries.of_vip(name) == Delivery::Unreachable).collect();
+        (!vips.is_empty()).then(|| format!("No client reaches {}.", names(&vips)))
+    }
+}
+
+const fn usual_effect(topic: Topic) -> &'static str {
+    match topic {
+        Topic::LateNode => "Clients notice nothing yet. If the node stays silent, its VIPs move.",
+        Topic::Link => "Clients notice nothing while another link works.",
+        Topic::FileDiffers => "After a failover, clients can get other services or realservers.",
+        Topic::Refused => "The previous configuration still serves clients.",
+        Topic::Takeover => "A failover to this node can fail or be late.",
+        Topic::Sync => "Open connections can break when a VIP moves.",
+        Topic::Voters => "The failure of a voter can stop the VIPs.",
+        Topic::Unmanaged => "The VIP does not move when its director fails.",
+        Topic::Path | Topic::Rules => "Some clients may hang while they connect.",
+        _ => "lvsd cannot tell whether clients notice this.",
+    }
+}
+
+/// The effect of draining or disabled realservers.
+pub(super) fn of_maintenance(members: &[Member<'_>], now: Timestamp) -> String {
+    let open = connection_count(members.iter().map(|(_, it)| u64::from(it.active_everywhere)).sum());
+    let overrides = members.iter().flat_map(|(_, it)| &it.overrides).filter(|it| it.weight.is_none());
+    let end = overrides.filter_map(|it| it.until).min();
+    let end = end.map(|end| format!(" An override ends in {}.", short_age(end, now))).unwrap_or_default();
+    format!("Out of service on purpose, with {open} still open.{end}")
+}
+
+fn joined(sentences: impl IntoIterator<Item = Option<String>>) -> Option<String> {
+    sentences.into_iter().flatten().reduce(|all, next| format!("{all} {next}"))
+}

@@ -1,0 +1,195 @@
+//! Whether the clients of a service are served.
+//!
+//! The `state` of a service describes only its realservers, as this director checks them. Clients also need a director with the VIP, and
+//! depend on that director's checks. Only fields of the JSON are used here, so that `lvsd status` and the page agree.
+
+use rustc_hash::FxHashMap;
+
+use super::cluster::{Cluster, Node, NodeState};
+use super::summary::MAX_PROBLEMS;
+use super::wording::Level;
+use super::{Finding, Health, RealserverState, RoutedVip, Service, ServiceState, Status, Vip};
+use crate::support::object::Object;
+
+/// What the clients of a service get, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Delivery {
+    /// The service is not meant to get clients: lvsd only checks its realservers, or it was deleted from the file.
+    NotOffered,
+    Served,
+    /// All serving realservers fail their checks, or no client completes its handshake.
+    Doubtful,
+    Fallback,
+    /// This director lacks the VIP, and cannot know whether another director has it.
+    Unknown,
+    /// No director answers for the VIP.
+    Unreachable,
+    /// No realserver accepts clients.
+    Down,
+}
+
+impl Delivery {
+    /// Whether no director is known to serve the clients.
+    #[must_use]
+    pub fn is_outage(self) -> bool {
+        self >= Self::Unknown
+    }
+
+    #[must_use]
+    pub const fn level(self) -> Level {
+        match self {
+            Self::NotOffered => Level::Note,
+            Self::Served => Level::Good,
+            Self::Doubtful | Self::Fallback => Level::Warn,
+            Self::Unknown | Self::Unreachable | Self::Down => Level::Bad,
+        }
+    }
+
+    /// Whether the service's own state would hide an outage.
+    #[must_use]
+    pub fn overrules(self, service: &Service) -> bool {
+        self.is_outage() && service.state != ServiceState::Down
+    }
+
+    /// The level, state and reason to show for a service.
+    #[must_use]
+    pub fn shown(self, service: &Service) -> (Level, &'static str, &str) {
+        match self {
+            _ if !self.overrules(service) => {
+                (service.state.level(), service.state.into_str(), &service.reason)
+            }
+            Self::Unknown => (Level::Bad, "not served here", "no director is known to answer for its vip"),
+            Self::Unreachable => (Level::Bad, "not served", "no director answers for its vip"),
+            _ => (Level::Bad, "not served", "it is down on the director with its vip"),
+        }
+    }
+}
+
+/// Where the packets for a VIP arrive.
+#[derive(Clone, Copy)]
+enum Location<'a> {
+    Here,
+    Peer(&'a Node),
+    Unknown,
+    Nowhere,
+}
+
+/// Finds the [`Delivery`] of many services of one status.
+pub struct Deliveries<'a> {
+    vips: FxHashMap<&'a str, Location<'a>>,
+    /// The location for services with a firewall mark, which can match the packets for any VIP.
+    nearest: Location<'a>,
+}
+
+impl<'a> Deliveries<'a> {
+    #[must_use]
+    pub fn new(status: &'a Status) -> Self {
+        let owned = status.vips.iter().map(|vip| (vip.name.as_str(), owner(status, vip)));
+        let routed = status.routed_vips.iter().map(|vip| (vip.name.as_str(), advertiser(status, vip)));
+        let mut vips: FxHashMap<_, _> = owned.chain(routed).collect();
+        // A standalone director keeps its addresses on an interface that is down.
+        for problem in status.problems.iter().take_while(|it| it.severity == Health::Critical) {
+            if let (None, Object::Vip(name)) = (&status.cluster, &problem.object)
+                && status.routed_vips.iter().all(|vip| vip.name != *name)
+            {
+                vips.insert(name, Location::Nowhere);
+            }
+        }
+        let nearest = vips.values().copied().min_by_key(|location| match location {
+            Location::Here => 0,
+            Location::Peer(_) => 1,
+            Location::Unknown => 2,
+            Location::Nowhere => 3,
+        });
+        Self { vips, nearest: nearest.unwrap_or(Location::Here) }
+    }
+
+    #[must_use]
+    pub fn of(&self, service: &Service) -> Delivery {
+        let is_deleted = service.state == ServiceState::Up && service.configured().next().is_none();
+        if service.protocol.is_empty() || is_deleted {
+            return Delivery::NotOffered;
+        }
+        let without_vip = if service.protocol == "fwm" { &self.nearest } else { &Location::Here };
+        match service.vip.as_deref().and_then(|name| self.vips.get(name)).unwrap_or(without_vip) {
+            Location::Here => here(service),
+            Location::Peer(node) => at_peer(node, service),
+            Location::Unknown => Delivery::Unknown,
+            Location::Nowhere => Delivery::Unreachable,
+        }
+    }
+
+    /// Whether a director answers for a VIP, whatever the state of its services.
+    #[must_use]
+    pub fn of_vip(&self, name: &str) -> Delivery {
+        match self.vips.get(name) {
+            Some(Location::Here | Location::Peer(_)) => Delivery::Served,
+            Some(Location::Nowhere) => Delivery::Unreachable,
+            Some(Location::Unknown) | None => Delivery::Unknown,
+        }
+    }
+}
+
+fn here(service: &Service) -> Delivery {
+    let serving = || service.realservers.iter().filter(|it| it.effective_weight > 0);
+    match service.state {
+        ServiceState::Down => Delivery::Down,
+        ServiceState::Fallback => Delivery::Fallback,
+        ServiceState::Panic if serving().all(|it| it.state == RealserverState::Held) => Delivery::Doubtful,
+        _ if service.handshakes_fail => Delivery::Doubtful,
+        _ => Delivery::Served,
+    }
+}
+
+/// A peer reports only the severities of its worst problems. This director's own checks supply the rest.
+fn at_peer(node: &Node, service: &Service) -> Delivery {
+    let is_about = |it: &&Finding| matches!(&it.object, Object::Service(name) if *name == service.name);
+    match node.problems.iter().filter(is_about).map(|it| it.severity).max() {
+        Some(Health::Critical) => Delivery::Down,
+        Some(_) if service.state == ServiceState::Down => Delivery::Served,
+        None if node.version.is_some() && node.problems.len() < MAX_PROBLEMS => Delivery::Served,
+        _ => here(service),
+    }
+}
+
+fn owner<'a>(status: &'a Status, vip: &Vip) -> Location<'a> {
+    if vip.mine {
+        return Location::Here;
+    }
+    let Some(cluster) = &status.cluster else { return Location::Nowhere };
+    let heard = |name: &String| cluster.node(name).filter(|node| node.state.is_heard()).map(Location::Peer);
+    match (&vip.unmanaged_at, &vip.owner) {
+        // An unmanaged VIP stays in the kernel without a daemon.
+        (Some(node), _) => heard(node).unwrap_or(Location::Unknown),
+        // The previous owner serves until the handover is complete.
+        (_, Some(node)) if *node == status.node => {
+            vip.previous_owner.as_ref().and_then(heard).unwrap_or(Location::Nowhere)
+        }
+        // The DC can hear an owner that this node does not hear.
+        (_, Some(node)) => heard(node).unwrap_or(Location::Unknown),
+        _ if !cluster.quorate && others_may_serve(cluster, &status.node) => Location::Unknown,
+        _ => Location::Nowhere,
+    }
+}
+
+/// Whether other nodes can own VIPs while the node `own` has no quorum.
+fn others_may_serve(cluster: &Cluster, own: &str) -> bool {
+    let voters = cluster.nodes.iter().filter(|it| it.voter && it.name != own && it.state != NodeState::Left);
+    voters.count() + cluster.missing_voters.len() >= cluster.votes_needed
+        || cluster.voters == Some(0)
+        || cluster.policy != "stop"
+        || cluster.tie_break.is_some()
+}
+
+fn advertiser<'a>(status: &'a Status, vip: &RoutedVip) -> Location<'a> {
+    if vip.advertisers().any(|name| name == status.node) {
+        return Location::Here;
+    }
+    let node = |name: &str| status.cluster.as_ref()?.node(name);
+    let best = vip.directors.iter().filter(|it| it.advertised == Some(true)).max_by_key(|it| it.serving);
+    match best.and_then(|it| node(&it.node)) {
+        Some(node) => Location::Peer(node),
+        None if vip.directors.iter().filter_map(|it| node(&it.node)).any(Node::is_lost) => Location::Unknown,
+        None => Location::Nowhere,
+    }
+}

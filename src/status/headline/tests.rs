@@ -1,0 +1,116 @@
+use super::*;
+use crate::status::sample::Scenario::{self, DirectorDead, Healthy, NoQuorum};
+use crate::status::sample::scenario::{fail, kill, place};
+use crate::status::sample::{before, many, now, routed_vip};
+use crate::status::{ServiceState, text};
+
+/// The title of a status, which must be the same after the status has passed through JSON.
+fn title(status: &Status) -> String {
+    let headline = Headline::of(status, now());
+    let received = serde_json::from_str(&serde_json::to_string(status).unwrap()).unwrap();
+    assert_eq!(Headline::of(&received, now()), headline);
+    headline.to_string()
+}
+
+#[track_caller]
+fn says(scenario: Scenario, change: impl FnOnce(&mut Status), expected: &str) {
+    let title = title(&scenario.with(change));
+    assert!(title.contains(expected), "{title}");
+}
+
+fn cluster(status: &mut Status) -> &mut Cluster {
+    status.cluster.as_mut().unwrap()
+}
+
+#[test]
+fn the_title_tells_each_scenario() {
+    let expected = [
+        "All 8 services are served.",
+        "All 8 services are served. 1 realserver is down; 1 realserver is draining.",
+        "All 8 services are served. lb1 died 25s ago, and public moved to lb2. One more failure stops all VIPs.",
+        "No service is served by this director. There is no quorum: lb1 and lb3 are not heard. Unless other nodes still \
+         have a quorum, no client reaches public and internal.",
+    ];
+    assert_eq!(Scenario::ALL.map(|it| title(&it.status())), expected);
+}
+
+#[test]
+fn the_text_shows_no_service_as_served_without_its_vip() {
+    let status = NoQuorum.status();
+    let text = text::render(&status, now(), text::Style::default());
+    assert_eq!(text.lines().nth(1).unwrap(), title(&status));
+    assert_eq!(text.matches("  not served here  ").count(), 8, "{text}");
+    assert!(!text.contains("serving") && !text.contains("acquiring"), "{text}");
+    let unowned =
+        "4 of 8 services are not served: https, http, api and 1 more. No director answers for public.";
+    says(Healthy, |it| place(&mut it.vips[0], None, now(), ""), unowned);
+}
+
+#[test]
+fn a_minority_claims_only_what_it_knows() {
+    says(NoQuorum, |it| cluster(it).nodes[0].state = NodeState::Left, "No service is served. ");
+    says(NoQuorum, |it| it.services[0].vip = None, "7 of 8 services are not served by this director");
+    says(NoQuorum, |it| cluster(it).votes = 2, "have not elected a DC yet.");
+    let freeze = |it: &mut Status| (cluster(it).policy, it.vips[0].mine) = ("freeze".into(), true);
+    says(NoQuorum, freeze, "Another director may answer for the same VIPs.");
+    let routed = |it: &mut Status| {
+        (it.vips, it.routed_vips) = (Vec::new(), vec![routed_vip()]);
+        it.routed_vips[0].directors[0].node = "lb2".into();
+        it.services.truncate(1);
+        it.services[0].vip = Some("anycast".into());
+    };
+    says(NoQuorum, routed, "The service https is served. There is no quorum");
+}
+
+#[test]
+fn the_checks_of_the_owner_decide() {
+    let mut here = Healthy.with(|it| (0..5).for_each(|at| fail(&mut it.services[0], at)));
+    let mut at_owner = Healthy.status();
+    cluster(&mut at_owner).nodes[0].problems = std::mem::take(&mut cluster(&mut here).nodes[0].problems);
+    assert_eq!(title(&at_owner), "1 of 8 services is not served: https.");
+    assert!(title(&here).starts_with("All 8 services are served."));
+}
+
+#[test]
+fn special_services_are_not_counted_as_served() {
+    says(
+        Healthy,
+        |it| it.services[5].state = ServiceState::Fallback,
+        "1 of 8 services has only its fallback: auth.",
+    );
+    says(Healthy, |it| it.services[5].handshakes_fail = true, "1 of 8 services may be failing: auth.");
+    says(Healthy, |it| it.services[5].protocol.clear(), "All 7 services are served.");
+}
+
+#[test]
+fn a_planned_move_is_no_failover() {
+    let moved = |it: &mut Status| place(&mut it.vips[0], Some("lb3"), before(120), "");
+    says(Healthy, moved, "served. public moved to lb3 2m ago.");
+    let mut status = Healthy.with(moved);
+    kill(&mut status, 0, 25);
+    assert!(title(&status).contains("lb1 died 25s ago. public moved to lb3 2m ago."));
+    says(DirectorDead, |it| cluster(it).nodes[0].state = NodeState::Left, "lb1 was stopped; public moved");
+}
+
+#[test]
+fn the_warning_follows_the_votes() {
+    says(DirectorDead, |it| cluster(it).policy = "freeze".into(), "of a voter ends the majority.");
+    let tie = |it: &mut Status| (cluster(it).tie_break, cluster(it).votes) = (Some("ping".into()), 1);
+    says(DirectorDead, tie, "Without a majority, another director may answer");
+    assert!(!title(&DirectorDead.with(|it| cluster(it).nodes[0].voter = false)).contains("One more"));
+}
+
+#[test]
+fn witnesses_and_standalone_directors_have_a_title() {
+    let witness = |it: &mut Status| (it.services, cluster(it).nodes[1].role) = (Vec::new(), "witness".into());
+    says(Healthy, witness, "Both VIPs have a director. This witness does not know");
+    says(Healthy, |it| it.cluster = None, "4 of 8 services are not served: ");
+    says(Healthy, |it| (it.cluster, it.vips, it.services) = Default::default(), "No service is offered");
+}
+
+#[test]
+fn the_title_is_short_with_many_long_names() {
+    let mut status = many(200, 100, RealserverState::Down);
+    (status.services[0].name, status.services[1].state) = ("x".repeat(1000), ServiceState::Up);
+    assert!(title(&status).len() < 400, "{}", title(&status));
+}

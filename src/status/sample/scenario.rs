@@ -1,0 +1,287 @@
+//! Four states of one cluster with 3 directors, 8 services and 40 realservers, as `lb2` sees them.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{before, cluster, node, realserver, rich, service, sync};
+use crate::status::cluster::{Cluster, LeaseState, LinkState, Node, NodeState, Sync};
+use crate::status::summary::Traffic;
+use crate::status::{
+    Check, Health, Override, Realserver, RealserverState, Service, ServiceState, Status, Vip, build,
+};
+use crate::support::events::{Event, Kind};
+
+const NODES: [&str; 3] = ["lb1", "lb2", "lb3"];
+/// The seconds since the start of the cluster.
+const UPTIME: i64 = 266_400;
+/// Name, VIP, port, prefix of the realservers' names, their network, and connections per second.
+const SERVICES: [(&str, &str, u16, &str, u8, u16); 8] = [
+    ("https", "public", 443, "web", 1, 420),
+    ("http", "public", 80, "web", 1, 130),
+    ("api", "public", 8443, "api", 2, 260),
+    ("media", "public", 8080, "media", 3, 90),
+    ("search", "internal", 9200, "search", 4, 70),
+    ("auth", "internal", 8081, "auth", 5, 45),
+    ("billing", "internal", 8082, "billing", 6, 12),
+    ("reports", "internal", 8083, "reports", 7, 4),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scenario {
+    /// `public` is on lb1, and `internal` on lb2.
+    Healthy,
+    /// `api/api3` has failed 252 s ago, after a reload. `media/media2` has been draining for 480 s.
+    RealserverDown,
+    /// lb1 has died 25 s ago.
+    DirectorDead,
+    /// lb1 has died 300 s ago, and lb3 40 s ago.
+    NoQuorum,
+}
+
+impl Scenario {
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Healthy, Self::RealserverDown, Self::DirectorDead, Self::NoQuorum];
+
+    pub(crate) fn status(self) -> Status {
+        self.with(|_| {})
+    }
+
+    /// The status after a further change. The daemon's own code finds the problems.
+    pub(crate) fn with(self, change: impl FnOnce(&mut Status)) -> Status {
+        let mut status = healthy();
+        match self {
+            Self::Healthy => {}
+            Self::RealserverDown => {
+                status.config.loaded_at = before(290);
+                fail(&mut status.services[2], 2);
+                drain(&mut status.services[3], 1);
+            }
+            Self::DirectorDead => kill(&mut status, 0, 25),
+            Self::NoQuorum => {
+                kill(&mut status, 0, 300);
+                kill(&mut status, 2, 40);
+            }
+        }
+        change(&mut status);
+        route_traffic(&mut status);
+        status.problems = build::sample_problems(&status);
+        status.health = status.problems.first().map_or(Health::Ok, |it| it.severity);
+        status
+    }
+
+    /// The events, newest first.
+    pub(crate) fn events(self) -> Vec<Event> {
+        const FILE: &str = "/etc/lvsd/lvsd.toml";
+        const EXPIRED: &str = "no majority renewed the lease of lb2 in time; released";
+        const FAILED: &str = "L7STS 503 Service Unavailable after 4 ms (3 failures in a row); removed";
+        const DEGRADED: &str = "degraded: 4 of 5 realservers serve, 1 fail; it was up for 3d 1h";
+        const MOVED: &str = "moved from lb1 to lb2: lb1 has no connection to the DC";
+        let failover = |ago| {
+            [
+                (ago, Kind::LinkDown, "link 1 to lb1", "is silent", "cluster"),
+                (ago, Kind::LinkDown, "link 2 to lb1", "is silent", "cluster"),
+                (ago, Kind::NodeDead, "node lb1", "is silent on all links", "cluster"),
+                (ago, Kind::VipMoved, "vip public", MOVED, "cluster"),
+                (ago, Kind::VipAcquired, "vip public", "acquired by lb2", "cluster"),
+            ]
+        };
+        let mut all = vec![
+            (UPTIME, Kind::Applied, FILE, "48 changes", "start"),
+            (UPTIME, Kind::QuorumGained, "cluster", "a majority has a DC", "cluster"),
+            (UPTIME, Kind::VipMoved, "vip public", "moved to lb1: it had no owner", "cluster"),
+            (UPTIME, Kind::VipMoved, "vip internal", "moved to lb2: it had no owner", "cluster"),
+            (UPTIME, Kind::VipAcquired, "vip internal", "acquired by lb2", "cluster"),
+        ];
+        match self {
+            Self::Healthy => {}
+            Self::RealserverDown => all.extend([
+                (480, Kind::OverrideChanged, "media/media2", "drained by alice on lb1", "operator"),
+                (290, Kind::Applied, FILE, "1 change", "reload"),
+                (252, Kind::RealserverDown, "api/api3", FAILED, "http"),
+                (252, Kind::ServiceChanged, "api", DEGRADED, "check"),
+            ]),
+            Self::DirectorDead => all.extend(failover(24)),
+            Self::NoQuorum => all.extend(failover(299).into_iter().chain([
+                (39, Kind::NodeDead, "node lb3", "is silent on all links", "cluster"),
+                (39, Kind::LeaseExpired, "vip public", EXPIRED, "cluster"),
+                (39, Kind::LeaseExpired, "vip internal", EXPIRED, "cluster"),
+                (39, Kind::QuorumLost, "cluster", "no majority with a DC is heard", "cluster"),
+            ])),
+        }
+        let events = (1..).zip(all).map(|(id, (ago, kind, object, what, cause))| Event {
+            id,
+            at: before(ago),
+            kind,
+            former_kind: kind.former_name().map(Into::into),
+            object: object.into(),
+            what: what.into(),
+            cause: cause.into(),
+            subkind: None,
+        });
+        let mut events: Vec<_> = events.collect();
+        events.reverse();
+        events
+    }
+}
+
+fn healthy() -> Status {
+    let since = before(UPTIME);
+    let address = |vip| if vip == "public" { "192.0.2.10" } else { "198.51.100.10" };
+    let vips = [("public", "lb1"), ("internal", "lb2")].map(|(name, owner)| {
+        let addresses = vec![format!("{}/24", address(name))];
+        let mut vip = Vip { name: name.into(), addresses, interface: "eth0".into(), ..Vip::default() };
+        place(&mut vip, Some(owner), since, "preferred director");
+        vip
+    });
+    let services = SERVICES.map(|(name, vip, port, prefix, network, rate)| {
+        let realservers = (1..=5).map(|number| Realserver {
+            address: format!("10.0.{network}.{number}:{port}").into(),
+            since,
+            active: u32::from(rate) * (18 + number * 3 % 5) / 20,
+            ..realserver(&format!("{prefix}{number}"), RealserverState::Up, "its checks pass")
+        });
+        let rate = f64::from(rate);
+        Service {
+            address: format!("{}:{port}", address(vip)),
+            vip: Some(vip.into()),
+            since,
+            min_serving: 0,
+            traffic: Traffic {
+                connections_per_second: rate,
+                bytes_in_per_second: rate * 1_900.0,
+                bytes_out_per_second: rate * 41_000.0,
+            },
+            ..service(name, ServiceState::Up, "5 of 5 realservers serve", realservers.collect())
+        }
+    });
+    let mut status = Status {
+        node: "lb2".into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        counters_at: Some(before(1)),
+        counters_everywhere_at: Some(before(2)),
+        findings: Vec::new(),
+        cluster: Some(Cluster {
+            since,
+            dc: Some("lb2".into()),
+            policy: "stop".into(),
+            tie_break: None,
+            risks: Vec::new(),
+            voters: Some(3),
+            votes: 3,
+            nodes: NODES.map(director).into(),
+            rejected: [].into(),
+            unknown_senders: 0,
+            ..cluster()
+        }),
+        vips: vips.into(),
+        routed_vips: Vec::new(),
+        services: services.into(),
+        ..rich()
+    };
+    status.config.loaded_at = since;
+    status
+}
+
+fn director(name: &str) -> Node {
+    let mut node = node(name, "director", NodeState::Online, Some(0.1), &[LinkState::Up; 2]);
+    (node.since, node.peers_heard) = (before(UPTIME), NODES.map(Into::into).into());
+    for (network, link) in (1..).zip(&mut node.links) {
+        (link.address, link.since, link.lost) = (format!("10.9.{network}.{}", &name[2..]), node.since, 0);
+    }
+    if name == "lb2" {
+        return Node { links: Vec::new(), last_heard_seconds: Some(0.0), ..node };
+    }
+    let sync = Sync { sent: sync(655), received: sync(if name == "lb1" { 4_500 } else { 0 }) };
+    Node { sync: Some(sync), version: Some(env!("CARGO_PKG_VERSION").into()), ..node }
+}
+
+pub(crate) fn place(vip: &mut Vip, owner: Option<&str>, since: Timestamp, reason: &str) {
+    vip.previous_owner = std::mem::replace(&mut vip.owner, owner.map(Into::into));
+    (vip.mine, vip.since, vip.reason) = (owner == Some("lb2"), since, reason.into());
+    vip.lease = if vip.mine { LeaseState::Held } else { LeaseState::None };
+    vip.lease_remaining_seconds = vip.mine.then_some(0.83);
+    vip.moves_total += 1;
+}
+
+/// Lets the node at `position` fall silent `ago` seconds ago.
+pub(crate) fn kill(status: &mut Status, position: usize, ago: u16) {
+    let (name, cluster) = (NODES[position], status.cluster.as_mut().unwrap());
+    let node = &mut cluster.nodes[position];
+    (node.state, node.since, node.last_heard_seconds) =
+        (NodeState::Dead, before(ago.into()), Some(ago.into()));
+    (node.sync, node.version) = (None, None);
+    let noticed = node.since + SignedDuration::from_secs(1);
+    for link in &mut node.links {
+        (link.state, link.since) = (LinkState::Down, noticed);
+    }
+    for node in &mut cluster.nodes {
+        node.peers_heard.retain(|it| it != name);
+    }
+    cluster.votes -= 1;
+    if cluster.votes < cluster.votes_needed {
+        (cluster.quorate, cluster.dc, cluster.since) = (false, None, noticed);
+    }
+    for vip in &mut status.vips {
+        vip.obstacles.insert(name.into(), "it is not heard".into());
+        if !cluster.quorate {
+            place(vip, None, vip.since, "no quorum, so the owner is unknown");
+            (vip.lease, vip.previous_owner) = (LeaseState::Requested, None);
+        } else if vip.owner.as_deref() == Some(name) {
+            place(vip, Some("lb2"), noticed, &format!("{name} has no connection to the DC"));
+        }
+    }
+}
+
+/// Lets the checks of the realserver at `position` fail.
+pub(crate) fn fail(service: &mut Service, position: usize) {
+    let it = &mut service.realservers[position];
+    (it.state, it.since, it.effective_weight, it.in_kernel) = (RealserverState::Down, before(252), 0, false);
+    (it.active, it.inactive) = (0, 0);
+    it.reason = "its checks fail: L7STS 503 Service Unavailable (53 failures in a row)".into();
+    it.check = Some(Box::new(Check {
+        code: "L7STS".into(),
+        detail: "503 Service Unavailable".into(),
+        seconds: 0.0043,
+        at: before(2),
+        request: Some(format!("GET http://{}/\u{2026}", it.address).into()),
+    }));
+    (service.serving, service.since) = (service.serving - 1, it.since);
+    (service.state, service.reason) = match service.serving {
+        0 => (ServiceState::Down, "no realserver serves".into()),
+        serving => {
+            (ServiceState::Degraded, format!("{serving} of 5 realservers serve, {} fail", 5 - serving))
+        }
+    };
+}
+
+fn drain(service: &mut Service, position: usize) {
+    let it = &mut service.realservers[position];
+    (it.state, it.since, it.effective_weight, it.active) = (RealserverState::Draining, before(480), 0, 37);
+    it.reason = format!("drained by alice on lb1 at {}", it.since).into();
+    let (by, node, at) = (Some("alice".into()), Some("lb1".into()), Some(it.since));
+    it.overrides =
+        vec![Override { action: "drain".into(), weight: None, by, node, at, until: None, local: false }];
+    (service.serving, service.reason) = (4, "4 of 5 realservers serve".into());
+}
+
+/// Attributes traffic and connections to the owners of the VIPs. The peers get the same results of checks as this director.
+fn route_traffic(status: &mut Status) {
+    let problems = build::sample_problems(status);
+    let nodes = status.cluster.as_mut().map(|it| &mut it.nodes[..]).unwrap_or_default();
+    for node in nodes.iter_mut().filter(|node| node.version.is_some()) {
+        node.problems.clone_from(&problems);
+    }
+    for service in &mut status.services {
+        let Some(vip) = status.vips.iter().find(|vip| service.vip.as_ref() == Some(&vip.name)) else {
+            continue;
+        };
+        let traffic = if vip.mine { service.traffic } else { std::mem::take(&mut service.traffic) };
+        if let Some(owner) = nodes.iter_mut().find(|node| vip.owner.as_ref() == Some(&node.name)) {
+            owner.traffic = owner.traffic + traffic;
+            service.elsewhere = if vip.mine { Traffic::default() } else { traffic };
+        }
+        for it in &mut service.realservers {
+            (it.active_everywhere, it.inactive_everywhere) =
+                if vip.owner.is_some() { (it.active, it.inactive) } else { (0, 0) };
+        }
+    }
+}
