@@ -512,6 +512,9 @@ pub struct Check {
     /// The type and the address of a failed check, for the page.
     #[serde(skip)]
     pub request: Option<Box<str>>,
+    /// The timeout of the check, for the page.
+    #[serde(skip)]
+    pub timeout_seconds: Option<f64>,
 }
 
 impl Check {

@@ -66,6 +66,7 @@ fn service(number: usize, snapshot: u64) -> Service {
             seconds: 0.001,
             at: since,
             request: None,
+            timeout_seconds: None,
         })),
     };
     Service {

@@ -30,7 +30,7 @@ use super::status::{StatusApi, internal_error};
 use crate::status::Status;
 use crate::status::explain::{Subject, SubjectKind};
 use crate::status::history::Range;
-use crate::status::page::{self, Content, View};
+use crate::status::page::{self, Content, Context, View};
 use crate::status::text::{self, Style};
 use crate::support::format::truncated;
 use crate::support::threads;
@@ -52,6 +52,8 @@ const MAX_FILTER: usize = 200;
 struct PageQuery {
     /// The search filter: the status page shows only entries that contain these words.
     filter: String,
+    /// The time range of the chart and of the strips of availability.
+    range: Range,
     /// Deprecated query parameter: the service whose page to show.
     service: Option<String>,
 }
@@ -63,15 +65,41 @@ struct ObjectQuery {
     range: Range,
 }
 
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct ListQuery {
+    filter: String,
+}
+
 pub(super) fn router(api: StatusApi) -> Router {
-    let overview = async |State(pages), Query(PageQuery { filter, service }), flag, headers: HeaderMap| {
+    let overview = async |State(pages), Query(query), flag, headers: HeaderMap| {
+        let PageQuery { filter, range, service } = query;
         if let Some(service) = service {
             let name = utf8_percent_encode(&service, NON_ALPHANUMERIC);
             return Redirect::permanent(&format!("/service/{name}")).into_response();
         }
-        show(pages, View::Overview { filter: truncated(&filter, MAX_FILTER) }, flag, &headers).await
+        show(pages, View::Overview { filter: truncated(&filter, MAX_FILTER), range }, flag, &headers).await
     };
-    let mut router = Router::new().route("/", get(overview));
+    let list = |view: fn(String) -> View| {
+        get(async move |State(pages), Query(ListQuery { filter }), flag, headers: HeaderMap| {
+            show(pages, view(truncated(&filter, MAX_FILTER)), flag, &headers).await
+        })
+    };
+    let cluster = async |State(pages), Query(ObjectQuery { range }), flag, headers: HeaderMap| {
+        show(pages, View::Cluster { range }, flag, &headers).await
+    };
+    let versions =
+        async |State(pages), flag, headers: HeaderMap| show(pages, View::Versions, flag, &headers).await;
+    let runbook = async |State(pages), Path(name), flag, headers: HeaderMap| {
+        show(pages, View::Runbook { name }, flag, &headers).await
+    };
+    let mut router = Router::new()
+        .route("/", get(overview))
+        .route("/services", list(|filter| View::Services { filter }))
+        .route("/events", list(|filter| View::Events { filter }))
+        .route("/cluster", get(cluster))
+        .route("/history", get(versions))
+        .route("/runbook/{name}", get(runbook));
     for &kind in SubjectKind::VARIANTS {
         let object = async move |State(pages), Path(name), Query(query), flag, headers: HeaderMap| {
             let ObjectQuery { range } = query;
@@ -102,14 +130,15 @@ async fn show(
     let status = api.status().await;
     let vary = [(header::VARY, "Accept")];
     let code = |is_found| if is_found { StatusCode::OK } else { StatusCode::NOT_FOUND };
-    if accepted.contains("text/plain") && !accepted.contains("text/html") {
+    let has_text = matches!(view, View::Overview { .. } | View::Object { .. });
+    if has_text && accepted.contains("text/plain") && !accepted.contains("text/html") {
         return render(move || {
             let now = Timestamp::now();
             let text = match &view {
-                View::Overview { .. } => Ok(text::render(&status, now, Style::default())),
                 View::Object { object, .. } => {
                     text::explain(&status, object, &api.events.latest(usize::MAX), now)
                 }
+                _ => Ok(text::render(&status, now, Style::default())),
             };
             (code(text.is_ok()), vary, text.unwrap_or_else(|error| error))
         })
@@ -127,7 +156,10 @@ async fn show(
 impl StatusApi {
     fn page(&self, status: &Status, view: &View) -> askama::Result<Content> {
         let events = self.events.latest(usize::MAX);
-        page::content(status, &self.history.read(), &events, view, Timestamp::now())
+        let versions = if *view == View::Versions { self.config_history() } else { Vec::new() };
+        let history = self.history.read();
+        let context = Context::new(status, &history, &events, Timestamp::now());
+        page::content(&Context { versions: &versions, has_actions: self.has_actions(), ..context }, view)
     }
 }
 

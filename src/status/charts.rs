@@ -1,9 +1,11 @@
-//! Defines the charts on the pages of services, nodes and realservers.
+//! Defines what the history records of services, nodes and realservers.
 //!
-//! The history records their values every 10 seconds. Adding a chart also affects the file format: see `history::file`.
+//! Adding a metric also affects the file format: see `history::file`.
 
-use super::Realserver;
+use super::delivery::Delivery;
 use super::summary::Traffic;
+use super::wording::Level;
+use super::{Realserver, Service};
 use crate::support::format::{duration, rate};
 
 /// The quantity that a chart on the status page shows.
@@ -21,41 +23,69 @@ enum Unit {
     Seconds,
 }
 
-/// A chart: its metric, and the function that reads its value.
-pub(super) type Chart<T> = (Metric, fn(&T) -> f64);
+pub(super) const NEW: Metric = Metric { title: "new connections", unit: Unit::PerSecond };
+pub(super) const BYTES_IN: Metric = Metric { title: "from clients", unit: Unit::BytesPerSecond };
+pub(super) const BYTES_OUT: Metric = Metric { title: "to clients", unit: Unit::BytesPerSecond };
+pub(super) const OPEN: Metric = Metric { title: "open connections", unit: Unit::One };
+/// 1 while a service is up, 0 while it is not served, and a half in the other states.
+pub(super) const AVAILABILITY: Metric = Metric { title: "availability", unit: Unit::One };
+pub(super) const CONNECTIONS: Metric = Metric { title: "active and inactive connections", unit: Unit::One };
+pub(super) const CHECKS: Metric = Metric { title: "duration of checks", unit: Unit::Seconds };
 
-/// The traffic charts of services and nodes.
-pub(super) const TRAFFIC: [Chart<Traffic>; 3] = [
-    (Metric { title: "new connections", unit: Unit::PerSecond }, |traffic| traffic.connections_per_second),
-    (Metric { title: "from clients", unit: Unit::BytesPerSecond }, |traffic| traffic.bytes_in_per_second),
-    (Metric { title: "to clients", unit: Unit::BytesPerSecond }, |traffic| traffic.bytes_out_per_second),
-];
-pub(super) const REALSERVER: [Chart<Realserver>; 2] = [
-    (Metric { title: "connections", unit: Unit::One }, |realserver| {
-        f64::from(realserver.active_everywhere) + f64::from(realserver.inactive_everywhere)
-    }),
-    (Metric { title: "duration of checks", unit: Unit::Seconds }, |realserver| {
-        realserver.check.as_ref().map_or(f64::NAN, |check| check.seconds)
-    }),
-];
-
-/// The charted metrics of the service, realserver or node with this name. Only the names of realservers contain a `/`.
+/// The metrics that the history has under a name, in the order of the values of `pool`, `realserver` or `traffic`.
 #[must_use]
-pub fn metrics(name: &str) -> Vec<Metric> {
-    if name.contains('/') {
-        REALSERVER.iter().map(|(metric, _)| *metric).collect()
-    } else {
-        TRAFFIC.iter().map(|(metric, _)| *metric).collect()
+pub fn metrics(name: &str) -> &'static [Metric] {
+    match name.find('/') {
+        Some(0) => &[OPEN, AVAILABILITY],
+        Some(_) => &[CONNECTIONS, CHECKS],
+        None => &[NEW, BYTES_IN, BYTES_OUT],
+    }
+}
+
+pub(super) fn pool(service: &Service, delivery: Delivery) -> [f64; 2] {
+    let availability = match delivery.shown(service).0 {
+        Level::Good | Level::Note => 1.0,
+        Level::Warn => 0.5,
+        Level::Bad => 0.0,
+    };
+    [open_connections(service), availability]
+}
+
+pub(super) fn realserver(realserver: &Realserver) -> [f64; 2] {
+    [connections(realserver), realserver.check.as_ref().map_or(f64::NAN, |check| check.seconds)]
+}
+
+pub(super) const fn traffic(traffic: Traffic) -> [f64; 3] {
+    [traffic.connections_per_second, traffic.bytes_in_per_second, traffic.bytes_out_per_second]
+}
+
+pub(super) fn connections(realserver: &Realserver) -> f64 {
+    f64::from(realserver.active_everywhere) + f64::from(realserver.inactive_everywhere)
+}
+
+/// The established connections of a service at all directors. With UDP, these include the inactive ones: IPVS counts no flow as active.
+pub(super) fn open_connections(service: &Service) -> f64 {
+    let has_udp = service.protocol.contains("udp");
+    let open = |it: &Realserver| if has_udp { connections(it) } else { it.active_everywhere.into() };
+    service.realservers.iter().map(open).sum()
+}
+
+/// Formats a count or a rate, without rounding a small one to 0.
+pub(super) fn amount(value: f64) -> String {
+    match value {
+        ..=0.0 => "0".to_owned(),
+        ..0.1 => "<0.1".to_owned(),
+        ..10.0 => format!("{value:.1}").replace(".0", ""),
+        _ => rate(value),
     }
 }
 
 impl Metric {
-    pub(super) fn text(self, value: f32) -> String {
-        let value = f64::from(value);
+    pub(super) fn text(self, value: f64) -> String {
         match self.unit {
-            Unit::One => rate(value),
-            Unit::PerSecond => format!("{}/s", rate(value)),
-            Unit::BytesPerSecond => format!("{}B/s", rate(value)),
+            Unit::One => amount(value),
+            Unit::PerSecond => amount(value) + "/s",
+            Unit::BytesPerSecond => amount(value) + "B/s",
             Unit::Seconds => duration(value),
         }
     }

@@ -1,11 +1,14 @@
 //! The traffic and the checks of the last seven days, for charts.
 //!
 //! Three tables have the same columns, and rows for 15 minutes, 6 hours and 7 days. A row of a longer range is the mean of the rows of
-//! the next shorter one. With 10,000 realservers in 1,000 services, they need at most 12 MB.
+//! the next shorter one. With 10,000 realservers in 1,000 services, they need at most 13.2 MB.
 
 mod file;
 #[cfg(test)]
+pub(crate) mod sample;
+#[cfg(test)]
 mod tests;
+mod window;
 
 use std::collections::VecDeque;
 use std::iter::zip;
@@ -19,15 +22,26 @@ use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
 use super::Status;
-use super::charts::{Metric, REALSERVER, TRAFFIC, metrics};
-use crate::support::events::{Event, Kind};
+use super::charts::{self, Metric, metrics};
+use super::delivery::Deliveries;
+use crate::support::events::{Cause, Event, Kind};
 use crate::support::object::Object;
+
+pub(super) use window::Window;
 
 /// The sampling interval of the charts' shortest time range.
 pub const INTERVAL: Duration = Duration::from_secs(10);
 const MAX_ANNOTATIONS: usize = 1000;
 /// The events that can explain a change in a chart.
-const ANNOTATED: [Kind; 9] = [
+const ANNOTATED: [Kind; 17] = [
+    Kind::OverrideChanged,
+    Kind::QuorumGained,
+    Kind::QuorumLost,
+    Kind::NodeLeft,
+    Kind::NodeStandby,
+    Kind::NodeOnline,
+    Kind::VipAdvertised,
+    Kind::VipWithdrawn,
     Kind::RealserverUp,
     Kind::RealserverDown,
     Kind::ServiceChanged,
@@ -83,17 +97,19 @@ impl Range {
             Self::Week => 84,
         }
     }
-
-    /// The age of the oldest sample in this time range of the charts, in seconds.
-    fn oldest_age(self) -> i64 {
-        (i64::from(self.rows()) - 1) * self.step()
-    }
 }
 
 /// The name of a realserver in the chart history.
 #[must_use]
 pub fn realserver_name(service: &str, realserver: &str) -> String {
     [service, "/", realserver].concat()
+}
+
+/// The name under which the history has the open connections and the availability of a service. Earlier releases read it as a
+/// realserver, which also has two metrics, so they still accept the file.
+#[must_use]
+pub fn pool_name(service: &str) -> String {
+    ["/", service].concat()
 }
 
 /// The name of a node in the chart history. It cannot collide with a service name, which has no spaces.
@@ -166,17 +182,20 @@ impl History {
     pub fn record(&mut self, status: &Status) -> Sample {
         let mut columns = Vec::with_capacity(self.columns.len());
         let mut values = Vec::with_capacity(self.width);
+        let deliveries = Deliveries::new(status);
         for service in &status.services {
             columns.push((service.name.as_str().into(), values.len()));
-            values.extend(TRAFFIC.map(|(_, value)| Value::new(value(&service.total()))));
+            values.extend(charts::traffic(service.total()).map(Value::new));
+            columns.push((pool_name(&service.name).into(), values.len()));
+            values.extend(charts::pool(service, deliveries.of(service)).map(Value::new));
             for realserver in &service.realservers {
                 columns.push((realserver_name(&service.name, &realserver.name).into(), values.len()));
-                values.extend(REALSERVER.map(|(_, value)| Value::new(value(realserver))));
+                values.extend(charts::realserver(realserver).map(Value::new));
             }
         }
         for node in status.cluster.iter().flat_map(|cluster| &cluster.nodes) {
             columns.push((node_name(&node.name).into(), values.len()));
-            values.extend(TRAFFIC.map(|(_, value)| Value::new(value(&node.traffic))));
+            values.extend(charts::traffic(node.traffic).map(Value::new));
         }
         if columns.len() != self.columns.len()
             || columns.iter().any(|(name, first)| self.columns.get(name) != Some(first))
@@ -215,7 +234,8 @@ impl History {
 
     /// Adds events that can explain changes in charts.
     pub fn annotate(&mut self, events: &[Event]) {
-        let events = events.iter().filter(|event| ANNOTATED.contains(&event.kind));
+        let is_reload = |it: &Event| it.kind == Kind::Applied && it.cause == <&str>::from(Cause::Reload);
+        let events = events.iter().filter(|event| ANNOTATED.contains(&event.kind) || is_reload(event));
         self.annotations.extend(events.map(|Event { at, kind, object, .. }| Annotation {
             at: *at,
             kind: *kind,
@@ -247,29 +267,9 @@ impl History {
     /// The metrics of a service (`http`), a realserver (`http/apache1`) or a node (`node litsha21`) until `now`.
     #[must_use]
     pub fn series(&self, name: &str, range: Range, now: Timestamp) -> Vec<Series> {
-        let Some(first) = self.columns.get(name) else { return Vec::new() };
-        let step = range.step();
-        let last = now.as_second().div_euclid(step) * step;
-        let table = self.tables.get(range as usize).into_iter().flatten();
-        let series = zip(*first.., metrics(name)).map(|(column, metric)| {
-            let mut values = vec![None; range.rows().into()];
-            for row in table.clone() {
-                let age = usize::try_from((last - row.start) / step).ok();
-                let place = age.and_then(|age| values.iter_mut().rev().nth(age));
-                if let (Some(place), Some(value)) = (place, row.values.get(column)) {
-                    *place = value.get();
-                }
-            }
-            Series { metric, values }
-        });
-        series.collect()
-    }
-
-    /// The events to mark on a chart whose time range ends now.
-    pub fn annotations(&self, range: Range, now: Timestamp) -> impl Iterator<Item = &Annotation> {
-        let oldest = now.as_second() - range.oldest_age();
-        let range = oldest..=now.as_second();
-        self.annotations.iter().filter(move |annotation| range.contains(&annotation.at.as_second()))
+        let window = self.window(range, now);
+        let series = |metric| Some(Series { metric, values: window.values(name, metric)?.collect() });
+        metrics(name).iter().copied().filter_map(series).collect()
     }
 }
 

@@ -37,7 +37,14 @@ pub(crate) fn realserver(name: &str, state: RealserverState, reason: &str) -> Re
         Down | Held => ("L4TOUT", "no answer within 3s", 3.0),
         _ => ("L7OK", "200 OK", 0.0012),
     };
-    let check = Check { code: code.into(), detail: detail.into(), seconds, at: before(2), request: None };
+    let check = Check {
+        code: code.into(),
+        detail: detail.into(),
+        seconds,
+        at: before(2),
+        request: None,
+        timeout_seconds: None,
+    };
     Realserver {
         name: name.into(),
         address: "192.168.71.150:80".into(),
@@ -465,6 +472,7 @@ pub(crate) fn many(realservers: usize, services: usize, state: RealserverState) 
                         seconds: 0.01,
                         at: now(),
                         request: None,
+                        timeout_seconds: None,
                     })),
                     ..realserver(&format!("realserver-{number}-{at}"), state, &long)
                 })

@@ -92,7 +92,7 @@ async fn the_number_of_different_pages_is_limited() {
     let (_director, status) = watch::channel(Arc::new(rich()));
     let api = StatusApi::new(status, Events::default(), crate::support::watchdog::Watchdog::default());
     let open_pages = OpenPages { api, pages: Arc::default() };
-    let view = |number: usize| View::Overview { filter: number.to_string() };
+    let view = |number: usize| View::Services { filter: number.to_string() };
     let pages: Vec<_> = (0..MAX_PAGES).map(|number| open_pages.open(view(number)).unwrap()).collect();
     assert!(open_pages.open(view(MAX_PAGES)).is_none());
     assert!(open_pages.open(view(0)).is_some(), "the same page");

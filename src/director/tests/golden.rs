@@ -14,7 +14,7 @@ use crate::kernel::neighbour::conflicts::Conflict;
 use crate::kernel::neighbour::watch::Claim;
 use crate::realservers::health::Key;
 use crate::status::explain::Subject;
-use crate::status::history::History;
+use crate::status::history::{History, Range};
 use crate::status::sample::{before, now};
 use crate::status::text::{self, Style};
 use crate::status::{metrics, page};
@@ -41,13 +41,16 @@ async fn fixed_status(machine: &Machine, director: &mut Director) -> Status {
 fn compare(name: &str, status: &Status, objects: &[&str]) {
     let explain =
         |object: &&str| text::explain(status, &Subject::of(&object.into()).unwrap(), &[], now()).unwrap();
-    let view = page::View::Overview { filter: String::new() };
+    let view = page::View::Overview { filter: String::new(), range: Range::default() };
     for (extension, actual) in [
         ("json", serde_json::to_string_pretty(status).unwrap()),
         ("txt", text::render(status, now(), Style::default())),
         ("explain", objects.iter().map(explain).collect()),
         ("metrics", metrics::render(status, &[].into()).unwrap()),
-        ("html", page::content(status, &History::default(), &[], &view, now()).unwrap().body),
+        (
+            "html",
+            page::content(&page::Context::new(status, &History::default(), &[], now()), &view).unwrap().body,
+        ),
     ] {
         let path = format!("{}/src/director/tests/golden/{name}.{extension}", env!("CARGO_MANIFEST_DIR"));
         if std::env::var_os("UPDATE").is_some() {

@@ -316,6 +316,7 @@ impl Snapshot<'_> {
             seconds: last.outcome.took.as_secs_f64(),
             at: self.timestamp(last.at),
             request: (!last.streak.passed).then(|| public_request(&last.monitor, realserver).into()),
+            timeout_seconds: Some(last.monitor.timeout.as_secs_f64()),
         }
     }
 }

@@ -102,8 +102,9 @@ fn a_damaged_file_is_rejected() {
     let events = Events::default();
     events.record(Kind::RealserverDown, "https/apache1", "L4CON", "http");
     events.record(Kind::Applied, "lvsd.toml", "1 change", "reload");
+    events.record(Kind::Applied, "lvsd.toml", "1 change", "discovery");
     history.annotate(&events.since(0));
-    assert_eq!(history.annotations.len(), 1);
+    assert_eq!(history.annotations.len(), 2);
 
     let file = history.encode();
     let read = History::decode(&file).unwrap();
@@ -138,6 +139,27 @@ fn a_file_of_a_later_release_is_read() {
     later.extend::<Vec<u8>>(metric_more);
     later.extend(Sha256::digest(&later));
     assert_eq!(History::decode(&later), Some(history));
+}
+
+#[test]
+fn the_files_of_releases_keep_all_their_values() {
+    for release in ["c600372", "4222e03"] {
+        let path = format!("{}/tests/compatibility/{release}/state/history", env!("CARGO_MANIFEST_DIR"));
+        let file = std::fs::read(path).unwrap();
+        let values = |file: &[u8]| {
+            let (length, rest) = file[b"lvsd history 1\n".len()..].split_first_chunk().unwrap();
+            rest[usize::try_from(u64::from_be_bytes(*length)).unwrap()..rest.len() - 32].to_vec()
+        };
+        assert_eq!(values(&History::decode(&file).unwrap().encode()), values(&file), "{release}");
+    }
+}
+
+#[test]
+fn releases_compute_the_same_width_of_a_row() {
+    let mut history = History::default();
+    history.record(&rich());
+    let widths = history.columns.keys().map(|name| if name.contains('/') { 2 } else { 3 });
+    assert_eq!(widths.sum::<usize>(), history.width);
 }
 
 #[test]

@@ -1,203 +1,207 @@
-//! Draws the charts of the history.
+//! Draws the history: charts of stacked areas, and strips of availability.
 
 use std::fmt::Write as _;
+use std::iter::zip;
 
-use jiff::{SignedDuration, Timestamp};
+use askama::Template;
 
-use crate::status::Status;
-use crate::status::explain::{Subject, SubjectKind};
-use crate::status::history::{History, Range, Series, node_name};
+use super::axes::{self, Marker};
+use super::limits::short;
+use crate::status::charts::{AVAILABILITY, Metric};
+use crate::status::history::{Annotation, Window, pool_name};
+use crate::status::wording::Level;
 
-/// The size of a large chart, in SVG user units. Browsers scale the chart.
-const SIZE: (usize, usize) = (900, 140);
-/// The size of a sparkline in a table row.
-const SMALL: (usize, usize) = (60, 14);
-/// The number of points in a sparkline. Each point is the mean of several samples.
-const SMALL_VALUES: usize = 30;
+/// The height of a plot in SVG user units. Each time step is one unit wide, and browsers scale both.
+const HEIGHT: u16 = 400;
+/// The number of colours for bands in the style sheet.
+const MAX_BANDS: usize = 8;
+/// The number of cells in a strip of availability, as in the style sheet.
+const CELLS: usize = 30;
 
-/// The charts of an object, which share one time axis.
-pub(super) struct Charts {
-    pub(super) list: Vec<Chart>,
-    /// The x coordinate, time and text of each event marker.
-    pub(super) annotations: Vec<(usize, Timestamp, String)>,
-    /// The x coordinate and UTC label of each tick on the time axis.
-    pub(super) ticks: Vec<(usize, String)>,
-    /// The time of the charts' first value.
-    pub(super) start: Timestamp,
-    /// The time between two values of a chart, in seconds.
-    pub(super) step: i64,
-}
+/// A part of a chart's total: its label, and its name in the history.
+pub(super) type Part<'a> = (&'a str, String);
+type Values = Vec<Option<f64>>;
 
+#[derive(Template)]
+#[template(path = "status/page/chart.html")]
 pub(super) struct Chart {
-    pub(super) title: &'static str,
-    pub(super) last: String,
-    pub(super) highest: String,
-    pub(super) line: String,
-    /// All values of the chart as text, separated by commas.
-    pub(super) values: String,
+    title: String,
+    metric: Metric,
+    /// The bands from the bottom to the top.
+    bands: Vec<Band>,
+    total: Values,
+    highest: f64,
+    ticks: Vec<(f64, String)>,
+    markers: Vec<Marker>,
+    /// The time of the first value and the time between two values, in seconds.
+    start: i64,
+    step: i64,
 }
 
-impl Charts {
-    pub(super) fn new(
-        status: &Status,
-        history: &History,
-        object: &Subject,
-        range: Range,
-        now: Timestamp,
-    ) -> Self {
-        let (names, related) = subject(status, object);
-        let step = range.step();
-        let end = Timestamp::from_second(now.as_second().div_euclid(step) * step).unwrap_or(now);
-        let span = SignedDuration::from_secs(step * (i64::from(range.rows()) - 1));
-        let start = end.checked_sub(span).unwrap_or(end);
-        let annotations = history.annotations(range, now);
-        let annotations = annotations.filter(|it| related.iter().any(|object| object.includes(&it.object)));
-        let place = |second: i64| {
-            let steps = (second - start.as_second()) / step;
-            usize::try_from(steps).unwrap_or_default() * SIZE.0 / usize::from(range.rows())
-        };
-        let annotations = annotations.map(|annotation| {
-            let text = format!("{} {}", annotation.kind.into_str(), annotation.object);
-            (place(annotation.at.as_second()), annotation.at, text)
-        });
-        let annotations = annotations.collect();
-        let (interval, format) = ticks(range);
-        let first = (start.as_second() / interval + 1) * interval;
-        let ticks = (first..=end.as_second()).step_by(usize::try_from(interval).unwrap_or(usize::MAX));
-        let ticks = ticks.filter_map(|second| {
-            Some((place(second), Timestamp::from_second(second).ok()?.strftime(format).to_string()))
-        });
-        let ticks = ticks.collect();
-        let all = names.iter().map(|name| history.series(name, range, now));
-        let list = all.reduce(add).into_iter().flatten().map(Chart::new).collect();
-        Self { list, annotations, ticks, start, step }
-    }
-}
-
-/// The seconds between two ticks on a chart's time axis, and the format of their labels.
-const fn ticks(range: Range) -> (i64, &'static str) {
-    match range {
-        Range::QuarterHour => (5 * 60, "%H:%M"),
-        Range::SixHours => (2 * 60 * 60, "%H:%M"),
-        Range::Week => (24 * 60 * 60, "%b %-d"),
-    }
+struct Band {
+    label: String,
+    values: Values,
+    /// The SVG path of the area below the band's upper edge. Lower bands are painted over it.
+    area: String,
 }
 
 impl Chart {
-    fn new(Series { metric, values }: Series) -> Self {
-        let text =
-            |value: Option<f32>| value.map_or_else(|| "no data".to_owned(), |value| metric.text(value));
+    /// Stacks the parts in their order. If there are too many, the smallest ones share a band.
+    pub(super) fn new(
+        window: &Window<'_>,
+        metric: Metric,
+        parts: &[Part<'_>],
+        is_relevant: impl Fn(&Annotation) -> bool,
+    ) -> Self {
+        let (mut layers, total) = largest(window, metric, parts);
+        if layers.len() < parts.len() {
+            let mut rest = total.clone();
+            for (_, values) in &layers {
+                add(&mut rest, values.iter().map(|value| value.map(|it| -it)));
+            }
+            layers.push((format!("{} others", parts.len() - layers.len()), rest));
+        }
+        let highest = total.iter().flatten().copied().fold(0.0, f64::max);
+        let mut edge = vec![None; window.steps()];
+        let band = |(label, values): (String, Values)| {
+            add(&mut edge, values.iter().copied());
+            Band { label, values, area: area(&edge, axes::ceiling(highest)) }
+        };
         Self {
-            title: metric.title,
-            // The current time step may have no sample yet, so fall back to the previous step.
-            last: text(values.iter().rev().take(2).find_map(|value| *value)),
-            highest: text(values.iter().flatten().copied().reduce(f32::max)),
-            line: line(&values, SIZE),
-            values: values.iter().map(|value| text(*value)).collect::<Vec<_>>().join(","),
+            title: metric.title.to_owned(),
+            metric,
+            bands: layers.into_iter().map(band).collect(),
+            total,
+            highest,
+            ticks: axes::ticks(window),
+            markers: axes::markers(window, is_relevant),
+            start: window.start,
+            step: window.range.step(),
         }
+    }
+
+    /// Names the kind of the parts in the title.
+    pub(super) fn by(self, kind: &str) -> Self {
+        Self { title: format!("{} by {kind}", self.title), ..self }
+    }
+
+    /// Whether all values are 0 or unknown.
+    pub(super) fn is_flat(&self) -> bool {
+        self.highest <= 0.0
+    }
+
+    /// The labels of the value axis, with their distances from the top in percent.
+    fn scale(&self) -> [(u8, String); 3] {
+        let value = |y: u8| axes::ceiling(self.highest) * f64::from(100 - y) / 100.0;
+        [0, 50, 100].map(|y| (y, self.metric.text(value(y)).replace(".0", "")))
+    }
+
+    /// The values that the script shows under the pointer, separated by commas. A gap is empty.
+    fn texts(&self, values: &[Option<f64>]) -> String {
+        let texts = values.iter().map(|value| value.map(|it| self.metric.text(it)).unwrap_or_default());
+        texts.collect::<Vec<_>>().join(",")
     }
 }
 
-/// Returns the names of the series that an object's charts add up, and the objects whose events annotate the charts.
-fn subject(status: &Status, object: &Subject) -> (Vec<String>, Vec<Subject>) {
-    let vip = |name: &String| Subject { kind: SubjectKind::Vip, name: name.clone() };
-    let name = Some(&object.name);
-    match object.kind {
-        SubjectKind::Realserver => (vec![object.name.clone()], vec![object.clone()]),
-        SubjectKind::Service => {
-            let service = status.services.iter().find(|service| service.name == object.name);
-            let vip = service.and_then(|service| service.vip.as_ref()).map(vip);
-            (vec![object.name.clone()], vip.into_iter().chain([object.clone()]).collect())
-        }
-        SubjectKind::Vip => {
-            let services = status.services.iter().filter(|service| service.vip.as_ref() == name);
-            (services.map(|service| service.name.clone()).collect(), vec![object.clone()])
-        }
-        SubjectKind::Node => {
-            let vips = status.vips.iter().map(|it| vip(&it.name));
-            (vec![node_name(&object.name)], vips.chain([object.clone()]).collect())
-        }
-    }
-}
-
-fn add(mut sum: Vec<Series>, other: Vec<Series>) -> Vec<Series> {
-    for (sum, other) in sum.iter_mut().zip(other) {
-        for (sum, value) in sum.values.iter_mut().zip(other.values) {
-            *sum = value.map(|value| value + sum.unwrap_or_default()).or(*sum);
-        }
-    }
-    sum
-}
-
-/// The chart in the row of a service or a realserver: its connections in the last 15 minutes. Empty if there were none.
-pub(super) fn small(history: &History, name: &str, now: Timestamp) -> String {
-    let Some(Series { values, .. }) = history.series(name, Range::QuarterHour, now).into_iter().next() else {
-        return String::new();
+/// The labels and values of the parts that get a band of their own, and the total of all parts.
+fn largest(window: &Window<'_>, metric: Metric, parts: &[Part<'_>]) -> (Vec<(String, Values)>, Values) {
+    let mut total = vec![None; window.steps()];
+    let read = |name: &str, sums: &mut Values| {
+        window.values(name, metric).map_or(0.0, |values| add(sums, values.map(|it| it.map(f64::from))))
     };
-    let means = values.chunks(values.len() / SMALL_VALUES).map(|values| {
-        let known: Vec<f32> = values.iter().flatten().copied().collect();
-        #[expect(clippy::cast_precision_loss, reason = "the number of values is small")]
-        let count = known.len() as f32;
-        (!known.is_empty()).then(|| known.iter().sum::<f32>() / count)
+    let sized = parts.iter().enumerate().map(|(index, part)| (read(&part.1, &mut total), index, part));
+    let mut sized: Vec<_> = sized.collect();
+    if sized.len() > MAX_BANDS {
+        sized.sort_by(|a, b| b.0.total_cmp(&a.0));
+        sized.truncate(MAX_BANDS - 1);
+        sized.sort_by_key(|(_, index, _)| *index);
+    }
+    let layers = sized.into_iter().map(|(_, _, (label, name))| {
+        let mut values = vec![None; window.steps()];
+        read(name, &mut values);
+        (short(label), values)
     });
-    let means: Vec<Option<f32>> = means.collect();
-    if means.iter().flatten().all(|value| *value == 0.0) { String::new() } else { line(&means, SMALL) }
+    (layers.collect(), total)
 }
 
-/// The SVG path of a line through all values, interrupted by gaps.
+/// Adds each known value to the sum of its step. Returns how much was added in all.
+fn add(sums: &mut [Option<f64>], values: impl Iterator<Item = Option<f64>>) -> f64 {
+    let mut added = 0.0;
+    for (sum, value) in zip(sums, values) {
+        if let Some(value) = value {
+            *sum = Some(sum.unwrap_or_default() + value);
+            added += value;
+        }
+    }
+    added
+}
+
+/// The SVG path of the area below the values, interrupted by gaps. Each run is extended by half a step, so that a single value is visible.
 #[expect(
     clippy::cast_possible_truncation,
-    clippy::cast_precision_loss,
     clippy::cast_sign_loss,
-    reason = "coordinates are small"
+    reason = "coordinates are between 0 and `HEIGHT`"
 )]
-fn line(values: &[Option<f32>], (width, height): (usize, usize)) -> String {
-    let highest = values.iter().flatten().copied().fold(f32::MIN_POSITIVE, f32::max);
-    // Leave a margin, or half of the stroke would be clipped at the top and bottom.
-    let room = (height - 2) as f32;
-    let mut path = String::new();
-    let mut is_connected = false;
-    for (index, value) in values.iter().enumerate() {
-        if let Some(value) = value {
-            let x = index * width / values.len();
-            let y = height - 1 - (value / highest * room) as usize;
-            // A zero-length line draws an isolated value as a dot. Writing to a string does not fail.
-            let _ = if is_connected { write!(path, " {x} {y}") } else { write!(path, "M{x} {y}L{x} {y}") };
-        }
-        is_connected = value.is_some();
+fn area(values: &[Option<f64>], ceiling: f64) -> String {
+    let (mut path, mut is_open) = (String::new(), false);
+    for (x, value) in values.iter().chain([&None]).enumerate() {
+        let y = value.map(|value| ((1.0 - value / ceiling) * f64::from(HEIGHT)).round() as u16);
+        // Writing to a string does not fail.
+        let _ = match (y, is_open) {
+            (Some(y), false) => write!(path, "M{x} {HEIGHT}h-.5V{y}L{x} {y}"),
+            (Some(y), true) => write!(path, " {x} {y}"),
+            (None, true) => write!(path, "h.5V{HEIGHT}z"),
+            (None, false) => Ok(()),
+        };
+        is_open = y.is_some();
     }
     path
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::status::sample::rich;
+/// The availability of a service over time. Each cell has the worst state of its steps.
+#[derive(Template)]
+#[template(path = "status/page/strip.html")]
+pub(super) struct Strip {
+    /// One SVG path for each level that occurs, worst last.
+    paths: Vec<(Level, String)>,
+}
 
-    #[test]
-    fn ticks_are_at_round_times() {
-        let (status, history) = (rich(), History::default());
-        let object = Subject { kind: SubjectKind::Service, name: "http".to_owned() };
-        // (range, the ticks until 01:59:59 on November 21)
-        let table = [
-            (Range::QuarterHour, "300 01:50, 600 01:55"),
-            (Range::SixHours, "300 22:00, 600 00:00"),
-            (
-                Range::Week,
-                "117 Nov 15, 246 Nov 16, 375 Nov 17, 503 Nov 18, 632 Nov 19, 760 Nov 20, 889 Nov 21",
-            ),
-        ];
-        for (range, expected) in table {
-            let ticks = Charts::new(&status, &history, &object, range, status.generated_at).ticks;
-            let ticks: Vec<_> = ticks.iter().map(|(place, text)| format!("{place} {text}")).collect();
-            assert_eq!(ticks.join(", "), expected);
+impl Strip {
+    pub(super) fn new(window: &Window<'_>, service: &str) -> Self {
+        let level = |value: f32| match value {
+            ..=0.0 => Level::Bad,
+            1.0.. => Level::Good,
+            _ => Level::Warn,
+        };
+        let name = pool_name(service);
+        let steps: Vec<_> =
+            window.values(&name, AVAILABILITY).into_iter().flatten().map(|it| it.map(level)).collect();
+        let cells: [Option<Level>; CELLS] = std::array::from_fn(|cell| {
+            let [first, end] = [cell, cell + 1].map(|cell| cell * steps.len() / CELLS);
+            *steps.get(first..end.max(first + 1))?.iter().max()?
+        });
+        let path = |level| {
+            let (mut path, mut x) = (String::new(), 0);
+            for run in cells.chunk_by(PartialEq::eq) {
+                if run.first() == Some(&Some(level)) {
+                    let _ = write!(path, "M{x} 2h{}", run.len());
+                }
+                x += run.len();
+            }
+            (!path.is_empty()).then_some((level, path))
+        };
+        Self { paths: [Level::Good, Level::Warn, Level::Bad].into_iter().filter_map(path).collect() }
+    }
+
+    fn label(&self) -> &'static str {
+        match self.paths.last() {
+            None => "no history yet",
+            Some((Level::Good, _)) => "was always up",
+            Some((Level::Bad, _)) => "had an outage",
+            Some(_) => "was not always up",
         }
     }
-
-    #[test]
-    fn gaps_interrupt_the_line() {
-        let values = [Some(1.0), Some(2.0), None, Some(0.0)];
-        assert_eq!(line(&values, (40, 12)), "M0 6L0 6 10 1M30 11L30 11");
-        assert_eq!(line(&[None, None], (40, 12)), "");
-    }
 }
+
+#[cfg(test)]
+mod tests;

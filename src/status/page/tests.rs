@@ -1,38 +1,63 @@
+use base64::prelude::{BASE64_STANDARD, Engine};
+use jiff::SignedDuration;
+use sha2::{Digest, Sha256};
+
+use super::limits::{Limited, worst};
 use super::*;
+use crate::status::config_history::PublicVersion;
 use crate::status::explain::SubjectKind;
-use crate::status::sample::{HOSTILE, hostile, many, now, rich};
+use crate::status::history::History;
+use crate::status::history::sample::quarter_hour;
+use crate::status::sample::{HOSTILE, Scenario, hostile, many, now, rich};
+use crate::status::summary::Traffic;
+use crate::status::wording::Level;
+use crate::status::{RealserverState, Status};
 use crate::support::events::{Events, Kind};
 
+const CLUSTER: View = View::Cluster { range: Range::QuarterHour };
+
+fn overview(filter: &str) -> View {
+    View::Overview { filter: filter.to_owned(), range: Range::default() }
+}
+
+fn service(name: &str) -> View {
+    View::Object {
+        object: Subject { kind: SubjectKind::Service, name: name.to_owned() },
+        range: Range::default(),
+    }
+}
+
 /// The page of a service, or the overview.
-fn page_of(status: &Status, events: &Events, service: Option<&str>) -> String {
-    document(&content_of(status, events, service)).unwrap()
+fn page_of(status: &Status, events: &Events, only: Option<&str>) -> String {
+    document(&content_of(status, events, &only.map_or_else(|| overview(""), service))).unwrap()
 }
 
-fn content_of(status: &Status, events: &Events, service: Option<&str>) -> Content {
-    let view = match service {
-        None => View::Overview { filter: String::new() },
-        Some(name) => {
-            let object = Subject { kind: SubjectKind::Service, name: name.to_owned() };
-            View::Object { object, range: Range::default() }
-        }
-    };
-    let mut history = History::default();
+fn content_of(status: &Status, events: &Events, view: &View) -> Content {
+    let (mut history, events) = (History::default(), events.latest(usize::MAX));
     history.record(status);
-    content(status, &history, &events.latest(usize::MAX), &view, now()).unwrap()
+    let versions = &[PublicVersion { name: "7".to_owned(), at: now(), keys: vec![HOSTILE.to_owned()] }];
+    content(&Context { versions, has_actions: true, ..Context::new(status, &history, &events, now()) }, view)
+        .unwrap()
 }
 
-/// The overview of a status with many texts, filtered.
-fn filtered(filter: &str) -> String {
-    let view = View::Overview { filter: filter.to_owned() };
-    content(&rich(), &History::default(), &[], &view, now()).unwrap().body
+fn body(status: &Status, view: &View) -> String {
+    content_of(status, &Events::default(), view).body
+}
+
+#[track_caller]
+fn assert_shows(page: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(page.contains(part), "{part} in {page}");
+    }
 }
 
 #[test]
 fn hostile_text_is_escaped_in_html() {
     let events = Events::default();
     events.record(Kind::Refused, HOSTILE, HOSTILE, HOSTILE);
-    for only in [None, Some(HOSTILE)] {
-        let page = content_of(&hostile(), &events, only).body;
+    let log = View::Events { filter: String::new() };
+    for view in [overview(""), overview(HOSTILE), service(HOSTILE), CLUSTER, log, View::Versions] {
+        let page = content_of(&hostile(), &events, &view).body;
         assert!(!page.contains("<script"), "{page}");
         assert!(!page.contains("script>\"") && !page.contains("x'&\\"), "{page}");
         assert!(!page.contains(|c: char| c != '\n' && (c.is_control() || c == '\u{202e}')));
@@ -62,13 +87,17 @@ fn the_size_of_a_page_is_limited() {
         events.record(Kind::Refused, "x".repeat(1000), "x".repeat(1000), "reload");
     }
     // (realservers, services)
-    for (realservers, services) in [(10_000, 1), (10_000, 100), (10_000, 10_000)] {
+    for (realservers, services) in [(10_000, 1), (10_000, 100), (10_000, 1_000), (10_000, 10_000)] {
         for state in [RealserverState::Up, RealserverState::Down] {
             let status = many(realservers, services, state);
             for only in [None, Some("service-0")] {
                 let page = page_of(&status, &events, only);
                 let name = format!("{realservers} in {services}, {state:?}, {only:?}");
-                assert!(page.len() < 300_000, "{name}: {}", page.len());
+                assert!(
+                    page.len() < if only.is_some() { 300_000 } else { 160_000 },
+                    "{name}: {}",
+                    page.len()
+                );
                 assert!(page.contains(" more") || only.is_some(), "{name}");
             }
         }
@@ -78,12 +107,90 @@ fn the_size_of_a_page_is_limited() {
 #[test]
 fn the_page_begins_with_the_problems() {
     let page = page_of(&rich(), &Events::default(), None);
-    let order =
-        ["<h2>Problems</h2>", "<h2>Traffic</h2>", "<h2>Services</h2>", "<h2>Cluster</h2>", "<h2>VIPs</h2>"];
-    let places: Vec<_> = order.iter().map(|part| page.find(part).unwrap()).collect();
+    let order = ["problems", "traffic", "services", "cluster", "vips", "events"];
+    let places = order.map(|id| page.find(&format!("id=\"{id}\"")).unwrap());
     assert!(places.is_sorted(), "{places:?}");
-    for part in [">quorate</b>", ">unsafe</b>", "its file differs", "192.168.69.202, 69 lost"] {
-        assert!(page.contains(part), "{part}");
+    assert_shows(
+        &body(&rich(), &CLUSTER),
+        &["quorate", ">unsafe</b>", "its file differs", "192.168.69.202, 69 lost"],
+    );
+}
+
+#[test]
+fn the_overview_has_the_released_anchors_of_objects() {
+    let page = body(&rich(), &overview(""));
+    for id in [
+        "service/http",
+        "realserver/http/apache1",
+        "node/litsha22",
+        "vip/web",
+        "path/web",
+        "path-to/http",
+        "problem//service imap/0",
+    ] {
+        assert_eq!(page.matches(&format!(" id=\"{id}\"")).count(), 1, "{id}");
+    }
+}
+
+#[test]
+fn only_what_fails_or_drains_is_expanded() {
+    let expanded = Scenario::ALL.map(|it| body(&it.status(), &overview("")).matches(" data-open").count());
+    assert_eq!(expanded, [0, 2, 0, 0]);
+}
+
+#[test]
+fn the_loss_of_the_quorum_is_in_tiles_rows_and_chart() {
+    let (status, events) = (Scenario::NoQuorum.status(), Scenario::NoQuorum.events());
+    let history = quarter_hour(&status, &events);
+    let page = content(&Context::new(&status, &history, &events, now()), &overview("")).unwrap().body;
+    assert_shows(
+        &page,
+        &["<main class=\"muted\">", ">0</strong> of 8 served", ">quorum lost", "/runbook/no-quorum"],
+    );
+    assert_eq!(page.matches("had an outage").count(), 8);
+    assert!(!page.contains("/action/"));
+}
+
+#[test]
+fn a_director_without_the_vip_shows_the_traffic_of_the_owner_or_none() {
+    let mut status = Scenario::Healthy.status();
+    status.services[0].traffic = Traffic::default();
+    status.services[0].elsewhere.connections_per_second = 777.0;
+    assert_shows(&body(&status, &overview("")), &[">777<", "at all directors"]);
+    status.cluster.iter_mut().flat_map(|it| &mut it.nodes).for_each(|node| node.version = None);
+    assert_shows(&body(&status, &overview("")), &[">\u{2013}<", "at lb2 only", "no counters"]);
+}
+
+#[test]
+fn old_counters_slow_checks_and_low_rates_are_marked() {
+    let marks = ["counters 22s old", "slow: 2.0s of 3.0s", ">&#60;1<"];
+    let mut status = Scenario::Healthy.status();
+    let page = body(&status, &overview(""));
+    assert_eq!(marks.map(|mark| page.contains(mark)), [false; 3]);
+    status.counters_everywhere_at = Some(now() - SignedDuration::from_secs(22));
+    let first = &mut status.services[0];
+    (first.traffic, first.elsewhere) = Default::default();
+    let check = first.realservers[0].check.as_mut().unwrap();
+    (check.seconds, check.timeout_seconds) = (2.0, Some(3.0));
+    assert_shows(&body(&status, &overview("")), &marks);
+}
+
+#[test]
+fn a_service_shows_the_shares_of_its_realservers() {
+    let mut status = many(2, 1, RealserverState::Up);
+    for (it, active) in status.services[0].realservers.iter_mut().zip([30, 10]) {
+        (it.active_everywhere, it.inactive_everywhere) = (active, 0);
+    }
+    let parts = [">75%<", ">25%<", "open connections, peak 40.", "by realserver"];
+    assert_shows(&body(&status, &service("service-0")), &parts);
+}
+
+#[test]
+fn an_unknown_runbook_leads_to_the_others() {
+    for (name, is_found) in [("no-quorum", true), ("nothing", false)] {
+        let page = content_of(&rich(), &Events::default(), &View::Runbook { name: name.to_owned() });
+        assert_eq!(page.is_found, is_found);
+        assert_shows(&page.body, &["/runbook/node-dead"]);
     }
 }
 
@@ -91,14 +198,14 @@ fn the_page_begins_with_the_problems() {
 fn the_filter_selects_services_and_realservers() {
     // (filter, shown, hidden)
     let table: [(_, &[&str], &[&str]); 5] = [
-        ("IMAP", &["mail1", "mail2", "service imap"], &["apache1", "<h2>Traffic</h2>"]),
+        ("IMAP", &["mail1", "mail2", "service imap"], &["apache1", ">Traffic</h2>"]),
         ("litstat2", &["litstat2"], &["litstat3", "mail1"]),
         ("http draining", &["litstat3"], &["litstat2", "mail1"]),
         ("down", &["litstat2", "mail1", "mail2"], &["apache1"]),
         ("nothing has this name", &["<p>none</p>"], &["apache1", "mail1"]),
     ];
     for (filter, shown, hidden) in table {
-        let page = filtered(filter);
+        let page = body(&rich(), &overview(filter));
         for name in shown {
             assert!(page.contains(name), "{filter}: {name}");
         }

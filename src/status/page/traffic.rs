@@ -1,17 +1,16 @@
-//! The data of the traffic diagram: the path from clients through VIPs and directors to realservers.
+//! The data of the traffic diagram: the path from clients through VIPs and directors to services.
 
-use super::{Limited, worst};
+use super::limits::{Limited, worst};
 use crate::status::cluster::{Cluster, Node, NodeState};
+use crate::status::delivery::Deliveries;
 use crate::status::wording::Level;
-use crate::status::{Realserver, Service, Status, Vip};
+use crate::status::{Service, Status, Vip};
 
 const MAX_PATHS: usize = 8;
 /// The maximum number of services shown per VIP.
 const MAX_SERVICES: usize = 6;
-/// The maximum number of realservers shown per service.
-const MAX_REALSERVERS: usize = 8;
 
-/// The status page's diagram of the traffic from the clients to the realservers of one VIP.
+/// The status page's diagram of the traffic from the clients to the services of one VIP.
 pub(super) struct VipPath<'a> {
     /// The VIP that the traffic diagram shows. `None` groups the services that have no configured VIP.
     pub(super) vip: Option<VipBox<'a>>,
@@ -35,7 +34,8 @@ pub(super) struct DirectorBox<'a> {
 
 pub(super) struct ServiceBox<'a> {
     pub(super) service: &'a Service,
-    pub(super) realservers: Limited<&'a Realserver>,
+    pub(super) level: Level,
+    pub(super) state: &'static str,
 }
 
 impl VipPath<'_> {
@@ -45,20 +45,21 @@ impl VipPath<'_> {
     }
 
     fn level(&self) -> Level {
-        let services = self.services.list.iter().map(|it| it.service.state.level());
+        let services = self.services.list.iter().map(|it| it.level);
         services.chain(self.vip.iter().map(|vip| vip.level)).max().unwrap_or(Level::Good)
     }
 }
 
 /// The traffic diagrams to draw, one per VIP. If there are too many, those in the worst state are kept.
 pub(super) fn paths(status: &Status) -> Limited<VipPath<'_>> {
+    let deliveries = Deliveries::new(status);
     let services = |vip: Option<&str>| {
         let services = status.services.iter().filter(|service| service.vip.as_deref() == vip);
-        let services = services.map(|service| ServiceBox {
-            service,
-            realservers: worst(&service.realservers, MAX_REALSERVERS, |it| it.state.level()),
+        let services = services.map(|service| {
+            let (level, state, _) = deliveries.of(service).shown(service);
+            ServiceBox { service, level, state }
         });
-        worst(services, MAX_SERVICES, |it| it.service.state.level())
+        worst(services, MAX_SERVICES, |it| it.level)
     };
     let mut paths = Vec::new();
     for vip in &status.vips {
@@ -66,7 +67,7 @@ pub(super) fn paths(status: &Status) -> Limited<VipPath<'_>> {
             Some(cluster) => cluster.directors().map(|node| director(cluster, vip, node)).collect(),
             None => vec![this_director(status, vip.mine)],
         };
-        let level = if vip.owner.is_some() { Level::Good } else { Level::Bad };
+        let level = deliveries.of_vip(&vip.name).level();
         let vip = VipBox { name: &vip.name, addresses: &vip.addresses, level };
         paths.push(VipPath { services: services(Some(vip.name)), vip: Some(vip), directors });
     }

@@ -243,6 +243,7 @@ pub(crate) fn fail(service: &mut Service, position: usize) {
         seconds: 0.0043,
         at: before(2),
         request: Some(format!("GET http://{}/\u{2026}", it.address).into()),
+        timeout_seconds: None,
     }));
     (service.serving, service.since) = (service.serving - 1, it.since);
     (service.state, service.reason) = match service.serving {

@@ -1,0 +1,101 @@
+//! The axes of a chart, and the events on its time axis. Positions are percentages of the plot's width.
+
+use jiff::Timestamp;
+
+use super::events;
+use crate::status::history::{Annotation, Window};
+use crate::status::wording::Level;
+use crate::support::format::{listed, truncated};
+
+const DAY: i64 = 24 * 3600;
+/// The possible distances between two ticks, in seconds.
+const INTERVALS: [i64; 12] = [30, 60, 120, 180, 300, 600, 1800, 3600, 7200, 6 * 3600, DAY, 2 * DAY];
+/// As many labels of ticks fit on a phone.
+const MAX_TICKS: i64 = 5;
+/// Events that are closer than this share a marker.
+const MIN_DISTANCE: f64 = 2.5;
+/// The width of a character of a label, in the narrowest chart that shows all labels.
+const CHARACTER: f64 = 1.3;
+/// The longest label, in characters. It takes half of the width.
+const MAX_LABEL: usize = 38;
+
+/// A vertical line for events at about the same time.
+pub(super) struct Marker {
+    pub(super) x: f64,
+    pub(super) level: Level,
+    pub(super) label: String,
+    /// The line of text above the plot that has room for the label, if any.
+    pub(super) lane: Option<usize>,
+}
+
+impl Marker {
+    pub(super) fn is_label_left(&self) -> bool {
+        self.x > 50.0
+    }
+}
+
+/// The upper end of the value axis: a round number whose half is round, too.
+pub(super) fn ceiling(highest: f64) -> f64 {
+    if highest <= 0.0 {
+        return 2.0;
+    }
+    let power = 10_f64.powf(highest.log10().floor());
+    let factors = [1.0, 1.2, 1.6, 2.0, 3.0, 4.0, 6.0, 8.0];
+    factors.into_iter().find(|factor| factor * power >= highest).unwrap_or(10.0) * power
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a window has at most a week of seconds")]
+fn position(window: &Window<'_>, second: i64) -> f64 {
+    let span = window.time(window.steps() - 1) - window.start;
+    ((second - window.start) * 1000 / span).min(1000) as f64 / 10.0
+}
+
+/// The positions and UTC labels of round times.
+pub(super) fn ticks(window: &Window<'_>) -> Vec<(f64, String)> {
+    let end = window.time(window.steps() - 1);
+    let interval = INTERVALS.into_iter().find(|it| it * MAX_TICKS >= end - window.start).unwrap_or(DAY);
+    let format = match interval {
+        ..60 => "%T",
+        DAY.. => "%b %-d",
+        _ => "%H:%M",
+    };
+    let seconds = (window.start / interval + 1..=end / interval).map(|number| number * interval);
+    let tick =
+        |at| Some((position(window, at), Timestamp::from_second(at).ok()?.strftime(format).to_string()));
+    seconds.filter_map(tick).collect()
+}
+
+/// The markers of the relevant events, newest first. Newer labels displace older ones.
+#[expect(clippy::cast_precision_loss, reason = "labels are short")]
+pub(super) fn markers(window: &Window<'_>, is_relevant: impl Fn(&Annotation) -> bool) -> Vec<Marker> {
+    let mut groups: Vec<(f64, Vec<&Annotation>)> = Vec::new();
+    for event in window.annotations().filter(|it| is_relevant(it)) {
+        let x = position(window, event.at.as_second());
+        match groups.last_mut() {
+            Some((first, group)) if x - *first < MIN_DISTANCE => group.push(event),
+            _ => groups.push((x, vec![event])),
+        }
+    }
+    let mut free_until = [f64::INFINITY; 2];
+    let marker = |(x, mut group): (f64, Vec<&Annotation>)| {
+        if group.iter().any(|it| !events::is_consequence(it.kind)) {
+            group.retain(|it| !events::is_consequence(it.kind));
+        }
+        group.sort_by_key(|it| std::cmp::Reverse(events::level(it.kind)));
+        let mut labels: Vec<String> = group.iter().map(|it| events::label(it.kind, &it.object)).collect();
+        labels.dedup();
+        let label = Some(listed(&labels, 2)).filter(|it| it.len() <= MAX_LABEL);
+        let label = truncated(&label.unwrap_or_else(|| listed(&labels, 1)), MAX_LABEL);
+        let width = (label.len() + 1) as f64 * CHARACTER;
+        let level = group.first().map_or(Level::Note, |it| events::level(it.kind));
+        let mut marker = Marker { x, level, label, lane: None };
+        let left = if marker.is_label_left() { x - width } else { x };
+        // The upper lane is filled first, so that the line of an older event ends below the label of a newer one.
+        if let Some((lane, free)) = free_until.iter_mut().enumerate().find(|(_, free)| left + width < **free)
+        {
+            (marker.lane, *free) = (Some(lane), left);
+        }
+        marker
+    };
+    groups.into_iter().rev().map(marker).collect()
+}

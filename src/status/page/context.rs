@@ -1,0 +1,93 @@
+//! What the pages are rendered from, and how far its figures can be trusted.
+
+use jiff::{SignedDuration, Timestamp};
+
+use crate::status::cluster::{Cluster, Node, NodeState};
+use crate::status::config_history::PublicVersion;
+use crate::status::delivery::Deliveries;
+use crate::status::history::{History, Range, Window};
+use crate::status::wording::Level;
+use crate::status::{Service, Status, Vip};
+use crate::support::events::Event;
+use crate::support::format::{listed, short_age};
+
+/// Directors send their counters at least every 10 s.
+const MAX_COUNTER_AGE: SignedDuration = SignedDuration::from_secs(15);
+
+pub(crate) struct Context<'a> {
+    pub(crate) status: &'a Status,
+    pub(crate) history: &'a History,
+    /// The recent events, newest first.
+    pub(crate) events: &'a [Event],
+    /// The versions of the configuration, newest first.
+    pub(crate) versions: &'a [PublicVersion],
+    /// Whether to link to the forms under `/action/`.
+    pub(crate) has_actions: bool,
+    pub(crate) now: Timestamp,
+    pub(crate) deliveries: Deliveries<'a>,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn new(status: &'a Status, history: &'a History, events: &'a [Event], now: Timestamp) -> Self {
+        Self {
+            status,
+            history,
+            events,
+            versions: &[],
+            has_actions: false,
+            now,
+            deliveries: Deliveries::new(status),
+        }
+    }
+
+    pub(super) fn window(&self, range: Range) -> Window<'a> {
+        self.history.window(range, self.now).fitted()
+    }
+
+    pub(super) fn directors(&self) -> impl Iterator<Item = &'a Node> {
+        self.status.cluster.iter().flat_map(Cluster::directors)
+    }
+
+    /// The owner of a VIP in the same words on all directors.
+    pub(super) fn location(&self, vip: &Vip) -> (Level, String) {
+        match (self.deliveries.of_vip(&vip.name).level(), &vip.owner) {
+            (Level::Good, Some(owner)) => (Level::Good, format!("on {owner}")),
+            (level, _) => (level, vip.location().1),
+        }
+    }
+
+    /// Whether the sums of traffic and connections include this node. A peer's version arrives with its counters.
+    pub(super) fn is_counted(&self, node: &Node) -> bool {
+        node.role == "director" && (node.name == self.status.node || node.version.is_some())
+    }
+
+    /// Whether the owner of the service's VIP is a director whose counters are missing.
+    pub(super) fn lacks_counters(&self, service: &Service) -> bool {
+        let owns = |node: &Node| {
+            let mut vips = self.status.vips.iter();
+            vips.any(|vip| service.vip.as_ref() == Some(&vip.name) && vip.owner.as_ref() == Some(&node.name))
+        };
+        self.directors().any(|node| !self.is_counted(node) && owns(node))
+    }
+
+    /// Says whose traffic the sums contain.
+    pub(super) fn scope(&self) -> String {
+        let counted: Vec<_> = self.directors().filter(|it| self.is_counted(it)).map(|it| &it.name).collect();
+        match counted.len() {
+            _ if self.status.cluster.is_none() => "at this director".to_owned(),
+            0 => "at no director".to_owned(),
+            _ if self.directors().all(|it| self.is_counted(it) || it.state == NodeState::Left) => {
+                "at all directors".to_owned()
+            }
+            _ => format!("at {} only", listed(&counted, 3)),
+        }
+    }
+
+    /// The age of the counters if they are late, or were read before a VIP moved.
+    pub(super) fn old_counters(&self) -> Option<String> {
+        let at = self.status.counters_everywhere_at?;
+        let is_old = self.now.duration_since(at) > MAX_COUNTER_AGE
+            || self.status.vips.iter().any(|vip| vip.since > at);
+        is_old.then(|| short_age(self.now, at))
+    }
+}

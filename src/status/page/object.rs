@@ -1,0 +1,105 @@
+//! The page of one service, realserver, VIP or node.
+
+use askama::Template;
+use strum::VariantArray as _;
+
+use super::cards::Cards;
+use super::context::Context;
+use super::limits::{long, short};
+use super::plot::{Chart, Part};
+use super::rows::Table;
+use crate::status::Service;
+use crate::status::charts::{BYTES_IN, BYTES_OUT, CHECKS, CONNECTIONS, NEW, OPEN};
+use crate::status::explain::{Explanation, Subject, SubjectKind};
+use crate::status::history::{Annotation, Range, node_name, pool_name, realserver_name};
+use crate::support::events::{Event, Kind};
+use crate::support::object::Object;
+
+const MAX_REALSERVERS: usize = 200;
+const MAX_EVENTS: usize = 50;
+
+#[derive(Template)]
+#[template(path = "status/page/object.html")]
+pub(super) struct ObjectPage<'a> {
+    cx: &'a Context<'a>,
+    subject: &'a Subject,
+    range: Range,
+    /// `None` if the object does not exist.
+    pub(super) explanation: Option<Explanation<'a>>,
+    cards: Cards<'a>,
+    charts: Vec<Chart>,
+    table: Option<Table<'a>>,
+    events: Vec<&'a Event>,
+}
+
+impl<'a> ObjectPage<'a> {
+    pub(super) fn new(cx: &'a Context<'a>, subject: &'a Subject, range: Range) -> Self {
+        let explanation = cx.status.explain(subject, cx.now);
+        let service = explanation.as_ref().and_then(|it| it.service);
+        let is_vip = |it: &Object| matches!(it, Object::Vip(name) if service.is_some_and(|it| it.vip.as_ref() == Some(name)));
+        let concerns = |it: &Object| subject.includes(it) || is_vip(it);
+        Self {
+            cx,
+            subject,
+            range,
+            explanation,
+            cards: Cards::new(cx, |cause| cause.symptoms.iter().any(|it| concerns(&it.object))),
+            charts: charts(cx, subject, service, range, concerns),
+            table: service.map(|it| Table::new(cx, it, it.realservers.iter(), MAX_REALSERVERS)),
+            events: cx.events.iter().filter(|it| subject.includes(&it.object)).take(MAX_EVENTS).collect(),
+        }
+    }
+
+    fn has_action(&self) -> bool {
+        let (status, name) = (self.cx.status, &self.subject.name);
+        self.cx.has_actions
+            && match self.subject.kind {
+                SubjectKind::Service => false,
+                SubjectKind::Realserver => true,
+                SubjectKind::Vip => {
+                    status.cluster.is_some() && status.vips.iter().any(|vip| vip.name == *name)
+                }
+                SubjectKind::Node => self.cx.directors().any(|node| node.name == *name),
+            }
+    }
+}
+
+fn charts(
+    cx: &Context<'_>,
+    subject: &Subject,
+    service: Option<&Service>,
+    range: Range,
+    concerns: impl Fn(&Object) -> bool,
+) -> Vec<Chart> {
+    let (window, name) = (cx.window(range), subject.name.as_str());
+    let is_relevant = |it: &Annotation| {
+        concerns(&it.object)
+            || matches!(it.kind, Kind::Applied | Kind::QuorumLost | Kind::QuorumGained)
+            || matches!((subject.kind, &it.object), (SubjectKind::Node, Object::Vip(_)))
+    };
+    let chart = |metric, parts: &[Part<'_>]| Chart::new(&window, metric, parts, is_relevant);
+    let own = vec![(name, name.to_owned())];
+    let parts = match subject.kind {
+        SubjectKind::Realserver => return vec![chart(CONNECTIONS, &own), chart(CHECKS, &own)],
+        SubjectKind::Service => own,
+        SubjectKind::Node => vec![(name, node_name(name))],
+        SubjectKind::Vip => {
+            let services = cx.status.services.iter().filter(|it| it.vip.as_deref() == Some(name));
+            services.map(|it| (&*it.name, it.name.clone())).collect()
+        }
+    };
+    if parts.is_empty() {
+        return Vec::new();
+    }
+    let mut charts = vec![chart(NEW, &parts)];
+    if let Some(service) = service {
+        let shares: Vec<_> =
+            service.realservers.iter().map(|it| (&*it.name, realserver_name(name, &it.name))).collect();
+        charts
+            .extend([chart(OPEN, &[(name, pool_name(name))]), chart(CONNECTIONS, &shares).by("realserver")]);
+    }
+    charts.push(chart(BYTES_IN, &parts));
+    // Replies pass the director only with NAT.
+    charts.extend(Some(chart(BYTES_OUT, &parts)).filter(|it| !it.is_flat()));
+    charts
+}

@@ -1,0 +1,88 @@
+//! The overview: all that an operator needs on one screen.
+
+use std::collections::BTreeMap;
+
+use askama::Template;
+use strum::VariantArray as _;
+
+use super::cards::{Cards, Numbered, numbered};
+use super::context::Context;
+use super::events;
+use super::limits::{Limited, long, short, worst};
+use super::plot::Chart;
+use super::rows::Rows;
+use super::tiles::{Tile, tiles};
+use crate::status::charts::{NEW, OPEN};
+use crate::status::filter::Filter;
+use crate::status::headline::Headline;
+use crate::status::history::{Range, Window, pool_name};
+use crate::status::wording::Level;
+use crate::status::{Finding, RoutedVip, Vip};
+use crate::support::events::Event;
+
+const MAX_VIPS: usize = 8;
+const MAX_EVENTS: usize = 5;
+const MAX_FINDINGS: usize = 10;
+
+#[derive(Template)]
+#[template(path = "status/page/overview.html")]
+pub(super) struct Overview<'a> {
+    cx: &'a Context<'a>,
+    range: Range,
+    is_filtered: bool,
+    headline: Headline,
+    tiles: Vec<Tile>,
+    cards: Cards<'a>,
+    /// The problems that only other directors report, by director.
+    elsewhere: Vec<(&'a str, Numbered<'a>)>,
+    chart: Option<Chart>,
+    rows: Rows<'a>,
+    vips: Limited<&'a Vip>,
+    routed_vips: Limited<&'a RoutedVip>,
+    events: Vec<&'a Event>,
+}
+
+impl<'a> Overview<'a> {
+    pub(super) fn new(cx: &'a Context<'a>, filter: &str, range: Range) -> Self {
+        let (status, filter, window) = (cx.status, Filter::new(filter), cx.window(range));
+        let is_filtered = !filter.is_empty();
+        let is_match = |it: &&Finding| filter.matches(&[&it.object.to_string(), &it.what]);
+        let is_listed =
+            |it: &&Event| if is_filtered { events::matches(it, &filter) } else { events::is_important(it) };
+        let elsewhere = status.problems_elsewhere().filter(|_| !is_filtered);
+        Self {
+            cx,
+            range,
+            is_filtered,
+            headline: Headline::of(status, cx.now),
+            tiles: tiles(cx),
+            cards: Cards::new(cx, |it| filter.matches(&[&it.title]) || it.symptoms.iter().any(is_match)),
+            elsewhere: elsewhere.map(|(node, list)| (node, numbered(&list, &mut BTreeMap::new()))).collect(),
+            chart: (!is_filtered && !status.services.is_empty()).then(|| traffic(cx, &window)),
+            rows: Rows::new(cx, &window, &filter, is_filtered),
+            vips: worst(&status.vips, MAX_VIPS, |vip| cx.deliveries.of_vip(&vip.name).level()),
+            routed_vips: worst(&status.routed_vips, MAX_VIPS, |vip| cx.deliveries.of_vip(&vip.name).level()),
+            events: cx.events.iter().filter(is_listed).take(MAX_EVENTS).collect(),
+        }
+    }
+
+    /// The title is green only if nothing needs attention.
+    fn level(&self) -> Level {
+        self.headline.level.max(self.cx.status.health.level())
+    }
+
+    /// The new connections per second at all directors, as the scale of their bars.
+    fn total_rate(&self) -> f64 {
+        self.cx.directors().map(|node| node.traffic.connections_per_second).sum::<f64>().max(1.0)
+    }
+}
+
+/// The new connections by service, or the open ones if the kernel has rounded all rates to 0.
+fn traffic(cx: &Context<'_>, window: &Window<'_>) -> Chart {
+    let chart = |metric, name: fn(&str) -> String| {
+        let parts: Vec<_> = cx.status.services.iter().map(|it| (&*it.name, name(&it.name))).collect();
+        Chart::new(window, metric, &parts, |_| true).by("service")
+    };
+    let new = chart(NEW, str::to_owned);
+    new.is_flat().then(|| chart(OPEN, pool_name)).filter(|open| !open.is_flat()).unwrap_or(new)
+}

@@ -1,0 +1,146 @@
+//! The list of services, and the tables of their realservers.
+
+use std::cmp::Reverse;
+
+use askama::Template;
+
+use super::context::Context;
+use super::limits::{Limited, short, worst};
+use super::plot::Strip;
+use crate::status::charts::{amount, connections, open_connections};
+use crate::status::filter::Filter;
+use crate::status::history::Window;
+use crate::status::wording::Level;
+use crate::status::{Check, Realserver, RealserverState, Service};
+use crate::support::format::duration;
+
+const MAX_SERVICES: usize = 50;
+/// The most realservers in the tables of all services together.
+const MAX_REALSERVERS: usize = 80;
+/// The most realservers in the table of a service that shares the list with others.
+const MAX_OF_SERVICE: usize = 10;
+const MAX_SQUARES: usize = 16;
+
+#[derive(Template)]
+#[template(path = "status/page/rows.html")]
+pub(super) struct Rows<'a> {
+    cx: &'a Context<'a>,
+    rows: Limited<Row<'a>>,
+}
+
+struct Row<'a> {
+    service: &'a Service,
+    level: Level,
+    state: &'a str,
+    squares: Limited<&'a Realserver>,
+    strip: Strip,
+    table: Table<'a>,
+    is_open: bool,
+}
+
+impl<'a> Rows<'a> {
+    /// Without `expands_all`, only services with a realserver that is not up are expanded.
+    pub(super) fn new(cx: &'a Context<'a>, window: &Window<'_>, filter: &Filter, expands_all: bool) -> Self {
+        let matching = cx.status.services.iter().filter_map(|service| {
+            let (level, state, _) = cx.deliveries.of(service).shown(service);
+            let Service { name, address, .. } = service;
+            // A realserver also matches by its service's name and address.
+            let is_match = filter.is_empty() || filter.matches(&[name, address, state]);
+            let realservers = service.realservers.iter().filter(move |it| {
+                is_match || filter.matches(&[name, address, &it.name, &it.address, it.state.into_str()])
+            });
+            let inner =
+                realservers.clone().map(|it| it.state.level()).max().or(is_match.then_some(Level::Good))?;
+            Some((level.max(inner.min(Level::Warn)), (service, level, state, realservers, inner)))
+        });
+        let Limited { list, more } = worst(matching, MAX_SERVICES, |(urgency, _)| *urgency);
+        let each = MAX_OF_SERVICE.max(MAX_REALSERVERS / list.len().max(1));
+        // The services in the worst state get the first share of the limit on realservers.
+        let mut list: Vec<_> = list.into_iter().enumerate().collect();
+        list.sort_by_key(|(_, (urgency, _))| Reverse(*urgency));
+        let mut room = MAX_REALSERVERS;
+        let rows = list.into_iter().map(|(index, (_, (service, level, state, realservers, inner)))| {
+            let squares = worst(realservers.clone(), MAX_SQUARES, |it| it.state.level());
+            let table = Table::new(cx, service, realservers, room.min(each));
+            let is_open = room > 0 && (expands_all || inner.max(service.state.level()) != Level::Good);
+            room -= table.realservers.list.len();
+            (
+                index,
+                Row {
+                    service,
+                    level,
+                    state,
+                    squares,
+                    strip: Strip::new(window, &service.name),
+                    table,
+                    is_open,
+                },
+            )
+        });
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort_by_key(|(index, _)| *index);
+        Self { cx, rows: Limited { list: rows.into_iter().map(|(_, row)| row).collect(), more } }
+    }
+}
+
+impl Row<'_> {
+    /// The new and the open connections, or dashes if they are unknown.
+    fn figures(&self) -> [String; 2] {
+        if self.table.is_counted {
+            [new_connections(std::slice::from_ref(self.service)), amount(open_connections(self.service))]
+        } else {
+            ["\u{2013}"; 2].map(str::to_owned)
+        }
+    }
+}
+
+/// Formats the new connections per second. The kernel rounds its estimate to whole numbers, so 0 beside connections means less than 1.
+pub(super) fn new_connections(services: &[Service]) -> String {
+    let rate: f64 = services.iter().map(|it| it.total().connections_per_second).sum();
+    let mut realservers = services.iter().flat_map(|it| &it.realservers);
+    if rate <= 0.0 && realservers.any(|it| connections(it) > 0.0) { "<1".to_owned() } else { amount(rate) }
+}
+
+#[derive(Template)]
+#[template(path = "status/page/realservers.html")]
+pub(super) struct Table<'a> {
+    cx: &'a Context<'a>,
+    service: &'a Service,
+    pub(super) realservers: Limited<&'a Realserver>,
+    /// The active and inactive connections of all realservers of the service.
+    total: f64,
+    is_counted: bool,
+}
+
+impl<'a> Table<'a> {
+    pub(super) fn new(
+        cx: &'a Context<'a>,
+        service: &'a Service,
+        realservers: impl Iterator<Item = &'a Realserver>,
+        max: usize,
+    ) -> Self {
+        let realservers = worst(realservers, max, |it| it.state.level());
+        let total = service.realservers.iter().map(connections).sum();
+        Self { cx, service, realservers, total, is_counted: !cx.lacks_counters(service) }
+    }
+
+    /// A realserver's share of the connections, in percent.
+    fn share(&self, realserver: &Realserver) -> f64 {
+        (connections(realserver) * 100.0 / self.total.max(1.0)).round()
+    }
+}
+
+/// Whether the reason says more than the state and the check do.
+fn has_remark(realserver: &Realserver) -> bool {
+    realserver.state != RealserverState::Up || realserver.reason != "its checks pass"
+}
+
+/// Describes a check that took more than half of its timeout.
+fn slowness(check: &Check) -> Option<String> {
+    let timeout = check.timeout_seconds.filter(|timeout| check.seconds > timeout / 2.0)?;
+    Some(format!("slow: {} of {}", duration(check.seconds), duration(timeout)))
+}
+
+fn is_slow(realserver: &Realserver) -> bool {
+    realserver.state == RealserverState::Up && realserver.check.as_deref().and_then(slowness).is_some()
+}

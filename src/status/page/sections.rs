@@ -1,0 +1,95 @@
+//! The pages that the navigation and the cards lead to: services, cluster, events, the configuration's history, and runbooks.
+
+use askama::Template;
+use strum::VariantArray as _;
+
+use super::context::Context;
+use super::events;
+use super::limits::{Limited, long, short, worst};
+use super::plot::Chart;
+use super::rows::Rows;
+use super::traffic::{self, VipPath};
+use crate::status::charts::NEW;
+use crate::status::filter::Filter;
+use crate::status::history::{Range, node_name};
+use crate::status::runbooks::{self, Runbook};
+use crate::status::wording::Level;
+use crate::status::{RoutedVip, Vip};
+use crate::support::events::{Event, Kind};
+use crate::support::object::Object;
+
+const MAX_VIPS: usize = 100;
+const MAX_EVENTS: usize = 150;
+
+#[derive(Template)]
+#[template(path = "status/page/services.html")]
+pub(super) struct ServicesPage<'a> {
+    cx: &'a Context<'a>,
+    rows: Rows<'a>,
+}
+
+impl<'a> ServicesPage<'a> {
+    pub(super) fn new(cx: &'a Context<'a>, filter: &str) -> Self {
+        Self { cx, rows: Rows::new(cx, &cx.window(Range::default()), &Filter::new(filter), true) }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "status/page/cluster.html")]
+pub(super) struct ClusterPage<'a> {
+    cx: &'a Context<'a>,
+    range: Range,
+    chart: Chart,
+    paths: Limited<VipPath<'a>>,
+    vips: Limited<&'a Vip>,
+    routed_vips: Limited<&'a RoutedVip>,
+}
+
+impl<'a> ClusterPage<'a> {
+    pub(super) fn new(cx: &'a Context<'a>, range: Range) -> Self {
+        let parts: Vec<_> = cx.directors().map(|it| (&*it.name, node_name(&it.name))).collect();
+        let chart = Chart::new(&cx.window(range), NEW, &parts, |it| {
+            matches!(it.object, Object::Node(_) | Object::Vip(_))
+                || matches!(it.kind, Kind::QuorumLost | Kind::QuorumGained)
+        });
+        Self {
+            cx,
+            range,
+            chart: chart.by("director"),
+            paths: traffic::paths(cx.status),
+            vips: worst(&cx.status.vips, MAX_VIPS, |vip| cx.deliveries.of_vip(&vip.name).level()),
+            routed_vips: worst(&cx.status.routed_vips, MAX_VIPS, |vip| vip.state.level()),
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "status/page/events.html")]
+pub(super) struct EventsPage<'a> {
+    cx: &'a Context<'a>,
+    events: Limited<&'a Event>,
+}
+
+impl<'a> EventsPage<'a> {
+    pub(super) fn new(cx: &'a Context<'a>, filter: &str) -> Self {
+        let filter = Filter::new(filter);
+        let mut matching = cx.events.iter().filter(|event| events::matches(event, &filter));
+        Self {
+            cx,
+            events: Limited { list: matching.by_ref().take(MAX_EVENTS).collect(), more: matching.count() },
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "status/page/versions.html")]
+pub(super) struct VersionsPage<'a> {
+    pub(super) cx: &'a Context<'a>,
+}
+
+#[derive(Template)]
+#[template(path = "status/page/runbook.html")]
+pub(super) struct RunbookPage<'a> {
+    pub(super) title: &'a str,
+    pub(super) runbook: Option<&'a Runbook>,
+}
