@@ -32,6 +32,7 @@ async fn fixed_status(machine: &Machine, director: &mut Director) -> Status {
     }
     let mut status: Status = serde_json::from_str(&json).unwrap();
     // On a slow machine, the first check has started by now.
+    status.findings.retain(|finding| finding.code != "checks_limited");
     let checks = &mut status.checks;
     (checks.in_flight, checks.lateness.count, checks.lateness.sum_seconds) = (0, 0, 0.0);
     checks.lateness.buckets.iter_mut().for_each(|(_, count)| *count = 0);
