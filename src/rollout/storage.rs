@@ -151,7 +151,8 @@ impl Storage {
             version.compare(&old, text);
         }
         // The keys of an edit that was never loaded must not become public as removed keys.
-        if history.versions.iter().any(|it| it.origin == Origin::Edit && Some(it.checksum) == former) {
+        let compared = history.versions.iter().find(|it| Some(it.checksum) == former);
+        if compared.is_some_and(|it| it.origin == Origin::Edit) {
             version.keys.clear();
         }
         history.add(version);

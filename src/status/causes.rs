@@ -152,9 +152,9 @@ fn is_change(event: &Event) -> bool {
 /// Describes the latest of the `changes` that can have led to a cause.
 fn change_before(cause: &Cause<'_>, changes: &[&Event]) -> Option<String> {
     let can_cause = |event: &Event, symptom: &Finding| match (&event.object, &symptom.object) {
-        (Object::Member(changed, _), Object::Service(name) | Object::Realserver(name, _)) => changed == name,
+        (Object::Member(target, _), Object::Service(name) | Object::Realserver(name, _)) => target == name,
         (Object::Node(_), _) if matches!(symptom.topic, Topic::Quorum | Topic::Unowned) => true,
-        (changed, affected) => event.kind == Kind::Applied || changed == affected,
+        (target, affected) => event.kind == Kind::Applied || target == affected,
     };
     // A reload records its event after the changes of state that it causes.
     let window = SignedDuration::from_millis(-500)..SHORTLY;

@@ -8,6 +8,6 @@ pub struct PublicVersion {
     pub name: String,
     pub at: Timestamp,
     /// The changed keys, such as `service http: changed scheduler`, followed by the number of further ones. Empty for the first version,
-    /// if only comments have changed, and if an earlier release has recorded the version.
+    /// if only comments have changed, after an edit that was never loaded, and if an earlier release has recorded the version.
     pub keys: Vec<String>,
 }

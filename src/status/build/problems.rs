@@ -162,9 +162,9 @@ impl<'a> List<'a> {
         since: Timestamp,
     ) {
         self.problems.push(Finding {
-            topic,
             severity,
             since,
+            topic,
             ..Code::StatusProblem.finding(object, what, command)
         });
     }

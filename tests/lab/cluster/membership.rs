@@ -17,6 +17,18 @@ fn a_witness_votes_but_never_owns_a_vip() {
 
     cluster.cut_off(0);
     cluster.until_owner(1);
+    let failover = " ago, and web moved to litsha22. One more failure stops all VIPs.";
+    for (index, start, part) in [
+        (0, "The service http is not served by this director. ", "litsha22 and litsha23 are not heard."),
+        (1, "The service http is served. litsha21 died ", failover),
+        (2, "The VIP web has a director. ", failover),
+    ] {
+        until(start, || {
+            let output = cluster.directors[index].lvsd(["status"]);
+            let text = String::from_utf8_lossy(&output.stdout);
+            text.lines().nth(1).is_some_and(|title| title.starts_with(start) && title.contains(part))
+        });
+    }
     cluster.run(1, ["node", "standby"]);
     until("nobody who can be reached has the VIP", || cluster.owners() == [0] || cluster.owners().is_empty());
     assert!(!cluster.has_vip(2));
