@@ -1,4 +1,4 @@
-//! The HTTP API: on the control socket for the command line, and read-only over TCP.
+//! The HTTP API: on the control socket for the command line, and over TCP for the status and for actions with a token.
 //!
 //! Both servers run on the daemon's main thread, and render large responses on Tokio's blocking threads. `server` limits the number and
 //! duration of connections.
@@ -7,22 +7,27 @@
 //!   wait for the reply.
 //! - `serve_status` is the TCP server, with optional TLS. It requires a password if one is configured (`authentication`), and otherwise
 //!   checks the `Host` header against DNS rebinding (`host`).
+//! - `actions` has the only commands that TCP offers, and `forms` has their pages. They need a token (`tokens`), a known host name and the
+//!   same origin (`origin`).
 //! - `StatusApi` backs the read-only routes of both servers. It asks the director for a fresh status, and falls back to the previous status
 //!   if the director does not reply in time.
 //!
 //! `pages` serves the status page and its live updates, and `recorder` samples the status for the charts. `openapi` describes the `/v1/`
 //! routes, so users read the doc comments of the query and response types.
 
+mod actions;
 mod allow_apply;
 mod authentication;
 mod caller;
 mod cib;
 mod doctor;
+mod forms;
 mod founding;
 mod host;
 mod log;
 mod membership;
 mod openapi;
+mod origin;
 mod pages;
 mod realserver;
 mod recorder;
@@ -33,6 +38,7 @@ mod status;
 #[cfg(test)]
 pub(crate) mod tests;
 pub mod tls;
+mod tokens;
 
 use std::fs;
 use std::io;
@@ -54,13 +60,15 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::cib::Xml;
-use crate::director::{MoveTarget, Request, RequestError};
+use crate::director::{Request, RequestError};
 use crate::membership::founding::Founder;
 use crate::rollout::Rollout;
 use tls::Certificate;
 
+use actions::Guard;
 use openapi::ApiRouter;
 use server::{Limits, serve};
+use tokens::Tokens;
 
 pub use allow_apply::{AllowApplyQuery, AllowApplyReply};
 pub use cib::{Committed, ExplainQuery, Form, FormQuery, ReplaceQuery, Replaced};
@@ -103,6 +111,9 @@ pub struct NodeQuery {
     /// The node to put into standby or bring online. Defaults to the daemon's own node.
     pub node: Option<String>,
     pub standby: bool,
+    /// Only predict the effect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -111,6 +122,9 @@ pub struct MoveQuery {
     pub vip: String,
     /// The node to move the VIP to. Defaults to the best node other than the current owner.
     pub node: Option<String>,
+    /// Only predict the effect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -198,6 +212,7 @@ impl Socket {
 
 /// The routes of the control socket.
 fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi, xml: Xml) -> ApiRouter {
+    let actions = actions::router(director.clone(), Guard::SocketPermissions);
     let commands = ApiRouter::new()
         .merge(reload::router())
         .command(
@@ -213,24 +228,6 @@ fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi,
             "/v1/connections/names",
             "Returns the names for the entries of the kernel's connection table",
             |reply| Request::NameConnections { reply },
-        )
-        .command(
-            "/v1/node",
-            "Puts a node into standby, or brings it back online",
-            |NodeQuery { node, standby }, reply| Request::SetStandby { node, standby, reply },
-        )
-        .command(
-            "/v1/vip/move",
-            "Moves a VIP to another node, and keeps it there",
-            |MoveQuery { vip, node }, reply| {
-                let target = node.map_or(MoveTarget::Elsewhere, MoveTarget::Node);
-                Request::MoveVip { vip, target, reply }
-            },
-        )
-        .command(
-            "/v1/vip/release",
-            "Lets the cluster place a VIP again that was moved",
-            |VipQuery { vip }, reply| Request::MoveVip { vip, target: MoveTarget::Anywhere, reply },
         )
         .command("/v1/vip/cleanup", "Forgets the failures of a VIP", |CleanupQuery { vip, node }, reply| {
             Request::CleanUpVip { vip, node, reply }
@@ -254,34 +251,48 @@ fn control(director: mpsc::Sender<Request>, rollout: Rollout, status: StatusApi,
         .with_state(Control { director, xml });
     let changes = rollout::router().merge(allow_apply::router()).with_state(rollout.clone());
     let changes = changes.merge(membership::router(rollout)).merge(founding::router());
-    commands.merge(changes).merge(read_only(status, LOCAL))
+    commands.merge(actions).merge(changes).merge(read_only(status, LOCAL))
 }
 
-/// Who can read the status over TCP.
+/// Who can read the status over TCP, and act.
 #[derive(Default)]
 pub struct Access {
     /// The user and password required for HTTP basic authentication.
     pub credentials: Option<Credentials>,
     /// The status server's certificate. If it is set, clients must use TLS.
     pub certificate: Option<Certificate>,
-    /// The names accepted in the `Host` header when no credentials are configured.
+    /// The names accepted in the `Host` header of actions, and of all requests when no credentials are configured.
     pub names: Vec<String>,
+    /// The file with the tokens. Actions also need [`StatusApi::with_updates`].
+    pub token_file: Option<PathBuf>,
 }
 
 /// Serves the status over TCP until shutdown.
 pub async fn serve_status(
     listener: TcpListener,
-    Access { credentials, certificate, names }: Access,
-    status: StatusApi,
+    Access { credentials, certificate, names, token_file }: Access,
+    mut status: StatusApi,
     end: impl Future<Output = ()>,
 ) {
-    let router = read_only(status.clone(), REMOTE).into_router();
-    let router = if let Some(credentials) = &credentials {
-        authentication::require(router, credentials)
-    } else {
-        let certificate = certificate.as_ref().and_then(Certificate::end_entity);
-        host::require(router, host::KnownNames { patterns: names, certificate, status: Some(status) })
+    status.tokens = token_file.map(|file| Arc::new(Tokens::new(file, status.events.clone())));
+    let routes = read_only(status.clone(), REMOTE);
+    let mut router = match status.director.clone().zip(status.tokens.clone()) {
+        Some((director, tokens)) => routes
+            .merge(forms::router(status.clone(), director.clone(), Arc::clone(&tokens)))
+            .merge(actions::router(director, Guard::Tokens(tokens)).described_with_token())
+            .into_router()
+            .layer(middleware::from_fn(origin::require_same)),
+        None => routes.into_router(),
     };
+    if let Some(credentials) = &credentials {
+        router = authentication::require(router, credentials, status.tokens.clone());
+    }
+    if credentials.is_none() || status.has_actions() {
+        let certificate = certificate.as_ref().and_then(Certificate::end_entity);
+        let names = host::KnownNames { patterns: names, certificate, status: Some(status) };
+        let require = if credentials.is_some() { host::require_for_actions } else { host::require };
+        router = require(router, names);
+    }
     serve(listener, with_headers(router), REMOTE, certificate, end).await;
 }
 
@@ -332,8 +343,12 @@ impl ApiRouter<Control> {
 /// The error response to a command that was not carried out.
 type Failure = (StatusCode, Json<Reply>);
 
+fn failure(code: StatusCode, message: impl Into<String>) -> Failure {
+    (code, Json(Reply { done: false, message: message.into() }))
+}
+
 fn refused(message: String) -> Failure {
-    (StatusCode::CONFLICT, Json(Reply { done: false, message }))
+    failure(StatusCode::CONFLICT, message)
 }
 
 #[derive(Clone)]
@@ -347,13 +362,20 @@ impl Control {
         &self,
         request: impl FnOnce(oneshot::Sender<Result<T, RequestError>>) -> Request,
     ) -> Result<T, Failure> {
-        let (reply, result) = oneshot::channel();
-        // If the director has stopped, `reply` is dropped, which is detected below.
-        drop(self.director.send(request(reply)).await);
-        let Ok(result) = result.await else {
-            let message = "the daemon is shutting down".to_owned();
-            return Err((StatusCode::SERVICE_UNAVAILABLE, Json(Reply { done: false, message })));
-        };
-        result.map_err(|refusal| refused(refusal.for_caller()))
+        ask(&self.director, request).await
     }
+}
+
+/// Sends a request to the director and waits for the result.
+async fn ask<T>(
+    director: &mpsc::Sender<Request>,
+    request: impl FnOnce(oneshot::Sender<Result<T, RequestError>>) -> Request,
+) -> Result<T, Failure> {
+    let (reply, result) = oneshot::channel();
+    // If the director has stopped, `reply` is dropped, which is detected below.
+    drop(director.send(request(reply)).await);
+    let Ok(result) = result.await else {
+        return Err(failure(StatusCode::SERVICE_UNAVAILABLE, "the daemon is shutting down"));
+    };
+    result.map_err(|refusal| refused(refusal.for_caller()))
 }

@@ -266,10 +266,10 @@ async fn serve_page(page: StatusPage, status: StatusApi, events: Events, end: im
 }
 
 async fn open_page(page: &StatusPage) -> anyhow::Result<(TcpListener, Access)> {
-    let StatusPage { listen, certificate, credentials, names } = page.clone();
+    let StatusPage { listen, certificate, credentials, names, token_file } = page.clone();
     let certificate = certificate.map(Certificate::open).transpose()?;
     let listener = TcpListener::bind(listen).await.with_context(|| format!("listen at {listen}"))?;
-    Ok((listener, Access { credentials, certificate, names }))
+    Ok((listener, Access { credentials, certificate, names, token_file }))
 }
 
 /// Adds the realservers discovered in DNS and files. No lookup result can prevent the daemon from starting.

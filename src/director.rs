@@ -24,6 +24,7 @@ mod loading;
 mod names;
 mod overrides;
 mod plan;
+mod prediction;
 mod realservers;
 mod reload;
 mod request;
@@ -67,6 +68,7 @@ pub use first_checks::FirstChecks;
 pub use loading::{ActiveFile, RolloutStatus};
 pub use overrides::{Overridden, OverrideCommand};
 pub use plan::{Applied, Current, Preview, ReloadPlan, plan};
+pub use prediction::{OperatorCommand, Prediction};
 pub use request::{MoveTarget, Request};
 pub use usage::RealserverQuery;
 

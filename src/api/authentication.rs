@@ -1,38 +1,53 @@
 //! HTTP basic authentication for the TCP server.
 
-use axum::Router;
+use std::sync::Arc;
+
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Router};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use healthcheck::Credentials;
 use sha2::{Digest, Sha256};
 
+use super::actions;
+use super::caller::authorization;
+use super::server::StreamFlag;
 use super::status::{ALIVE, READY};
+use super::tokens::Tokens;
+use crate::config::TokenDigest;
 
-/// Requires basic authentication (RFC 7617) for everything except health probes.
-pub(super) fn require(router: Router, Credentials { user, password }: &Credentials) -> Router {
+/// Requires basic authentication (RFC 7617) or any token. Health probes are exempt, and so are actions, which verify tokens themselves.
+pub(super) fn require(
+    router: Router,
+    Credentials { user, password }: &Credentials,
+    tokens: Option<Arc<Tokens>>,
+) -> Router {
     let expected = digest(&BASE64_STANDARD.encode(format!("{user}:{}", password.expose())));
-    router.layer(middleware::from_fn(move |request: Request, next: Next| async move {
-        let is_probe = [ALIVE, READY].contains(&request.uri().path());
-        if is_probe || credentials(&request).is_some_and(|given| digest(given) == expected) {
-            next.run(request).await
-        } else {
-            unauthorized()
-        }
-    }))
+    router.layer(middleware::from_fn(
+        move |Extension(connection): Extension<StreamFlag>, request: Request, next: Next| {
+            let (tokens, path, headers) = (tokens.clone(), request.uri().path(), request.headers());
+            let is_exempt =
+                [ALIVE, READY].contains(&path) || tokens.is_some() && actions::PATHS.contains(&path);
+            let has_password = authorization(headers, "basic").is_some_and(|given| digest(given) == expected);
+            let token = authorization(headers, "bearer").map(TokenDigest::of);
+            async move {
+                if !is_exempt && !has_password {
+                    let Some((tokens, token)) = tokens.zip(token) else { return unauthorized() };
+                    if let Err(failure) = tokens.verify(token, &connection).await {
+                        return failure.into_response();
+                    }
+                }
+                next.run(request).await
+            }
+        },
+    ))
 }
 
 /// Hashes credentials before they are compared, so that timing does not reveal how much of a password is correct.
 fn digest(credentials: &str) -> [u8; 32] {
     Sha256::digest(credentials).into()
-}
-
-fn credentials(request: &Request) -> Option<&str> {
-    let value = request.headers().get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, credentials) = value.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("basic").then(|| credentials.trim())
 }
 
 fn unauthorized() -> Response {

@@ -1,7 +1,7 @@
-//! Who has opened a connection, according to the kernel.
+//! Who has opened a connection, according to the kernel and to the headers of the request.
 
 use axum::Json;
-use axum::http::header::FROM;
+use axum::http::header::{AUTHORIZATION, FROM};
 use axum::http::{HeaderMap, StatusCode};
 use tokio::net::{TcpStream, UnixStream};
 
@@ -33,6 +33,12 @@ impl Caller {
 /// The name that the caller gives for the records. That name grants no rights.
 pub(super) fn user(headers: &HeaderMap) -> Option<String> {
     Some(headers.get(FROM)?.to_str().ok()?.chars().filter(char::is_ascii_graphic).take(MAX_USER).collect())
+}
+
+/// The credentials in the header `Authorization`, if it has this scheme.
+pub(super) fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (given, credentials) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    given.eq_ignore_ascii_case(scheme).then(|| credentials.trim())
 }
 
 pub(super) trait Connection {

@@ -49,12 +49,21 @@ impl KnownNames {
 }
 
 pub(super) fn require(router: Router, names: KnownNames) -> Router {
+    require_unless(router, names, is_for_all_names)
+}
+
+/// For a page with a password, which protects reading: a browser does not send it to another name.
+pub(super) fn require_for_actions(router: Router, names: KnownNames) -> Router {
+    require_unless(router, names, |request| request.method().is_safe())
+}
+
+fn require_unless(router: Router, names: KnownNames, is_exempt: fn(&Request) -> bool) -> Router {
     let names = Arc::new(names);
     router.layer(middleware::from_fn(move |request: Request, next: Next| {
         let names = Arc::clone(&names);
         async move {
             // Browsers always send `Host`, so a request without the header can pass.
-            match host(&request).filter(|_| !is_for_all_names(&request)) {
+            match host(&request).filter(|_| !is_exempt(&request)) {
                 Some(host) if !names.contains(&host).await => {
                     let text = format!(
                         "lvsd does not know the host name {host:?}. Use an address, or add names = [{host:?}] to [status] in \

@@ -19,6 +19,9 @@ pub(super) const PATH: &str = "/v1/openapi.json";
 /// The JSON pointer to the schemas in the OpenAPI document.
 const SCHEMAS: &str = "/components/schemas";
 
+const TOKEN: &str = "A secret from `token_file`. All tokens can read. Realservers need the role `maintain` or `operate`, and nodes and VIPs \
+                     need `operate`. A missing or wrong token gets status 401, and a token without the right gets 403.";
+
 type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
 struct Operation {
@@ -29,6 +32,7 @@ struct Operation {
     /// The description of the request body in the OpenAPI document, if the operation takes one.
     body: Option<&'static str>,
     answer: SchemaOf,
+    needs_token: bool,
 }
 
 /// A router that also collects the OpenAPI descriptions of its routes.
@@ -89,7 +93,7 @@ impl<S: Clone + Send + Sync + 'static> ApiRouter<S> {
         handler: MethodRouter<S>,
     ) -> Self {
         let (query, answer): (SchemaOf, SchemaOf) = (Q::json_schema, SchemaGenerator::subschema_for::<A>);
-        self.operations.push(Operation { method, path, summary, query, body, answer });
+        self.operations.push(Operation { method, path, summary, query, body, answer, needs_token: false });
         Self { router: self.router.route(path, handler), ..self }
     }
 
@@ -105,6 +109,14 @@ impl<S: Clone + Send + Sync + 'static> ApiRouter<S> {
 }
 
 impl ApiRouter {
+    /// Says in the OpenAPI document that these routes need a token.
+    pub(super) fn described_with_token(mut self) -> Self {
+        for operation in &mut self.operations {
+            operation.needs_token = true;
+        }
+        self
+    }
+
     #[cfg(test)]
     pub(super) fn description(&self) -> Value {
         description(&self.operations)
@@ -157,6 +169,7 @@ fn description(operations: &[Operation]) -> Value {
         let described: Map<String, Value> = [
             ("summary", Some(operation.summary.into())),
             ("parameters", Some(parameters(&(operation.query)(&mut queries)))),
+            ("security", operation.needs_token.then(|| json!([{ "token": [] }]))),
             ("requestBody", body),
             ("responses", Some(responses)),
         ]
@@ -171,10 +184,13 @@ fn description(operations: &[Operation]) -> Value {
         "paths": paths,
         "components": {
             "schemas": answers.take_definitions(true),
-            "securitySchemes": { "password": { "type": "http", "scheme": "basic" } },
+            "securitySchemes": {
+                "password": { "type": "http", "scheme": "basic" },
+                "token": { "type": "http", "scheme": "bearer", "description": TOKEN },
+            },
         },
         // Authentication is optional, since a status page may be configured without a password.
-        "security": [{}, { "password": [] }],
+        "security": [{}, { "password": [] }, { "token": [] }],
     })
 }
 

@@ -1,27 +1,25 @@
-//! The routes of `lvsd realserver`.
+//! The queries of `lvsd realserver`, and the route that reads the usage of a realserver.
 
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::routing::{get, post};
+use axum::routing::get;
 use ipvs::Weight;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::caller::user;
 use super::openapi::ApiRouter;
-use super::{Control, Failure, refused};
+use super::{Control, Failure};
 use crate::config;
-use crate::director::{Overridden, OverrideCommand, RealserverQuery, Request};
+use crate::director::{OverrideCommand, RealserverQuery, Request};
 use crate::realservers::overrides::Action;
 use crate::status::usage::Usage;
 
 const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// The parameters of a realserver override. Unused parameters are omitted, since an older daemon rejects parameters that it does not know.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OverrideQuery {
     /// The service of the realserver. Defaults to all services.
@@ -42,6 +40,9 @@ pub struct OverrideQuery {
     pub local: bool,
     /// Refuse the `override` unless this many other realservers serve in each service of the realserver.
     pub keep: Option<usize>,
+    /// Only predict the effect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -49,7 +50,7 @@ pub struct OverrideReply {
     pub done: bool,
     /// What the command did, or why it failed.
     pub message: String,
-    /// A sentence for each service that the command has left without a realserver.
+    /// A sentence for each service that the command has left without a realserver. In a dry run, the predicted risks.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
@@ -62,11 +63,7 @@ pub enum RealserverState {
 }
 
 pub(super) fn router() -> ApiRouter<Control> {
-    let summary =
-        "Drains, disables or enables a realserver, or sets its weight. The header `From` names the user";
-    ApiRouter::new()
-        .post::<OverrideQuery, OverrideReply>("/v1/realserver", summary, post(set_override))
-        .get::<RealserverQuery, Usage>(
+    ApiRouter::new().get::<RealserverQuery, Usage>(
         "/v1/realserver/usage",
         "Reads the open connections and the state of a realserver on the directors that forward",
         get(usage),
@@ -89,20 +86,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     })
 }
 
-async fn set_override(
-    State(control): State<Control>,
-    Query(query): Query<OverrideQuery>,
-    headers: HeaderMap,
-) -> Result<(StatusCode, Json<OverrideReply>), Failure> {
-    let command = command(query, user(&headers)).map_err(refused)?;
-    let Overridden { done, message, warnings } =
-        control.request(|reply| Request::SetOverride { command, reply }).await?;
-    let status = if done { StatusCode::OK } else { StatusCode::CONFLICT };
-    Ok((status, Json(OverrideReply { done, message, warnings })))
-}
-
-fn command(query: OverrideQuery, user: Option<String>) -> Result<OverrideCommand, String> {
-    let OverrideQuery { service, realserver, state, weight, duration, local, keep } = query;
+pub(super) fn command(query: OverrideQuery, user: Option<String>) -> Result<OverrideCommand, String> {
+    let OverrideQuery { service, realserver, state, weight, duration, local, keep, dry_run: _ } = query;
     if keep.is_some() && state.is_none() {
         return Err("`keep` needs `override`".to_owned());
     }

@@ -39,7 +39,8 @@ pub(super) struct Limits {
     pub(super) whole: Option<Duration>,
 }
 
-/// Marks a connection as an event stream, which is subject only to [`Limits::streams`].
+/// Marks a connection as an event stream, which is subject only to [`Limits::streams`]. Actions and the delayed answers to wrong tokens
+/// count as streams, too: they take seconds, but little memory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StreamFlag(Arc<AtomicBool>);
 
@@ -117,6 +118,8 @@ pub(super) async fn serve<L: Listener<Io: Connection>>(
             }
         });
         connections.push_back((task.abort_handle(), is_stream));
+        // Without this, a burst of connections would evict requests that have had no turn yet.
+        tokio::task::yield_now().await;
     }
     drop(listener);
     graceful.shutdown().await;

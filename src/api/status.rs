@@ -18,6 +18,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use super::Reply;
 use super::openapi::ApiRouter;
 use super::server::render;
+use super::tokens::Tokens;
 use crate::director::Request;
 use crate::status::config_history::PublicVersion;
 use crate::status::history::History;
@@ -70,7 +71,9 @@ pub struct StatusApi {
     versions: watch::Receiver<Vec<PublicVersion>>,
     pub(super) events: Events,
     /// The channel for asking the director to refresh `status`.
-    director: Option<mpsc::Sender<Request>>,
+    pub(super) director: Option<mpsc::Sender<Request>>,
+    /// The tokens for actions. Only the TCP server has them.
+    pub(super) tokens: Option<Arc<Tokens>>,
     watchdog: Watchdog,
     pub(super) history: SharedHistory,
 }
@@ -83,6 +86,7 @@ impl StatusApi {
             versions: watch::channel(Vec::new()).1,
             events,
             director: None,
+            tokens: None,
             watchdog,
             history: SharedHistory::default(),
         }
@@ -109,7 +113,7 @@ impl StatusApi {
     /// Whether this server has the forms under `/action/`.
     #[must_use]
     pub fn has_actions(&self) -> bool {
-        false
+        self.tokens.is_some()
     }
 
     pub(super) fn has_node(&self, name: &str) -> bool {
@@ -177,9 +181,17 @@ pub(super) async fn add_headers(mut response: Response) -> Response {
         (header::REFERRER_POLICY, "no-referrer"),
         (header::CACHE_CONTROL, "no-store"),
     ];
+    if response.status() == StatusCode::UNAUTHORIZED {
+        response
+            .headers_mut()
+            .entry(header::WWW_AUTHENTICATE)
+            .or_insert(HeaderValue::from_static("Bearer realm=\"lvsd\""));
+    }
     let headers = response.headers_mut();
     for (name, value) in HEADERS {
-        headers.insert(name, HeaderValue::from_static(value));
+        if name != header::REFERRER_POLICY || !headers.contains_key(&name) {
+            headers.insert(name, HeaderValue::from_static(value));
+        }
     }
     headers
         .entry(header::CONTENT_SECURITY_POLICY)
@@ -199,9 +211,10 @@ async fn show_status(State(api): State<StatusApi>) -> Response {
 
 /// Renders each chunk when the client can take it. A slow client therefore keeps its status in memory, but neither the text nor a thread.
 async fn show_metrics(State(api): State<StatusApi>, Query(query): Query<MetricsQuery>) -> Response {
-    let chunks =
-        metrics::Chunks::new(api.status().await, api.events.totals(), query.realservers.unwrap_or(true));
-    let chunks = stream::iter(chunks).then(|chunk| async {
+    let status = api.status().await;
+    let of_tokens = api.tokens.map(|tokens| metrics::wrong_tokens(&status, tokens.wrong_total()));
+    let chunks = metrics::Chunks::new(status, api.events.totals(), query.realservers.unwrap_or(true));
+    let chunks = stream::iter(chunks.chain(of_tokens)).then(|chunk| async {
         // A fast client must not keep other requests waiting.
         tokio::task::yield_now().await;
         chunk

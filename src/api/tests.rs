@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use crate::cli::XML;
 
 mod access;
+mod actions;
 mod cib;
 mod openapi;
 mod prometheus;

@@ -99,7 +99,7 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
     let moves = moves.await;
     if moves.is_err() {
         // The VIP may have moved despite the error, so move it back to its original owner.
-        let query = MoveQuery { vip: name.clone(), node: Some(home.to_owned()) };
+        let query = MoveQuery { vip: name.clone(), node: Some(home.to_owned()), dry_run: false };
         drop(command(daemon, "/v1/vip/move", &query).await);
     }
     if let Err(error) = restore(daemon, vip).await {
@@ -117,7 +117,7 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
 async fn restore(daemon: &Daemon, before: &Vip) -> anyhow::Result<()> {
     let vip = before.name.clone();
     match before.moved_to.clone() {
-        node @ Some(_) => command(daemon, "/v1/vip/move", &MoveQuery { vip, node }).await,
+        node @ Some(_) => command(daemon, "/v1/vip/move", &MoveQuery { vip, node, dry_run: false }).await,
         None => command(daemon, "/v1/vip/release", &VipQuery { vip }).await,
     }
 }
@@ -220,7 +220,7 @@ async fn move_vip(
     node: Option<&str>,
 ) -> anyhow::Result<Move> {
     let start = Timestamp::now();
-    let query = MoveQuery { vip: vip.to_owned(), node: node.map(str::to_owned) };
+    let query = MoveQuery { vip: vip.to_owned(), node: node.map(str::to_owned), dry_run: false };
     let moved = async {
         command(daemon, "/v1/vip/move", &query).await?;
         let status = within(TIMEOUT, daemon.get("/v1/status", &())).await?;

@@ -104,12 +104,14 @@ pub(super) fn node(socket: &Path, command: NodeCommand, format: Format) -> anyho
         NodeCommand::Standby(name) => (name, true),
         NodeCommand::Online(name) => (name, false),
     };
-    post(socket, format, "/v1/node", &NodeQuery { node, standby })
+    post(socket, format, "/v1/node", &NodeQuery { node, standby, dry_run: false })
 }
 
 pub(super) fn vip(socket: &Path, command: VipCommand, format: Format) -> anyhow::Result<ExitCode> {
     match command {
-        VipCommand::Move { vip, node } => post(socket, format, "/v1/vip/move", &MoveQuery { vip, node }),
+        VipCommand::Move { vip, node } => {
+            post(socket, format, "/v1/vip/move", &MoveQuery { vip, node, dry_run: false })
+        }
         VipCommand::Cleanup { vip, node } => {
             post(socket, format, "/v1/vip/cleanup", &CleanupQuery { vip, node })
         }

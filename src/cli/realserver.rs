@@ -155,6 +155,7 @@ impl Realserver {
             duration: None,
             local,
             keep: None,
+            dry_run: false,
         };
         Ok(Action { query, json })
     }

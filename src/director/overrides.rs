@@ -48,16 +48,20 @@ pub struct Overridden {
 }
 
 impl Director {
-    pub(super) fn set_override(&mut self, command: OverrideCommand, reply: Reply<Overridden>) {
+    pub(super) fn set_override(
+        &mut self,
+        command: OverrideCommand,
+        token: Option<String>,
+        reply: Reply<Overridden>,
+    ) {
         let keep = command.keep;
         let (new, effect) =
             match self.realservers.check_override(&self.config, &self.reconciler, &self.node, command) {
                 Ok(checked) => checked,
                 Err(refusal) => return drop(reply.send(Err(refusal))),
             };
-        let (health, local) = (self.realservers.health(), &self.reconciler.state().overrides);
-        let minimum = keep.map(|count| Minimum::new(count, &new, &self.config, health, local.clone()));
-        let accepted = Accepted { new, effect, minimum, reply };
+        let minimum = keep.map(|count| self.minimum(count, &new));
+        let accepted = Accepted { new, effect, minimum, token, reply };
         let level = self.reconciler.state().cluster_format_level;
         let outcome = match &mut self.cluster {
             _ if accepted.new.is_local => Unshared::Unwanted,
@@ -75,9 +79,19 @@ impl Director {
         });
     }
 
+    pub(super) fn minimum(&self, count: usize, new: &Override) -> Minimum {
+        Minimum::new(
+            count,
+            new,
+            &self.config,
+            self.realservers.health(),
+            self.reconciler.state().overrides.clone(),
+        )
+    }
+
     /// Answers an operator's realserver override command. An override that the cluster has not stored applies only to this director.
     pub(super) fn finish_override(&mut self, SharedCommand { accepted, result }: SharedCommand) {
-        let Accepted { new, effect, minimum, reply } = accepted;
+        let Accepted { new, effect, minimum, token, reply } = accepted;
         let scope = match &result {
             Ok(confirmation) => scope(confirmation),
             Err(why) => {
@@ -88,11 +102,10 @@ impl Director {
                 why.to_string()
             }
         };
-        let object =
-            new.service.as_ref().map(|service| format!("{service}/")).unwrap_or_default() + &new.realserver;
+        let object = new.target();
         let what = format!("{effect}; {scope}");
         let message = format!("{object}: {what}");
-        self.events.record(Kind::OperatorCommand, object.clone(), what, Cause::Operator);
+        self.events.record_command(object.clone(), &what, token.as_deref());
         self.update_overrides(true);
         let warnings = self.outage_warnings(&new);
         match result {

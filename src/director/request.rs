@@ -14,11 +14,12 @@ use super::error::Reply;
 use super::first_checks::FirstChecks;
 use super::loading::{ActiveFile, Input, Job, RolloutStatus};
 use super::{
-    Applied, CibSession, ConnectionNames, Director, FailedCheck, Overridden, OverrideCommand, Preview,
-    RealserverQuery, RequestError,
+    Applied, CibSession, ConnectionNames, Director, FailedCheck, OperatorCommand, Overridden,
+    OverrideCommand, Prediction, Preview, RealserverQuery, RequestError,
 };
 use crate::status::Diagnosis;
 use crate::status::usage::Usage;
+use crate::support::object::Object;
 
 pub enum Request {
     /// Reads the configuration file again. `cut` ends connections instead of draining them.
@@ -66,8 +67,15 @@ pub enum Request {
         service: Option<String>,
         reply: oneshot::Sender<Result<Diagnosis, RequestError>>,
     },
+    /// Returns what a command would do.
+    Predict {
+        command: OperatorCommand,
+        reply: Reply<Prediction>,
+    },
     SetOverride {
         command: OverrideCommand,
+        /// The name of the token, if the command came through the status page.
+        token: Option<String>,
         reply: Reply<Overridden>,
     },
     /// Asks the directors that forward how they use a realserver now.
@@ -86,11 +94,13 @@ pub enum Request {
     SetStandby {
         node: Option<String>,
         standby: bool,
+        token: Option<String>,
         reply: Reply,
     },
     MoveVip {
         vip: String,
         target: MoveTarget,
+        token: Option<String>,
         reply: Reply,
     },
     /// Keeps a VIP where it is while the daemon there is stopped.
@@ -176,29 +186,23 @@ impl Director {
                 self.loader.load(&self.config, Job::Preview { path, text, try_checks, is_version, reply })
             }
             Request::Examine { service, reply } => self.examine(service, reply).await,
-            Request::SetOverride { command, reply } => self.set_override(command, reply),
+            Request::Predict { command, reply } => drop(reply.send(self.predict(command))),
+            Request::SetOverride { command, token, reply } => self.set_override(command, token, reply),
             Request::NameConnections { reply } => drop(reply.send(self.connection_names())),
             Request::ListFailedChecks { reply } => drop(reply.send(Ok(self.failed_checks().await))),
             Request::ReadUsage { query, reply } => self.read_usage(&query, reply),
-            Request::SetStandby { node, standby, reply }
-                if cluster.is_none()
-                    && node.as_ref().is_none_or(|node| node.eq_ignore_ascii_case(&self.node)) =>
-            {
-                match self.set_standby(standby) {
-                    Ok(message) => self.storage.reply_when_saved(reply, message),
-                    refused => drop(reply.send(refused)),
-                }
+            Request::SetStandby { node, standby, token, reply } => {
+                self.on_standby(node.as_deref(), standby, token.as_deref(), reply)
             }
-            Request::SetStandby { node, standby, reply } => {
+            Request::MoveVip { vip, target, token, reply } => {
                 run_in_background(cluster, reply, |member| {
-                    Ok(member.set_standby(node.as_deref(), standby)?.run())
+                    Ok(member.run_command(member.move_vip(&vip, &target)?, token.as_deref()))
                 });
             }
-            Request::MoveVip { vip, target, reply } => {
-                run_in_background(cluster, reply, |member| Ok(member.move_vip(&vip, &target)?.run()));
-            }
             Request::CleanUpVip { vip, node, reply } => {
-                run_in_background(cluster, reply, |member| Ok(member.clean_up(&vip, node.as_deref())?.run()));
+                run_in_background(cluster, reply, |member| {
+                    Ok(member.run_command(member.clean_up(&vip, node.as_deref())?, None))
+                });
             }
             Request::UnmanageVip { vip, reply } => {
                 run_in_background(cluster, reply, |member| {
@@ -237,6 +241,21 @@ impl Director {
             Request::Release { reply } => return self.on_release(reply).await,
         }
         ControlFlow::Continue(())
+    }
+
+    fn on_standby(&mut self, node: Option<&str>, standby: bool, token: Option<&str>, reply: Reply) {
+        if !self.is_standalone_node(node) {
+            return run_in_background(self.cluster.as_ref(), reply, |member| {
+                Ok(member.run_command(member.set_standby(node, standby)?, token))
+            });
+        }
+        if let (Some(_), Ok(what)) = (token, self.standby_effect(standby)) {
+            self.events.record_command(Object::Node(self.node.clone()), what, token);
+        }
+        match self.set_standby(standby) {
+            Ok(message) => self.storage.reply_when_saved(reply, message),
+            refused => drop(reply.send(refused)),
+        }
     }
 
     async fn on_release(&mut self, reply: Reply) -> ControlFlow<anyhow::Result<()>> {

@@ -112,18 +112,25 @@ impl Director {
 
     /// Puts a standalone director into standby, or ends that.
     pub(super) fn set_standby(&mut self, standby: bool) -> Result<String, RequestError> {
-        if self.config.routed_vips.is_empty() {
-            return Err(RequestError::Alone);
-        }
+        let what = self.standby_effect(standby)?;
         self.reconciler.set_standby(standby);
-        let (kind, what) = if standby {
-            (Kind::NodeStandby, "withdraws all routed vips")
-        } else {
-            (Kind::NodeOnline, "advertises its routed vips again")
-        };
+        let kind = if standby { Kind::NodeStandby } else { Kind::NodeOnline };
         self.events.record(kind, self.node.clone(), what.to_owned(), Cause::Operator);
         self.update_routes();
         Ok(format!("{}: {what}", self.node))
+    }
+
+    /// What standby, or its end, does on a standalone director.
+    pub(super) fn standby_effect(&self, standby: bool) -> Result<&'static str, RequestError> {
+        if self.config.routed_vips.is_empty() {
+            return Err(RequestError::Alone);
+        }
+        Ok(if standby { "withdraws all routed vips" } else { "advertises its routed vips again" })
+    }
+
+    /// Whether this director is standalone, and a command for `node` means it.
+    pub(super) fn is_standalone_node(&self, node: Option<&str>) -> bool {
+        self.cluster.is_none() && node.is_none_or(|node| node.eq_ignore_ascii_case(&self.node))
     }
 }
 

@@ -57,16 +57,8 @@ impl Minimum {
     pub fn check(&self, shared: &Overrides) -> Result<(), TooFew> {
         let overrides = self.local.with(shared, Timestamp::now());
         for service in &self.services {
-            let is_enabled = |it: &&Realserver| {
-                let in_force = overrides.get(service, it);
-                in_force.state().is_none()
-                    && in_force.weight().unwrap_or_else(|| it.destination.weight.get()) > 0
-            };
             for &id in &service.ids {
-                // Backups serve only if no realserver with a lower priority does.
-                let priorities = || service.realservers_of(id).filter(is_enabled).map(|it| it.priority);
-                let lowest = priorities().min();
-                let left = priorities().filter(|it| Some(*it) == lowest).count();
+                let left = serving(service, service.realservers_of(id), &overrides).len();
                 if left < self.count {
                     return Err(TooFew { service: service.name.clone(), left, minimum: self.count });
                 }
@@ -76,8 +68,26 @@ impl Minimum {
     }
 }
 
+/// Those of the working realservers `up` that get new connections under these overrides, each with its weight.
+pub(crate) fn serving<'a>(
+    service: &VirtualService,
+    up: impl Iterator<Item = &'a Realserver>,
+    overrides: &Overrides,
+) -> Vec<(&'a Realserver, u32)> {
+    let with_weight = |it: &'a Realserver| {
+        let in_force = overrides.get(service, it);
+        let weight = in_force.weight().unwrap_or_else(|| it.destination.weight.get());
+        (in_force.state().is_none() && weight > 0).then_some((it, weight))
+    };
+    let mut enabled: Vec<_> = up.filter_map(with_weight).collect();
+    // Backups serve only if no realserver with a lower priority does.
+    let lowest = enabled.iter().map(|(it, _)| it.priority).min();
+    enabled.retain(|(it, _)| Some(it.priority) == lowest);
+    enabled
+}
+
 /// Whether the checks and the agent of a realserver let it serve.
-fn is_up(health: &HealthTracker, service: &VirtualService, realserver: &Realserver) -> bool {
+pub(crate) fn is_up(health: &HealthTracker, service: &VirtualService, realserver: &Realserver) -> bool {
     let Some(record) = health.get(&Key::Realserver(service.name.clone(), realserver.name.clone())) else {
         return monitors(service, realserver).is_empty();
     };

@@ -99,6 +99,12 @@ impl Override {
         selects(self.service.as_deref(), &self.realserver, service, realserver)
     }
 
+    /// The realserver as commands name it: `SERVICE/NAME`, or `NAME` for all services.
+    #[must_use]
+    pub fn target(&self) -> String {
+        self.service.as_ref().map(|service| format!("{service}/")).unwrap_or_default() + &self.realserver
+    }
+
     /// The IP address by which the override names its realserver, if any. A discovered realserver is named after its address, with or
     /// without a port.
     fn address(&self) -> Option<IpAddr> {

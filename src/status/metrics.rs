@@ -69,6 +69,11 @@ const EVENTS: [Metric<BTreeMap<Kind, u64>>; 1] =
         totals.try_for_each(|(name, total)| out.add(&[("kind", name)], total))
     })];
 
+const TOKENS: [Metric<u64>; 1] =
+    [(Counter, "lvsd_wrong_tokens_total", "Requests with a wrong token", |out, total, _| {
+        out.add(&[], total)
+    })];
+
 const CLUSTER: [Metric<Cluster>; 8] = [
     (Gauge, "lvsd_cluster_quorate", "Whether a majority has a DC", |out, cluster, _| {
         out.add(&[], u32::from(cluster.quorate))
@@ -449,6 +454,13 @@ impl Iterator for Chunks {
 #[cfg(test)]
 pub(crate) fn render(status: &Status, events: &BTreeMap<Kind, u64>) -> Result<String, fmt::Error> {
     Chunks::new(Arc::new(status.clone()), events.clone(), true).collect()
+}
+
+/// The metric that only a status page with tokens has.
+pub(crate) fn wrong_tokens(status: &Status, total: u64) -> Result<String, fmt::Error> {
+    let mut text = Text { status, text: String::new() };
+    text.write(&TOKENS, || [([], &total)])?;
+    Ok(text.text)
 }
 
 /// Writes the metrics that belong neither to a service nor to a realserver.

@@ -100,6 +100,12 @@ impl Events {
         self.record_with_subkind(kind, None, object.into(), what.into(), cause.into());
     }
 
+    /// Records an operator's command, with the name of its token if it came through the status page.
+    pub fn record_command(&self, object: impl Into<Object>, what: &str, token: Option<&str>) {
+        let by = token.map(|name| format!("; by token {name}")).unwrap_or_default();
+        self.record(Kind::OperatorCommand, object, format!("{what}{by}"), Cause::Operator);
+    }
+
     pub fn record_with_subkind(
         &self,
         kind: Kind,

@@ -22,8 +22,8 @@ async fn answer(mut inbox: mpsc::Receiver<Request>) {
                 drop(reply.send(Err(RequestError::Alone)));
                 continue;
             }
-            Request::SetStandby { node, standby, reply } => (format!("{node:?} {standby}"), reply),
-            Request::MoveVip { vip, target, reply } => (format!("{vip} {target:?}"), reply),
+            Request::SetStandby { node, standby, reply, .. } => (format!("{node:?} {standby}"), reply),
+            Request::MoveVip { vip, target, reply, .. } => (format!("{vip} {target:?}"), reply),
             _ => continue,
         };
         drop(reply.send(Ok(printed)));

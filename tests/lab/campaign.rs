@@ -75,7 +75,7 @@ fn run_seed(seed: u64) {
         // With its own random numbers, this choice changes nothing for the seeds that get neither.
         scenario.choose_monitor_and_group(&mut Random::new(Random::new(seed + (1 << 24)).number()));
     }
-    let model = Model::new(scenario);
+    let model = Model { has_tokens: release.is_none(), ..Model::new(scenario) };
     let mut steps: Vec<(usize, Step)> = (1..).zip(schedule::choose(&model, &mut random)).collect();
     let uses_apply = release.is_none() && seed & 1 == 0;
     let replacement = uses_apply.then(|| members::add_steps(seed, &model, &mut steps)).flatten();

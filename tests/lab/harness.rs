@@ -28,6 +28,7 @@ pub(crate) mod shared_host;
 pub(crate) mod standalone_director;
 pub(crate) mod tcpdump;
 pub(crate) mod three_directors;
+pub(crate) mod tokens;
 pub(crate) mod topology;
 pub(crate) mod unprivileged;
 pub(crate) mod wait;

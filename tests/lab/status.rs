@@ -1,5 +1,6 @@
 //! What the status shows of a director and of its peers.
 
+mod actions;
 mod connections;
 pub(crate) mod page;
 pub(crate) mod routed_vips;

@@ -59,11 +59,13 @@ mod sync;
 #[cfg(test)]
 mod tests;
 pub mod text;
+mod tokens;
 mod value;
 mod vip;
 mod warnings;
 mod witness;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
@@ -105,6 +107,7 @@ pub use service::{VirtualService, has_address};
 pub use size::MAX_ENTRIES;
 pub use source::MAX_BYTES;
 pub use status_page::StatusPage;
+pub use tokens::{Token, TokenDigest, TokenRole, read_tokens};
 pub use value::parse_duration;
 pub use vip::{Vip, VipProgram};
 pub use warnings::QuorumRisk;
@@ -322,6 +325,10 @@ impl Config {
         warnings.extend(self.services.iter().flat_map(VirtualService::mistakes));
         warnings.extend(self.routed_vips.iter().flat_map(|vip| vip.warnings(&self.services)));
         warnings.extend(self.status.as_ref().and_then(StatusPage::warning));
+        if let Some(path) = self.status.as_ref().and_then(|page| page.token_file.as_ref()) {
+            let services: BTreeSet<_> = self.services.iter().map(|it| it.name.as_str()).collect();
+            warnings.extend(tokens::warning(path, |name| services.contains(name)));
+        }
         warnings.extend(self.line_warnings.iter().cloned());
         warnings
     }

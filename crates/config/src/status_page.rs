@@ -1,8 +1,9 @@
-//! `[status]`: where the status page is served, and who can read it.
+//! `[status]`: where the status page is served, and who can read it and act.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 
 use healthcheck::Credentials;
 use toml::de::DeValue;
@@ -18,7 +19,7 @@ use crate::{Diagnostic, Place};
 pub(crate) const STATUS: Schema = Schema {
     title: "[status]",
     help: "write [status], with its keys on the lines below",
-    keys: &["listen", "names", "certificate", "key", "user", "password_file"],
+    keys: &["listen", "names", "certificate", "key", "user", "password_file", "token_file"],
 };
 
 const NAMES_HELP: &str = "write names = [\"lb.example.com\", \"*.example.org\"], without a scheme and a port";
@@ -32,6 +33,8 @@ pub struct StatusPage {
     pub certificate: Option<CertificateFiles>,
     /// The user name and password that clients must send.
     pub credentials: Option<Credentials>,
+    /// The file with the tokens for actions. `None` on a witness.
+    pub token_file: Option<PathBuf>,
 }
 
 impl StatusPage {
@@ -59,11 +62,21 @@ pub(crate) fn status_page(root: &Section<'_>, has_secrets: bool) -> Result<Optio
     let names = section.each("names", NAMES_HELP, host_name);
     let certificate = certificate(&section);
     let credentials = credentials(&section);
+    let is_exposed = matches!((&listen, &certificate), (Ok(listen), Ok(None)) if !listen.ip().is_loopback());
+    let token_file = section.optional("token_file", |value| {
+        let path = value::text(value, "name a file with tokens; a relative path begins where this file is")?;
+        if is_exposed {
+            let help = "add a `certificate`, or listen at a loopback address such as 127.0.0.1";
+            return Err(Fault::new("`token_file` needs HTTPS, or the network could read the tokens", help));
+        }
+        Ok(section.directory.path(path))
+    });
     Ok(Some(StatusPage {
         listen: listen?,
         names: names?.unwrap_or_default(),
         certificate: certificate?,
         credentials: credentials?,
+        token_file: token_file?.filter(|_| !section.directory.is_witness),
     }))
 }
 

@@ -57,7 +57,7 @@ fn allowed_keys(name: &str, table: &InlineTable) -> Vec<String> {
         "prefer" => return table.iter().map(|(node, _)| node.to_owned()).collect(),
         // The cluster's document names a monitor by these keys.
         "monitor" => &["type", "address", "port", "name", "unit", "command", "required"],
-        // The password and the private key are always in separate files.
+        // The password and the private key are always in separate files. A witness offers no actions, and needs no `token_file`.
         "status" => &["listen", "names", "certificate", "key", "user", "password_file"],
         _ => &[],
     };

@@ -367,11 +367,11 @@ fn host(
     keys
 }
 
-fn status(StatusPage { listen, names, certificate, credentials: access }: &StatusPage) -> Keys {
+fn status(StatusPage { listen, names, certificate, credentials: access, token_file }: &StatusPage) -> Keys {
     let keys = Keys::default()
         .with("listen", listen.to_string())
         .with_some("names", list(names.iter().cloned()))
         .with_some("certificate", certificate.as_ref().map(|files| files.certificate.as_path()))
         .with_some("key", certificate.as_ref().map(|files| files.key.as_path()));
-    credentials(keys, access.as_ref())
+    credentials(keys, access.as_ref()).with_some("token_file", token_file.as_deref())
 }

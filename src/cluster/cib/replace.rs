@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster_state::ClusterState;
 use super::diff::diff;
 use super::lint::lint;
+use super::simulate::PredictedPlacement;
 use crate::config::Diagnostic;
 
 /// The form of a document.
@@ -175,15 +176,15 @@ impl ClusterState {
         if !changes.is_empty() {
             cib.version = cib.version.max(is.next_epoch());
         }
-        let (moves, outage) = self.consequences(&cib);
+        let (moves, outage) = self.consequences(&self.predict(&cib));
         Ok(Replacement { cib, base: is, notes: told, changes, moves, outage })
     }
 
     /// The VIPs that would move, and those that would lose their owner.
-    fn consequences(&self, cib: &Cib) -> (Vec<String>, Vec<String>) {
-        let (before, after) = (self.predict(self.committed()), self.predict(cib));
+    pub(crate) fn consequences(&self, after: &[PredictedPlacement]) -> (Vec<String>, Vec<String>) {
+        let before = self.predict(self.committed());
         let (mut moves, mut outage) = (Vec::new(), Vec::new());
-        for after in &after {
+        for after in after {
             let before = before.iter().find(|before| before.vip == after.vip).and_then(|it| it.then);
             let (from, to) = (after.name(before), after.name(after.then));
             let why = after.because();

@@ -106,6 +106,16 @@ impl ClusterState {
         self.allocate(&self.constraints(cib))
     }
 
+    /// Predicts the placement right after an operator's move, which waits neither for checks nor for flap damping.
+    #[must_use]
+    pub fn predict_moving(&self, cib: &Cib, vip: &str) -> Vec<PredictedPlacement> {
+        let mut constraints = self.constraints(cib);
+        for it in &mut constraints.vips {
+            it.is_moving = it.moved_to.is_some() && cib.declaration.leader_of(&it.declared.name) == vip;
+        }
+        self.allocate(&constraints)
+    }
+
     fn allocate(&self, constraints: &Constraints) -> Vec<PredictedPlacement> {
         let facts = self.slots().map(|owner| self.node_facts(self.hears(owner).then_some(owner)));
         let (facts, unowned) = (facts.collect::<Vec<_>>(), self.node_facts(None));

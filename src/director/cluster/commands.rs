@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover::cib::Cib;
-use failover::core::{LeaseState, View, VipView};
+use failover::core::{LeaseState, ProposalError, View, VipView};
 use failover::{Deficit, NodeId, NodeState, NotReady, VipId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -16,6 +16,7 @@ use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
 use crate::cluster::cib::{ClusterState, ConnectivityChecks};
 use crate::cluster::{Proposer, Report, sync};
+use crate::director::Prediction;
 use crate::support::object::Object;
 
 /// How long an operator's node or VIP command waits to take effect.
@@ -24,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RESET: &str = "its fail count is reset, and the node is trusted again";
-const SOLE_VOTER: &str = "; warning: it has the only vote, so the cluster loses its quorum if lvsd stops there (`lvsd cluster token` adds nodes)";
+const SOLE_VOTER: &str = "it has the only vote, so the cluster loses its quorum if lvsd stops there (`lvsd cluster token` adds nodes)";
 
 type Change = Box<dyn Fn(&mut Cib) + Send + Sync>;
 
@@ -92,8 +93,7 @@ impl ClusterMember {
                 cib.standby.remove(&name);
             }
         };
-        let text = if standby { "goes into standby" } else { "leaves standby" };
-        Ok(self.prepare(Box::new(change), ExpectedEffect::Standby { node, standby }, text))
+        Ok(self.prepare(Box::new(change), ExpectedEffect::Standby { node, standby }))
     }
 
     pub(in crate::director) fn move_vip(
@@ -126,16 +126,12 @@ impl ClusterMember {
             }
         };
         let node = to.map(|node| names.node(node));
-        let text = match &node {
-            Some(node) => format!("moves to {node}"),
-            None => "the cluster places it again".to_owned(),
-        };
         let effect = ExpectedEffect::Move { vip: vip.clone(), to };
         let change = move |cib: &mut Cib| {
             cib.moves.remove(&vip);
             cib.moves.extend(node.iter().map(|node| (vip.clone(), node.clone())));
         };
-        Ok(self.prepare(Box::new(change), effect, &text))
+        Ok(self.prepare(Box::new(change), effect))
     }
 
     /// Prepares a command that resets a VIP's fail count on one node, or on all nodes.
@@ -154,13 +150,23 @@ impl ClusterMember {
             let nodes = nodes.filter(|known| node.as_ref().is_none_or(|node| node == *known));
             cib.failures.extend(nodes.map(|node| ((vip.clone(), node.clone()), 0)));
         };
-        Ok(self.prepare(Box::new(change), effect, RESET))
+        Ok(self.prepare(Box::new(change), effect))
     }
 
-    /// Builds an operator's cluster command without running it, and records `text` as an operator event.
-    fn prepare(&self, change: Change, effect: ExpectedEffect, text: &str) -> PendingCommand {
+    /// Records a prepared command as an event, and returns the future that carries it out.
+    pub(in crate::director) fn run_command(
+        &self,
+        command: PendingCommand,
+        token: Option<&str>,
+    ) -> impl Future<Output = Result<String, RequestError>> + use<> {
+        let PendingCommand { effect, names, .. } = &command;
+        self.events.record_command(effect.object(names), &effect.intent(names), token);
+        command.run()
+    }
+
+    /// Builds an operator's cluster command without running it.
+    fn prepare(&self, change: Change, effect: ExpectedEffect) -> PendingCommand {
         let names = self.handle.names.clone();
-        self.events.record(Kind::OperatorCommand, effect.object(&names), text, Cause::Operator);
         PendingCommand {
             change,
             proposer: self.handle.proposer(),
@@ -197,9 +203,40 @@ impl ClusterMember {
 }
 
 impl PendingCommand {
+    /// Predicts the placement with the edited document, as `lvsd cib replace --dry-run` does.
+    pub(in crate::director) fn predict(&self, state: &ClusterState) -> Result<Prediction, RequestError> {
+        let (Self { effect, names, .. }, view) = (self, state.view());
+        if !view.quorate {
+            return Err(RequestError::Unchanged(ProposalError::NoQuorum.into()));
+        }
+        let mut cib = Cib::clone(state.committed());
+        (self.change)(&mut cib);
+        let placement = match effect {
+            ExpectedEffect::Move { vip, .. } => state.predict_moving(&cib, vip),
+            _ => state.predict(&cib),
+        };
+        let (mut effects, mut warnings) = state.consequences(&placement);
+        effects.insert(0, format!("{}: {}", effect.object(names), effect.intent(names)));
+        let moving = placement.iter().filter(|it| it.now != it.then);
+        warnings.extend(moving.filter_map(|it| loss(view, names, VipId::of(&it.vip), it.now?, it.then?)));
+        if let ExpectedEffect::Standby { node, standby: true } = *effect {
+            let others = view.nodes().filter(|(id, it)| *id != node && it.state.is_heard());
+            let elsewhere: Vec<_> = others.flat_map(|(id, _)| advertised(view, id)).collect();
+            for vip in names.routed_vips().filter(|vip| advertised(view, node).any(|it| it == VipId::of(vip)))
+            {
+                effects.push(format!("{} would withdraw {vip}", names.node(node)));
+                if !elsewhere.contains(&VipId::of(vip)) {
+                    warnings.push(format!("no other director advertises {vip}"));
+                }
+            }
+            warnings.extend(is_sole_voter(view, node).then(|| SOLE_VOTER.to_owned()));
+        }
+        Ok(Prediction { effects, warnings })
+    }
+
     /// Runs the operator's cluster command and describes the result. Returns [`RequestError::Pending`] if the command does not take effect
     /// in time.
-    pub(in crate::director) async fn run(mut self) -> Result<String, RequestError> {
+    async fn run(mut self) -> Result<String, RequestError> {
         let start = Instant::now();
         let moving = self.effect.moving(&self.report.borrow().view);
         if let ExpectedEffect::Move { to: Some(node), ref vip } = self.effect
@@ -310,6 +347,17 @@ impl ExpectedEffect {
         }
     }
 
+    /// What the command asks of its [object](Self::object).
+    fn intent(&self, names: &Names) -> String {
+        match self {
+            Self::Standby { standby: true, .. } => "goes into standby".to_owned(),
+            Self::Standby { standby: false, .. } => "leaves standby".to_owned(),
+            Self::Move { to: Some(node), .. } => format!("moves to {}", names.node(*node)),
+            Self::Move { to: None, .. } => "the cluster places it again".to_owned(),
+            Self::CleanUp { .. } => RESET.to_owned(),
+        }
+    }
+
     fn is_reached(&self, view: &View, me: Option<NodeId>) -> bool {
         match self {
             // Resetting fail counts is complete as soon as the CIB is committed.
@@ -355,10 +403,8 @@ impl ExpectedEffect {
                 let lists = lists.into_iter().filter(|(_, vips)| !vips.is_empty());
                 let lists: Vec<_> =
                     lists.map(|(what, vips)| format!("; {what}: {}", vips.join(", "))).collect();
-                let is_needed = view.voters == 1
-                    && view.node(*node).is_some_and(|it| it.is_voter)
-                    && view.vips.iter().any(|vip| vip.owner.is_some());
-                let warning = if is_needed { SOLE_VOTER } else { "" };
+                let is_needed = is_sole_voter(view, *node) && view.vips.iter().any(|vip| vip.owner.is_some());
+                let warning = if is_needed { format!("; warning: {SOLE_VOTER}") } else { String::new() };
                 match lists.concat() {
                     none if none.is_empty() => format!("is in standby and has no vip{warning}"),
                     lists => format!("is in standby{lists}{warning}"),
@@ -413,6 +459,10 @@ fn is_silent(view: &View, node: NodeId, me: Option<NodeId>) -> bool {
     let heard =
         !matches!(state(view, node), Some(NodeState::Dead | NodeState::Left | NodeState::Unknown) | None);
     !heard && Some(node) != me
+}
+
+fn is_sole_voter(view: &View, node: NodeId) -> bool {
+    view.voters == 1 && view.node(node).is_some_and(|it| it.is_voter)
 }
 
 fn is_retiring(view: &View, node: NodeId) -> bool {

@@ -81,6 +81,8 @@ pub(in crate::director) struct Accepted {
     /// A sentence about the effect of the realserver override, for the operator.
     pub(in crate::director) effect: String,
     pub(in crate::director) minimum: Option<Minimum>,
+    /// The name of the token, if the command came through the status page.
+    pub(in crate::director) token: Option<String>,
     pub(in crate::director) reply: Reply<Overridden>,
 }
 

@@ -9,7 +9,7 @@ impl Director {
     /// Runs a command that does not wait for a cluster.
     async fn run_override(&mut self, command: OverrideCommand) -> Result<String, RequestError> {
         let (reply, result) = oneshot::channel();
-        self.set_override(command, reply);
+        self.set_override(command, None, reply);
         result.await.unwrap().map(|it| it.message)
     }
 
@@ -188,10 +188,42 @@ async fn a_pending_command_warns_about_the_last_realserver() {
         director.realservers.check_override(&director.config, &director.reconciler, "a", command).unwrap();
     let (reply, answer) = oneshot::channel();
     director.finish_override(SharedCommand {
-        accepted: Accepted { new, effect, minimum: None, reply },
+        accepted: Accepted { new, effect, minimum: None, token: None, reply },
         result: Ok(Confirmation { late: vec!["b".into()], ..Confirmation::default() }),
     });
     let Overridden { done, message, warnings } = answer.await.unwrap().unwrap();
     assert!(!done && message.contains("accepted, but not completed"), "{message}");
     assert!(warnings.concat().contains("s1 has no working realserver left"), "{warnings:?}");
+}
+
+#[tokio::test]
+async fn a_prediction_counts_realservers_and_changes_nothing() {
+    let machine = Machine::new();
+    let mut director = machine.start(&[(1, &[1, 2, 3]), (2, &[2]), (3, &[1])]).await.unwrap();
+    director.set("s1", "10.0.0.3", Action::Drain).await.unwrap();
+    let before = (weights(&machine), director.events.totals());
+    let predict = |command| director.predict(OperatorCommand::Override(command));
+    let table = [
+        ("10.0.0.2", Action::Drain, "1 of 3 realservers would serve (now 2)", "0% of their weight (now 50%)"),
+        ("10.0.0.2", Action::Weight(3), "2 of 3", "75% of their weight (now 50%)"),
+        ("10.0.0.3", Action::Enable, "3 of 3", "33% of their weight (now 0%)"),
+    ];
+    for (name, action, count, share) in table {
+        let Prediction { effects, warnings } =
+            predict(OverrideCommand { action, ..drain(Some("s1"), name) }).unwrap();
+        assert!(
+            matches!(&effects[..], [_, only] if only.contains(count) && only.ends_with(share)),
+            "{effects:?}"
+        );
+        assert_eq!(warnings, [""; 0]);
+    }
+    let everywhere = drain(None, "10.0.0.2");
+    assert_eq!(
+        predict(everywhere.clone()).unwrap().warnings,
+        ["service s2 would have no working realserver"]
+    );
+    assert!(matches!(predict(OverrideCommand { keep: Some(1), ..everywhere }), Err(RequestError::TooFew(_))));
+    // Tokens for some services rely on this: an address does not lead out of the named service.
+    assert!(matches!(predict(drain(Some("s2"), "10.0.0.3:80")), Err(RequestError::Unknown { .. })));
+    assert_eq!((weights(&machine), director.events.totals()), before);
 }

@@ -23,6 +23,8 @@ pub(super) struct Model {
     /// Directors, each with a realserver whose checks already failed there when its checked port was last open.
     pub(super) early_failures: BTreeSet<(usize, usize)>,
     pub(super) is_standalone: bool,
+    /// Whether the status page offers actions. Releases lack them.
+    pub(super) has_tokens: bool,
     /// The nodes with their ids and keys, once `lvsd cluster` has changed the members.
     pub(super) members: Option<Vec<Node>>,
 }
@@ -39,6 +41,7 @@ impl Model {
             changed_in_outage: BTreeSet::new(),
             early_failures: BTreeSet::new(),
             is_standalone: false,
+            has_tokens: false,
             members: None,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -19,6 +19,7 @@ use crate::harness::network::Node;
 use crate::harness::realserver::endpoint;
 use crate::harness::responder::Responder;
 use crate::harness::three_directors::{BOTH_WAYS, NAMES, ThreeDirectors, accept_all, drop_packets};
+use crate::harness::tokens;
 
 pub(super) struct Testbed {
     program: PathBuf,
@@ -55,6 +56,7 @@ impl Testbed {
 
     fn install(&self, model: &Model, node: usize) -> Director {
         network::prepare_node(&model.scenario, node, &self.cluster.nodes[node]);
+        tokens::write_file(&self.cluster.nodes[node]);
         let mut director = Director::new(&self.cluster.nodes[node], &config::file(model));
         director.install(&self.program);
         director.set_env("RUNTIME_DIRECTORY", &self.runtime_disks[node].path);
@@ -207,6 +209,13 @@ impl Testbed {
             }
             Command::Enable(index) => realserver(index),
         };
+        // The first node, which is always a director, gets its commands through the status page, each after a dry run.
+        let is_action = !matches!(command, Command::Manage(_) | Command::Unmanage(_));
+        if model.has_tokens && node == 0 && is_action && model.faults.is_empty() {
+            let post =
+                |path: &String| Self::expect_done(node, path, tokens::post(&self.cluster.nodes[node], path));
+            return [format!("{path}&dry_run=true"), path].iter().try_for_each(post);
+        }
         self.post(node, &path).or_else(|refusal| {
             // docs/directors.md, "The document": changes can wait for space. An operator who is told so makes some, and tries again.
             let disk = &self.disks[model.full_disk().ok_or(refusal)?];
@@ -219,8 +228,11 @@ impl Testbed {
     }
 
     fn post(&self, node: usize, path: &str) -> Result<(), String> {
-        let (status, answer) =
-            self.cluster.directors[node].request("POST", path).map_err(|error| format!("{path}: {error}"))?;
+        Self::expect_done(node, path, self.cluster.directors[node].request("POST", path))
+    }
+
+    fn expect_done(node: usize, path: &str, answer: io::Result<(u16, String)>) -> Result<(), String> {
+        let (status, answer) = answer.map_err(|error| format!("{path}: {error}"))?;
         println!("{} {path}: {status} {answer}", NAMES[node]);
         let is_done =
             status == 200 && serde_json::from_str::<Value>(&answer).is_ok_and(|it| it["done"] == true);

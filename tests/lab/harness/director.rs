@@ -219,14 +219,9 @@ impl Director {
         path: &str,
         body: &str,
     ) -> io::Result<(u16, String)> {
-        let mut stream = UnixStream::connect(self.socket())?;
+        let stream = UnixStream::connect(self.socket())?;
         stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-        write!(stream, "{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let (head, body) = answer.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
-        let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        Ok((status.ok_or(io::ErrorKind::InvalidData)?, body.to_owned()))
+        exchange(stream, &format!("{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -277,4 +272,14 @@ pub(crate) fn error_message(output: &Output) -> String {
     assert_eq!(output.status.code(), Some(1), "{message}");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "");
     message
+}
+
+/// Sends an HTTP request, and returns the status and the body of the answer.
+pub(super) fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<(u16, String)> {
+    stream.write_all(request.as_bytes())?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    let (head, body) = answer.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
+    Ok((status.ok_or(io::ErrorKind::InvalidData)?, body.to_owned()))
 }

@@ -102,9 +102,10 @@ fn a_witness_gets_all_settings_of_the_failover() {
 }
 
 #[test]
-fn each_key_of_the_cluster_and_the_status_page_is_copied() {
+fn each_key_of_the_cluster_and_the_status_page_is_copied_except_the_tokens() {
     for (name, schema) in [("cluster", &crate::cluster::CLUSTER), ("status", &crate::status_page::STATUS)] {
-        assert_eq!(allowed_keys(name, &InlineTable::new()), schema.keys, "may a witness know the new key?");
+        let keys: Vec<_> = schema.keys.iter().copied().filter(|key| *key != "token_file").collect();
+        assert_eq!(allowed_keys(name, &InlineTable::new()), keys, "may a witness know the new key?");
     }
 }
 

@@ -38,6 +38,15 @@ fn a_prediction_follows_the_constraints_of_the_document() {
 }
 
 #[test]
+fn a_new_move_does_not_wait_for_the_checks_of_its_target() {
+    let state = cluster_state(TEXT, |view| view.nodes[1].status.not_ready = Some(NotReady::Checks));
+    let mut cib = Cib::clone(state.committed());
+    cib.moves.insert("web".into(), "b".into());
+    assert_eq!(state.predict(&cib)[0].then, Some(id(0)));
+    assert_eq!(state.predict_moving(&cib, "web")[0].then, Some(id(1)));
+}
+
+#[test]
 fn nodes_are_matched_by_name_not_by_order() {
     let reordered = TEXT.replace("name = \"a\"", "name = \"x\"").replace("name = \"b\"", "name = \"a\"");
     let reordered = reordered.replace("name = \"x\"", "name = \"b\"");
