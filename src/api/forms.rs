@@ -173,9 +173,7 @@ impl Forms {
                 code
             };
             let title = printable(&format!("Actions for {subject}"));
-            let html = form.render().and_then(|main| {
-                page::document(&page::Content { title, body: printable(&main), is_found: true })
-            });
+            let html = form.render().and_then(|main| page::plain(&status, &title, &printable(&main)));
             // With `no-referrer`, browsers would submit the form with `Origin: null`.
             let headers =
                 [(header::CONTENT_SECURITY_POLICY, page::policy()), (header::REFERRER_POLICY, "same-origin")];
