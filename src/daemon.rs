@@ -207,7 +207,7 @@ fn prepare_cluster(
     Ok(handle)
 }
 
-/// Returns free memory to the kernel after each applied configuration, and periodically.
+/// Returns unused memory to the kernel after each applied configuration, and periodically.
 async fn trim_heap(events: Events) {
     let (mut trimmer, mut last_event) = (heap::Trimmer::default(), 0);
     loop {
@@ -219,6 +219,7 @@ async fn trim_heap(events: Events) {
             tokio::time::sleep(delay).await;
             trimmer.trim_now();
         }
+        heap::release_code();
     }
 }
 

@@ -29,4 +29,16 @@ fn gaps_are_returned_and_the_memory_between_them_keeps_its_content() {
     let before = mapped();
     (0..50).for_each(|_| lvsd::support::heap::Trimmer::default().trim());
     assert!(mapped() <= before, "the search itself must not need more and more memory");
+
+    // In the same test, since another thread would map code meanwhile.
+    let before = exact_resident_kilobytes();
+    lvsd::support::heap::release_code();
+    assert!(exact_resident_kilobytes() < before, "the code that has started the test is still resident");
+}
+
+/// The counters in `statm` can lag by hundreds of pages.
+fn exact_resident_kilobytes() -> usize {
+    let sums = std::fs::read_to_string("/proc/self/smaps_rollup").expect("Linux 4.14 or later");
+    let mut words = sums.split_whitespace().skip_while(|word| *word != "Rss:");
+    words.nth(1).and_then(|number| number.parse().ok()).expect("a number after Rss")
 }

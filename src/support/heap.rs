@@ -1,4 +1,4 @@
-//! Returns free memory to the kernel.
+//! Returns unused memory to the kernel.
 
 use std::mem::MaybeUninit;
 use std::ptr::NonNull;
@@ -48,6 +48,29 @@ impl Trimmer {
 pub fn use_small_pages() {
     // Failing to disable transparent huge pages only costs memory.
     let _ = prctl::set_thp_disable(true);
+}
+
+/// Removes the program's code from the resident set, until the code runs again. The kernel maps 64 kB around each function that runs, and
+/// most functions of a start or reload are not needed afterwards. Their pages remain as ordinary page cache. Locked memory stays mapped.
+#[expect(unsafe_code, reason = "there is no safe `madvise`")]
+pub fn release_code() {
+    let Some((start, length)) = code_mapping() else { return };
+    // SAFETY: the mapping is read-only and has the content of its file, from which the kernel maps each page again on demand.
+    let _ = unsafe { madvise(start.cast(), length, MmapAdvise::MADV_DONTNEED) };
+}
+
+/// The start and length of the mapping with the program's code, if a file backs that mapping. See `proc_pid_maps(5)`.
+fn code_mapping() -> Option<(NonNull<()>, usize)> {
+    let function = release_code as *mut ();
+    std::fs::read_to_string("/proc/self/maps").ok()?.lines().find_map(|line| {
+        let [range, "r-xp", _offset, _device, inode, ..] = line.split(' ').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let (start, end) = range.split_once('-')?;
+        let range = usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?;
+        let start = NonNull::new(function.with_addr(range.start))?;
+        (inode != "0" && range.contains(&function.addr())).then_some((start, range.len()))
+    })
 }
 
 /// The memory use of this process in pages, see `proc_pid_statm(5)`.
