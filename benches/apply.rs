@@ -40,7 +40,7 @@ use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType
 use nix::unistd::Pid;
 
 use daemon::{Daemon, Running};
-use process::{resident, total_processor_time};
+use process::{anonymous, resident, total_processor_time};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -89,8 +89,13 @@ fn main() -> Outcome<()> {
     sleep(IDLE);
     for ((name, daemon), before) in [("lvsd", &ours), ("keepalived", &theirs)].into_iter().zip(before) {
         let idle = daemon.work()?.saturating_sub(before).div_duration_f64(IDLE);
-        let memory = daemon.running.processes().into_iter().map(resident).sum::<Outcome<u64>>()? as f64;
-        println!("  {name:<11} resident {:>6.1} MB, idle {:>5.2} % of a core", memory / 1e6, idle * 100.0);
+        let megabytes = |memory: fn(u32) -> Outcome<u64>| -> Outcome<f64> {
+            Ok(daemon.running.processes().into_iter().map(memory).sum::<Outcome<u64>>()? as f64 / 1e6)
+        };
+        let (all, data, idle) = (megabytes(resident)?, megabytes(anonymous)?, idle * 100.0);
+        println!(
+            "  {name:<11} resident {all:>6.1} MB, without files {data:>6.1} MB, idle {idle:>5.2} % of a core"
+        );
     }
     Ok(())
 }

@@ -22,6 +22,11 @@ pub(crate) fn resident(process: u32) -> Outcome<u64> {
     memory(process, "VmRSS:")
 }
 
+/// Returns the resident memory of a process in bytes, without the pages of files such as the program, which the kernel can drop.
+pub(crate) fn anonymous(process: u32) -> Outcome<u64> {
+    memory(process, "RssAnon:")
+}
+
 /// Returns the most resident memory of a process since the previous call, in bytes.
 pub(crate) fn take_peak(process: u32) -> Outcome<u64> {
     let peak = memory(process, "VmHWM:")?;

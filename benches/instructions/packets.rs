@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::directors::{Directors, is_accepted, kernel_threads, service};
 use crate::process::total_processor_time;
 use crate::wire::{DIRECTOR, Forward, Frames, OTHER_HOST, PORT, Segment};
-use crate::{Line, Outcome};
+use crate::{Line, Outcome, median};
 
 const HANDSHAKE: [Segment; 3] = [Segment::Syn, Segment::SynAck, Segment::ClientAck];
 /// The flows that are established before a measurement.
@@ -15,6 +15,8 @@ const ESTABLISHED: u16 = 200;
 /// The packets of each established flow, in each direction.
 const PACKETS: usize = 40;
 const NEW_FLOWS: u16 = 2000;
+/// The median round of new flows counts, since a round can coincide with periodic work, such as a listing of all services.
+const ROUNDS: u16 = 3;
 /// In this time, lvsd synchronises the last flows.
 const SYNC_DELAY: Duration = Duration::from_millis(60);
 
@@ -68,7 +70,7 @@ impl Load {
     /// Also measures the sender's share. On a director with lvsd, even dropped frames would pass the lease filter.
     fn on_bare_ipvs(mut self, count: u8) -> Outcome<(Self, Duration)> {
         let directors = Directors::bare(count, self.forward);
-        self.sending = directors.wire().send(&self.frames(OTHER_HOST))?;
+        self.sending = directors.wire().send(&self.frames(OTHER_HOST, ESTABLISHED))?;
         let cost = self.cost(&directors)?;
         Ok((self, cost))
     }
@@ -77,21 +79,26 @@ impl Load {
         self.cost(&Directors::lvsd(count, services)?)
     }
 
-    fn frames(&self, receiver: Ipv4Addr) -> Vec<Frames> {
+    fn frames(&self, receiver: Ipv4Addr, established: u16) -> Vec<Frames> {
         let (flows, segments) = match self.new_flows {
-            0 => (0..ESTABLISHED, [Segment::ClientAck, Segment::ServerAck].repeat(PACKETS)),
-            new => (ESTABLISHED..ESTABLISHED + new, HANDSHAKE.to_vec()),
+            0 => (0..established, [Segment::ClientAck, Segment::ServerAck].repeat(PACKETS)),
+            new => (established..established + new, HANDSHAKE.to_vec()),
         };
         flows.map(|flow| self.forward.frames(flow, &segments, receiver)).collect()
     }
 
     fn cost(&self, directors: &Directors) -> Outcome<Duration> {
-        let wire = directors.wire();
         let handshakes = (0..ESTABLISHED).map(|flow| self.forward.frames(flow, &HANDSHAKE, DIRECTOR));
-        wire.send(&handshakes.collect::<Vec<_>>())?;
+        directors.wire().send(&handshakes.collect::<Vec<_>>())?;
         directors.until_established(ESTABLISHED);
+        let rounds = 0..if self.new_flows > 0 { ROUNDS } else { 1 };
+        let costs = rounds.map(|round| self.cost_of_round(directors, ESTABLISHED + round * self.new_flows));
+        Ok(median(costs.collect::<Outcome<_>>()?))
+    }
 
-        let (frames, mut processes) = (self.frames(DIRECTOR), kernel_threads()?);
+    fn cost_of_round(&self, directors: &Directors, established: u16) -> Outcome<Duration> {
+        let wire = directors.wire();
+        let (frames, mut processes) = (self.frames(DIRECTOR, established), kernel_threads()?);
         // The daemon's work depends on flows and on time, but not on packets.
         processes.extend(directors.daemon().filter(|_| self.new_flows > 0));
         let (received, before) = (wire.received()?, total_processor_time(&processes)?);
@@ -105,8 +112,8 @@ impl Load {
         if received < sent {
             return Err(format!("only {received} of {sent} packets were forwarded").into());
         }
-        directors.until_established(ESTABLISHED + self.new_flows);
-        wire.verify(self.forward, ESTABLISHED + self.new_flows - 1)?;
+        directors.until_established(established + self.new_flows);
+        wire.verify(self.forward, established + self.new_flows - 1)?;
         Ok(work / if self.new_flows > 0 { self.new_flows.into() } else { sent })
     }
 }

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -21,6 +21,8 @@ use crate::wait::until;
 const FOLLOW_UP: Duration = Duration::from_secs(2);
 /// After that, the operation ends when the daemon works for less than a tenth of this time.
 const QUIET: Duration = Duration::from_millis(50);
+/// lvsd builds a status for its charts in the middle of each such period of the wall clock.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct Cost {
     pub(crate) operation: &'static str,
@@ -48,7 +50,7 @@ pub(crate) fn measure(realservers: usize) -> Outcome<(Vec<Cost>, Duration)> {
     let process = running.id();
     let mut meter = Meter { process, costs: Vec::new() };
     until("the kernel has the last service", || pools[last].is_in(&mut kernel));
-    let work = meter.work_when_idle();
+    let work = meter.work_when_idle(FOLLOW_UP);
     meter.record("start", work)?;
     until("the table is complete", || pools.iter().all(|pool| pool.is_in(&mut kernel)));
 
@@ -64,6 +66,9 @@ pub(crate) fn measure(realservers: usize) -> Outcome<(Vec<Cost>, Duration)> {
     meter.measure("metrics", || request(&socket, "/metrics", &realserver))?;
     let delays = meter.measure("failure and recovery", || server.fail_until_deleted(1))?;
     meter.measure("no operation", || Ok(()))?;
+    let before = meter.work();
+    let work = meter.work_after_sample()?.saturating_sub(before);
+    meter.record("sample for the charts", work)?;
     Ok((meter.costs, delays[0]))
 }
 
@@ -74,20 +79,26 @@ struct Meter {
 }
 
 impl Meter {
-    /// Runs an operation twice and takes the cheaper run, since the daemon's periodic work can coincide with one of them.
-    fn measure<T>(&mut self, operation: &'static str, mut run: impl FnMut() -> Outcome<T>) -> Outcome<T> {
-        let mut once = || -> Outcome<_> {
-            let (before, result) = (self.work(), run()?);
-            Ok((self.work_when_idle().saturating_sub(before), result))
-        };
-        let (work, result) = std::cmp::min_by_key(once()?, once()?, |(work, _)| *work);
+    /// Runs an operation between two samples for the charts. Otherwise only the long operations of large tables would include a sample.
+    fn measure<T>(&mut self, operation: &'static str, run: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+        let before = self.work_after_sample()?;
+        take_peak(self.process)?;
+        let result = run()?;
+        let work = self.work_when_idle(FOLLOW_UP).saturating_sub(before);
         self.record(operation, work)?;
         Ok(result)
     }
 
-    /// Waits for the deferred work of an operation, and returns the daemon's processor time since its start.
-    fn work_when_idle(&self) -> Duration {
-        sleep(FOLLOW_UP);
+    /// Waits until the next sample for the charts is done, and its status is too old to answer a request.
+    fn work_after_sample(&self) -> Outcome<Duration> {
+        let phase = (UNIX_EPOCH.elapsed()? + SAMPLE_INTERVAL / 2).as_millis() % SAMPLE_INTERVAL.as_millis();
+        sleep(SAMPLE_INTERVAL.saturating_sub(Duration::from_millis(phase.try_into()?)));
+        Ok(self.work_when_idle(Duration::from_secs(1)))
+    }
+
+    /// Waits for `pause` and until the daemon is idle, and returns the daemon's processor time since its start.
+    fn work_when_idle(&self, pause: Duration) -> Duration {
+        sleep(pause);
         until("the daemon is idle", || {
             let earlier = self.work();
             sleep(QUIET);
