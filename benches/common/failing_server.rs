@@ -47,18 +47,18 @@ impl FailingServer {
         Ok(server)
     }
 
-    /// Answers with 503 until the kernel has deleted `count` realservers. Returns the times from the first failure to the first
-    /// deletion, from the second to the second, and so on.
+    /// Answers with 503 until the kernel has deleted `count` realservers. Returns for each of them the time from its first
+    /// failure to its first deletion.
     pub(crate) fn fail_until_deleted(&self, count: usize) -> Outcome<Vec<Duration>> {
         fs::write(format!("{TRACE}/trace"), "")?;
         *self.failures() = Some(BTreeMap::new());
-        let (begin, mut deleted) = (Instant::now(), Vec::new());
+        let (begin, mut deleted) = (Instant::now(), BTreeMap::new());
         while deleted.len() < count && begin.elapsed() < TIMEOUT {
             sleep(POLL_INTERVAL);
-            deleted = deletions()?;
+            let failed = self.failures().clone().unwrap_or_default();
+            deleted = deletions(|address| failed.contains_key(address))?;
         }
-        let mut failed: Vec<_> = self.failures().take().unwrap_or_default().into_values().collect();
-        failed.sort();
+        let failed = self.failures().take().unwrap_or_default();
         if [failed.len(), deleted.len()] != [count; 2] {
             return Err(format!(
                 "{} failures and {} deletions instead of {count}",
@@ -67,7 +67,7 @@ impl FailingServer {
             )
             .into());
         }
-        let delays = deleted.into_iter().zip(failed).map(|(deleted, failed)| deleted.checked_sub(failed));
+        let delays = deleted.iter().map(|(address, deleted)| deleted.checked_sub(*failed.get(address)?));
         Ok(delays.collect::<Option<_>>().ok_or("a realserver was deleted before its failure")?)
     }
 
@@ -95,7 +95,8 @@ impl FailingServer {
 fn trace_deletions() -> Outcome<()> {
     if !Path::new(TRACE).exists() {
         let mut probes = File::options().append(true).open("/sys/kernel/tracing/kprobe_events")?;
-        probes.write_all(b"p:bench/deleted ip_vs:__ip_vs_del_dest\n")?;
+        // The offset of the address in `struct ip_vs_dest` differs between kernels.
+        probes.write_all(b"p:bench/deleted ip_vs:__ip_vs_del_dest words=+0($arg2):u32[32]\n")?;
         fs::create_dir(TRACE)?;
         fs::write(format!("{TRACE}/trace_clock"), "mono")?;
         fs::write(format!("{TRACE}/events/bench/enable"), "1")?;
@@ -103,9 +104,19 @@ fn trace_deletions() -> Outcome<()> {
     Ok(())
 }
 
-/// Returns the times of the deletions in the trace, to a microsecond.
-fn deletions() -> Outcome<Vec<Duration>> {
+/// Returns the time of each failed realserver's first deletion in the trace, to a microsecond. To end the connections of a dead realserver,
+/// lvsd adds and deletes the other failed realservers again.
+fn deletions(has_failed: impl Fn(&IpAddr) -> bool) -> Outcome<BTreeMap<IpAddr, Duration>> {
     let trace = fs::read_to_string(format!("{TRACE}/trace"))?;
-    let times = trace.lines().filter_map(|line| line.split_once(": deleted:")?.0.rsplit(' ').next());
-    times.map(|seconds| Ok(Duration::from_secs_f64(seconds.parse()?))).collect()
+    let entries = trace.lines().filter_map(|line| {
+        let (head, fields) = line.split_once(": deleted:")?;
+        let words = fields.split(['{', ',', '}']).filter_map(|word| word.parse::<u32>().ok());
+        let address = words.map(|word| IpAddr::from(word.to_ne_bytes())).find(&has_failed)?;
+        Some((address, head.rsplit(' ').next()?))
+    });
+    let mut first = BTreeMap::new();
+    for (address, seconds) in entries {
+        first.entry(address).or_insert(Duration::from_secs_f64(seconds.parse()?));
+    }
+    Ok(first)
 }

@@ -47,7 +47,10 @@ mod udp_probe;
 mod wire;
 
 use std::error::Error;
+use std::fs::File;
 use std::time::Duration;
+
+use nix::sched::{CloneFlags, setns};
 
 use wire::Forward;
 
@@ -108,10 +111,14 @@ fn main() -> Outcome<()> {
         "Instructions; for delays and gaps, nanoseconds at one instruction each. For packets and flows, keepalived is bare IPVS.\n"
     );
     println!("{:<13}{:<47}{:>10}{:>12}{:>8}{:>7}", "row", "work", "lvsd", "keepalived", "ratio", "goal");
+    let initial_network = File::open("/proc/thread-self/ns/net")?;
     for (name, measure) in rows {
         for line in measure().map_err(|error| format!("{name}: {error}"))? {
             line.print(name);
         }
+        // The rows of checks stay in a namespace of their own. Other rows need sysctls that only the initial namespace has.
+        ipvs::Connection::open()?.flush()?;
+        setns(&initial_network, CloneFlags::CLONE_NEWNET)?;
     }
     Ok(())
 }
