@@ -1,7 +1,7 @@
 //! The status page and the pages of single objects: as HTML, as text, and as a stream of changes for browsers.
 //!
 //! A browser first gets the whole page from `status::page`. While any browser shows the page, it is rendered again on a blocking thread, at
-//! most once a second. The changed lines are sent as server-sent events, and `page.js` replaces them.
+//! most once a second. The changed lines are sent as server-sent events, and `live.js` replaces them.
 
 #[cfg(test)]
 mod tests;
@@ -42,7 +42,7 @@ const MIN_PAUSE: u32 = 4;
 /// The maximum number of distinct status pages open in browsers. It exceeds the stream limits of the control socket and the TCP server
 /// together.
 const MAX_PAGES: usize = 512;
-/// The keep-alive interval of an event stream. `page.js` times out after three intervals.
+/// The keep-alive interval of an event stream. `live.js` times out after three intervals.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 /// The maximum length of the status page's search filter, in characters.
 const MAX_FILTER: usize = 200;

@@ -12,11 +12,16 @@ pub(crate) fn quarter_hour(status: &Status, events: &[Event]) -> History {
     let mut events = events.to_vec();
     events.sort_by_key(|event| event.at);
     history.annotate(&events);
-    let healthy = Scenario::Healthy.status();
+    let [healthy, failed_over] = [Scenario::Healthy, Scenario::DirectorDead].map(Scenario::status);
     for step in (0..90).rev() {
         let at = status.generated_at - SignedDuration::from_secs(10) * step;
-        let is_before = step > 0 && status.problems.iter().all(|problem| problem.since > at);
-        let mut sample = Status { generated_at: at, ..if is_before { &healthy } else { status }.clone() };
+        let loses_quorum_later = status.cluster.as_ref().is_some_and(|it| !it.quorate && it.since > at);
+        let source = match step {
+            1.. if status.problems.iter().all(|problem| problem.since > at) => &healthy,
+            1.. if loses_quorum_later => &failed_over,
+            _ => status,
+        };
+        let mut sample = Status { generated_at: at, ..source.clone() };
         let is_failover =
             |it: &Event| it.kind == Kind::NodeDead && (0..10).contains(&at.duration_since(it.at).as_secs());
         let dip = if events.iter().any(is_failover) { 0.7 } else { 1.0 };

@@ -24,14 +24,9 @@ pub(super) struct Marker {
     pub(super) x: f64,
     pub(super) level: Level,
     pub(super) label: String,
+    pub(super) is_label_left: bool,
     /// The line of text above the plot that has room for the label, if any.
     pub(super) lane: Option<usize>,
-}
-
-impl Marker {
-    pub(super) fn is_label_left(&self) -> bool {
-        self.x > 50.0
-    }
 }
 
 /// The upper end of the value axis: a round number whose half is round, too.
@@ -88,8 +83,8 @@ pub(super) fn markers(window: &Window<'_>, is_relevant: impl Fn(&Annotation) -> 
         let label = truncated(&label.unwrap_or_else(|| listed(&labels, 1)), MAX_LABEL);
         let width = (label.len() + 1) as f64 * CHARACTER;
         let level = group.first().map_or(Level::Note, |it| events::level(it.kind));
-        let mut marker = Marker { x, level, label, lane: None };
-        let left = if marker.is_label_left() { x - width } else { x };
+        let mut marker = Marker { x, level, label, is_label_left: x > width, lane: None };
+        let left = if marker.is_label_left { x - width } else { x };
         // The upper lane is filled first, so that the line of an older event ends below the label of a newer one.
         if let Some((lane, free)) = free_until.iter_mut().enumerate().find(|(_, free)| left + width < **free)
         {

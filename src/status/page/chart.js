@@ -31,7 +31,7 @@ function showValues(plot, index = Infinity) {
   };
   const at = new Date((Number(plot.dataset.start) + index * Number(plot.dataset.step)) * 1000);
   addLine(at.toISOString().slice(0, 19).replace("T", " "));
-  const bands = figure.querySelectorAll("li");
+  const bands = Array.from(figure.querySelectorAll("li")).reverse();
   for (const band of bands) addLine(band.textContent, band).className = band.className;
   if (bands.length > 1) addLine("total", plot);
   for (const { dataset } of plot.querySelectorAll("g")) {

@@ -2,6 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
+use crate::status::charts::NEW;
 use crate::status::cluster::{Cluster, Node, NodeState};
 use crate::status::config_history::PublicVersion;
 use crate::status::delivery::Deliveries;
@@ -59,6 +60,14 @@ impl<'a> Context<'a> {
     /// Whether the sums of traffic and connections include this node. A peer's version arrives with its counters.
     pub(super) fn is_counted(&self, node: &Node) -> bool {
         node.role == "director" && (node.name == self.status.node || node.version.is_some())
+    }
+
+    /// The new connections at a director. The kernel rounds them, so a director with a VIP can have more than 0.
+    pub(super) fn rate_at(&self, node: &Node) -> String {
+        let rate = node.traffic.connections_per_second;
+        let has_vip = self.status.vips.iter().any(|vip| vip.owner.as_ref() == Some(&node.name))
+            || self.status.routed_vips.iter().any(|vip| vip.advertisers().any(|name| name == node.name));
+        if rate <= 0.0 && has_vip { "<1/s".to_owned() } else { NEW.text(rate) }
     }
 
     /// Whether the owner of the service's VIP is a director whose counters are missing.

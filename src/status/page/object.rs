@@ -50,6 +50,17 @@ impl<'a> ObjectPage<'a> {
         }
     }
 
+    /// Whether `since` is the start of the shown state. The loss of a quorum or of a VIP's owner does not change it.
+    fn knows_start(&self, explanation: &Explanation<'_>) -> bool {
+        match explanation.service {
+            Some(service) => !explanation.delivery.overrules(service),
+            None => {
+                self.subject.kind != SubjectKind::Vip
+                    || !self.cx.deliveries.of_vip(&self.subject.name).is_outage()
+            }
+        }
+    }
+
     fn has_action(&self) -> bool {
         let (status, name) = (self.cx.status, &self.subject.name);
         self.cx.has_actions

@@ -135,9 +135,14 @@ fn has_remark(realserver: &Realserver) -> bool {
     realserver.state != RealserverState::Up || realserver.reason != "its checks pass"
 }
 
-/// Describes a check that took more than half of its timeout.
+fn reason_quotes(realserver: &Realserver, check: &Check) -> bool {
+    realserver.state == RealserverState::Down && realserver.reason.contains(&check.code)
+}
+
+/// Describes a check that ended in the second half of its timeout.
 fn slowness(check: &Check) -> Option<String> {
-    let timeout = check.timeout_seconds.filter(|timeout| check.seconds > timeout / 2.0)?;
+    let timeout =
+        check.timeout_seconds.filter(|timeout| (timeout / 2.0..*timeout).contains(&check.seconds))?;
     Some(format!("slow: {} of {}", duration(check.seconds), duration(timeout)))
 }
 

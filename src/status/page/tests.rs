@@ -173,6 +173,9 @@ fn old_counters_slow_checks_and_low_rates_are_marked() {
     let check = first.realservers[0].check.as_mut().unwrap();
     (check.seconds, check.timeout_seconds) = (2.0, Some(3.0));
     assert_shows(&body(&status, &overview("")), &marks);
+    // A UDP check can pass by silence until its timeout.
+    status.services[0].realservers[0].check.as_mut().unwrap().seconds = 3.0;
+    assert!(!body(&status, &overview("")).contains("slow"));
 }
 
 #[test]

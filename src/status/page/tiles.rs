@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::context::Context;
 use super::rows::new_connections;
 use crate::status::charts::{amount, open_connections};
-use crate::status::cluster::NodeState;
+use crate::status::cluster::{Cluster, NodeState};
 use crate::status::delivery::Delivery;
 use crate::status::wording::Level;
 
@@ -84,10 +84,19 @@ fn directors(cx: &Context<'_>) -> Tile {
             ..tile
         },
         Some(cluster) if !cluster.quorate || tile.level == Some(Level::Good) => {
-            let (level, note) = cluster.quorum();
-            Tile { note: note.to_owned(), level: Some(level), ..tile }
+            let (level, note) = quorum(cluster);
+            Tile { note, level: Some(level), ..tile }
         }
         Some(_) => tile,
+    }
+}
+
+/// A quorum is good only while no node is lost, including witnesses.
+pub(super) fn quorum(cluster: &Cluster) -> (Level, String) {
+    let (level, word) = cluster.quorum();
+    match cluster.nodes.iter().filter(|node| node.level() == Level::Bad).count() {
+        0 => (level, word.to_owned()),
+        lost => (level.max(Level::Warn), format!("{word}, {lost} silent")),
     }
 }
 
