@@ -11,6 +11,9 @@ use super::wording::Level;
 use super::{Finding, Health, RealserverState, RoutedVip, Service, ServiceState, Status, Vip};
 use crate::support::object::Object;
 
+/// The end of the problem about failing handshakes, by which peers recognise it.
+pub(super) const NO_HANDSHAKE: &str = "none completes its handshake";
+
 /// What the clients of a service get, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Delivery {
@@ -55,6 +58,12 @@ impl Delivery {
     #[must_use]
     pub fn shown(self, service: &Service) -> (Level, &'static str, &str) {
         match self {
+            Self::Doubtful if service.state == ServiceState::Up => {
+                (Level::Warn, "may be failing", "its realservers are up here, but clients may not reach them")
+            }
+            Self::Fallback if service.state == ServiceState::Up => {
+                (Level::Warn, "fallback", "only the fallback serves on the director with its vip")
+            }
             _ if !self.overrules(service) => {
                 (service.state.level(), service.state.into_str(), &service.reason)
             }
@@ -141,14 +150,25 @@ fn here(service: &Service) -> Delivery {
     }
 }
 
-/// A peer reports only the severities of its worst problems. This director's own checks supply the rest.
+/// A peer reports only its worst problems, and without codes. This director's own checks supply the rest.
 fn at_peer(node: &Node, service: &Service) -> Delivery {
     let is_about = |it: &&Finding| matches!(&it.object, Object::Service(name) if *name == service.name);
-    match node.problems.iter().filter(is_about).map(|it| it.severity).max() {
-        Some(Health::Critical) => Delivery::Down,
-        Some(_) if service.state == ServiceState::Down => Delivery::Served,
-        None if node.version.is_some() && node.problems.len() < MAX_PROBLEMS => Delivery::Served,
-        _ => here(service),
+    let reported = node.problems.iter().filter(is_about).filter_map(|it| reported(it, service)).max();
+    let is_complete = node.version.is_some() && node.problems.len() < MAX_PROBLEMS;
+    reported.unwrap_or_else(|| if is_complete { Delivery::Served } else { here(service) })
+}
+
+/// What follows from a peer's problem with a service. A problem about the state begins with the name of that state.
+fn reported(problem: &Finding, service: &Service) -> Option<Delivery> {
+    match problem.what.split([':', ' ']).next()? {
+        // The peer only repeats the problem of another director.
+        "on" => None,
+        _ if problem.severity == Health::Critical => Some(Delivery::Down),
+        "fallback" => Some(Delivery::Fallback),
+        "panic" if service.state == ServiceState::Panic => Some(here(service)),
+        "panic" => Some(Delivery::Doubtful),
+        "degraded" => Some(Delivery::Served),
+        _ => problem.what.ends_with(NO_HANDSHAKE).then_some(Delivery::Doubtful),
     }
 }
 

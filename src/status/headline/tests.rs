@@ -72,6 +72,19 @@ fn the_checks_of_the_owner_decide() {
 }
 
 #[test]
+fn a_standby_repeats_the_doubts_of_the_owner() {
+    for (state, expected) in [
+        (ServiceState::Degraded, "All 8 services are served."),
+        (ServiceState::Panic, "1 of 8 services may be failing: https."),
+        (ServiceState::Fallback, "1 of 8 services has only its fallback: https."),
+    ] {
+        let mut standby = Healthy.status();
+        cluster(&mut standby).nodes[0].problems = Healthy.with(|it| it.services[0].state = state).problems;
+        assert_eq!(title(&standby), expected);
+    }
+}
+
+#[test]
 fn special_services_are_not_counted_as_served() {
     says(
         Healthy,
