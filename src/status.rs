@@ -306,6 +306,9 @@ pub struct Service {
     /// The name of the VIP that has the service's address. Null if no such VIP is configured.
     #[serde(default)]
     pub vip: Option<String>,
+    /// The further VIPs of a service whose addresses belong to several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_vips: Vec<String>,
     /// tcp, udp, sctp or fwm; several are separated by commas. Empty if lvsd only checks the realservers.
     pub protocol: String,
     pub scheduler: String,

@@ -20,7 +20,7 @@ pub enum Delivery {
     /// The service is not meant to get clients: lvsd only checks its realservers, or it was deleted from the file.
     NotOffered,
     Served,
-    /// All serving realservers fail their checks, or no client completes its handshake.
+    /// All serving realservers fail their checks, no client completes its handshake, or only some VIPs of the service work.
     Doubtful,
     Fallback,
     /// This director lacks the VIP, and cannot know whether another director has it.
@@ -120,12 +120,16 @@ impl<'a> Deliveries<'a> {
             return Delivery::NotOffered;
         }
         let without_vip = if service.protocol == "fwm" { &self.nearest } else { &Location::Here };
-        match service.vip.as_deref().and_then(|name| self.vips.get(name)).unwrap_or(without_vip) {
+        let at = |vip: Option<&str>| match vip.and_then(|name| self.vips.get(name)).unwrap_or(without_vip) {
             Location::Here => here(service),
             Location::Peer(node) => at_peer(node, service),
             Location::Unknown => Delivery::Unknown,
             Location::Nowhere => Delivery::Unreachable,
-        }
+        };
+        service.other_vips.iter().fold(at(service.vip.as_deref()), |all, vip| {
+            let next = at(Some(vip.as_str()));
+            if all.is_outage() == next.is_outage() { all.max(next) } else { Delivery::Doubtful }
+        })
     }
 
     /// Whether a director answers for a VIP, whatever the state of its services.

@@ -86,6 +86,7 @@ pub(crate) fn service(
         since: before(252),
         serving: u32::try_from(serving).unwrap(),
         handshakes_fail: false,
+        other_vips: Vec::new(),
         min_serving: 3,
         connections_total: 123_456,
         packets_in_total: 1_234_560,

@@ -94,10 +94,12 @@ impl Snapshot<'_> {
         addresses.dedup();
         let groups: Vec<_> = ids.iter().filter_map(|id| self.group(*id)).collect();
         let protocols: BTreeSet<_> = groups.iter().flat_map(|it| &it.ports.protocols).collect();
+        let mut vips = self.vips_of(&groups).into_iter().map(ToString::to_string);
         status::Service {
             name: name.to_owned(),
             address: if addresses.is_empty() { "none".to_owned() } else { addresses.join(", ") },
-            vip: self.vip_of(&groups).map(ToString::to_string),
+            vip: vips.next(),
+            other_vips: vips.collect(),
             protocol: if protocols.is_empty() && !ids.is_empty() {
                 "fwm".to_owned()
             } else {
@@ -142,15 +144,15 @@ impl Snapshot<'_> {
         }
     }
 
-    /// The VIP with the address of a service.
-    fn vip_of(&self, groups: &[PortGroup]) -> Option<&Name> {
+    /// The VIPs with the addresses of a service.
+    fn vips_of(&self, groups: &[PortGroup]) -> Vec<&Name> {
         let has_address = |address| groups.iter().any(|it| it.address == address);
         let config = self.config;
         let owned = config.vips.iter();
         let owned = owned.filter(|vip| vip.addresses.iter().any(|net| has_address(net.addr())));
         let routed = config.routed_vips.iter();
         let routed = routed.filter(|vip| vip.addresses.iter().any(|it| has_address(*it)));
-        owned.map(|vip| &vip.name).chain(routed.map(|vip| &vip.name)).next()
+        owned.map(|vip| &vip.name).chain(routed.map(|vip| &vip.name)).collect()
     }
 
     /// Adds the realservers that left the configuration and still have connections, also those of deleted services.

@@ -85,6 +85,17 @@ fn a_standby_repeats_the_doubts_of_the_owner() {
 }
 
 #[test]
+fn each_vip_of_a_service_counts() {
+    for lost in 0..2 {
+        let change = |it: &mut Status| {
+            it.services[0].other_vips = vec!["internal".into()];
+            place(&mut it.vips[lost], None, now(), "");
+        };
+        says(Healthy, change, "1 of 8 services may be failing: https.");
+    }
+}
+
+#[test]
 fn special_services_are_not_counted_as_served() {
     says(
         Healthy,
