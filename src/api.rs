@@ -275,14 +275,14 @@ pub async fn serve_status(
     end: impl Future<Output = ()>,
 ) {
     status.tokens = token_file.map(|file| Arc::new(Tokens::new(file, status.events.clone())));
-    let routes = read_only(status.clone(), REMOTE);
+    let reading = read_only(status.clone(), REMOTE);
     let mut router = match status.director.clone().zip(status.tokens.clone()) {
-        Some((director, tokens)) => routes
+        Some((director, tokens)) => reading
             .merge(forms::router(status.clone(), director.clone(), Arc::clone(&tokens)))
             .merge(actions::router(director, Guard::Tokens(tokens)).described_with_token())
             .into_router()
             .layer(middleware::from_fn(origin::require_same)),
-        None => routes.into_router(),
+        None => reading.into_router(),
     };
     if let Some(credentials) = &credentials {
         router = authentication::require(router, credentials, status.tokens.clone());
