@@ -66,9 +66,9 @@ impl<'a> Overview<'a> {
         }
     }
 
-    /// The title is green only if nothing needs attention.
+    /// The title is green only if nothing needs attention, and red only if clients are not served.
     fn level(&self) -> Level {
-        self.headline.level.max(self.cx.status.health.level())
+        self.headline.level.max(self.cx.status.health.level().min(Level::Warn))
     }
 
     /// The new connections per second at all directors, as the scale of their bars.
