@@ -46,6 +46,8 @@ pub(super) fn pool(service: &Service, delivery: Delivery) -> [f64; 2] {
     let availability = match delivery.shown(service).0 {
         Level::Good | Level::Note => 1.0,
         Level::Warn => 0.5,
+        // The service is down only here, and not on the director with its VIP.
+        Level::Bad if delivery == Delivery::Served => 0.5,
         Level::Bad => 0.0,
     };
     [open_connections(service), availability]
