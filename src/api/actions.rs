@@ -81,7 +81,8 @@ impl ApiRouter<(mpsc::Sender<Request>, Guard)> {
             let token = guard.admit(&headers, &connection).await?;
             let (command, dry_run) = parse(Query::try_from_uri(&uri)?.0, user(&headers)).map_err(refused)?;
             let reply = if dry_run {
-                let Prediction { effects, warnings } = predict(&director, command, token.as_ref()).await?;
+                let Prediction { effects, warnings, .. } =
+                    predict(&director, command, token.as_ref()).await?;
                 OverrideReply { done: true, message: format!("dry run: {}", effects.join("; ")), warnings }
             } else {
                 run(&director, command, token.as_ref()).await?

@@ -118,8 +118,15 @@ impl Forms {
         connection: &StreamFlag,
     ) -> Result<Step, Failure> {
         let token = self.tokens.verify(TokenDigest::of(&fields.token), connection).await?;
-        let command = fields.command(subject).map_err(|why| failure(StatusCode::BAD_REQUEST, why))?;
+        let mut command = fields.command(subject).map_err(|why| failure(StatusCode::BAD_REQUEST, why))?;
         let prediction = actions::predict(&self.director, command.clone(), Some(&token)).await?;
+        // The best other director can be a different one by the time of the confirmation.
+        if let OperatorCommand::Move { target, .. } = &mut command
+            && *target == MoveTarget::Elsewhere
+            && let Some(node) = &prediction.destination
+        {
+            *target = MoveTarget::Node(node.clone());
+        }
         let random = generate::<[u8; 32]>(&SystemRandom::new()).map_err(|_| {
             failure(StatusCode::SERVICE_UNAVAILABLE, "the kernel gave no random numbers; try again")
         })?;

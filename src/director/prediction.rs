@@ -21,6 +21,8 @@ pub enum OperatorCommand {
 pub struct Prediction {
     pub effects: Vec<String>,
     pub warnings: Vec<String>,
+    /// The node that a move would choose.
+    pub destination: Option<String>,
 }
 
 impl Director {
@@ -31,7 +33,7 @@ impl Director {
             OperatorCommand::Override(command) => return self.predict_override(command),
             OperatorCommand::Standby { node, standby } if self.is_standalone_node(node.as_deref()) => {
                 let effects = vec![format!("{}: {}", self.node, self.standby_effect(standby)?)];
-                return Ok(Prediction { effects, warnings: Vec::new() });
+                return Ok(Prediction { effects, ..Prediction::default() });
             }
             OperatorCommand::Standby { node, standby } => member()?.set_standby(node.as_deref(), standby)?,
             OperatorCommand::Move { vip, target } => member()?.move_vip(&vip, &target)?,
@@ -48,7 +50,7 @@ impl Director {
             self.minimum(count, &new).check(&shared)?;
         }
         let mut prediction =
-            Prediction { effects: vec![format!("{}: {effect}", new.target())], warnings: Vec::new() };
+            Prediction { effects: vec![format!("{}: {effect}", new.target())], ..Prediction::default() };
         let member = self.cluster.as_ref().filter(|_| !new.is_local);
         if let Some(obstacle) = member.and_then(|it| it.sharing_obstacle(state.cluster_format_level)) {
             if let Some(refusal) = obstacle.refusal(keep.is_some()) {

@@ -105,6 +105,7 @@ async fn answer(mut inbox: mpsc::Receiver<Request>, events: Events) {
                 drop(reply.send(Ok(Prediction {
                     effects: vec!["<the effect>".into()],
                     warnings: vec!["the risk".into()],
+                    destination: Some("predicted".into()),
                 })));
                 continue;
             }
@@ -225,7 +226,7 @@ async fn each_form_predicts_and_then_acts_once() {
         ("/action/realserver/https/a", "action=enable&weight=5&for=2h", MAINTAIN, "Enable None"),
         ("/action/node/litsha21", "action=standby", OPERATE, "standby true"),
         ("/action/node/litsha21", "action=online", OPERATE, "standby false"),
-        ("/action/vip/web", "action=move&node=", OPERATE, "Elsewhere"),
+        ("/action/vip/web", "action=move&node=", OPERATE, "Node(\"predicted\")"),
         ("/action/vip/web", "action=move&node=b", OPERATE, "Node(\"b\")"),
         ("/action/vip/web", "action=release&node=b", OPERATE, "Anywhere"),
     ];

@@ -231,7 +231,11 @@ impl PendingCommand {
             }
             warnings.extend(is_sole_voter(view, node).then(|| SOLE_VOTER.to_owned()));
         }
-        Ok(Prediction { effects, warnings })
+        let destination = match effect {
+            ExpectedEffect::Move { to, .. } => to.map(|node| names.node(node)),
+            _ => None,
+        };
+        Ok(Prediction { effects, warnings, destination })
     }
 
     /// Runs the operator's cluster command and describes the result. Returns [`RequestError::Pending`] if the command does not take effect

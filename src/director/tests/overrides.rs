@@ -209,7 +209,7 @@ async fn a_prediction_counts_realservers_and_changes_nothing() {
         ("10.0.0.3", Action::Enable, "3 of 3", "33% of their weight (now 0%)"),
     ];
     for (name, action, count, share) in table {
-        let Prediction { effects, warnings } =
+        let Prediction { effects, warnings, .. } =
             predict(OverrideCommand { action, ..drain(Some("s1"), name) }).unwrap();
         assert!(
             matches!(&effects[..], [_, only] if only.contains(count) && only.ends_with(share)),
