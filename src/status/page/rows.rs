@@ -49,8 +49,11 @@ impl<'a> Rows<'a> {
             let realservers = service.realservers.iter().filter(move |it| {
                 is_match || filter.matches(&[name, address, &it.name, &it.address, it.state.into_str()])
             });
-            let inner =
-                realservers.clone().map(|it| it.state.level()).max().or(is_match.then_some(Level::Good))?;
+            let inner = realservers
+                .clone()
+                .map(|it| it.state.level())
+                .max()
+                .or_else(|| is_match.then_some(Level::Good))?;
             Some((level.max(inner.min(Level::Warn)), (service, level, state, realservers, inner)))
         });
         let Limited { list, more } = worst(matching, MAX_SERVICES, |(urgency, _)| *urgency);
