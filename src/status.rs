@@ -31,6 +31,7 @@ mod former_names;
 pub(crate) mod handshakes;
 pub mod headline;
 pub mod history;
+pub mod impairment;
 pub(crate) mod metrics;
 pub(crate) mod page;
 mod routed_vip;
@@ -349,6 +350,12 @@ pub struct Service {
 }
 
 impl Service {
+    /// Whether the service is offered at this VIP.
+    #[must_use]
+    pub fn has_vip(&self, name: &str) -> bool {
+        self.vip.iter().chain(&self.other_vips).any(|vip| vip == name)
+    }
+
     /// Parses a service's `address` into socket addresses, for clients of the API. A range gives its first port, and `fwmark` nothing.
     pub fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {
         self.address.split(", ").filter_map(|it| it.split('-').next()?.parse().ok())

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
+use super::impairment::Impairment;
 use super::summary::Traffic;
 use super::{Finding, former_names};
 
@@ -127,6 +128,9 @@ pub struct Node {
     #[serde(with = "super::finding::AsProblems")]
     #[schemars(with = "Vec<super::finding::Problem>")]
     pub problems: Vec<Finding>,
+    /// The services that do not work on the node, by name. Absent whenever `problems` is not known, and for earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impaired_services: Option<BTreeMap<String, Impairment>>,
     /// The node's version of lvsd; empty if that version is too old to report it. Null whenever `problems` is not known.
     #[serde(default)]
     pub version: Option<String>,

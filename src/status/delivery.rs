@@ -6,13 +6,10 @@
 use rustc_hash::FxHashMap;
 
 use super::cluster::{Cluster, Node, NodeState};
-use super::summary::MAX_PROBLEMS;
+use super::impairment::Impairment;
 use super::wording::Level;
-use super::{Finding, Health, RealserverState, RoutedVip, Service, ServiceState, Status, Vip};
+use super::{Finding, Health, RoutedVip, Service, ServiceState, Status, Vip};
 use crate::support::object::Object;
-
-/// The end of the problem about failing handshakes, by which peers recognise it.
-pub(super) const NO_HANDSHAKE: &str = "none completes its handshake";
 
 /// What the clients of a service get, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,36 +140,29 @@ impl<'a> Deliveries<'a> {
     }
 }
 
-fn here(service: &Service) -> Delivery {
-    let serving = || service.realservers.iter().filter(|it| it.effective_weight > 0);
-    match service.state {
-        ServiceState::Down => Delivery::Down,
-        ServiceState::Fallback => Delivery::Fallback,
-        ServiceState::Panic if serving().all(|it| it.state == RealserverState::Held) => Delivery::Doubtful,
-        _ if service.handshakes_fail => Delivery::Doubtful,
-        _ => Delivery::Served,
+fn delivery(impairment: Option<Impairment>) -> Delivery {
+    match impairment {
+        None => Delivery::Served,
+        Some(Impairment::Doubtful) => Delivery::Doubtful,
+        Some(Impairment::Fallback) => Delivery::Fallback,
+        Some(Impairment::Down) => Delivery::Down,
     }
 }
 
-/// A peer reports only its worst problems, and without codes. This director's own checks supply the rest.
-fn at_peer(node: &Node, service: &Service) -> Delivery {
-    let is_about = |it: &&Finding| matches!(&it.object, Object::Service(name) if *name == service.name);
-    let reported = node.problems.iter().filter(is_about).filter_map(|it| reported(it, service)).max();
-    let is_complete = node.version.is_some() && node.problems.len() < MAX_PROBLEMS;
-    reported.unwrap_or_else(|| if is_complete { Delivery::Served } else { here(service) })
+fn here(service: &Service) -> Delivery {
+    delivery(Impairment::of(service))
 }
 
-/// What follows from a peer's problem with a service. A problem about the state begins with the name of that state.
-fn reported(problem: &Finding, service: &Service) -> Option<Delivery> {
-    match problem.what.split([':', ' ']).next()? {
-        // The peer only repeats the problem of another director.
-        "on" => None,
-        _ if problem.severity == Health::Critical => Some(Delivery::Down),
-        "fallback" => Some(Delivery::Fallback),
-        "panic" if service.state == ServiceState::Panic => Some(here(service)),
-        "panic" => Some(Delivery::Doubtful),
-        "degraded" => Some(Delivery::Served),
-        _ => problem.what.ends_with(NO_HANDSHAKE).then_some(Delivery::Doubtful),
+fn at_peer(node: &Node, service: &Service) -> Delivery {
+    let is_outage = |it: &Finding| {
+        it.severity == Health::Critical
+            && matches!(&it.object, Object::Service(name) if *name == service.name)
+    };
+    match &node.impaired_services {
+        Some(impaired) => delivery(impaired.get(&service.name).copied()),
+        // An earlier release reports only its worst problems. This director's own checks supply the rest.
+        None if node.problems.iter().any(is_outage) => Delivery::Down,
+        None => here(service),
     }
 }
 

@@ -150,7 +150,11 @@ pub(super) fn quorum_effect(
     let unknown: Vec<_> = status.vips.iter().filter(is_unknown).map(|vip| &*vip.name).collect();
     if cluster.policy == "stop" {
         (!unknown.is_empty() && cluster.votes < cluster.votes_needed).then(|| {
-            format!("Unless other nodes still have a quorum, no client reaches {}.", names(&unknown))
+            let noun = if unknown.len() == 1 { "VIP" } else { "VIPs" };
+            format!(
+                "Unless other nodes still have a quorum, no client reaches the {noun} {}.",
+                names(&unknown)
+            )
         })
     } else {
         status

@@ -144,6 +144,7 @@ fn node(name: &str, role: &str, state: NodeState, silence: Option<f64>, links: &
         sync: None,
         traffic: Traffic::default(),
         problems: Vec::new(),
+        impaired_services: None,
         version: None,
         clock_offset_seconds: None,
         missing_connections: 0,

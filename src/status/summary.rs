@@ -11,11 +11,12 @@ use serde::{Deserialize, Serialize};
 use serde_with::{FromInto, VecSkipError, serde_as};
 
 use super::finding::Problem;
+use super::impairment::Impairment;
 use super::{Finding, Service, Status, Vip};
 use crate::cluster::peers::PeerReport;
 use crate::support::format::truncated;
 
-pub(super) const MAX_PROBLEMS: usize = 20;
+const MAX_PROBLEMS: usize = 20;
 /// The longest text of a problem in the status summary sent to other directors, in characters.
 const MAX_TEXT: usize = 300;
 
@@ -66,6 +67,9 @@ pub struct Summary {
     /// The sending director's worst problems. Problems with an unknown severity are left out.
     #[serde_as(as = "VecSkipError<FromInto<Problem>>")]
     pub problems: Vec<Finding>,
+    /// The services that do not work on the sending director, by name. Earlier releases do not tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub impaired_services: Option<BTreeMap<String, Impairment>>,
     /// Why the director is not ready to take over VIPs.
     pub not_ready: Option<String>,
     /// The remaining seconds of flap damping that the sending director applies to each node, by node name.
@@ -119,6 +123,7 @@ impl Summary {
             counters_at: status.counters_at,
             received_at: None,
             problems: status.problems.iter().take(MAX_PROBLEMS).map(problem).collect(),
+            impaired_services: Some(Impairment::of_all(&status.services)),
             not_ready: own.and_then(|node| node.not_ready.as_ref()).map(|why| truncated(why, MAX_TEXT)),
             distrusts: distrusts.collect(),
             missing_connections: BTreeMap::new(),

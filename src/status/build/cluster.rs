@@ -306,6 +306,7 @@ impl ClusterSnapshot<'_> {
                 summary => summary.map(|summary| summary.traffic()).unwrap_or_default(),
             },
             problems: summary.map(|summary| summary.problems.clone()).unwrap_or_default(),
+            impaired_services: summary.and_then(|summary| summary.impaired_services.clone()),
             version: summary.map(|summary| summary.version.clone()),
             clock_offset_seconds: summary.and_then(|summary| {
                 Some(summary.generated_at?.duration_since(summary.received_at?).as_secs_f64())

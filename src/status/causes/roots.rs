@@ -107,7 +107,7 @@ impl<'a> Roots<'a> {
             }
             (Topic::Service, Object::Service(name)) => self.services.get(&**name).copied(),
             (Topic::Service, Object::Vip(name)) => {
-                let services = self.status.services.iter().filter(|it| it.vip.as_ref() == Some(name));
+                let services = self.status.services.iter().filter(|it| it.has_vip(name));
                 services.map(|it| &*it.name).find_map(|name| self.services.get(name).copied())
             }
             (Topic::Path, Object::Realserver(service, _)) => Some(Root::Paths(service)),

@@ -76,6 +76,6 @@ fn a_dead_director_explains_its_vips_and_its_realservers() {
 #[test]
 fn a_lost_quorum_includes_the_dead_nodes() {
     let expected = "No quorum: lb1 and lb3 are not heard | Unless other nodes still have a quorum, no client reaches \
-                    public and internal. | no-quorum";
+                    the VIPs public and internal. | no-quorum";
     assert_eq!(lines(&NoQuorum.status()), [expected]);
 }

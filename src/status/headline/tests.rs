@@ -2,6 +2,7 @@ use super::*;
 use crate::status::sample::Scenario::{self, DirectorDead, Healthy, NoQuorum};
 use crate::status::sample::scenario::{fail, kill, place};
 use crate::status::sample::{before, many, now, routed_vip};
+use crate::status::summary::Summary;
 use crate::status::{ServiceState, text};
 
 /// The title of a status, which must be the same after the status has passed through JSON.
@@ -29,7 +30,7 @@ fn the_title_tells_each_scenario() {
         "All 8 services are served. 1 realserver is down; 1 realserver is draining.",
         "All 8 services are served. lb1 died 25s ago, and public moved to lb2. One more failure stops all VIPs.",
         "No service is served by this director. There is no quorum: lb1 and lb3 are not heard. Unless other nodes still \
-         have a quorum, no client reaches public and internal.",
+         have a quorum, no client reaches the VIPs public and internal.",
     ];
     assert_eq!(Scenario::ALL.map(|it| title(&it.status())), expected);
 }
@@ -68,6 +69,7 @@ fn the_checks_of_the_owner_decide() {
     let mut at_owner = Healthy.status();
     cluster(&mut at_owner).nodes[0].problems = std::mem::take(&mut cluster(&mut here).nodes[0].problems);
     assert_eq!(title(&at_owner), "1 of 8 services is not served: https.");
+    cluster(&mut here).nodes[0].impaired_services = Summary::of(&at_owner).impaired_services;
     assert!(title(&here).starts_with("All 8 services are served."));
 }
 
@@ -76,10 +78,17 @@ fn a_standby_repeats_the_doubts_of_the_owner() {
     for (state, expected) in [
         (ServiceState::Degraded, "All 8 services are served."),
         (ServiceState::Panic, "1 of 8 services may be failing: https."),
+        (ServiceState::Down, "1 of 8 services is not served: https."),
         (ServiceState::Fallback, "1 of 8 services has only its fallback: https."),
     ] {
         let mut standby = Healthy.status();
-        cluster(&mut standby).nodes[0].problems = Healthy.with(|it| it.services[0].state = state).problems;
+        let owner = Healthy.with(|it| {
+            it.services[0].state = state;
+            for realserver in &mut it.services[0].realservers {
+                realserver.state = RealserverState::Held;
+            }
+        });
+        cluster(&mut standby).nodes[0].impaired_services = Summary::of(&owner).impaired_services;
         assert_eq!(title(&standby), expected);
     }
 }

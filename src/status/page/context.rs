@@ -74,7 +74,7 @@ impl<'a> Context<'a> {
     pub(super) fn lacks_counters(&self, service: &Service) -> bool {
         let owns = |node: &Node| {
             let mut vips = self.status.vips.iter();
-            vips.any(|vip| service.vip.as_ref() == Some(&vip.name) && vip.owner.as_ref() == Some(&node.name))
+            vips.any(|vip| service.has_vip(&vip.name) && vip.owner.as_ref() == Some(&node.name))
         };
         self.directors().any(|node| !self.is_counted(node) && owns(node))
     }

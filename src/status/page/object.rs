@@ -36,7 +36,8 @@ impl<'a> ObjectPage<'a> {
     pub(super) fn new(cx: &'a Context<'a>, subject: &'a Subject, range: Range) -> Self {
         let explanation = cx.status.explain(subject, cx.now);
         let service = explanation.as_ref().and_then(|it| it.service);
-        let is_vip = |it: &Object| matches!(it, Object::Vip(name) if service.is_some_and(|it| it.vip.as_ref() == Some(name)));
+        let is_vip =
+            |it: &Object| matches!(it, Object::Vip(name) if service.is_some_and(|it| it.has_vip(name)));
         let concerns = |it: &Object| subject.includes(it) || is_vip(it);
         Self {
             cx,
@@ -95,7 +96,7 @@ fn charts(
         SubjectKind::Service => own,
         SubjectKind::Node => vec![(name, node_name(name))],
         SubjectKind::Vip => {
-            let services = cx.status.services.iter().filter(|it| it.vip.as_deref() == Some(name));
+            let services = cx.status.services.iter().filter(|it| it.has_vip(name));
             services.map(|it| (&*it.name, it.name.clone())).collect()
         }
     };

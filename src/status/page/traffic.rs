@@ -54,7 +54,10 @@ impl VipPath<'_> {
 pub(super) fn paths(status: &Status) -> Limited<VipPath<'_>> {
     let deliveries = Deliveries::new(status);
     let services = |vip: Option<&str>| {
-        let services = status.services.iter().filter(|service| service.vip.as_deref() == vip);
+        let services = status
+            .services
+            .iter()
+            .filter(|service| vip.map_or_else(|| service.vip.is_none(), |vip| service.has_vip(vip)));
         let services = services.map(|service| {
             let (level, state, _) = deliveries.of(service).shown(service);
             ServiceBox { service, level, state }

@@ -8,7 +8,6 @@ use crate::config::text::shell_word;
 use crate::kernel::KernelState;
 use crate::reconcile::paths::{RoutingProblem, RoutingProblemKind};
 use crate::status::build::snapshot::Snapshot;
-use crate::status::delivery::NO_HANDSHAKE;
 use crate::status::findings::Code;
 use crate::status::findings::host::full_table;
 use crate::status::{Health, Path, Realserver, RealserverState, Service, ServiceState, Topic, Vip};
@@ -117,7 +116,10 @@ impl List<'_> {
     pub(super) fn handshakes(&mut self, snapshot: &Snapshot<'_>) {
         for service in &snapshot.config.services {
             let Some(id) = service.ids.iter().find(|id| snapshot.handshakes.fail_at(**id)) else { continue };
-            let what = format!("many clients connect to {}, but {NO_HANDSHAKE}", snapshot.address(*id));
+            let what = format!(
+                "many clients connect to {}, but none completes its handshake",
+                snapshot.address(*id)
+            );
             let command = format!("lvsd doctor {}", service.name);
             let finding =
                 Code::HandshakesFail.finding(Object::Service(service.name.to_string()), what, command);
