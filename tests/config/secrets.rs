@@ -8,7 +8,7 @@ use std::path::Path;
 pub(crate) const TABLES: &str = include_str!("secrets.toml");
 
 /// The files that [`TABLES`] name. A witness needs only the first.
-pub(crate) const FILES: [(&str, &str); 8] = [
+pub(crate) const FILES: [(&str, &str); 9] = [
     ("page", "MARKER21"),
     ("login", "MARKER22"),
     ("bytes", "4d41524b45523233"),
@@ -17,6 +17,7 @@ pub(crate) const FILES: [(&str, &str); 8] = [
     ("variable", "MARKER26"),
     ("webhook", "http://192.168.71.99:9001/lvsd?token=MARKER27"),
     ("smtp", "MARKER28"),
+    ("tokens", "alice operate MARKER29-0123456789abcdef01234567"),
 ];
 
 pub(crate) fn write_private(directory: &Path, files: &[(&str, &str)]) {

@@ -3,7 +3,7 @@
 #[path = "../../config/secrets.rs"]
 mod sample;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
@@ -18,6 +18,7 @@ use crate::harness::director::{Director, error_message};
 use crate::harness::mail_server::MailServer;
 use crate::harness::network::Node;
 use crate::harness::three_directors::{ThreeDirectors, with_witness};
+use crate::harness::tokens;
 use crate::harness::wait::until;
 use sample::{FILES, TABLES, assert_no_marker, write_private};
 
@@ -47,6 +48,41 @@ fn answer(director: &Director, path: &str) -> String {
     let (status, text) = director.request("GET", path).unwrap();
     assert_ne!(status, 404, "{path}");
     text
+}
+
+/// Sends a request to the status page, checks the answer for markers, and returns it.
+fn send(node: &Node, request: &str, secret: &str, form: &str, status: u16) -> String {
+    let (mut stream, mut answer) = (tokens::connect(node).unwrap(), String::new());
+    let head =
+        format!("{request} HTTP/1.0\r\nAuthorization: Bearer {secret}\r\nContent-Length: {}", form.len());
+    stream.write_all(format!("{head}\r\n\r\n{form}").as_bytes()).unwrap();
+    stream.read_to_string(&mut answer).unwrap();
+    assert!(answer.starts_with(&format!("HTTP/1.0 {status}")), "{request}: {answer}");
+    assert_no_marker(request, &answer);
+    answer
+}
+
+/// Acts with a right token, a wrong one, and one in the wrong column of its file. Reads each page to which the overview links.
+fn use_status_page(node: &Node) {
+    const ACTION: &str = "POST /v1/node?standby=false";
+    let secret = FILES[8].1.rsplit(' ').next().unwrap();
+    for (token, of_route, of_form) in [(secret, 200, 200), ("MARKER30", 401, 403)] {
+        send(node, ACTION, token, "", of_route);
+        send(node, "POST /action/node/litsha21", secret, &format!("action=online&token={token}"), of_form);
+    }
+    write_private(node.directory(), &[("tokens", &format!("{secret} operate alice"))]);
+    send(node, ACTION, secret, "", 503);
+    write_private(node.directory(), &FILES[8..]);
+
+    let (overview, link) =
+        (send(node, "GET /", secret, "", 200), Regex::new(r##"href="(/[^"#]+)"##).unwrap());
+    let paths: BTreeSet<_> = link.captures_iter(&overview).map(|it| it[1].to_owned()).collect();
+    for kind in ["/service/", "/realserver/", "/vip/", "/node/", "/runbook/", "/action/realserver/"] {
+        assert!(paths.iter().any(|path| path.starts_with(kind)), "{kind}: {paths:?}");
+    }
+    for path in paths {
+        send(node, &format!("GET {path}"), secret, "", if path == "/v1/alerts" { 503 } else { 200 });
+    }
 }
 
 #[test]
@@ -80,9 +116,13 @@ fn no_output_has_a_secret_whichever_key_is_misspelt() {
         (0..2).any(|index| cluster.has_event(index, "vip_program_failed", ""))
     });
     cluster.directors[2].request_reload();
+    use_status_page(&cluster.nodes[0]);
 
     let director = &mut cluster.directors[0];
     assert!(answer(director, "/v1/status").contains("X REDACTED"), "the server has repeated a password");
+    director.write(&file.replace("MARKER11", "MARKER31"));
+    director.request_reload();
+    until("the history names the changed key", || answer(director, "/history").contains("routing_key"));
     let mut replies = String::new();
     for file in misspelt(&file) {
         director.write(&file);
@@ -111,7 +151,14 @@ fn no_output_has_a_secret_whichever_key_is_misspelt() {
         assert_no_marker(output, &text);
     }
     for director in &cluster.directors {
-        for path in ["/", "/v1/status", "/v1/events", "/v1/alerts", "/v1/checks/failed", "/metrics"] {
+        let pages = ["/", "/services", "/cluster", "/events", "/history"];
+        for path in pages.into_iter().chain([
+            "/v1/status",
+            "/v1/events",
+            "/v1/alerts",
+            "/v1/checks/failed",
+            "/metrics",
+        ]) {
             assert_no_marker(path, &answer(director, path));
         }
         assert_no_marker("log", &director.log());
