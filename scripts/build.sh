@@ -5,6 +5,10 @@ NEXTEST=0.9.143
 # SHA-256 of the program that its authors publish for x86-64.
 NEXTEST_SUM=9f388c60ce3660f80968b73bc26bd5c24658958a3aaff5ed0d0d59bba3a79d6f
 
+AXE=4.14.1
+# SHA-256 of axe.min.js in the npm package axe-core.
+AXE_SUM=29348999450cdf2849a8e70b7912fc2da85a849da39c0d0d5394f51d4a9ed95c
+
 # The latest release, and an earlier one for `scripts/test --long`. tests/lab/cluster/upgrade.rs upgrades directors from them.
 # shellcheck disable=SC2034 # for scripts/test
 RELEASES=(4222e03b99d2de3a2eac528c307bcb9be39cf54a c60037230c5e95abbb1802cde0dd63fa1bfc6797)
@@ -18,15 +22,27 @@ need_nextest() {
     command -v cargo-nextest >/dev/null || download_nextest || need_tool cargo-nextest@$NEXTEST 10
 }
 
-download_nextest() (
+download_nextest() {
+    download https://get.nexte.st/$NEXTEST/linux cargo-nextest $NEXTEST_SUM "${CARGO_HOME:-$HOME/.cargo}/bin/cargo-nextest"
+}
+
+# need_axe: downloads axe-core, with which the tests in Chromium check accessibility. Debian has no package of it.
+need_axe() {
+    local file=target/axe.min.js registry=${NPM_CONFIG_REGISTRY:-https://registry.npmjs.org}
+    sha256sum --status --check <<<"$AXE_SUM $file" 2>/dev/null ||
+        download "${registry%/}/axe-core/-/axe-core-$AXE.tgz" package/axe.min.js $AXE_SUM $file
+}
+
+# download URL MEMBER SUM FILE: installs a member of a tar archive as FILE, if it has this SHA-256.
+download() (
     need_packages ca-certificates curl
-    say "downloading cargo-nextest $NEXTEST"
+    say "downloading $1"
     directory=$(mktemp -d)
     trap 'rm -r "$directory"' EXIT
-    curl --silent --show-error --fail --location --max-time 300 --output "$directory/archive" https://get.nexte.st/$NEXTEST/linux &&
-        tar --extract --to-stdout --file "$directory/archive" cargo-nextest >"$directory/program" &&
-        sha256sum --quiet --check <<<"$NEXTEST_SUM $directory/program" &&
-        install -D "$directory/program" "${CARGO_HOME:-$HOME/.cargo}/bin/cargo-nextest"
+    curl --silent --show-error --fail --location --max-time 300 --output "$directory/archive" "$1" &&
+        tar --extract --to-stdout --file "$directory/archive" "$2" >"$directory/member" &&
+        sha256sum --quiet --check <<<"$3 $directory/member" &&
+        install -D "$directory/member" "$4"
 )
 
 # build: compiles the program and all tests. Optimising the unit tests of the root crate would take longer than it saves.

@@ -19,7 +19,6 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use futures_util::stream::unfold;
-use jiff::Timestamp;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use strum::VariantArray;
@@ -133,7 +132,7 @@ async fn show(
     let has_text = matches!(view, View::Overview { .. } | View::Object { .. });
     if has_text && accepted.contains("text/plain") && !accepted.contains("text/html") {
         return render(move || {
-            let now = Timestamp::now();
+            let now = (api.clock)();
             let text = match &view {
                 View::Object { object, .. } => {
                     text::explain(&status, object, &api.events.latest(usize::MAX), now)
@@ -158,7 +157,7 @@ impl StatusApi {
         let events = self.events.latest(usize::MAX);
         let versions = if *view == View::Versions { self.config_history() } else { Vec::new() };
         let history = self.history.read();
-        let context = Context::new(status, &history, &events, Timestamp::now());
+        let context = Context::new(status, &history, &events, (self.clock)());
         page::content(&Context { versions: &versions, has_actions: self.has_actions(), ..context }, view)
     }
 }

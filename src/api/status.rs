@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use futures_util::{StreamExt as _, stream};
+use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -76,6 +77,8 @@ pub struct StatusApi {
     pub(super) tokens: Option<Arc<Tokens>>,
     watchdog: Watchdog,
     pub(super) history: SharedHistory,
+    /// The current time for pages. Tests replace it with the time of their samples.
+    pub(super) clock: fn() -> Timestamp,
 }
 
 impl StatusApi {
@@ -89,6 +92,7 @@ impl StatusApi {
             tokens: None,
             watchdog,
             history: SharedHistory::default(),
+            clock: Timestamp::now,
         }
     }
 

@@ -89,6 +89,15 @@ struct EventLog {
 }
 
 impl Events {
+    /// A log with these events, newest first.
+    #[cfg(test)]
+    pub(crate) fn from_latest(latest: Vec<Event>) -> Self {
+        let events = Self::default();
+        events.last_id.send_replace(latest.first().map_or(0, |it| it.id));
+        events.log().recent.extend(latest.into_iter().rev());
+        events
+    }
+
     /// Writes an event to the log, and adds it to the recent events in memory.
     pub fn record(
         &self,

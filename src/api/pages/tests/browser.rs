@@ -1,5 +1,10 @@
 //! The pages in Chromium.
 
+mod audit;
+mod controls;
+mod origins;
+mod screens;
+mod site;
 mod webdriver;
 
 use std::net::SocketAddr;
@@ -10,22 +15,15 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::api::host::{self, KnownNames};
-use crate::status::sample::many;
 
 use webdriver::Browser;
-
-/// Returns what makes a page hard to use: low contrast, missing labels, text outside of the window.
-const AUDIT: &str = include_str!("browser/audit.js");
-
-const DESKTOP: (u32, u32) = (1280, 900);
-const PHONE: (u32, u32) = (390, 844);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Chromium"]
 async fn a_page_changes_without_disturbing_its_reader() {
     let (director, status) = watch::channel(Arc::new(rich()));
     let (address, _end) = listen_to(status, &Events::default()).await;
-    let browser = Browser::start(DESKTOP).await;
+    let browser = Browser::start().await;
     browser.open(&format!("http://{address}/")).await;
     browser.wait_for("lines.length > 0").await;
     let prepare = "document.getElementById('service/https').open = false; \
@@ -52,27 +50,6 @@ async fn a_page_changes_without_disturbing_its_reader() {
 
     drop(director);
     browser.wait_for("!document.getElementById('stale').hidden").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Chromium"]
-async fn pages_are_accessible_on_all_screens() {
-    let browser = Browser::start(DESKTOP).await;
-    for (name, status) in [("rich", rich()), ("many", many(1_000, 100, RealserverState::Up))] {
-        let (_director, status) = watch::channel(Arc::new(status));
-        let events = Events::default();
-        events.record(crate::support::events::Kind::RealserverDown, "http/litstat2", "L4TOUT", "http");
-        let (address, _end) = listen_to(status, &events).await;
-        for path in
-            ["", "service/http", "realserver/http/litstat2", "vip/web", "node/litsha22", "service/unknown"]
-        {
-            for (screen, is_dark) in [(DESKTOP, false), (DESKTOP, true), (PHONE, false), (PHONE, true)] {
-                browser.emulate(screen, is_dark).await;
-                browser.open(&format!("http://{address}/{path}")).await;
-                assert_eq!(browser.run(AUDIT).await, json!([]), "{name} /{path} {screen:?} dark: {is_dark}");
-            }
-        }
-    }
 }
 
 /// Forwards connections to `server` until `has_power` changes. Then they stay open without data, as those to a machine without power.
@@ -102,7 +79,7 @@ async fn a_page_notices_that_its_director_lost_power() {
     let (server, _end) = listen_to(status, &Events::default()).await;
     let (power, has_power) = watch::channel(true);
     let address = forward(server, has_power).await;
-    let browser = Browser::start(DESKTOP).await;
+    let browser = Browser::start().await;
     browser.open(&format!("http://{address}/")).await;
     browser.wait_for("lines.length > 0").await;
     assert_eq!(browser.run("return document.getElementById('stale').hidden").await, json!(true));
@@ -122,10 +99,11 @@ async fn a_page_cannot_pass_for_a_program() {
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(crate::api::serve(listener, router, crate::api::REMOTE, None, std::future::pending()));
 
-    let browser = Browser::start(DESKTOP).await;
+    let browser = Browser::start().await;
     for (name, is_known) in [("known.test", true), ("unknown.test", false)] {
         browser.open(&format!("http://{name}:{port}/")).await;
-        let answers = browser.run(include_str!("browser/requests.js")).await;
+        let answers =
+            browser.run(concat!(include_str!("browser/requests.js"), "return readInAllWays()")).await;
         for (way, answer) in answers.as_object().unwrap() {
             let expected = if is_known { "secret" } else { "lvsd does not know the host name" };
             assert!(answer.as_str().unwrap().starts_with(expected), "{name}, {way}: {answer}");

@@ -1,6 +1,8 @@
-// Reads the status in the ways that a page has. Returns the text of each answer.
+// Reads the status in the ways that a page has.
 const url = `${location.origin}/v1/status`;
+/** @param {RequestInit} [options] */
 const read = async (options) => (await fetch(url, { cache: 'no-store', ...options })).text();
+/** @param {string} text */
 const script = (text) => URL.createObjectURL(new Blob([text]));
 const ways = {
   fetch: () => read(),
@@ -20,7 +22,7 @@ const ways = {
   },
   frame: () => new Promise((resolve) => {
     const frame = Object.assign(document.createElement('iframe'), { src: url });
-    frame.onload = () => resolve(frame.contentDocument.body.textContent);
+    frame.onload = () => resolve(frame.contentDocument?.body.textContent);
     document.body.append(frame);
   }),
   worker: () => new Promise((resolve) => {
@@ -28,4 +30,8 @@ const ways = {
     worker.onmessage = (message) => resolve(message.data);
   }),
 };
-return Promise.all(Object.entries(ways).map(async ([name, way]) => [name, await way()])).then(Object.fromEntries);
+
+/** Returns the text of each answer. */
+function readInAllWays() {
+  return Promise.all(Object.entries(ways).map(async ([name, way]) => [name, await way()])).then(Object.fromEntries);
+}

@@ -3,6 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -17,6 +18,14 @@ use crate::api::tests::client;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+pub(super) const DESKTOP: (u32, u32) = (1280, 900);
+pub(super) const PHONE: (u32, u32) = (390, 844);
+
+// The protocol's codes of keys.
+pub(super) const TAB: &str = "\u{e004}";
+pub(super) const ENTER: &str = "\u{e007}";
+pub(super) const LEFT: &str = "\u{e012}";
+
 pub(super) struct Browser {
     client: reqwest::Client,
     /// The address of the session.
@@ -26,7 +35,7 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    pub(super) async fn start((width, height): (u32, u32)) -> Self {
+    pub(super) async fn start() -> Self {
         let mut driver = Command::new("chromedriver");
         driver.arg("--port=0").stdout(Stdio::piped()).kill_on_drop(true).process_group(0);
         let mut driver = driver.spawn().expect("chromedriver is installed");
@@ -48,7 +57,7 @@ impl Browser {
             "--no-proxy-server".to_owned(),
             "--host-resolver-rules=MAP *.test 127.0.0.1".to_owned(),
             format!("--user-data-dir={}", profile.path().display()),
-            format!("--window-size={width},{height}"),
+            format!("--window-size={},{}", DESKTOP.0, DESKTOP.1),
         ];
         if nix::unistd::geteuid().is_root() {
             // Otherwise Chromium does not start as root.
@@ -94,6 +103,77 @@ impl Browser {
             assert!(Instant::now() < end, "{expression} stays false; errors: {:?}", self.errors().await);
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Waits until an element shows `part`, and returns its text with single spaces.
+    pub(super) async fn wait_for_text(&self, selector: &str, part: &str) -> String {
+        let text = format!(r"document.querySelector({selector:?})?.innerText.replace(/\s+/g, ' ')");
+        self.wait_for(&format!("{text}.includes({part:?})")).await;
+        self.run(&format!("return {text}")).await.as_str().unwrap().to_owned()
+    }
+
+    pub(super) async fn wait_for_clipboard(&self, text: &str) {
+        self.post("/permissions", &json!({ "descriptor": { "name": "clipboard-read" }, "state": "granted" }))
+            .await;
+        self.wait_for(&format!("navigator.clipboard.readText().then((it) => it === {text:?})")).await;
+    }
+
+    /// Waits for a new error in the console.
+    pub(super) async fn wait_for_error(&self, part: &str) {
+        let end = Instant::now() + TIMEOUT;
+        while !self.errors().await.iter().any(|error| error.contains(part)) {
+            assert!(Instant::now() < end, "no error has {part:?}");
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn element(&self, selector: &str) -> Value {
+        self.wait_for(&format!("!!document.querySelector({selector:?})")).await;
+        self.post("/element", &json!({ "using": "css selector", "value": selector })).await
+    }
+
+    pub(super) async fn click(&self, selector: &str) {
+        let element = self.element(selector).await;
+        let id = element.as_object().and_then(|it| it.values().next()?.as_str()).unwrap();
+        self.post(&format!("/element/{id}/click"), &json!({})).await;
+    }
+
+    /// Moves the pointer to the middle of an element.
+    pub(super) async fn point_at(&self, selector: &str) {
+        let action = json!({ "type": "pointerMove", "origin": self.element(selector).await, "x": 0, "y": 0 });
+        self.post(
+            "/actions",
+            &json!({ "actions": [{ "type": "pointer", "id": "mouse", "actions": [action] }] }),
+        )
+        .await;
+    }
+
+    pub(super) async fn press(&self, keys: &str) {
+        let actions: Vec<_> = keys
+            .chars()
+            .flat_map(|key| ["keyDown", "keyUp"].map(|it| json!({ "type": it, "value": key })))
+            .collect();
+        self.post(
+            "/actions",
+            &json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": actions }] }),
+        )
+        .await;
+    }
+
+    /// Runs a script in the global scope of the page, whatever its content security policy.
+    pub(super) async fn load_script(&self, script: &str) {
+        self.devtools("Runtime.evaluate", json!({ "expression": script })).await;
+    }
+
+    /// Disables the scripts of pages, but not [`Self::run`].
+    pub(super) async fn disable_scripts(&self) {
+        self.devtools("Emulation.setScriptExecutionDisabled", json!({ "value": true })).await;
+    }
+
+    /// The window as a PNG file.
+    pub(super) async fn screenshot(&self) -> Vec<u8> {
+        let picture = self.devtools("Page.captureScreenshot", json!({})).await;
+        BASE64_STANDARD.decode(picture["data"].as_str().unwrap()).unwrap()
     }
 
     async fn devtools(&self, command: &str, parameters: Value) -> Value {

@@ -1,0 +1,112 @@
+//! What the pages show, and whether everyone can read it.
+
+use std::sync::Arc;
+
+use super::site::Site;
+use super::webdriver::{Browser, DESKTOP, PHONE};
+use crate::status::RealserverState;
+use crate::status::sample::{Scenario, many, rich};
+
+/// The name of the pictures, and what a reader must learn: whether clients are served, what has happened, and what to do.
+fn story(scenario: Scenario) -> (&'static str, &'static [&'static str]) {
+    const SERVED: &str = "All 8 services are served.";
+    match scenario {
+        Scenario::Healthy => ("healthy", &[SERVED, "https"]),
+        Scenario::RealserverDown => (
+            "realserver-down",
+            &[
+                SERVED,
+                "1 realserver is draining",
+                "api3 fails its checks",
+                "503",
+                "reloaded 38s earlier",
+                "lvsd explain realserver api/api3",
+                "Runbook",
+            ],
+        ),
+        Scenario::DirectorDead => (
+            "director-dead",
+            &[
+                SERVED,
+                "lb1 died 25s ago, and public moved to lb2.",
+                "One more failure stops all VIPs.",
+                "ssh lb1",
+                "Runbook",
+            ],
+        ),
+        Scenario::NoQuorum => (
+            "no-quorum",
+            &["No service is served", "no quorum: lb1 and lb3 are not heard", "ssh lb", "Runbook"],
+        ),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
+async fn the_first_screen_tells_each_scenario() {
+    let (browser, mut faults) = (Browser::start().await, Vec::new());
+    for scenario in Scenario::ALL {
+        let (site, (name, parts)) = (Site::start(scenario).await, story(scenario));
+        browser.open(&site.url("/")).await;
+        browser.wait_for("lines.length > 0").await;
+        faults.extend(browser.audit(name).await);
+        for (screen, is_dark) in [(PHONE, false), (PHONE, true), (DESKTOP, true), (DESKTOP, false)] {
+            browser.emulate(screen, is_dark).await;
+            let text: String = browser.examine("firstScreen()").await;
+            let missing = parts.iter().filter(|part| !text.contains(**part));
+            faults.extend(missing.map(|part| format!("{name} {screen:?}: {part:?} is not in {text:?}")));
+        }
+        let expanded: Vec<String> = browser
+            .examine("Array.from(document.querySelectorAll('details[open]'), (it) => it.id).sort()")
+            .await;
+        let expected: &[&str] =
+            if scenario == Scenario::RealserverDown { &["service/api", "service/media"] } else { &[] };
+        assert_eq!(expanded, expected, "{name}");
+        let served: usize =
+            browser.examine("document.querySelectorAll('.service > .row > b:is(.good, .warn)').length").await;
+        assert_eq!(served, if scenario == Scenario::NoQuorum { 0 } else { 8 }, "{name}");
+        if scenario == Scenario::Healthy {
+            assert_eq!(browser.examine::<u32>("document.documentElement.scrollHeight").await, DESKTOP.1);
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Chromium"]
+async fn pages_are_accessible_on_all_screens() {
+    let (browser, mut faults) = (Browser::start().await, Vec::new());
+    let site = Site::start(Scenario::RealserverDown).await;
+    site.status.send_replace(Arc::new(rich()));
+    let paths = [
+        "/",
+        "/services",
+        "/cluster",
+        "/service/http",
+        "/realserver/http/litstat2",
+        "/vip/web",
+        "/node/litsha22",
+        "/service/unknown",
+    ];
+    for path in paths.into_iter().chain([
+        "/events",
+        "/history",
+        "/runbook/no-quorum",
+        "/action/node/litsha22",
+        "/action/vip/web",
+    ]) {
+        browser.open(&site.url(path)).await;
+        faults.extend(browser.audit(&format!("page{}", path.trim_end_matches('/').replace('/', "-"))).await);
+    }
+    // A large table repeats the same elements, for which axe-core would need much longer.
+    site.status.send_replace(Arc::new(many(1_000, 100, RealserverState::Up)));
+    for path in paths {
+        browser.open(&site.url(path)).await;
+        for screen in [PHONE, DESKTOP] {
+            browser.emulate(screen, false).await;
+            let found: Vec<String> = browser.examine("layoutFaults()").await;
+            faults.extend(found.iter().map(|fault| format!("large {path}: {fault}")));
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
