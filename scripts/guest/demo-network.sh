@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The network of the demo: a namespace for each machine, and one for the switches.
+# The machines of the demo: a network namespace for each, and one for the switches.
 #
 #   client 192.168.4.100 --- 192.168.4.1 router 192.168.71.1 ---+
 #                                                               |
@@ -48,14 +48,12 @@ plug() {
 
 build_network() {
     local number name
+    # bash needs it for <(...), and the guest has no udev that creates it.
+    ln -s /proc/self/fd /dev/fd
     for name in switch client router $DIRECTORS apache{1..6}; do add_machine "$name"; done
     for name in lan beat ops; do
         printf '%s\n' "link add $name type bridge" "link set $name up"
     done | ip -n switch -batch -
-    # The guest's own interface leads to the host, which shows the status pages.
-    modprobe virtio_net
-    ip link set eth0 netns switch
-    ip -n switch link set eth0 master ops up
 
     ip link add eth0 netns client type veth peer name eth0 netns router
     printf '%s\n' "link set eth0 up" "address add 192.168.4.1/24 dev eth0" | ip -n router -batch -
@@ -74,6 +72,55 @@ build_network() {
         plug "apache$number" eth0 lan "192.168.71.$((219 + number))/24"
         ip -n "apache$number" route add default via 192.168.71.205
     done
+}
+
+# connect_host: lets the host reach the status pages through the guest's own interface. Actions without HTTPS need a page that listens on
+# loopback, so each director relays port 8695 to it, as an SSH tunnel would.
+connect_host() {
+    local name
+    modprobe virtio_net
+    ip link set eth0 netns switch
+    ip -n switch link set eth0 master ops up
+    for name in $DIRECTORS; do
+        on "$name" socat "TCP-LISTEN:8695,bind=10.0.2.${name#litsha},fork" TCP:127.0.0.1:8694 2>/dev/null &
+    done
+}
+
+# start_web_servers: each one answers with its name. A download of /big takes 20 seconds.
+start_web_servers() {
+    local name
+    mkdir -p /etc/nginx /var/lib/nginx /var/www/demo
+    truncate -s 2M /var/www/demo/big
+    cat >/etc/nginx/nginx.conf <<'CONF'
+pid /run/nginx.pid;
+error_log /var/log/nginx/error.log;
+events {}
+http {
+    access_log off;
+    server {
+        listen 80;
+        location / { return 200 "hello from $hostname\n"; }
+        location /big { root /var/www/demo; limit_rate 100k; }
+    }
+}
+CONF
+    for name in apache{1..6}; do on "$name" nginx; done
+}
+
+# install_lvsd PROGRAM FILE: gives all directors the program, this configuration, a new key and a new token. The file must end with
+# its table [status].
+install_lvsd() {
+    local directory
+    directory=$(mktemp -d)
+    ln -s "$1" "$directory/lvsd"
+    PATH=$directory:$PATH
+    install -D -m 644 "$2" /etc/lvsd/lvsd.toml
+    echo 'token_file = "tokens"' >>/etc/lvsd/lvsd.toml
+    (
+        umask 077
+        printf 'auth 1\n1 sha256 %s\n' "$(head -c 32 /dev/urandom | base64)" >/etc/lvsd/authkeys
+        echo "visitor operate $(head -c 20 /dev/urandom | base32)" >/etc/lvsd/tokens
+    )
 }
 
 # cut_off DIRECTOR: disconnects its switch ports. Its interfaces keep their carrier, so it must detect the failure

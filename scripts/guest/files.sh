@@ -47,12 +47,12 @@ test_files() {
     command -v cargo-nextest
 }
 
-# program_files PROGRAM...: lists these programs, those that scripts/guest/init needs, and the files without which they cannot run.
+# program_files PROGRAM...: lists these programs or files, the programs that scripts/guest/init needs, and what they need to run.
 program_files() {
     local program path
     printf '%s\n' /{bin,dev,lib,lib64,proc,run,sbin,sys,tmp,var/run} /etc/{group,ld.so.cache,passwd,protocols,services}
     for program in /bin/{bash,sh} /sbin/modprobe busybox chroot ip nft tc "$@"; do
-        path=$(type -P "$program") || die "there is no program $program"
+        path=$(type -P "$program" || realpath -qe "$program") || die "there is no program $program"
         realpath --no-symlinks "$path"
         # ldd fails for static programs.
         ldd "$path" 2>/dev/null | sed -nE 's,^[^/]*(/.*) \(0x.*,\1,p' || true
