@@ -26,7 +26,7 @@ async fn a_page_changes_without_disturbing_its_reader() {
     let browser = Browser::start().await;
     browser.open(&format!("http://{address}/")).await;
     browser.wait_for("lines.length > 0").await;
-    let prepare = "document.getElementById('service/https').open = false; \
+    let prepare = "document.getElementById('service/http').open = false; \
                    document.getElementById('filter').focus(); scrollTo(0, 300)";
     browser.run(prepare).await;
 
@@ -37,7 +37,8 @@ async fn a_page_changes_without_disturbing_its_reader() {
     browser.wait_for("document.getElementById('services').textContent.includes('another reason')").await;
     let kept = "return [document.getElementById('service/https').open, document.getElementById('service/http').open, \
                 document.activeElement.id, document.getElementById('realserver/https/apache1').textContent.includes('disk')]";
-    assert_eq!(browser.run(kept).await, json!([false, true, "filter", true]));
+    // A new failure expands its service, and the one that the reader has collapsed stays so.
+    assert_eq!(browser.run(kept).await, json!([true, false, "filter", true]));
 
     browser.run("document.getElementById('filter').value = 'mail2'; document.getElementById('filter').dispatchEvent(new Event('input', { bubbles: true }))").await;
     browser.wait_for("!document.getElementById('realserver/http/apache1')").await;
