@@ -32,7 +32,7 @@ async fn another_origin_can_neither_drain_nor_frame() {
         site.url("/action/realserver/api/api1"),
         site.url("/v1/realserver?service=api&realserver=api2&override=drain"),
     );
-    let (post, predict) = (
+    let (submit, predict) = (
         format!("post('{route}', '{SECRET}')"),
         format!("submit('{form}', {{ action: 'drain', token: '{SECRET}' }})"),
     );
@@ -45,7 +45,7 @@ async fn another_origin_can_neither_drain_nor_frame() {
     // For a browser, another port is the same site, and another name is not.
     for other in [format!("http://127.0.0.1:{port}/"), format!("http://other.test:{port}/")] {
         browser.open(&other).await;
-        assert_eq!(call(&post).await, false);
+        assert_eq!(call(&submit).await, false);
         for url in [&form, &site.url("/")] {
             call(&format!("frame('{url}')")).await;
             browser.wait_for_error("frame-ancestors 'none'").await;
@@ -60,7 +60,7 @@ async fn another_origin_can_neither_drain_nor_frame() {
 
     // The same requests succeed from lvsd's own page.
     browser.open(&form).await;
-    assert_eq!(call(&post).await, true);
+    assert_eq!(call(&submit).await, true);
     call(&confirm).await;
     browser.wait_for_text("main", "Done").await;
     for expected in ["Drain api/api2 by alice", "Drain api/api1 by alice"] {

@@ -61,12 +61,11 @@ async fn answer(mut requests: mpsc::Receiver<Request>, recorder: mpsc::Unbounded
     while let Some(request) = requests.recv().await {
         match request {
             Request::Predict { reply, .. } => {
-                drop(
-                    reply.send(Ok(Prediction {
-                        effects: vec![EFFECT.into()],
-                        warnings: vec!["a risk".into()],
-                    })),
-                );
+                drop(reply.send(Ok(Prediction {
+                    effects: vec![EFFECT.into()],
+                    warnings: vec!["a risk".into()],
+                    destination: None,
+                })));
             }
             Request::SetOverride { command, token, reply } => {
                 let message = format!(
