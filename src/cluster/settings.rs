@@ -130,7 +130,31 @@ impl Names {
         )
     }
 
-    /// Describes why the cluster has placed a VIP on its node.
+    /// Describes an earlier placement of a VIP. The former owner may have recovered since then.
+    #[must_use]
+    pub fn past_reason(&self, vip: VipId, reason: PlacementReason) -> String {
+        match reason {
+            PlacementReason::Dead(node) => format!("{} had no connection to the DC", self.node(node)),
+            PlacementReason::Connectivity(node) => format!("{} had less connectivity", self.node(node)),
+            PlacementReason::Fault(node, fault) => {
+                let why = match fault {
+                    VipFault::LinkDown => "its interface had no carrier",
+                    VipFault::AddressInUse => "another host used an address of the vip",
+                    VipFault::NotConfigured => "its file did not declare the vip",
+                    VipFault::Monitor if self.monitors.iter().any(|(id, _)| *id == vip) => {
+                        return self.reason(vip, reason);
+                    }
+                    VipFault::Monitor => "a monitor of the vip did not pass",
+                    VipFault::Follower => "a vip of the same group had a fault",
+                    VipFault::FailedTooOften | VipFault::Other => &fault.to_string(),
+                };
+                format!("{} could not own it: {why}", self.node(node))
+            }
+            _ => self.reason(vip, reason),
+        }
+    }
+
+    /// Describes why the cluster places a VIP on its node, at the time of the move.
     #[must_use]
     pub fn reason(&self, vip: VipId, reason: PlacementReason) -> String {
         let monitors = || self.monitors.iter().filter(|(id, _)| *id == vip).map(|(_, it)| it);

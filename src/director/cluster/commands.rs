@@ -431,7 +431,7 @@ impl ExpectedEffect {
                     Some(node) => format!("on {}", names.node(node)),
                     None => "without an owner".to_owned(),
                 };
-                let reason = known.and_then(|vip| vip.reason).map(|reason| names.reason(id, reason));
+                let reason = known.and_then(|vip| vip.reason).map(|reason| names.past_reason(id, reason));
                 format!("released; it is {place} ({})", reason.as_deref().unwrap_or("not placed yet"))
             }
         }

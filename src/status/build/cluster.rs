@@ -235,7 +235,7 @@ impl ClusterSnapshot<'_> {
         match seen.and_then(|seen| Some((seen.id, seen.reason?))) {
             _ if !self.report.view.quorate && !mine => "no quorum, so the owner is unknown".to_owned(),
             None => "not placed yet".to_owned(),
-            Some((vip, cause)) => self.names.reason(vip, cause),
+            Some((vip, cause)) => self.names.past_reason(vip, cause),
         }
     }
 

@@ -228,7 +228,7 @@ pub(crate) fn kill(status: &mut Status, position: usize, ago: u16) {
             place(vip, None, vip.since, "no quorum, so the owner is unknown");
             (vip.lease, vip.previous_owner) = (LeaseState::Requested, None);
         } else if vip.owner.as_deref() == Some(name) {
-            place(vip, Some("lb2"), noticed, &format!("{name} has no connection to the DC"));
+            place(vip, Some("lb2"), noticed, &format!("{name} had no connection to the DC"));
         }
     }
 }

@@ -334,3 +334,19 @@ fn nodes_are_matched_by_id_and_only_voters_count() {
     assert_eq!((nodes, cluster.votes), (vec![("a", true), ("c", false)], 1));
     assert!(cluster.remark(&cluster.nodes[1]).starts_with("no vote"));
 }
+
+#[test]
+fn the_reason_of_a_placement_stays_true_after_the_former_owner_has_recovered() {
+    let fault = |fault| PlacementReason::Fault(id(1), fault);
+    for (reason, expected) in [
+        (PlacementReason::Dead(id(1)), "b had no connection to the DC"),
+        (PlacementReason::Connectivity(id(1)), "b had less connectivity"),
+        (fault(VipFault::LinkDown), "b could not own it: its interface had no carrier"),
+        (fault(VipFault::Monitor), "b could not own it: a monitor of the vip did not pass"),
+        (PlacementReason::Left(id(1)), "b was stopped"),
+    ] {
+        let mut report = report();
+        report.view.vips[0].reason = Some(reason);
+        assert_eq!(cluster_status(&report, &History::new(now())).1[0].reason, expected);
+    }
+}
