@@ -184,9 +184,15 @@ fn owner<'a>(status: &'a Status, vip: &Vip) -> Location<'a> {
         }
         // The DC can hear an owner that this node does not hear.
         (_, Some(node)) => heard(node).unwrap_or(Location::Unknown),
+        _ if cluster.quorate && unheard_directors(cluster).next().is_some() => Location::Unknown,
         _ if !cluster.quorate && others_may_serve(cluster, &status.node) => Location::Unknown,
         _ => Location::Nowhere,
     }
+}
+
+/// The directors that this node has never heard. They can have a VIP without a lease, for example while they still run keepalived.
+pub(super) fn unheard_directors(cluster: &Cluster) -> impl Iterator<Item = &str> {
+    cluster.directors().filter(|node| node.state == NodeState::Unknown).map(|node| &*node.name)
 }
 
 /// Whether other nodes can own VIPs while the node `own` has no quorum.

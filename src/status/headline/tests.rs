@@ -160,3 +160,19 @@ fn an_earlier_move_does_not_get_the_age_of_the_latest() {
         says(Healthy, moved, expected);
     }
 }
+
+#[test]
+fn a_director_that_was_never_heard_may_serve_a_vip_without_an_owner() {
+    let unowned = |state, role: &'static str| {
+        move |it: &mut Status| {
+            let node = &mut cluster(it).nodes[0];
+            (node.state, node.role) = (state, role.into());
+            place(&mut it.vips[0], None, now(), "");
+        }
+    };
+    let unknown =
+        "not served by this director: https, http, api and 1 more. lb1 may still answer for public.";
+    says(Healthy, unowned(NodeState::Unknown, "director"), unknown);
+    says(Healthy, unowned(NodeState::Unknown, "witness"), "No director answers for public.");
+    says(Healthy, unowned(NodeState::Dead, "director"), "No director answers for public.");
+}
