@@ -252,6 +252,7 @@ impl Director {
         self.update_routes();
         self.report_to_cluster();
         self.storage.report_failures(&self.events);
+        self.schedule_status();
     }
 
     async fn wait(&mut self, requests: &mut mpsc::Receiver<Request>) -> Wakeup {
@@ -290,6 +291,7 @@ impl Director {
             (!self.config.services.is_empty()).then(|| self.realservers.next_save()),
             self.routed_vips.next_timeout(),
             self.alerts.next_timeout(),
+            self.status.next_timeout(),
         ];
         timeouts.into_iter().flatten().min()
     }
@@ -310,6 +312,10 @@ impl Director {
         Box::pin(self.clean_up_examination()).await;
         self.realservers.on_health_timeout(&self.config, &mut self.reconciler, now);
         self.reconciler.on_timeout(now, &self.config, self.realservers.health().decisions());
+        if self.status.next_timeout().is_some_and(|due| due <= now) {
+            self.apply_queued_checks();
+            Box::pin(self.refresh_status()).await;
+        }
     }
 
     /// Tells the cluster thread whether this director can take VIPs over, and sends the peer report.

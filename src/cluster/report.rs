@@ -111,6 +111,22 @@ pub struct Report {
 }
 
 impl Report {
+    /// Whether both reports have the same quorum, nodes, owners and errors. Ignores all that changes in an idle cluster, such as counters
+    /// of announcements and of lost datagrams.
+    pub(crate) fn has_same_state(&self, other: &Self) -> bool {
+        let [one, other] = [self, other].map(|report| {
+            let view = &report.view;
+            let cluster =
+                (view.quorate, view.voters, view.document.digest(), view.missing, view.format_level);
+            let errors = (report.duplicates, &report.storage_error, &report.enforcement_error);
+            let nodes = view.nodes.iter().map(|it| (it.member, it.state, &it.status, it.lease, it.document));
+            let links = view.nodes.iter().flat_map(|it| &it.links).map(|it| it.up);
+            let vips = view.vips.iter().map(|it| (it.owner, it.reserved_for, it.unmanaged));
+            ((cluster, errors), nodes, links, vips)
+        });
+        one.0 == other.0 && one.1.eq(other.1) && one.2.eq(other.2) && one.3.eq(other.3)
+    }
+
     /// Clears the timestamps and counters that every heartbeat changes, so that reports can be compared.
     pub(super) fn steady(mut self) -> Self {
         self.at = BootTime::default();

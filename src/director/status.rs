@@ -1,5 +1,7 @@
 //! Takes a snapshot of all components, and publishes the status that [`build`] builds from it.
 
+mod refresh;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -21,6 +23,8 @@ use crate::status::handshakes::Handshakes;
 use crate::status::summary::Summary;
 use crate::status::{ActiveConfig, Finding, Status};
 
+use refresh::{Causes, Refresh};
+
 /// A status is published again only when the previous status is older than this.
 const MIN_AGE: Duration = Duration::from_millis(500);
 /// How long the status shows a finding about a past event.
@@ -32,6 +36,7 @@ pub(super) struct StatusPublisher {
     problem_starts: ProblemStarts,
     handshakes: Handshakes,
     is_outdated: bool,
+    refresh: Refresh,
     /// The findings about past events, each with the time when it leaves the status.
     past_findings: Vec<(Instant, Finding)>,
     /// The kernel state and counters that the latest status was built from.
@@ -46,6 +51,7 @@ impl StatusPublisher {
             problem_starts: ProblemStarts::default(),
             handshakes: Handshakes::default(),
             is_outdated: false,
+            refresh: Refresh::default(),
             past_findings: Vec::new(),
             shown: Default::default(),
         }
@@ -63,6 +69,11 @@ impl StatusPublisher {
     /// Makes the next request get a new status, even if the last one is recent.
     pub(super) fn invalidate(&mut self) {
         self.is_outdated = true;
+    }
+
+    /// When [`Director::refresh_status`] is due.
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.refresh.next_timeout()
     }
 
     pub(super) fn latest(&self) -> Arc<Status> {
@@ -110,6 +121,25 @@ struct Readings {
 }
 
 impl Director {
+    /// Schedules a new status for the other directors if the problems may have changed.
+    pub(super) fn schedule_status(&mut self) {
+        let Some(member) = self.cluster.as_ref().filter(|it| !it.handle.witness) else { return };
+        let causes = Causes {
+            last_event: self.events.latest(1).first().map(|event| event.id),
+            rollout_changed_at: self.loader.rollout.0,
+            report: Arc::clone(&member.handle.report.borrow()),
+        };
+        self.status.refresh.observe(causes, Instant::now());
+    }
+
+    /// Publishes the scheduled status.
+    pub(super) async fn refresh_status(&mut self) {
+        self.status.invalidate();
+        self.publish_status().await;
+        // An operator who runs a command and then reads the status must not get this earlier status.
+        self.status.invalidate();
+    }
+
     /// Publishes a new status, unless the last status is recent.
     pub(super) async fn publish_status(&mut self) {
         let now = Timestamp::now();
@@ -117,6 +147,9 @@ impl Director {
         {
             return;
         }
+        // The changes up to here need no further build.
+        self.schedule_status();
+        let start = Instant::now();
         // The `kernel` thread can read the table between these two lines, which must not make the counters look newer.
         let counters_at = now.checked_sub(self.reconciler.counters_age()).unwrap_or(now);
         let counters = self.reconciler.counters();
@@ -142,6 +175,7 @@ impl Director {
         publisher.past_findings.retain(|(end, _)| Instant::now() < *end);
         status.findings.extend(publisher.past_findings.iter().map(|(_, finding)| finding.clone()));
         publisher.problem_starts = starts;
+        publisher.refresh.on_built(start, start.elapsed(), !status.problems.is_empty());
         publisher.shown = (Arc::downgrade(self.reconciler.observed()), Arc::downgrade(&readings.counters));
         publisher.status.send_replace(Arc::new(status));
     }

@@ -5,6 +5,7 @@ mod health;
 mod limits;
 mod overrides;
 mod routed_vips;
+mod summaries;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

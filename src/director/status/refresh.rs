@@ -1,0 +1,101 @@
+//! Decides when a director builds a status that nobody has requested, so that its peers get a new summary soon after a change.
+//!
+//! Only a build finds the problems, so this module watches their usual causes. The regular sample for the charts finds all other changes.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+
+use crate::cluster::Report;
+
+/// The time from a change to the build. Related changes share the build, which also stays out of the way of a takeover.
+const DELAY: Duration = Duration::from_millis(500);
+/// A status with problems is built again this long after the last change, because a problem can stem from a peer's outdated summary.
+const RECHECK: Duration = Duration::from_secs(3);
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a build, in multiples of its duration. Unrequested builds therefore take less than 5 % of the director's time.
+const PAUSE_FACTOR: u32 = 20;
+
+/// The values that change when most problems begin or end.
+pub(super) struct Causes {
+    pub(super) last_event: Option<u64>,
+    pub(super) rollout_changed_at: Timestamp,
+    pub(super) report: Arc<Report>,
+}
+
+#[derive(Default)]
+pub(super) struct Refresh {
+    causes: Option<Causes>,
+    due: Option<Instant>,
+    recheck: Option<Instant>,
+    pause_end: Option<Instant>,
+}
+
+impl Refresh {
+    pub(super) fn observe(&mut self, causes: Causes, now: Instant) {
+        let is_same = self.causes.as_ref().is_some_and(|known| {
+            (known.last_event, known.rollout_changed_at) == (causes.last_event, causes.rollout_changed_at)
+                && known.report.has_same_state(&causes.report)
+        });
+        if !is_same {
+            self.causes = Some(causes);
+            self.due.get_or_insert(now + DELAY);
+            self.recheck = Some(now + RECHECK);
+        }
+    }
+
+    /// Records a build, requested or not.
+    pub(super) fn on_built(&mut self, start: Instant, duration: Duration, has_problems: bool) {
+        self.due = None;
+        self.recheck.take_if(|at| !has_problems || *at <= start);
+        self.pause_end = Some(start + duration + MIN_PAUSE.max(duration * PAUSE_FACTOR));
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        let due = self.due.or(self.recheck)?;
+        Some(self.pause_end.map_or(due, |end| end.max(due)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use failover::core::LinkView;
+
+    use super::*;
+    use crate::cluster::cib::sample::{TEXT, cluster_state};
+
+    /// When builds start during 10 s of heartbeats, with events until `events_end`. All times are in milliseconds.
+    fn builds(events_end: u64, duration: u64, has_problems: bool) -> Vec<u64> {
+        let (start, mut refresh, mut builds) = (Instant::now(), Refresh::default(), Vec::new());
+        for time in (0..10_000).step_by(250) {
+            let now = start + Duration::from_millis(time);
+            let state = cluster_state(TEXT, |view| {
+                view.nodes[1].silence = Some(Duration::from_micros(time));
+                view.nodes[1].links = vec![LinkView { up: true, received: time, lost: time }];
+            });
+            let last_event = Some(time.min(events_end));
+            refresh.observe(
+                Causes { last_event, rollout_changed_at: Timestamp::MIN, report: state.report },
+                now,
+            );
+            if refresh.next_timeout().is_some_and(|due| due <= now) {
+                refresh.on_built(now, Duration::from_millis(duration), has_problems);
+                builds.push(time);
+            }
+        }
+        builds
+    }
+
+    #[test]
+    fn builds_end_after_a_change_even_if_a_problem_lasts() {
+        assert_eq!(builds(0, 0, false), [500]);
+        assert_eq!(builds(0, 0, true), [500, 3000]);
+    }
+
+    #[test]
+    fn continuous_changes_cause_fewer_builds_of_a_larger_status() {
+        assert_eq!(builds(3000, 0, false), [500, 1500, 2500, 3500]);
+        assert_eq!(builds(3000, 250, false), [500, 5750]);
+    }
+}
