@@ -47,11 +47,12 @@ test_files() {
     command -v cargo-nextest
 }
 
-# program_files PROGRAM...: lists these programs or files, the programs that scripts/guest/init needs, and what they need to run.
+# program_files PROGRAM...: lists these programs or files, the programs that scripts/guest/init needs, those through which lvsd starts
+# monitor and alert programs, and what they need to run.
 program_files() {
     local program path
     printf '%s\n' /{bin,dev,lib,lib64,proc,run,sbin,sys,tmp,var/run} /etc/{group,ld.so.cache,passwd,protocols,services}
-    for program in /bin/{bash,sh} /sbin/modprobe busybox chroot ip nft tc "$@"; do
+    for program in /bin/{bash,sh} /sbin/modprobe busybox chroot ip nft tc /usr/bin/{choom,env,setpriv} "$@"; do
         path=$(type -P "$program" || realpath -qe "$program") || die "there is no program $program"
         realpath --no-symlinks "$path"
         # ldd fails for static programs.
