@@ -1,19 +1,26 @@
 # shellcheck shell=bash
-# Runs the commands of a guide on the machines of machines.sh. Source this file after checks.sh.
+# Extracts the commands of documents, and runs those of a guide on the machines of machines.sh. Running them needs checks.sh.
 #
-# An `sh` block begins with `# on MACHINE [and MACHINE]`. Its commands must succeed, unless the last one has the comment `# exit status N`.
-# A `text` block after it has the output, which compare-output compares.
+# A guide's `sh` block begins with `# on MACHINE [and MACHINE]`. Its commands must succeed, unless the last one has the comment
+# `# exit status N`. A `text` block after it has the output, which compare-output compares.
 
-# open_guide FILE: splits a guide into blocks, which are named by their line numbers.
-open_guide() {
-    guide=$1 blocks=${work:?}/blocks/${1##*/}
-    mkdir -p "$blocks"
-    awk -v blocks="$blocks" '
+# split_blocks FILE DIRECTORY [TEXT]: writes each `sh` block, or each one after this text, to DIRECTORY/LINE.sh, and the `text` blocks that
+# follow it to LINE.text. Prints these line numbers.
+split_blocks() {
+    mkdir -p "$2"
+    awk -v directory="$2" -v text="${3:-}" '
+        text == "" || index($0, text) { found = 1 }
         /^```$/ { file = "" }
         file { print >file }
-        /^```sh$/ { block = blocks "/" NR; file = block ".sh"; print NR }
-        /^```text$/ { file = block ".text" }' "$guide" >"$blocks/lines"
-    mapfile -t pending <"$blocks/lines"
+        found && /^```sh$/ { block = directory "/" NR; file = block ".sh"; print NR }
+        block && /^```text$/ { file = block ".text" }' "$1"
+}
+
+# open_guide FILE: selects the guide for follow_guide.
+open_guide() {
+    guide=$1 blocks=${work:?}/blocks/${1##*/}
+    split_blocks "$guide" "$blocks" >"$work/lines"
+    mapfile -t pending <"$work/lines"
 }
 
 # follow_guide [HEADING]: runs the remaining blocks before this heading, or all of them.
