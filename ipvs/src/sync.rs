@@ -24,7 +24,7 @@
 //! | options                             | 2+n each          | kind, n, value                                             |
 
 use std::hash::Hash;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::num::NonZeroU32;
 
 use crate::ConnectionEntry;
@@ -43,6 +43,9 @@ const INACTIVE: u32 = 0x100;
 const NO_CLIENT_PORT: u32 = 0x800;
 const TEMPLATE: u32 = 0x1000;
 const ONE_PACKET: u32 = 0x2000;
+
+/// `IP_VS_TCP_S_SYN_RECV`
+const SYN_RECV: u16 = 3;
 
 const OPTION_ENGINE_DATA: u8 = 2;
 const OPTION_ENGINE_NAME: u8 = 3;
@@ -196,6 +199,15 @@ impl<'a> Record<'a> {
         flags & TEMPLATE == 0 && (flags & INACTIVE == 0 || self.is_udp())
     }
 
+    /// The client and the virtual address of a TCP connection in the state `SYN_RECV`.
+    #[must_use]
+    pub fn handshake(self) -> Option<(SocketAddr, SocketAddr)> {
+        let is_tcp = Protocol::from_number(self.protocol().into()) == Some(Protocol::Tcp);
+        (is_tcp && self.u32(4) & TEMPLATE == 0 && self.u16(8) == SYN_RECV).then(|| {
+            ((self.address(0), self.u16(10)).into(), (self.virtual_address(), self.virtual_port()).into())
+        })
+    }
+
     fn is_udp(self) -> bool {
         Protocol::from_number(self.protocol().into()) == Some(Protocol::Udp)
     }
@@ -276,6 +288,15 @@ impl<'a> Iterator for Records<'a> {
 pub fn append(records: &mut Vec<u8>, record: Record<'_>) {
     records.extend(record.bytes());
     records.resize(records.len().next_multiple_of(4), 0);
+}
+
+/// Appends a record as an active connection. Only such a record replaces an entry that has another realserver (`ip_vs_proc_conn`).
+pub fn append_active(records: &mut Vec<u8>, record: Record<'_>) {
+    let start = records.len();
+    append(records, record);
+    if let Some(flags) = records.get_mut(start + 4..start + 8) {
+        flags.copy_from_slice(&(record.u32(4) & !INACTIVE).to_be_bytes());
+    }
 }
 
 /// Packs IPVS sync records into as few messages to a backup daemon as possible.

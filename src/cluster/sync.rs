@@ -22,6 +22,7 @@
 
 mod connections;
 mod daemons;
+mod handshakes;
 mod inventory;
 mod receiver;
 mod report;

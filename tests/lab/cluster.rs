@@ -16,6 +16,7 @@ mod deployment;
 mod disks;
 mod drill;
 mod failures;
+mod handshakes;
 mod lease;
 mod maintenance;
 mod members;

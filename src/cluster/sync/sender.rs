@@ -14,6 +14,7 @@ use tokio::sync::{broadcast, mpsc};
 use tokio::time::{sleep, sleep_until};
 
 use super::connections::Tally;
+use super::handshakes::TransferredFlows;
 use super::report::{Moved, State};
 use super::scan::{Scan, Scanned, Selection, Updated};
 use super::shortfall::{Copied, Counts, Shortfall};
@@ -56,6 +57,7 @@ pub(super) async fn serve(context: &Context, peer: NodeId, reader: Reader, write
         inventory: None,
         moved: BTreeSet::new(),
         unsent: BTreeSet::new(),
+        transferred: TransferredFlows::default(),
         can_compare: false,
         last_copy: Copied { start: now, end: now, long_lived: 0, is_repair: false },
         last_message: now,
@@ -103,6 +105,8 @@ struct Sender<'a> {
     moved: BTreeSet<VipId>,
     /// The VIPs that `remaining` scans. Records of VIPs that moved earlier would overwrite newer states on the next owner.
     unsent: BTreeSet<VipId>,
+    /// The conntrack entries that were sent for the VIPs in `unsent`.
+    transferred: TransferredFlows,
     /// Whether the peer compares the connections of moved VIPs with its own table.
     can_compare: bool,
     /// The running or last copy of the connection table.
@@ -198,11 +202,14 @@ impl Sender<'_> {
 
     async fn on_remaining(&mut self, scanned: Option<Scanned>) -> Result<(), PeerError> {
         match scanned {
-            Some(Scanned::Records(records)) => self.writer.send(&Message::Remaining(records)).await?,
+            Some(Scanned::Records(records)) => {
+                self.writer.send(&Message::Remaining(self.transferred.pin_handshakes(&records))).await?
+            }
             Some(Scanned::Pass(_)) => {}
             None => {
                 self.remaining = None;
                 self.unsent.clear();
+                self.transferred = TransferredFlows::default();
                 if self.can_compare {
                     // If the services cannot be listed, the scan uses the last listing.
                     drop(self.context.listings.read().await);
@@ -367,8 +374,8 @@ impl Sender<'_> {
             let addresses = self.context.settings.addresses(&vips);
             flows.extend(
                 detailed
-                    .into_iter()
-                    .map(|it| ServiceFlow { ftp: None, ..it })
+                    .iter()
+                    .map(|it| ServiceFlow { ftp: None, ..*it })
                     .filter(|it| it.is_valid(&addresses)),
             );
         }
@@ -395,6 +402,7 @@ impl Sender<'_> {
         let selection = if is_flushed { Selection::HalfOpen } else { Selection::All };
         self.moved.extend(&vips);
         self.unsent.extend(&vips);
+        self.transferred.add(flows.iter().chain(&detailed));
         (self.remaining, self.inventory) = (None, None);
         self.postponed = Some((Instant::now() + SCAN_DELAY, selection));
         // Without a comparison, a stopping daemon does not wait for the scan. After a failed flush, established connections depend on it.

@@ -42,7 +42,8 @@ const CTA_PROTONAT_PORTS: [u16; 2] = [1, 2];
 
 /// `IPS_SEEN_REPLY | IPS_ASSURED | IPS_CONFIRMED`
 const ESTABLISHED_STATUS: u32 = 1 << 1 | 1 << 2 | 1 << 3;
-/// `TCP_CONNTRACK_ESTABLISHED`
+/// `TCP_CONNTRACK_SYN_SENT` and `TCP_CONNTRACK_ESTABLISHED`
+const TCP_SYN_SENT: u8 = 1;
 const TCP_ESTABLISHED: u8 = 3;
 /// `TCP_CONNTRACK_TIME_WAIT` and `TCP_CONNTRACK_CLOSE`
 const TCP_TIME_WAIT: u8 = 7;
@@ -98,16 +99,22 @@ impl ServiceFlow {
         }
     }
 
+    /// `None` if the entry is not to be transferred.
     fn parse(body: &[u8]) -> io::Result<Option<Self>> {
         let Some(flow) = parse_flow(body)? else { return Ok(None) };
         let attributes = body.get(HEADER..).unwrap_or_default();
         let timeout = attribute(attributes, CTA_TIMEOUT)?;
         let tcp = attribute(attribute(attributes, CTA_PROTOINFO)?.unwrap_or_default(), CTA_PROTOINFO_TCP)?;
         let state = attribute(tcp.unwrap_or_default(), CTA_PROTOINFO_TCP_STATE)?;
+        let ftp = FtpFlow::parse(attributes)?;
+        // After an unanswered SYN, the next owner may choose any realserver. A transfer of FTP has used up its expectation, and needs its entry.
+        if matches!(state, Some([TCP_SYN_SENT])) && !matches!(ftp, Some(FtpFlow::Data { .. })) {
+            return Ok(None);
+        }
         Ok(Some(Self {
             is_closed: matches!(state, Some([TCP_TIME_WAIT | TCP_CLOSE])),
             protocol: flow.protocol,
-            ftp: FtpFlow::parse(attributes)?,
+            ftp,
             client: flow.original.source,
             service: flow.original.destination,
             realserver: flow.reply.source,
