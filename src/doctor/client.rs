@@ -41,6 +41,9 @@ pub(super) enum Flag {
     Syn,
     Ack,
     Fin,
+    /// A FIN without ACK, which servers ignore. IPVS ignores a reset in `SYN_RECV`, and a drain would wait a minute for the connection.
+    /// After a FIN, IPVS accepts the reset.
+    BareFin,
     Reset,
     /// A keep-alive probe with one already acknowledged byte. Linux answers empty probes only twice a second.
     KeepAlive,
@@ -241,6 +244,9 @@ impl Client {
     }
 
     fn close(&mut self, port: u16) {
+        if self.connections.get(&port).is_some_and(|it| it.expected.is_none()) {
+            self.push(port, Flag::BareFin);
+        }
         self.push(port, Flag::Reset);
         self.connections.remove(&port);
         self.closed.push(port);

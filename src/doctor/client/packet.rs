@@ -26,6 +26,7 @@ impl FrameBuilder {
         let tcp = self.ip()?.tcp(segment.port, self.server.port(), segment.sequence, WINDOW);
         let (tcp, data): (_, &[u8]) = match segment.flag {
             Flag::Syn => (tcp.syn().options(&[TcpOptionElement::MaximumSegmentSize(MSS)])?, &[]),
+            Flag::BareFin => (tcp.fin(), &[]),
             Flag::Reset => (tcp.rst(), &[]),
             Flag::KeepAlive => (tcp.ack(segment.acknowledgment), &[0]),
             Flag::Ack => (tcp.ack(segment.acknowledgment), &[]),

@@ -109,7 +109,8 @@ impl Tracer {
             Ok(Attempt { first, outcome })
         });
         if attempt.as_ref().ok().is_none_or(|it| it.first.at(Checkpoint::Ipvs).is_some()) {
-            self.reset(target, syn)?;
+            let has_passed = attempt.as_ref().is_ok_and(|it| matches!(it.outcome, Outcome::Passed));
+            self.reset(target, syn, has_passed)?;
         }
         attempt
     }
@@ -221,7 +222,7 @@ impl Tracer {
     }
 
     /// Ends a connection in IPVS, in conntrack and on the realserver.
-    fn reset(&self, target: &Target<'_>, syn: Segment) -> anyhow::Result<()> {
+    fn reset(&self, target: &Target<'_>, syn: Segment, has_passed: bool) -> anyhow::Result<()> {
         let builder = self.builder(target);
         let source = match self.ingress.mode {
             Mode::Entry => return Ok(()),
@@ -231,12 +232,14 @@ impl Tracer {
         if let ServiceId::Mark { mark, .. } = target.id {
             self.raw.set_mark(mark.get())?;
         }
+        let fin = (!has_passed).then_some((Flag::BareFin, self.sequence));
         // Only the exact sequence number counts (RFC 5961), which depends on whether the FIN has arrived.
-        for sequence in [self.sequence, self.sequence.wrapping_add(1)] {
-            let reset = Segment { flag: Flag::Reset, sequence, ..syn };
-            self.injector.inject(&builder.segment(reset)?).context("inject a packet")?;
-            // The firewall may drop that reset. IPVS also takes local packets, which do not pass `input`.
-            let frame = FrameBuilder { source, ..builder }.segment(reset)?;
+        let resets = [self.sequence, self.sequence.wrapping_add(1)].map(|sequence| (Flag::Reset, sequence));
+        for (flag, sequence) in fin.into_iter().chain(resets) {
+            let segment = Segment { flag, sequence, ..syn };
+            self.injector.inject(&builder.segment(segment)?).context("inject a packet")?;
+            // The firewall may drop that packet. IPVS also takes local packets, which do not pass `input`.
+            let frame = FrameBuilder { source, ..builder }.segment(segment)?;
             let packet = frame.get(Ethernet2Header::LEN..).unwrap_or_default();
             drop(self.raw.send_to(packet, &SocketAddr::new(target.server.ip(), 0).into()));
         }

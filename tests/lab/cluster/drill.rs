@@ -67,6 +67,24 @@ fn a_drill_runs_on_directors_that_are_realservers() {
     }
 }
 
+/// The answers of the distant realservers are under way during each move.
+#[test]
+fn a_drill_with_source_nat_loses_no_handshake_and_delays_no_drain() {
+    let mut cluster = ThreeDirectors::new();
+    cluster.start_with(&(config(CLUSTER, VIPS) + "source_nat = true\n"));
+    cluster.until_settled();
+    for node in &cluster.realservers {
+        node.eth(0).delay(Duration::from_millis(40));
+    }
+    for index in 0..2 {
+        guarantee_lossless(drill(&cluster, index, "litsha22"), [0, 1]);
+        until("the move has ended", || cluster.status(1).vips[0].moved_to.is_none());
+    }
+    for host in 220..226 {
+        cluster.run(0, ["realserver", "drain", &format!("192.168.71.{host}"), "--wait", "--timeout", "20s"]);
+    }
+}
+
 #[test]
 fn a_drill_reports_what_clients_lose() {
     let mut cluster = ThreeDirectors::new();

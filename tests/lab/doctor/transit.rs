@@ -204,4 +204,10 @@ fn the_probe_of_a_service_with_several_methods_reaches_no_stranger() {
     drop_packets(&topology.router, "prerouting", "ip daddr 198.18.0.0/15 counter");
     assert_eq!(Shell::new(&topology.director).diagnosis().traced, ["web"]);
     assert!(topology.router.run(["nft", "list", "ruleset"]).contains("packets 0 "));
+    // A drain would wait for the probes that got a realserver of another method.
+    let connections = topology.director.run(["ipvsadm", "-Lnc"]);
+    assert!(
+        !connections.lines().any(|it| it.contains("SYN_RECV") && it.contains("198.18.0.2")),
+        "{connections}"
+    );
 }
