@@ -16,6 +16,7 @@
 //! A realserver that fails only its checks through the VIP fails open: it stays in service unless another realserver has passed such a
 //! check since, because the fault may lie with this director.
 
+pub(crate) mod capacity;
 pub mod checks;
 pub mod discovery;
 pub mod health;

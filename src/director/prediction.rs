@@ -2,14 +2,11 @@
 
 use std::time::Instant;
 
-use healthcheck::{Reason, Status, TableEntry};
 use jiff::Timestamp;
 
 use super::overrides::shared_overrides;
 use super::{Director, MoveTarget, OverrideCommand, RequestError};
-use crate::config::VirtualService;
-use crate::realservers::health::HealthTracker;
-use crate::realservers::overrides::Override;
+use crate::realservers::capacity::Capacity;
 
 /// A command that has a dry run.
 #[derive(Clone, Debug)]
@@ -70,7 +67,9 @@ impl Director {
         let mut after = before.clone();
         after.update(Instant::now(), services.clone(), &overrides);
         for service in services {
-            let [Some(now), Some(then)] = [before, &after].map(|it| Capacity::of(service, &new, it)) else {
+            let weakest =
+                |health| Capacity::of(service, &new, health).min_by_key(|it| (it.working, it.serving));
+            let [Some(now), Some(then)] = [before, &after].map(weakest) else {
                 continue;
             };
             let (name, all, realserver) = (&service.name, service.realservers.len(), &new.realserver);
@@ -94,53 +93,5 @@ impl Director {
             }
         }
         Ok(prediction)
-    }
-}
-
-/// The realservers of a service that get new connections.
-#[derive(Default)]
-struct Capacity {
-    serving: usize,
-    /// The serving realservers whose checks do not fail.
-    working: usize,
-    total_weight: u64,
-    /// The weight of the realservers that the command names.
-    target_weight: u64,
-    /// Whether a realserver that the command names is in its slow start.
-    is_in_slow_start: bool,
-}
-
-impl Capacity {
-    /// Of the ports and address families to which `new` applies, the one with the fewest working realservers counts.
-    fn of(service: &VirtualService, new: &Override, health: &HealthTracker) -> Option<Self> {
-        let ids = service
-            .ids
-            .iter()
-            .filter(|id| service.realservers_of(**id).any(|it| new.applies_to(service, it)));
-        ids.map(|id| {
-            let mut capacity = Self::default();
-            for realserver in service.realservers_of(*id) {
-                let state = health.realserver(&service.name, &realserver.name);
-                let configured = TableEntry::Serving { weight: realserver.destination.weight.get() };
-                let TableEntry::Serving { weight: weight @ 1.. } = state.map_or(configured, |it| it.entry)
-                else {
-                    continue;
-                };
-                capacity.serving += 1;
-                capacity.working += usize::from(state.is_none_or(|it| it.status != Status::Held));
-                capacity.total_weight += u64::from(weight);
-                if new.applies_to(service, realserver) {
-                    capacity.target_weight += u64::from(weight);
-                    capacity.is_in_slow_start |= state.is_some_and(|it| it.reason == Reason::SlowStart);
-                }
-            }
-            capacity
-        })
-        .min_by_key(|it| (it.working, it.serving))
-    }
-
-    /// The target's share of the weight, in percent.
-    fn share(&self) -> u64 {
-        (100 * self.target_weight + self.total_weight / 2) / self.total_weight.max(1)
     }
 }

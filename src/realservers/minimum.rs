@@ -1,11 +1,13 @@
 //! `lvsd realserver drain --keep`: refuses an override that would leave a service with too few realservers.
 
-use healthcheck::Health;
+use std::time::Instant;
+
 use jiff::Timestamp;
 
-use super::health::{HealthTracker, Key, monitors};
+use super::capacity::Capacity;
+use super::health::HealthTracker;
 use super::overrides::{Override, Overrides};
-use crate::config::{Config, Name, Realserver, VirtualService};
+use crate::config::{Config, Name, VirtualService};
 
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
@@ -21,8 +23,10 @@ pub struct TooFew {
 /// The condition of one command. It owns its data, so that it can be tested again with each version of the cluster's document.
 pub struct Minimum {
     count: usize,
-    /// The services of the command, reduced to the IPVS services that it affects and to the other realservers that are up.
+    new: Override,
+    /// The services that the command affects.
     services: Vec<VirtualService>,
+    health: HealthTracker,
     /// The overrides that only this director has.
     local: Overrides,
 }
@@ -36,29 +40,21 @@ impl Minimum {
         health: &HealthTracker,
         local: Overrides,
     ) -> Self {
-        let reduce = |service: &VirtualService| {
-            let (leaving, others): (Vec<_>, Vec<_>) =
-                service.realservers.iter().partition(|it| new.applies_to(service, it));
-            (!leaving.is_empty()).then(|| VirtualService {
-                ids: service
-                    .ids
-                    .iter()
-                    .copied()
-                    .filter(|id| leaving.iter().any(|it| it.serves(*id)))
-                    .collect(),
-                realservers: others.into_iter().filter(|it| is_up(health, service, it)).cloned().collect(),
-                ..service.clone()
-            })
-        };
-        Self { count, services: config.services.iter().filter_map(reduce).collect(), local }
+        let is_affected =
+            |service: &&VirtualService| service.realservers.iter().any(|it| new.applies_to(service, it));
+        let services = config.services.iter().filter(is_affected).cloned().collect();
+        Self { count, new: new.clone(), services, health: health.clone(), local }
     }
 
     /// Tests the condition with these overrides of the cluster.
     pub fn check(&self, shared: &Overrides) -> Result<(), TooFew> {
-        let overrides = self.local.with(shared, Timestamp::now());
+        let mut overrides = self.local.with(shared, Timestamp::now());
+        // The command follows all overrides that the cluster has stored meanwhile.
+        overrides.set(Override { at: Some(overrides.next_time(Timestamp::now())), ..self.new.clone() });
+        let mut health = self.health.clone();
+        health.update(Instant::now(), &self.services, &overrides);
         for service in &self.services {
-            for &id in &service.ids {
-                let left = serving(service, service.realservers_of(id), &overrides);
+            for left in Capacity::of(service, &self.new, &health).map(|it| it.others_up) {
                 if left < self.count {
                     return Err(TooFew { service: service.name.clone(), left, minimum: self.count });
                 }
@@ -68,28 +64,23 @@ impl Minimum {
     }
 }
 
-/// How many of the working realservers `up` get new connections under these overrides.
-fn serving<'a>(
-    service: &VirtualService,
-    up: impl Iterator<Item = &'a Realserver>,
-    overrides: &Overrides,
-) -> usize {
-    let is_enabled = |it: &&Realserver| {
-        let in_force = overrides.get(service, it);
-        in_force.state().is_none() && in_force.weight().unwrap_or_else(|| it.destination.weight.get()) > 0
-    };
-    let priorities: Vec<_> = up.filter(is_enabled).map(|it| it.priority).collect();
-    // Backups serve only if no realserver with a lower priority does.
-    let lowest = priorities.iter().min();
-    priorities.iter().filter(|it| Some(*it) == lowest).count()
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Whether the checks and the agent of a realserver let it serve.
-fn is_up(health: &HealthTracker, service: &VirtualService, realserver: &Realserver) -> bool {
-    let Some(record) = health.get(&Key::Realserver(service.name.clone(), realserver.name.clone())) else {
-        return monitors(service, realserver).is_empty();
-    };
-    record.health == Health::Up
-        && record.agent_report.as_override().is_none()
-        && record.agent_report.weight(realserver.destination.weight.get().max(1)) > 0
+    #[test]
+    fn a_backup_counts_if_it_would_serve() {
+        for (min_serving, expected) in [(0, Err(1)), (2, Ok(()))] {
+            let text = format!(
+                "[[service]]\nname = 'web'\naddress = '192.0.2.1'\nport = 80\nforward = 'nat'\nmonitor = 'none'\n\
+                 min_serving = {min_serving}\nrealservers = ['10.0.0.1', '10.0.0.2', '10.0.0.3']"
+            );
+            let mut config = Config::parse("lvsd.toml".as_ref(), text.as_bytes()).unwrap();
+            config.services[0].realservers[2].priority = 1;
+            let drain = r#"{ "realserver": "10.0.0.1", "action": "drain", "is_local": false }"#;
+            let (drain, health) = (serde_json::from_str(drain).unwrap(), HealthTracker::default());
+            let minimum = Minimum::new(2, &drain, &config, &health, Overrides::default());
+            assert_eq!(minimum.check(&Overrides::default()).map_err(|it| it.left), expected);
+        }
+    }
 }
