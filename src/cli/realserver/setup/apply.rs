@@ -11,7 +11,7 @@ use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use serde_with::{Seq, serde_as};
 
-use super::commands::{Commands, WAIT_FOR_UDEV};
+use super::commands::{Change, Commands, WAIT_FOR_UDEV};
 use super::needs::{Need, Needs};
 use crate::reconcile::state::write_atomically;
 
@@ -145,7 +145,7 @@ fn restore(commands: &Commands, former: Option<&str>) -> anyhow::Result<()> {
         (Some((replaced, former)), remove) => {
             // Also restore a route that has been deleted. A missing sysctl cannot be restored, because its device is gone.
             let is_missing = || anyhow::Ok(remove.is_some() && current_value(commands)?.is_none());
-            if is_met || is_missing()? { change(&replaced.write.join(former)) } else { Ok(()) }
+            if is_met || is_missing()? { change(&replaced.write(former)) } else { Ok(()) }
         }
         (None, Some(remove)) if is_met => change(remove),
         (None, _) => Ok(()),
@@ -163,7 +163,7 @@ fn is_met(commands: &Commands) -> anyhow::Result<bool> {
 fn current_value(commands: &Commands) -> anyhow::Result<Option<String>> {
     let Some(replaced) = &commands.replaces else { return Ok(None) };
     // The next hops of a route are on indented lines. Only the first route is replaced.
-    let text = succeed(&replaced.read)?.replace("\n\t", " ");
+    let text = succeed(&replaced.read())?.replace("\n\t", " ");
     Ok(text.lines().next().map(writable))
 }
 
@@ -183,11 +183,11 @@ fn writable(value: &str) -> String {
     kept.join(" ")
 }
 
-fn change(command: &str) -> anyhow::Result<()> {
-    say(command);
-    match command.strip_prefix("echo ").and_then(|rest| rest.split_once(" >")) {
-        Some((value, path)) => fs::write(path, value).with_context(|| format!("`{command}` failed")),
-        None => succeed(command).map(drop),
+fn change(change: &Change) -> anyhow::Result<()> {
+    say(&change.to_string());
+    match change {
+        Change::Run(command) => succeed(command).map(drop),
+        Change::Write { path, value } => fs::write(path, value).with_context(|| format!("`{change}` failed")),
     }
 }
 

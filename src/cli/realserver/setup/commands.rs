@@ -1,7 +1,8 @@
 //! The commands that test, meet and undo each need, shared by the printed script, `--permanent` and `--apply`.
 //!
-//! Except for `echo VALUE >PATH`, commands contain no shell metacharacters, so they can also be split at spaces and run without a shell.
+//! The command lines of programs contain no shell metacharacters, so they can also be split at spaces and run without a shell.
 
+use std::fmt;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -18,31 +19,71 @@ pub(super) struct Commands {
     pub(super) test: String,
     /// The line that the test command prints if the realserver setting is in place. With `None`, any non-empty line will do.
     pub(super) expected: Option<String>,
-    pub(super) change: String,
-    /// The shell command that undoes the realserver setting if no earlier value was overwritten.
-    pub(super) remove: Option<String>,
+    pub(super) change: Change,
+    /// The change that undoes the realserver setting if no earlier value was overwritten.
+    pub(super) remove: Option<Change>,
     pub(super) replaces: Option<Replaced>,
 }
 
-/// The commands that read and restore a sysctl or route that the realserver setup overwrites.
-pub(super) struct Replaced {
-    /// The shell command that prints the current sysctl value or route, if any.
-    pub(super) read: String,
-    /// The shell command that restores a sysctl or route: the text before and after the saved value.
-    pub(super) write: [String; 2],
+/// A change of the machine. It is displayed as a shell command.
+pub(super) enum Change {
+    Run(String),
+    Write { path: String, value: String },
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Run(command) => f.write_str(command),
+            Self::Write { path, value } => write!(f, "echo {value} >{path}"),
+        }
+    }
+}
+
+/// A sysctl or route that the realserver setup overwrites.
+pub(super) enum Replaced {
+    Sysctl {
+        path: String,
+    },
+    /// `route` is the command for the routes of the address family.
+    DefaultRoute {
+        route: &'static str,
+        metric: u8,
+    },
+}
+
+impl Replaced {
+    /// The command that prints the current value, if any.
+    pub(super) fn read(&self) -> String {
+        match self {
+            Self::Sysctl { path } => format!("cat {path}"),
+            Self::DefaultRoute { route, metric } => format!("{route} show default metric {metric}"),
+        }
+    }
+
+    pub(super) fn write(&self, value: &str) -> Change {
+        match self {
+            Self::Sysctl { path } => Change::Write { path: path.clone(), value: value.to_owned() },
+            // `ip route show` omits the metric when filtering by it.
+            Self::DefaultRoute { route, metric } => {
+                Change::Run(format!("{route} replace metric {metric} {value}"))
+            }
+        }
+    }
 }
 
 impl Commands {
     fn new(reason: &'static str, test: String, change: String, remove: Option<String>) -> Self {
+        let (change, remove) = (Change::Run(change), remove.map(Change::Run));
         Self { reason, test, expected: None, change, remove, replaces: None }
     }
 
     fn sysctl(reason: &'static str, (name, value): (String, u8)) -> Self {
         // Minimal systems lack the program sysctl. The names of lvsd's devices contain no dot.
         let path = format!("/proc/sys/{}", name.replace('.', "/"));
-        let (read, write) = (format!("cat {path}"), ["echo ".to_owned(), format!(" >{path}")]);
-        let commands = Self::new(reason, read.clone(), write.join(value.to_string().as_str()), None);
-        Self { expected: Some(value.to_string()), replaces: Some(Replaced { read, write }), ..commands }
+        let (sysctl, value) = (Replaced::Sysctl { path }, value.to_string());
+        let (test, change) = (sysctl.read(), sysctl.write(&value));
+        Self { reason, test, expected: Some(value), change, remove: None, replaces: Some(sysctl) }
     }
 }
 
@@ -138,15 +179,7 @@ fn default_route(gateway: IpAddr) -> Commands {
         format!("{route} replace {ours}"),
         Some(format!("{route} delete {ours}")),
     );
-    // `ip route show` omits the metric when filtering by it, so `write` has to supply the metric.
-    let read = format!("{route} show default metric {metric}");
-    Commands {
-        replaces: Some(Replaced {
-            read,
-            write: [format!("{route} replace metric {metric} "), String::new()],
-        }),
-        ..commands
-    }
+    Commands { replaces: Some(Replaced::DefaultRoute { route, metric }), ..commands }
 }
 
 pub(super) fn script(service: &str, needs: &Needs) -> String {
