@@ -14,6 +14,7 @@ use healthcheck::{Health, TargetHealth};
 use ipvs::{Connection, Destination, Forward, Service, ServiceId, Table, Weight};
 use tokio::time::{Instant, sleep};
 
+use super::check::count;
 use super::client;
 use super::output::print_json;
 use crate::config::{Config, Purpose, Realserver, VirtualService};
@@ -39,7 +40,8 @@ pub(super) fn compare(path: &Path, json: bool) -> anyhow::Result<ExitCode> {
             &serde_json::json!({ "differences": differences, "services": services, "checked_realservers": checked }),
         )?;
     } else if differences.is_empty() {
-        writeln!(io::stdout(), "no differences: {services} services, {checked} checked realservers")?;
+        let (services, checked) = (count(services, "service"), count(checked, "checked realserver"));
+        writeln!(io::stdout(), "no differences: {services}, {checked}")?;
     } else {
         writeln!(io::stdout(), "{}", differences.join("\n"))?;
     }

@@ -8,7 +8,7 @@ use strum::IntoStaticStr;
 
 use super::cluster::{Cluster, LeaseState, LinkState, Node, NodeState, SyncDirection};
 use super::{Awaited, Finding, Health, Realserver, RealserverState, Service, ServiceState, Status, Vip};
-use crate::support::format::{connections, listed, span, truncated};
+use crate::support::format::{connections, span, truncated};
 
 /// The most names in a sentence, and the most characters of each.
 const MAX_NAMES: usize = 3;
@@ -16,14 +16,11 @@ const MAX_NAME: usize = 40;
 
 /// Lists names in a sentence of bounded length: `a and b`, or `a, b, c and 2 more`.
 pub(super) fn names(all: &[&str]) -> String {
-    let mut shown: Vec<_> = all.iter().take(MAX_NAMES).map(|name| truncated(name, MAX_NAME)).collect();
-    // The other names are only counted.
-    shown.resize(all.len(), String::new());
-    match shown.as_slice() {
-        [others @ .., last] if (2..=MAX_NAMES).contains(&all.len()) => {
-            format!("{} and {last}", listed(others, MAX_NAMES))
-        }
-        _ => listed(&shown, MAX_NAMES),
+    let shown: Vec<_> = all.iter().take(MAX_NAMES).map(|name| truncated(name, MAX_NAME)).collect();
+    match (shown.as_slice(), all.len() - shown.len()) {
+        (_, more @ 1..) => format!("{} and {more} more", shown.join(", ")),
+        ([others @ .., last], _) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => shown.concat(),
     }
 }
 

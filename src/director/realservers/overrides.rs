@@ -61,7 +61,9 @@ impl Realservers {
             }
         }
         let effect = match action {
+            Action::Drain if connections == 1 => "gets no new connections; 1 connection is left".to_owned(),
             Action::Drain => format!("gets no new connections; {connections} connections are left"),
+            Action::Disable if connections == 1 => "removed; 1 connection was open".to_owned(),
             Action::Disable => format!("removed; {connections} connections were open"),
             Action::Enable => "override removed; its checks decide".to_owned(),
             Action::Weight(weight) => format!("has the weight {weight}"),

@@ -18,7 +18,7 @@ async fn until_shown(
     tokio::select! {
         result = Box::pin(director.run(requests)) => panic!("{result:?}"),
         () = tokio::time::sleep(Duration::from_secs(30)) => panic!("no status shows the change"),
-        shown = status.wait_for(|it| shows(it)) => assert!(shown.is_ok()),
+        result = status.wait_for(|it| shows(it)) => assert!(result.is_ok()),
     }
 }
 

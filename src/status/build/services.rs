@@ -20,9 +20,6 @@ use crate::status::summary::Traffic;
 use crate::status::{self, Check, CheckCounters, Histogram, RealserverState, ReasonKind, ServiceState};
 use crate::support::format::span;
 
-/// Why a realserver leaves, unless its service has changed.
-const DELETED: &str = "deleted from the file";
-
 /// The number of services and realservers whose status is built without a break. That takes a few milliseconds.
 const SLICE: usize = 2000;
 
@@ -172,29 +169,36 @@ impl Snapshot<'_> {
         let mut positions: FxHashMap<String, usize> =
             services.iter().enumerate().map(|(position, service)| (service.name.clone(), position)).collect();
         for ((name, server), entries) in leaving {
-            let Some(mut realserver) = self.leaving_realserver(server, &entries) else { continue };
-            let Some((position, service)) =
-                positions.get(name).and_then(|&it| Some((it, services.get_mut(it)?)))
-            else {
+            let position = positions.get(name).copied();
+            let current = position.and_then(|it| self.config.services.get(it));
+            let former =
+                current.and_then(|it| entries.iter().map(|(id, ..)| *id).find(|id| !it.ids.contains(id)));
+            let Some(realserver) = self.leaving_realserver(server, &entries, former) else { continue };
+            if let Some(service) = position.and_then(|it| services.get_mut(it)) {
+                service.realservers.push(realserver);
+            } else {
                 positions.insert(name.to_owned(), services.len());
                 services.extend(self.deleted_service(name, realserver));
-                continue;
-            };
-            // A realserver that drains at a former address of the service may also still be configured, so make its name unique.
-            let current = self.config.services.get(position).map(|it| &it.ids);
-            let former = entries.iter().find(|(id, ..)| current.is_some_and(|ids| !ids.contains(id)));
-            let former = former.map(|(id, ..)| self.address(*id));
-            if let Some(former) = former {
-                realserver.name = format_compact!("{} at {former}", realserver.name);
-                realserver.reason =
-                    realserver.reason.replace(DELETED, "the service has other addresses or ports now").into();
             }
-            service.realservers.push(realserver);
         }
     }
 
-    /// A realserver that left the configuration, with its entry at each address of its service.
-    fn leaving_realserver(&self, server: Deleted, entries: &[LeavingEntry]) -> Option<status::Realserver> {
+    /// A realserver that left the configuration, with its entry at each address of its service. `former` is an address that the service no
+    /// longer has.
+    fn leaving_realserver(
+        &self,
+        server: Deleted,
+        entries: &[LeavingEntry],
+        former: Option<ServiceId>,
+    ) -> Option<status::Realserver> {
+        let (name, cause) = match former {
+            // The realserver may also still be configured, so make its name unique.
+            Some(id) => (
+                format_compact!("{} at {}", server.name(), self.address(id)),
+                "the service has other addresses or ports now",
+            ),
+            None => (server.name().into(), "deleted from the file"),
+        };
         let table = &self.kernel.table;
         let (endpoint, destination) =
             entries.iter().find_map(|(id, it, _)| table.get(id)?.destinations.get_key_value(it))?;
@@ -202,15 +206,15 @@ impl Snapshot<'_> {
         // The realserver can still serve at one address of the service while it drains at another address.
         let left = entries.iter().map(|(.., left)| *left).collect::<Option<Vec<_>>>();
         let (state, reason) = match left.and_then(|left| left.into_iter().max()) {
-            None => (RealserverState::Up, format_compact!("{DELETED}; serves until enough others do")),
+            None => (RealserverState::Up, format_compact!("{cause}; serves until enough others do")),
             Some(left) => {
                 let left = span(left.as_secs());
-                let reason = format_compact!("{DELETED}; removed after its last connection, or in {left}");
+                let reason = format_compact!("{cause}; removed after its last connection, or in {left}");
                 (RealserverState::Draining, reason)
             }
         };
         Some(status::Realserver {
-            name: server.name().into(),
+            name,
             address: endpoint.to_compact_string(),
             forward: forward(destination).into(),
             state,

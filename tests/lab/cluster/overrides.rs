@@ -41,7 +41,7 @@ fn a_drain_survives_a_failover_restarts_and_the_loss_of_a_node() {
     cluster.start();
     cluster.until_settled();
     let message = realserver(&cluster, 2, "drain http rs1");
-    assert!(message.ends_with("connections are left; on all directors\n"), "{message}");
+    assert!(message.ends_with(" left; on all directors\n"), "{message}");
     assert_drained(&cluster);
     let seen = &cluster.status(1).services[0].realservers[0];
     assert!(seen.reason.starts_with("drained by root on litsha23 at 20"), "{}", seen.reason);

@@ -37,7 +37,7 @@ fn overrides_survive_restarts() {
     let message = set_override(&director, "drain", "rs2");
     assert_eq!(
         message,
-        "web/rs2: gets no new connections; 1 connections are left; only on this director, which has no cluster\n"
+        "web/rs2: gets no new connections; 1 connection is left; only on this director, which has no cluster\n"
     );
     for round in ["drained", "drained and killed"] {
         assert_eq!(weights(&topology.director)["80"][RS2], 0, "{round}");
