@@ -1,7 +1,7 @@
 //! The instructions that lvsd and keepalived need for packets, flows, checks and heartbeats: `./scripts/bench instructions [ROW...]`.
 //!
 //! The guest has one processor, and its clock advances by a nanosecond for each instruction. The figures therefore do not depend on the
-//! load of the host, but show neither cache misses nor contention.
+//! load of the host, but show neither cache misses nor contention. Only `rates` uses the real clock.
 
 #![expect(clippy::indexing_slicing, reason = "the sizes are known")]
 
@@ -103,6 +103,9 @@ impl Line {
 }
 
 fn main() -> Outcome<()> {
+    if std::env::var_os("LVSD_LAB").is_some() && std::env::args().any(|argument| argument == "rates") {
+        return print_rates();
+    }
     let rows = rows::selected(&ROWS)?;
     if !rows::counts_instructions() {
         return Err("this benchmark needs the guest: ./scripts/bench instructions".into());
@@ -119,6 +122,18 @@ fn main() -> Outcome<()> {
         // The rows of checks stay in a namespace of their own. Other rows need sysctls that only the initial namespace has.
         ipvs::Connection::open()?.flush()?;
         setns(&initial_network, CloneFlags::CLONE_NEWNET)?;
+    }
+    Ok(())
+}
+
+/// Prints how many packets and new flows the owner handles in a second of processor time.
+fn print_rates() -> Outcome<()> {
+    println!("{:<47}{:>10}{:>12}", "per second of one processor", "lvsd", "keepalived");
+    for (_, measure) in ROWS.iter().filter(|(name, _)| ["dr", "nat", "flow"].contains(name)) {
+        for Line { work, ours, theirs, .. } in measure()? {
+            let [ours, theirs] = [ours, theirs].map(|time| time.as_secs_f64().recip());
+            println!("{work:<47}{ours:>10.0}{theirs:>12.0}");
+        }
     }
     Ok(())
 }
