@@ -184,13 +184,16 @@ fn owner<'a>(status: &'a Status, vip: &Vip) -> Location<'a> {
         }
         // The DC can hear an owner that this node does not hear.
         (_, Some(node)) => heard(node).unwrap_or(Location::Unknown),
-        _ if cluster.quorate && unheard_directors(cluster).next().is_some() => Location::Unknown,
+        _ if cluster.quorate && !vip.conflicts.is_empty() && unheard_directors(cluster).next().is_some() => {
+            Location::Unknown
+        }
         _ if !cluster.quorate && others_may_serve(cluster, &status.node) => Location::Unknown,
         _ => Location::Nowhere,
     }
 }
 
-/// The directors that this node has never heard. They can have a VIP without a lease, for example while they still run keepalived.
+/// The directors that this node has not heard since its start. If another host answers for a VIP, that host can be such a director
+/// which still runs keepalived.
 pub(super) fn unheard_directors(cluster: &Cluster) -> impl Iterator<Item = &str> {
     cluster.directors().filter(|node| node.state == NodeState::Unknown).map(|node| &*node.name)
 }

@@ -172,7 +172,7 @@ pub(super) fn quorum_effect(
 fn possible_owners(status: &Status) -> Option<String> {
     let directors: Vec<_> = unheard_directors(status.cluster.as_ref()?).collect();
     let unowned = status.vips.iter().filter(|vip| vip.owner.is_none() && vip.unmanaged_at.is_none());
-    let unowned: Vec<_> = unowned.map(|vip| &*vip.name).collect();
+    let unowned: Vec<_> = unowned.filter(|vip| !vip.conflicts.is_empty()).map(|vip| &*vip.name).collect();
     (!directors.is_empty() && !unowned.is_empty())
         .then(|| format!("{} may still answer for {}.", names(&directors), names(&unowned)))
 }

@@ -3,7 +3,7 @@ use crate::status::sample::Scenario::{self, DirectorDead, Healthy, NoQuorum};
 use crate::status::sample::scenario::{fail, kill, place};
 use crate::status::sample::{before, many, now, routed_vip};
 use crate::status::summary::Summary;
-use crate::status::{ServiceState, text};
+use crate::status::{Conflict, ServiceState, text};
 
 /// The title of a status, which must be the same after the status has passed through JSON.
 fn title(status: &Status) -> String {
@@ -162,17 +162,21 @@ fn an_earlier_move_does_not_get_the_age_of_the_latest() {
 }
 
 #[test]
-fn a_director_that_was_never_heard_may_serve_a_vip_without_an_owner() {
-    let unowned = |state, role: &'static str| {
+fn an_unheard_director_may_serve_a_vip_for_which_another_host_answers() {
+    let unowned = |state, role: &'static str, conflicts| {
         move |it: &mut Status| {
             let node = &mut cluster(it).nodes[0];
             (node.state, node.role) = (state, role.into());
+            let conflict =
+                Conflict { address: "192.0.2.205".into(), mac: "02:00:00:00:00:09".into(), at: now() };
+            it.vips[0].conflicts = vec![conflict; conflicts];
             place(&mut it.vips[0], None, now(), "");
         }
     };
     let unknown =
         "not served by this director: https, http, api and 1 more. lb1 may still answer for public.";
-    says(Healthy, unowned(NodeState::Unknown, "director"), unknown);
-    says(Healthy, unowned(NodeState::Unknown, "witness"), "No director answers for public.");
-    says(Healthy, unowned(NodeState::Dead, "director"), "No director answers for public.");
+    says(Healthy, unowned(NodeState::Unknown, "director", 1), unknown);
+    says(Healthy, unowned(NodeState::Unknown, "director", 0), "No director answers for public.");
+    says(Healthy, unowned(NodeState::Unknown, "witness", 1), "No director answers for public.");
+    says(Healthy, unowned(NodeState::Dead, "director", 1), "No director answers for public.");
 }
