@@ -103,7 +103,10 @@ impl Line {
 }
 
 fn main() -> Outcome<()> {
-    if std::env::var_os("LVSD_LAB").is_some() && std::env::args().any(|argument| argument == "rates") {
+    if std::env::var_os("LVSD_LAB").is_some()
+        && !rows::counts_instructions()
+        && std::env::args().any(|argument| argument == "rates")
+    {
         return print_rates();
     }
     let rows = rows::selected(&ROWS)?;

@@ -97,6 +97,7 @@ async fn run(daemon: &Daemon, options: &Options) -> anyhow::Result<Report> {
         anyhow::Ok([away, back])
     };
     let moves = moves.await;
+    drill.finish().await;
     if moves.is_err() {
         // The VIP may have moved despite the error, so move it back to its original owner.
         let query = MoveQuery { vip: name.clone(), node: Some(home.to_owned()), dry_run: false };

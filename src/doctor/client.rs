@@ -216,6 +216,11 @@ impl Client {
         self.push(port, Flag::Fin);
     }
 
+    /// Whether a SYN still waits for its answer.
+    pub(super) fn is_connecting(&self) -> bool {
+        self.connections.values().any(|it| it.expected.is_none())
+    }
+
     pub(super) fn close_all(&mut self) {
         for port in self.ports(|_| true) {
             self.close(port);

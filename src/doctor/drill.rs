@@ -86,6 +86,17 @@ impl Drill {
         Ok((result, self.settle().await?))
     }
 
+    /// Completes the last handshakes, because a stateful firewall drops the packets that would end a half-open connection in IPVS.
+    pub(crate) async fn finish(mut self) {
+        let deadline = Instant::now() + AFTERMATH;
+        while self.client.is_connecting()
+            && Instant::now() < deadline
+            && self.exchange(Instant::now()).is_ok()
+        {
+            self.ticks.tick().await;
+        }
+    }
+
     /// Runs the test client until each connection has answered or is lost, and returns the losses since the last call.
     async fn settle(&mut self) -> anyhow::Result<Losses> {
         self.client.verify_from(Instant::now() + AFTERMATH);
@@ -101,11 +112,15 @@ impl Drill {
 
     fn step(&mut self) -> anyhow::Result<()> {
         let now = Instant::now();
-        for answer in self.wire.receive(now)? {
-            self.client.receive(now, answer);
-        }
         if self.client.wants_connection(now) {
             self.client.connect(now, self.wire.reserve_port()?);
+        }
+        self.exchange(now)
+    }
+
+    fn exchange(&mut self, now: Instant) -> anyhow::Result<()> {
+        for answer in self.wire.receive(now)? {
+            self.client.receive(now, answer);
         }
         self.client.tick(now);
         self.flush()

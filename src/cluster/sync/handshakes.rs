@@ -2,6 +2,7 @@
 //!
 //! Conntrack entries move with the VIP, but half-open IPVS connections follow after a scan. If the client repeats its SYN in between, the
 //! next owner can choose web2 while conntrack expects the answer from web1, and the client would wait until it gives up.
+//! The kernel can delete the conntrack entry together with the overruled connection. The client's next SYN then creates a new entry.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;

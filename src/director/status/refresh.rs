@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use crate::cluster::Report;
 
-/// The time from a change to the build. Related changes share the build, which also stays out of the way of a takeover.
+/// The time from a change to the build. Related changes share the build.
 const DELAY: Duration = Duration::from_millis(500);
 /// A status with problems is built again this long after the last change, because a problem can stem from a peer's outdated summary.
 const RECHECK: Duration = Duration::from_secs(3);

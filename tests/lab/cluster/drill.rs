@@ -73,6 +73,7 @@ fn a_drill_with_source_nat_loses_no_handshake_and_delays_no_drain() {
     let mut cluster = ThreeDirectors::new();
     cluster.start_with(&(config(CLUSTER, VIPS) + "source_nat = true\n"));
     cluster.until_settled();
+    drop_packets(&cluster.nodes[0], "input", "ct state invalid");
     for node in &cluster.realservers {
         node.eth(0).delay(Duration::from_millis(40));
     }

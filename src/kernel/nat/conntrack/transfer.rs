@@ -107,7 +107,8 @@ impl ServiceFlow {
         let tcp = attribute(attribute(attributes, CTA_PROTOINFO)?.unwrap_or_default(), CTA_PROTOINFO_TCP)?;
         let state = attribute(tcp.unwrap_or_default(), CTA_PROTOINFO_TCP_STATE)?;
         let ftp = FtpFlow::parse(attributes)?;
-        // After an unanswered SYN, the next owner may choose any realserver. A transfer of FTP has used up its expectation, and needs its entry.
+        // The answer to such a SYN is usually lost in the move, and the repeated SYN may get any realserver. An answer that is slower than
+        // the move then also costs a repetition. A transfer of FTP has used up its expectation, and needs its entry.
         if matches!(state, Some([TCP_SYN_SENT])) && !matches!(ftp, Some(FtpFlow::Data { .. })) {
             return Ok(None);
         }
