@@ -3,6 +3,8 @@
 use lvsd::status::{RouteState, RoutedVip};
 use nix::sys::signal::Signal;
 
+use crate::harness::realserver::Forward;
+use crate::harness::responder::Responder;
 use crate::harness::three_directors::{CLUSTER, NAMES, ThreeDirectors, accept_all, drop_packets};
 use crate::harness::wait::until;
 
@@ -36,6 +38,11 @@ fn until_advertised_by(cluster: &ThreeDirectors, observers: &[usize], expected: 
 #[test]
 fn all_directors_know_who_advertises_a_routed_vip() {
     let mut cluster = ThreeDirectors::new();
+    let _responders = [0, 1].map(|index| {
+        let node = &cluster.realservers[index];
+        Forward::Dr.prepare(node, &["203.0.113.1"]);
+        Responder::start(node, ["203.0.113.1:80"])
+    });
     // This test measures no times, so a slow guest must not look dead.
     let patient = CLUSTER.replace("\"200ms\"", "\"400ms\"\nwarntime = \"3s\"").replace("\"1s\"", "\"5s\"");
     cluster.start_with(&format!("{patient}{VIP}"));
