@@ -86,12 +86,13 @@ real_time_tests() {
 
 # in_memory VARIABLE ARGUMENT...: runs tests in a guest that has only copies of the files that it needs. Some tests need systemd.
 in_memory() {
-    env "$1" LVSD_LAB_ROOT=memory LVSD_LAB_INIT=systemd scripts/lab scripts/guest/tests "${@:2}" | note_durations
+    env "$1" LVSD_LAB_ROOT=memory LVSD_LAB_INIT=systemd scripts/lab scripts/guest/tests "${@:2}" | note_results
 }
 
-# note_durations: copies the output of tests that run one at a time, and notes how long each took on this machine.
-note_durations() {
-    local line start=$SECONDS
+# note_results: copies the output of a guest. For the summary, it notes the failures with their messages, and how long each test took on
+# this machine. These times hold for tests that run one at a time.
+note_results() {
+    local line previous='' start=$SECONDS has_ended=''
     while IFS= read -r line; do
         printf '%s\n' "$line"
         # Before that, the guest is prepared and starts.
@@ -99,6 +100,13 @@ note_durations() {
         if [[ $line =~ ^' '+(PASS|FAIL)' ['.*']  '?(.*) ]]; then
             printf '%4d s  %s\n' $((SECONDS - start)) "${BASH_REMATCH[2]}" >>"$results/durations"
             start=$SECONDS
+        elif [[ $previous =~ ' panicked at '(.*) ]]; then
+            printf '%s %.300s\n' "${BASH_REMATCH[1]}" "${line#    }" >>"$results/failures"
+        elif [[ $line =~ ^(failed|flaky): ]]; then
+            printf '%s\n' "$line" >>"$results/failures"
         fi
+        [[ $line != ' '*' Summary ['* ]] || has_ended=1
+        previous=$line
     done
+    [ -n "$has_ended" ] || printf 'a guest ended early; its last line was: %.300s\n' "$previous" >>"$results/failures"
 }

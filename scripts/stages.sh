@@ -51,8 +51,8 @@ finish_background() {
 
 has_failed() { grep -q '^FAILED' "$results/summary"; }
 
-# summary [MINUTES]: prints the packet tests that took longest, all results, and the time of the run beside this budget. Fails if a stage
-# failed, and never because of time.
+# summary [MINUTES]: prints the packet tests that took longest, all results, the time of the run beside this budget, and the failed and
+# flaky packet tests. Fails if a stage failed, and never because of time.
 summary() {
     finish_background
     if [ -s "$results/durations" ]; then
@@ -64,5 +64,10 @@ summary() {
     printf '%-6s %7s %9s %7s\n' '' time processor budget
     cat "$results/summary"
     printf 'in all %d min %d s%s\n' $((SECONDS / 60)) $((SECONDS % 60)) "${1:+; the budget is $1 min on a new machine with two processors}"
+    if [ -s "$results/failures" ]; then
+        say "failures of packet tests"
+        # nextest prints each message twice.
+        awk '!seen[$0]++' "$results/failures"
+    fi
     ! has_failed
 }
