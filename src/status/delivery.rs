@@ -184,18 +184,21 @@ fn owner<'a>(status: &'a Status, vip: &Vip) -> Location<'a> {
         }
         // The DC can hear an owner that this node does not hear.
         (_, Some(node)) => heard(node).unwrap_or(Location::Unknown),
-        _ if cluster.quorate && !vip.conflicts.is_empty() && unheard_directors(cluster).next().is_some() => {
-            Location::Unknown
-        }
+        _ if possible_owners(cluster, vip).next().is_some() => Location::Unknown,
         _ if !cluster.quorate && others_may_serve(cluster, &status.node) => Location::Unknown,
         _ => Location::Nowhere,
     }
 }
 
-/// The directors that this node has not heard since its start. If another host answers for a VIP, that host can be such a director
-/// which still runs keepalived.
-pub(super) fn unheard_directors(cluster: &Cluster) -> impl Iterator<Item = &str> {
-    cluster.directors().filter(|node| node.state == NodeState::Unknown).map(|node| &*node.name)
+/// The directors that may be the other host which answers for a VIP without an owner. This node has not heard them since its start, for
+/// example because they still run keepalived.
+pub(super) fn possible_owners<'a>(cluster: &'a Cluster, vip: &Vip) -> impl Iterator<Item = &'a str> {
+    let is_foreign =
+        cluster.quorate && vip.owner.is_none() && vip.unmanaged_at.is_none() && !vip.conflicts.is_empty();
+    cluster
+        .directors()
+        .filter(move |node| is_foreign && node.state == NodeState::Unknown)
+        .map(|node| &*node.name)
 }
 
 /// Whether other nodes can own VIPs while the node `own` has no quorum.

@@ -6,7 +6,7 @@ use std::fmt;
 use jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{Cluster, Node, NodeState};
-use super::delivery::{Deliveries, Delivery, unheard_directors};
+use super::delivery::{Deliveries, Delivery, possible_owners};
 use super::wording::{Level, clause, joined, names};
 use super::{RealserverState, Status, Vip};
 use crate::support::format::short_age;
@@ -58,7 +58,7 @@ impl Headline {
         } else {
             let unowned = vips.get(&Delivery::Unreachable).filter(|_| !services.is_empty());
             sentences.extend(unowned.map(|vips| format!("No director answers for {}.", names(vips))));
-            sentences.extend(possible_owners(status));
+            sentences.extend(foreign_vips(status));
             sentences.extend(status.cluster.iter().flat_map(|it| failures_and_moves(status, it, now)));
         }
         sentences.extend(realservers(status));
@@ -169,12 +169,12 @@ pub(super) fn quorum_effect(
 }
 
 /// Names the directors that may have the VIPs which have no owner in the cluster.
-fn possible_owners(status: &Status) -> Option<String> {
-    let directors: Vec<_> = unheard_directors(status.cluster.as_ref()?).collect();
-    let unowned = status.vips.iter().filter(|vip| vip.owner.is_none() && vip.unmanaged_at.is_none());
-    let unowned: Vec<_> = unowned.filter(|vip| !vip.conflicts.is_empty()).map(|vip| &*vip.name).collect();
-    (!directors.is_empty() && !unowned.is_empty())
-        .then(|| format!("{} may still answer for {}.", names(&directors), names(&unowned)))
+fn foreign_vips(status: &Status) -> Option<String> {
+    let cluster = status.cluster.as_ref()?;
+    let vips = || status.vips.iter().filter(|vip| possible_owners(cluster, vip).next().is_some());
+    let directors: Vec<_> = possible_owners(cluster, vips().next()?).collect();
+    let vips: Vec<_> = vips().map(|vip| &*vip.name).collect();
+    Some(format!("{} may still answer for {}.", names(&directors), names(&vips)))
 }
 
 /// Sentences about failing monitors, absent nodes, moved VIPs and the remaining redundancy.
