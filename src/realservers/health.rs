@@ -472,6 +472,20 @@ impl HealthTracker {
         Some(record)
     }
 
+    /// A copy with all that [`Self::update`] needs to decide which realservers of these services serve.
+    pub(super) fn restricted_to(&self, services: &[VirtualService]) -> Self {
+        let mut copy = Self { own_addresses: self.own_addresses.clone(), ..Self::default() };
+        for VirtualService { name, realservers, .. } in services {
+            for realserver in realservers {
+                let key = Key::Realserver(name.clone(), realserver.name.clone());
+                copy.records.extend(self.records.get(&key).map(|it| (key, it.clone())));
+            }
+            copy.serving_sets.extend(self.serving_sets.get(name).map(|it| (name.clone(), it.clone())));
+            copy.decisions.extend(self.decisions.get(name).map(|it| (name.clone(), it.clone())));
+        }
+        copy
+    }
+
     /// Drops the health records and serving decisions of everything that is no longer configured.
     pub fn retain(&mut self, config: &Config) {
         let known: BTreeSet<Key> =

@@ -42,8 +42,8 @@ impl Minimum {
     ) -> Self {
         let is_affected =
             |service: &&VirtualService| service.realservers.iter().any(|it| new.applies_to(service, it));
-        let services = config.services.iter().filter(is_affected).cloned().collect();
-        Self { count, new: new.clone(), services, health: health.clone(), local }
+        let services: Vec<_> = config.services.iter().filter(is_affected).cloned().collect();
+        Self { count, new: new.clone(), health: health.restricted_to(&services), services, local }
     }
 
     /// Tests the condition with these overrides of the cluster.
