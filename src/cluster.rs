@@ -32,6 +32,7 @@ mod handovers;
 pub(crate) mod history;
 mod leases;
 mod links;
+mod names;
 mod os;
 pub mod peers;
 mod proposer;
@@ -58,12 +59,13 @@ use crate::support::watchdog::Watchdog;
 
 pub use driver::DROP_RESETS;
 pub use leases::not_enforced_text;
+pub use names::{Names, Tense};
 pub use os::now;
 #[cfg(test)]
 pub(crate) use proposer::tests::proposer;
 pub use proposer::{EditError, Proposer};
 pub use report::{Announced, ClusterEvent, Command, Report};
-pub use settings::{ClusterSettings, Names, SettingsError};
+pub use settings::{ClusterSettings, SettingsError};
 pub(crate) use storage::rewrite_cib;
 pub use storage::stored_cib;
 pub(crate) use takeover::adopt::pass_addresses;

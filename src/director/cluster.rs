@@ -22,7 +22,7 @@ use crate::alert::{DirectorState, Directors, Reach};
 use crate::cluster::cib::ConnectivityChecks;
 use crate::cluster::history::History;
 use crate::cluster::peers::{Call, PeerReport, Topic};
-use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, now};
+use crate::cluster::{ClusterEvent, ClusterSettings, Command, Handle, Names, Tense, now};
 use crate::config::{Config, Node, Vip};
 use crate::kernel::mac_text;
 use crate::realservers::checks::Checks;
@@ -450,7 +450,11 @@ fn notice_event(names: &Names, me: &str, notice: &Notice) -> (Kind, Object, Stri
         Notice::Placed { vip: id, from, to, reason } => {
             let from = from.map(|from| format!("from {} ", names.node(from))).unwrap_or_default();
             let to = to.map_or_else(|| "to no node".to_owned(), |to| format!("to {}", names.node(to)));
-            (Kind::VipMoved, vip(id), format!("moved {from}{to}: {}", names.reason(id, reason)))
+            (
+                Kind::VipMoved,
+                vip(id),
+                format!("moved {from}{to}: {}", names.reason(id, reason, Tense::Present)),
+            )
         }
         Notice::Acquired(id) => (Kind::VipAcquired, vip(id), format!("acquired by {me}")),
         Notice::Released(id) => (Kind::VipReleased, vip(id), format!("released by {me}")),

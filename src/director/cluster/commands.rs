@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::maintenance::Maintenance;
 use super::{Cause, ClusterMember, Kind, MoveTarget, Names, RequestError};
 use crate::cluster::cib::{ClusterState, ConnectivityChecks};
-use crate::cluster::{Proposer, Report, sync};
+use crate::cluster::{Proposer, Report, Tense, sync};
 use crate::director::Prediction;
 use crate::support::object::Object;
 
@@ -431,7 +431,8 @@ impl ExpectedEffect {
                     Some(node) => format!("on {}", names.node(node)),
                     None => "without an owner".to_owned(),
                 };
-                let reason = known.and_then(|vip| vip.reason).map(|reason| names.past_reason(id, reason));
+                let reason =
+                    known.and_then(|vip| vip.reason).map(|reason| names.reason(id, reason, Tense::Past));
                 format!("released; it is {place} ({})", reason.as_deref().unwrap_or("not placed yet"))
             }
         }

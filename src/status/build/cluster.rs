@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::cib::PredictedPlacement;
 use crate::cluster::history::{History, Subject};
-use crate::cluster::{self as thread, Names, Report, sync};
+use crate::cluster::{self as thread, Names, Report, Tense, sync};
 use crate::config;
 use crate::status::cluster::{
     Announced, Cib, Cluster, LeaseState, Link, LinkState, Node, PlannedMove, Sync, SyncDirection, SyncState,
@@ -235,7 +235,7 @@ impl ClusterSnapshot<'_> {
         match seen.and_then(|seen| Some((seen.id, seen.reason?))) {
             _ if !self.report.view.quorate && !mine => "no quorum, so the owner is unknown".to_owned(),
             None => "not placed yet".to_owned(),
-            Some((vip, cause)) => self.names.past_reason(vip, cause),
+            Some((vip, cause)) => self.names.reason(vip, cause, Tense::Past),
         }
     }
 
